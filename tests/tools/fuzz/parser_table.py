@@ -1690,7 +1690,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "encrypted path",
         lambda data: FOLDER_KEY.decrypt_path(data.decode(errors="replace")),
         lines(FOLDER_KEY.encrypt_path("a/b"), FOLDER_KEY.encrypt_path("n" * 255)),
-        ("core.private.keys:FolderKey.show",),
+        ("core.private.keys:FolderKey.decrypt_path",),
     ),
     Parser(
         "id with a mark",
