@@ -1696,7 +1696,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "id with a mark",
         lambda data: private_seals.MarkedId.parse(text(data)),
         lines(str(private_seals.MarkedId("1-2", {3: 4}, 0o644)), "1-2~!flaw"),
-        ("core.private.seals:Marked.parse",),
+        ("core.private.seals:MarkedId.parse",),
     ),
     Parser(
         "seal that a member wrote",
