@@ -1704,7 +1704,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
             FOLDER_KEY, FOLDER_KEY.encrypt("seal", data), "a", None
         ),
         [PACK(private_seals.Seal("file", "a", [(1, 2)], 1, HASH, HASH, 0, 0o644, ""))],
-        ("core.private.seals:open_seal",),
+        ("core.private.seals:decrypt_seal",),
     ),
     Parser(
         "note that a member wrote",
