@@ -60,7 +60,16 @@ class LivenessTimeouts(NamedTuple):
 class _ExchangeLiveness:
     """The liveness state of one running exchange."""
 
-    __slots__ = ("has_body", "is_owed", "limit_s", "line", "moved_at", "since", "taken", "url")
+    __slots__ = (
+        "acked_bytes",
+        "connection",
+        "expects_data",
+        "has_body",
+        "limit_s",
+        "moved_at",
+        "since",
+        "url",
+    )
 
     def __init__(
         self, line: Http1Connection, request: httpx.Request, times: LivenessTimeouts, now: float

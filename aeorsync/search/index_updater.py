@@ -73,7 +73,7 @@ class IndexUpdater:
         """Perform one step of indexing. Return False if no work remains."""
         self._worker.stop_if_file_is_lost()
         # Queried on every step, because the indexer replaces an unusable index with a new one.
-        kept = self._worker.call("position")
+        kept = self._worker.call("load_position")
         position = (
             self._initial_position()
             if kept is None
@@ -87,7 +87,9 @@ class IndexUpdater:
         elif position.seq < self._repository.head.seq:
             self._index_next_changes(position)
         else:
-            return self._extract_due_texts(position.seq) or bool(self._worker.call("tidy"))
+            return self._extract_due_texts(position.seq) or bool(
+                self._worker.call("delete_unused_texts")
+            )
         return True
 
     def refresh_counts(self) -> None:
@@ -156,7 +158,7 @@ class IndexUpdater:
 
         Return whether any were due.
         """
-        rows = self._worker.call("wanted", self._wall.now_ms(), TEXTS_PER_STEP)
+        rows = self._worker.call("due_texts", self._wall.now_ms(), TEXTS_PER_STEP)
         wanted = msgspec.convert(rows, list[PendingText])
         read = 0
         self.was_fully_indexed = self.was_fully_indexed or not wanted
@@ -176,12 +178,14 @@ class IndexUpdater:
             if view.head.seq == seq:  # else the next step finds the change in the feed
                 self._postpone(wanted)
         elif kind in formats.unavailable_extractors():
-            self._worker.call("fail", wanted.text, kind, ExtractionState.LIBRARY)
+            self._worker.call("record_failure", wanted.text, kind, ExtractionState.LIBRARY)
         elif (
             version.content.size > formats.max_bytes(kind)
             and kind not in formats.TRUNCATABLE_KINDS
         ):
-            self._worker.call("fail", wanted.text, f"over {formats.MAX_FILE_BYTES // MIB} MiB")
+            self._worker.call(
+                "record_failure", wanted.text, f"over {formats.MAX_FILE_BYTES // MIB} MiB"
+            )
         else:
             return self._send_to_indexer(wanted, kind, version.content)
         return 0
@@ -197,9 +201,9 @@ class IndexUpdater:
         try:
             at = 0
             for piece in self._reader.read(content, 0, size):
-                self._worker.call("take", at, piece)
+                self._worker.call("buffer_file_bytes", at, piece)
                 at += len(piece)
-            self._worker.call("read", wanted.text, kind, work_s=work_s)
+            self._worker.call("extract_text", wanted.text, kind, work_s=work_s)
         except CorruptError:
             self._postpone(wanted)
             return 0
@@ -207,7 +211,7 @@ class IndexUpdater:
             if self._worker.is_closed:
                 raise
             if is_hard:
-                self._worker.call("fail", wanted.text, error.message)
+                self._worker.call("record_failure", wanted.text, error.message)
             else:
                 self._worker.call("postpone", wanted.text, DUE_SLOW_RETRY)
             return STEP_BYTES

@@ -67,7 +67,7 @@ def test_deletions_and_renames_are_followed_without_reading_again(kept: Kept) ->
     change(kept, lambda draft: rename(draft, parse("/a"), parse("/c")))
     kept.follow()
     assert kept.find("words") == ["/c/b.txt"]
-    assert "read" not in kept.worker.calls
+    assert "extract_text" not in kept.worker.calls
     change(kept, lambda draft: delete(draft, parse("/c/b.txt")))
     kept.follow()
     assert kept.find("words") == []
@@ -77,7 +77,7 @@ def test_deletions_and_renames_are_followed_without_reading_again(kept: Kept) ->
 
 def test_equal_files_are_read_once(kept: Kept) -> None:
     kept.take_in({f"/{number}.txt": b"equal" for number in range(5)})
-    assert kept.worker.calls.count("read") == 1
+    assert kept.worker.calls.count("extract_text") == 1
     assert len(kept.find("equal")) == 5
     assert kept.follower.counts == Counts(entries=5, texts=1)
 
@@ -93,7 +93,7 @@ def test_a_file_that_is_renamed_just_before_it_is_read_is_found(
     kept: Kept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def rename_first(name: str, *arguments: object) -> object:
-        if name == "wanted":
+        if name == "due_texts":
             monkeypatch.undo()
             change(kept, lambda draft: rename(draft, parse("/a.txt"), parse("/b.txt")))
         return call(name, *arguments)
@@ -124,7 +124,7 @@ def test_truncated_feed_triggers_a_tree_comparison(kept: Kept) -> None:
     kept.follow()
     assert len(kept.find("text", looks="content")) == 18
     assert kept.find("other") == ["/4.txt"]
-    assert kept.worker.calls.count("read") == 1
+    assert kept.worker.calls.count("extract_text") == 1
 
 
 @pytest.mark.parametrize("harm", ["removed", "damaged", "of another version"])
@@ -200,7 +200,7 @@ def test_a_text_that_takes_long_is_read_after_all_others(
     call, read = kept.worker.call, list[tuple[object, float]]()
 
     def slowly(name: str, *arguments: object, work_s: float = 0) -> object:
-        if name == "read":
+        if name == "extract_text":
             read.append((arguments[1], round(work_s)))
             if len(read) == 1:
                 put(kept.repository, "/c.txt", b"comes meanwhile")

@@ -34,8 +34,8 @@ def test_indexer_starts_on_demand_with_low_priority(worker: IndexerProcess) -> N
     worker.call("put", [(b"a.txt", b"h" * 32)], (), (b"", None), b"")
     assert os.getpriority(os.PRIO_PROCESS, pid(worker)) >= 10
     for at in range(5):
-        worker.call("take", at * 250_000, b"word " * 50_000)
-    worker.call("read", 1, "text")
+        worker.call("buffer_file_bytes", at * 250_000, b"word " * 50_000)
+    worker.call("extract_text", 1, "text")
     assert worker.call("counts") == [1, 1, 0, 0]
 
 
@@ -44,11 +44,11 @@ def test_worker_recovers_after_a_crash_or_timeout(worker: IndexerProcess) -> Non
     os.kill(pid(worker), signal.SIGKILL)
     with pytest.raises(IndexerExitedError):
         worker.call("counts")
-    assert worker.call("position") == b"here"
+    assert worker.call("load_position") == b"here"
     os.kill(before := pid(worker), signal.SIGSTOP)
     with pytest.raises(IndexerExitedError, match="too long"):
         worker.call("counts", timeout_s=0.05)
-    assert worker.call("position") == b"here"
+    assert worker.call("load_position") == b"here"
     assert pid(worker) != before
 
 
@@ -61,7 +61,7 @@ def test_a_removed_file_is_noticed_and_a_closed_worker_starts_nothing(
     assert pid(worker) == before
     worker.path.unlink()
     worker.stop_if_file_is_lost()
-    assert worker.call("position") is None
+    assert worker.call("load_position") is None
     worker.close()
     with pytest.raises(IndexerExitedError, match="shutting down"):
         worker.call("counts")
@@ -76,9 +76,9 @@ def test_decompression_bomb_affects_only_its_own_file(worker: IndexerProcess) ->
     with ZipFile(file, "w", ZIP_DEFLATED, compresslevel=1) as made:
         made.writestr("content.xml", b"<a>" + b" " * (50 << 20) + b"</a>")
     for text, data in (1, file.getvalue()), (2, samples.odt("a word")):
-        worker.call("take", 0, data)
+        worker.call("buffer_file_bytes", 0, data)
         with suppress(IndexerExitedError):
-            worker.call("read", text, "office")
+            worker.call("extract_text", text, "office")
     counts = worker.call("counts")
     assert counts[2:] in ([0, 1], [1, 0])  # recorded by the indexer process or by its parent
 
