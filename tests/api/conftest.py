@@ -107,7 +107,7 @@ class NoHoldings:
         del trees
         return []
 
-    async def confirm(self, files: Sequence[object]) -> HoldingReply:
+    async def confirm_stored_files(self, files: Sequence[object]) -> HoldingReply:
         del files
         return HoldingReply([])
 
