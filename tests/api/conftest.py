@@ -122,7 +122,7 @@ class NoLinks:
         del node_id
         return ALL_PATHS
 
-    def note_call(self, node_id: int) -> None:
+    def record_incoming_request(self, node_id: int) -> None:
         """Do nothing, since there are no peers."""
 
     def note_pull(self, node_id: int) -> None:
