@@ -125,7 +125,7 @@ class NoLinks:
     def record_incoming_request(self, node_id: int) -> None:
         """Do nothing, since there are no peers."""
 
-    def note_pull(self, node_id: int) -> None:
+    def record_peer_pull(self, node_id: int) -> None:
         """Do nothing, since there are no peers."""
 
 
