@@ -133,7 +133,7 @@ class NoMember:
     """A fake cluster member for tests that need no cluster."""
 
     node_id = 7
-    past = NoPast()
+    snapshot_trees = NoPast()
     holdings = NoHoldings()
     keeper = SimpleNamespace(moves=NO_MOVES)
     links = NoLinks()
