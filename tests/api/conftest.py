@@ -134,7 +134,7 @@ class NoMember:
 
     node_id = 7
     snapshot_trees = NoPast()
-    holdings = NoHoldings()
+    confirmations = NoHoldings()
     keeper = SimpleNamespace(moves=NO_MOVES)
     links = NoLinks()
     rights = UNRESTRICTED_WRITE_RIGHTS
