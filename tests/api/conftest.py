@@ -135,7 +135,7 @@ class NoMember:
     node_id = 7
     snapshot_trees = NoPast()
     confirmations = NoHoldings()
-    keeper = SimpleNamespace(moves=NO_MOVES)
+    rebalancer = SimpleNamespace(moves=NO_MOVES)
     links = NoLinks()
     rights = UNRESTRICTED_WRITE_RIGHTS
     versionless: VersionlessPeers
