@@ -143,7 +143,7 @@ class NoMember:
     roster: Roster
     guarantees: ConsistencyGuarantees
     absence = MissedDeletionGuard(cast("Repository", None), FakeClock(), None)
-    shut_out = SimpleNamespace(reason=None)
+    rejection = SimpleNamespace(reason=None)
 
     async def write_refusal(self) -> str | None:
         return None
