@@ -145,7 +145,7 @@ class NoMember:
     absence = MissedDeletionGuard(cast("Repository", None), FakeClock(), None)
     rejection = SimpleNamespace(reason=None)
 
-    async def write_refusal(self) -> str | None:
+    async def write_rejection_reason(self) -> str | None:
         return None
 
     def write_refusal_at(self, _: TreePath) -> str | None:
