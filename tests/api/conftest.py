@@ -148,7 +148,7 @@ class NoMember:
     async def write_rejection_reason(self) -> str | None:
         return None
 
-    def write_refusal_at(self, _: TreePath) -> str | None:
+    def write_rejection_reason_at(self, _: TreePath) -> str | None:
         return None
 
     def names(self) -> dict[int, str]:
