@@ -164,7 +164,7 @@ class NoMember:
         return []
 
     @property
-    def source(self) -> "NoMember":
+    def content_fetcher(self) -> "NoMember":
         return self
 
     async def fetch_chunks(self, chunks: Collection[bytes], *_: object) -> bool:
