@@ -51,7 +51,7 @@ class FakeMember:
     links: dict[int, PeerState] = field(default_factory=dict)
     asked: list[Any] = field(default_factory=list)
     absence: MissedDeletionGuard = NoMember.absence
-    shut_out = NoMember.rejection
+    rejection = NoMember.rejection
     addresses: list[str | None] = field(default_factory=list)
 
     def names(self) -> dict[int, str]:
