@@ -88,7 +88,7 @@ class FakeMember:
     async def forget_peer(self, node_id: int) -> PeerState | None:
         return self.links.pop(node_id, None)
 
-    async def trigger(
+    async def trigger_sync(
         self, *, force_activate: bool, node_id: int | None, is_push: bool
     ) -> TriggerReport:
         self.asked.append((force_activate, node_id, is_push))
