@@ -51,7 +51,7 @@ class Links:
 
     node_id: int = 7
     states: list[PeerState] = field(default_factory=list)
-    keeper = SimpleNamespace(moves=Moves(lacking=3, lacking_bytes=4000))
+    rebalancer = SimpleNamespace(moves=Moves(lacking=3, lacking_bytes=4000))
 
     def peers(self) -> list[PeerState]:
         return self.states
