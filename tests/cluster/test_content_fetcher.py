@@ -97,7 +97,7 @@ async def test_damaged_chunk_is_refetched_in_the_background_after_a_restart(
 async def test_background_repair_works_over_a_connection_too_slow_for_reads(
     ours: Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for name, seconds in {"STALL_S": 0.01, "TIMEOUT_S": 0.02, "PAUSE_S": 0.01}.items():
+    for name, seconds in {"STALL_S": 0.01, "TIMEOUT_S": 0.02, "RESTORE_PAUSE_S": 0.01}.items():
         monkeypatch.setattr(source_module, name, seconds)
 
     async def slowly(_: Sequence[bytes], take: Any, manner: str) -> None:

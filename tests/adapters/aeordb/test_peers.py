@@ -21,7 +21,7 @@ class _Healthy:
 
     clock: ClockEstimate = field(default_factory=ClockEstimate)
 
-    async def unsettled(self, _: WallClock) -> str | None:
+    async def check_sync_blocker(self, _: WallClock) -> str | None:
         return None
 
 

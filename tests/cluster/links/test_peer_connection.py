@@ -223,7 +223,7 @@ async def test_partial_cycle_is_reported_and_does_not_block_later_changes(
     peer.items = lambda items: [*items, BAD] if b"a" in dict(items) else items
     async with linked(ours, peer) as link:
         await settled(link, peer)
-        assert "1 not taken, first /bad" in status(link).last_error
+        assert "1 rejected, first /bad" in status(link).last_error
         peer.requests.clear()
         put(peer.repository, "/b", b"two")
         peer.tell()

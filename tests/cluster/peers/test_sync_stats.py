@@ -45,7 +45,7 @@ def test_every_cycle_outcome_is_recorded_and_counted() -> None:
     problem = (Problem("/a", "it is bad"),)
     partly = watch(stats, CycleReport(problems=problem, problem_count=1, files=1, bytes=9))
     assert (partly.status, partly.files) == ("partial", 1)
-    assert partly.error == "1 not taken, first /a: it is bad"
+    assert partly.error == "1 rejected, first /a: it is bad"
     bad = watch(stats, UnavailableError("nobody there"))
     assert (bad.status, bad.error) == ("failed", "nobody there")
     bug = watch(stats, ValueError("secret"))

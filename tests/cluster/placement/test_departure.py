@@ -33,7 +33,7 @@ class Holders:
         self._most = most
         self._then = then
 
-    async def confirmed(self, spare: Sequence[SurplusFile]) -> list[SurplusFile]:
+    async def files_confirmed_by_holders(self, spare: Sequence[SurplusFile]) -> list[SurplusFile]:
         names = [str(from_key(one.key)) for one in spare]
         self.asked += names
         held = [one for name, one in zip(names, spare, strict=True) if name in self.has]
