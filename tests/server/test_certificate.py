@@ -97,7 +97,7 @@ async def test_old_certificate_is_kept_when_the_disk_is_full(kept: Kept) -> None
     before, full = kept.file.read_bytes(), OSError(28, "No space left on device")
     kept.clock.now += 300 * DAY_MS
     with (
-        patch("aeorsync.server.certificate.write_once", side_effect=full),
+        patch("aeorsync.server.certificate.write_atomically", side_effect=full),
         pytest.raises(StartupError, match="No space left"),
     ):
         await kept.own.renew()
