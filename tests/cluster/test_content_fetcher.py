@@ -105,7 +105,7 @@ async def test_background_repair_works_over_a_connection_too_slow_for_reads(
         await asyncio.sleep(0.2)
         await take([Chunk(NAME, Codec.RAW, 8, b"precious")])
 
-    slow = SimpleNamespace(address="http://slow", chunks=slowly)
+    slow = SimpleNamespace(address="http://slow", fetch_chunks=slowly)
     async with beside(ContentFetcher(damaged(ours), lambda: [slow]).run()):
         await until(lambda: not ours.missing_chunks([NAME]))
     assert files(ours) == {"/a": b"precious"}
