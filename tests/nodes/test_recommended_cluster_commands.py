@@ -168,7 +168,7 @@ def test_copy_of_a_running_node_becomes_a_separate_node_as_recommended(
     run: Run, tmp_path: Path
 ) -> None:
     # Stop the first node from waiting a minute before it treats a second process as a copy.
-    patch = "from aeorsync.cluster.members import roster\nroster.TWIN_S = -1\n"
+    patch = "from aeorsync.cluster.members import roster\nroster.LATE_REQUEST_GRACE_S = -1\n"
     (tmp_path / "sitecustomize.py").write_text(patch)
     with (
         NodeProcess(tmp_path / "a", *SOON, PYTHONPATH=str(tmp_path)) as a,
