@@ -213,7 +213,7 @@ def test_invalid_paths_are_reported_and_other_files_still_sync(two: Two) -> None
         two.theirs.put(path, b"bad")
     two.theirs.put("/bad/good", b"good")
     answer = two.ours.post("/sync/trigger")
-    assert answer["results"][0]["error"].startswith("4 not taken, first ")
+    assert answer["results"][0]["error"].startswith("4 rejected, first ")
     assert two.read("/bad/good") == b"good"
     for path in [path for path in two.theirs.tree if two.theirs.read(path) == b"bad"]:
         two.theirs.delete(path)
