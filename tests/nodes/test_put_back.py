@@ -76,7 +76,7 @@ def test_backup_older_than_the_tombstone_retention_waits_for_a_decision(tmp_path
         assert (refused.status_code, refused.json()["code"]) == (503, "AWAY")
         assert "aeorsync peers decide" in b.peers()[0]["reason"]
         wait_until(lambda: not b.get("/sync/health")["healthy"])
-        assert "a person has to decide" in b.log
+        assert "a user must decide" in b.log
         assert a.paths() == {"/kept", "/since"}
         assert b.paths() == {"/gone", "/docs/gone", "/kept", "/written"}
         # A restart does not change that.
