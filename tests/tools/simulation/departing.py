@@ -23,7 +23,7 @@ _LOOKS: Final = 5
 class Unheard:
     """What a node knows of the others before any has told how far it is: so it compares trees."""
 
-    positions = SimpleNamespace(age=None, holders=lambda *_: frozenset())
+    positions = SimpleNamespace(filter_generation=None, nodes_with_write=lambda *_: frozenset())
 
     def __init__(self, node: "PlacedNode") -> None:
         self._node = node
