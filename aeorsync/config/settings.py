@@ -120,7 +120,7 @@ class Settings(msgspec.Struct, frozen=True):
     jwt_expiry: int  # seconds
     log_format: LogFormat
     sync_interval: int  # seconds
-    grave_retention: int  # seconds
+    grave_retention: int  # seconds for which tombstones are kept (`--tombstone-retention`)
     # Seconds for which replaced versions are retained. 0 disables retention.
     keep_versions: int = KEEP_VERSIONS_S
     # Maximum hours between garbage collections. With 0, they run only on request.
@@ -249,7 +249,8 @@ def misspelled_variable_warnings(environment: Mapping[str, str] = os.environ) ->
     """Yield a warning for each unknown variable that looks like a misspelt setting."""
     others = [DEBUG_VARIABLE, URL_VARIABLE, CA_VARIABLE, KEY_VARIABLE, PROFILE_VARIABLE]
     others += [*SECRET_VARIABLES, *(f"{name}_FILE" for name in SECRET_VARIABLES)]
-    known = {name.removeprefix(_PREFIX) for name in (*others, *(one.env for one in SETTINGS))}
+    others += [variable for setting in SETTINGS for variable in setting.variables]
+    known = {name.removeprefix(_PREFIX) for name in others}
     for name in sorted(environment):
         word = name.removeprefix(_PREFIX)
         if name != word and word not in known and (meant := closest_name(word, known)):
@@ -262,20 +263,28 @@ def _from_flags(flags: Mapping[str, str | None]) -> dict[str, RawValue]:
 
 
 def _from_environment(environment: Mapping[str, str]) -> dict[str, RawValue]:
-    texts = ((setting, read_env_variable(environment, setting.env)) for setting in SETTINGS)
-    return {s.name: RawValue(text, s.env) for s, text in texts if text}
+    return {
+        setting.name: RawValue(text, variable)
+        for setting in SETTINGS
+        for variable in reversed(setting.variables)  # the documented variable takes precedence
+        if (text := read_env_variable(environment, variable))
+    }
 
 
 def _from_file(path: Path) -> dict[str, RawValue]:
-    known = {setting.toml: setting for setting in SETTINGS if setting.toml}
-    given = {}
+    known = {key: setting for setting in SETTINGS for key in setting.toml_keys}
+    given: dict[str, RawValue] = {}
     # The same file may list synced folders, which `config.folders` reads.
     for key, value in _flatten_table(toml.read(path), sections=_section_names(known)):
         if key == "sync":
             continue
         if key not in known:
-            raise config_error(f"{path}: {unknown_name_message('setting', key, known)}")
-        given[known[key].name] = _as_text(known[key], value, f"{path}: {key}")
+            documented = [setting.toml for setting in SETTINGS if setting.toml]
+            raise config_error(f"{path}: {unknown_name_message('setting', key, documented)}")
+        setting = known[key]
+        text = _as_text(setting, value, f"{path}: {key}")
+        if key == setting.toml or setting.name not in given:  # the documented key takes precedence
+            given[setting.name] = text
     return given
 
 

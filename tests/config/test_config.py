@@ -406,10 +406,29 @@ def test_every_setting_but_the_file_itself_is_a_field() -> None:
 def test_no_two_settings_share_a_flag_a_variable_or_a_key() -> None:
     for names in (
         [flag for setting in SETTINGS for flag in setting.flags],
-        [setting.env for setting in SETTINGS],
-        [setting.toml for setting in SETTINGS if setting.toml],
+        [variable for setting in SETTINGS for variable in setting.variables],
+        [key for setting in SETTINGS for key in setting.toml_keys],
     ):
         assert len(names) == len(set(names))
+
+
+@pytest.mark.parametrize("name", ["tombstone_retention", "grave_retention"])
+def test_tombstone_retention_is_accepted_under_both_names(tmp_path: Path, name: str) -> None:
+    [setting] = [one for one in SETTINGS if one.name == "grave_retention"]
+    assert f"--{name.replace('_', '-')}" in setting.flags
+    environment = {f"AEORSYNC_{name.upper()}": "2h"}
+    assert told(environment).grave_retention == 7200
+    assert list(misspelled_variable_warnings(environment)) == []
+    assert told(config=written(tmp_path, f'[storage]\n{name} = "3h"')).grave_retention == 10_800
+
+
+def test_tombstone_retention_takes_precedence_over_its_old_name(tmp_path: Path) -> None:
+    environment = {"AEORSYNC_TOMBSTONE_RETENTION": "1h", "AEORSYNC_GRAVE_RETENTION": "2h"}
+    assert told(environment).grave_retention == 3600
+    lines = ['tombstone_retention = "1h"', 'grave_retention = "2h"']
+    for ordered in (lines, lines[::-1]):
+        file = written(tmp_path, "\n".join(("[storage]", *ordered)))
+        assert told(config=file).grave_retention == 3600
 
 
 def test_the_numbers_of_the_failure_detector_come_from_a_variable_or_a_table(
