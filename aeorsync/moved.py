@@ -52,6 +52,10 @@ _MOVED: Final = {
 }
 """Maps the former path of a module to its current path."""
 _RENAMED: Final = {
+    "aeorsync.adapters.dnsplane.messages": {
+        "Answer": "ServerMessage",
+        "Asked": "ClientMessage",
+    },
     "aeorsync.client.batched_iterator": {
         "Flow": "BatchedIterator",
     },

@@ -3,6 +3,8 @@
 Sizes are in bytes unless stated otherwise. A limit is the largest allowed value.
 """
 
+from aeorsync.moved import add_released_names
+
 KIB = 1 << 10
 MIB = 1 << 20
 GIB = 1 << 30
@@ -74,3 +76,6 @@ MAX_LOGINS = 30  # per key, in LOGIN_WINDOW_S
 MAX_ADDRESS_LOGINS = 300  # failed ones per address, in LOGIN_WINDOW_S
 MAX_INVITATION_ATTEMPTS = 30  # exchanges with short codes per address, in LOGIN_WINDOW_S
 LOGIN_WINDOW_S = 60
+
+
+add_released_names(__name__)

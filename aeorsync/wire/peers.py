@@ -15,6 +15,7 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta
 
+from aeorsync.moved import add_released_names
 from aeorsync.wire.limits import MAX_CYCLES, MAX_MEMBERS
 from aeorsync.wire.sync import NodeId
 
@@ -331,3 +332,6 @@ class LeaveReply(msgspec.Struct, frozen=True):
     """
 
     removed: bool
+
+
+add_released_names(__name__)

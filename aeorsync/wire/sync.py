@@ -14,6 +14,8 @@ from typing import Annotated, TypeAlias
 
 import msgspec
 
+from aeorsync.moved import add_released_names
+
 FRAMES_TYPE = "application/vnd.aeorsync.frames"
 IDS_TYPE = "application/vnd.aeorsync.ids"
 """The media type of a body of concatenated raw chunk ids, 32 bytes each."""
@@ -402,3 +404,6 @@ def pack(value: msgspec.Struct | list[KeyedEntry] | dict[str, str]) -> bytes:
 
 
 _pack = msgspec.msgpack.Encoder().encode
+
+
+add_released_names(__name__)

@@ -10,6 +10,8 @@ Hashes and times are written as in `wire.sync`.
 
 import msgspec
 
+from aeorsync.moved import add_released_names
+
 MAX_TREE_NODES = 1_000
 """Maximum number of tree nodes in one request."""
 MAX_RESPONSE_BYTES = 6 << 20
@@ -130,3 +132,6 @@ class RepairReply(msgspec.Struct, frozen=True, kw_only=True):
     results: list[RepairResult]
     skipped: list[PeerAside]
     root_hash: str
+
+
+add_released_names(__name__)

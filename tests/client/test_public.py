@@ -28,26 +28,26 @@ RELEASED = {
         Along END HEADER MAX_SENT batches each flowing frames lumps
     """,
     "aeorsync.client.calls.conflicts": "ConflictCalls Conflicts",
-    "aeorsync.client.calls.downloads": "GetCalls Partial Progress TEMP_PREFIX",
+    "aeorsync.client.calls.downloading": "GetCalls Partial Progress TEMP_PREFIX",
     "aeorsync.client.calls.events": "CONNECTED DISCONNECTED EventCalls SILENCE_S",
     "aeorsync.client.calls.keys": "KeyCalls",
-    "aeorsync.client.calls.point_in_time": "Moment MomentCalls version_of",
+    "aeorsync.client.calls.moments": "Moment MomentCalls version_of",
     "aeorsync.client.calls.queries": "Between Kind QueryCalls",
-    "aeorsync.client.calls.reads": "Download ReadCalls entry_of missing",
-    "aeorsync.client.calls.search": "SearchCalls",
+    "aeorsync.client.calls.reading": "Download ReadCalls entry_of missing",
+    "aeorsync.client.calls.searching": "SearchCalls",
     "aeorsync.client.calls.server": "Json NodeCalls",
     "aeorsync.client.calls.snapshots": "VersionCalls",
     "aeorsync.client.calls.sources": "LocalFile Source opened",
-    "aeorsync.client.calls.sync": "MAX_ASKED MAX_CHECKED PACKED_FROM SyncCalls",
+    "aeorsync.client.calls.syncing": "MAX_ASKED MAX_CHECKED PACKED_FROM SyncCalls",
     "aeorsync.client.calls.trees": "Entries MAX_COUNTED MAX_ROWS Sort TreeCalls",
-    "aeorsync.client.calls.uploads": """
+    "aeorsync.client.calls.uploading": """
         AHEAD BATCH ChunkTarget Cutter Upload pack plain_of squeezed
     """,
-    "aeorsync.client.calls.writes": """
+    "aeorsync.client.calls.writing": """
         LocalFile OnConflict PIECE Progress SMALL Source WriteCalls WriteOptions
     """,
     "aeorsync.client.conflicts": "ConflictCalls Conflicts",
-    "aeorsync.client.batched_iterator": "Flow T",
+    "aeorsync.client.flow": "Flow T",
     "aeorsync.client.folder_client": "FolderClient",
     "aeorsync.client.getting": "GetCalls Partial Progress TEMP_PREFIX",
     "aeorsync.client.keeping": "FolderClient",
@@ -59,12 +59,12 @@ RELEASED = {
         Snippet Trashed Unanswered Undeleted Version Written to_json
     """,
     "aeorsync.client.nodes": "Json NodeCalls",
-    "aeorsync.client.history": "versions_of",
+    "aeorsync.client.past": "versions_of",
     "aeorsync.client.private.folder": "AsyncPrivateFolder",
     "aeorsync.client.private.notes": "DeletionNotes Noting",
-    "aeorsync.client.private.history": "FORGED PAUSE_MS PrivatePast",
+    "aeorsync.client.private.past": "FORGED PAUSE_MS PrivatePast",
     "aeorsync.client.private.pieces": "BATCH Pieces PrivateDownload Splitter forged",
-    "aeorsync.client.private.reads": "PrivateReads require_match",
+    "aeorsync.client.private.reading": "PrivateReads require_match",
     "aeorsync.client.private.renewal": "Begun Renewed begin renew",
     "aeorsync.client.private.roots": "Roots find_root has_rules roots_in store_of",
     "aeorsync.client.private.server": "BACK NO_SEAL PrivateServer visible_of written_again",
@@ -76,7 +76,7 @@ RELEASED = {
         list_files mend_sign open_slots owner parse_kdf read_chunks read_kdf read_keys read_small
         remove_slots require_key require_room unlock
     """,
-    "aeorsync.client.private.writes": """
+    "aeorsync.client.private.writing": """
         Change MAX_CHANGES PrivateWrites Step Told deepest_first deletion
     """,
     "aeorsync.client.reading": "Download ReadCalls entry_of missing",
@@ -95,7 +95,7 @@ RELEASED = {
         UNREADABLE UnauthorizedError UnavailableError UnconfirmedError UntrustedError
         WouldMergeError
     """,
-    "aeorsync.wire.responses": """
+    "aeorsync.wire.answers": """
         Copied Difference MomentChange Promoted Trashed Unanswered Undeleted
     """,
     "aeorsync.wire.blobs": """
@@ -134,7 +134,7 @@ RELEASED = {
         parse_mtime parse_path parse_range print_attachment print_etag print_mode print_mtime
         print_no_range print_path print_range read_pulse
     """,
-    "aeorsync.wire.holdings": "HeldFile HoldingReply HoldingRequest",
+    "aeorsync.wire.holding": "HeldFile HoldingReply HoldingRequest",
     "aeorsync.wire.invitations": """
         Guest HelloReply HelloRequest TakeReply TakeRequest Welcome local_name
     """,

@@ -46,7 +46,7 @@ from aeorsync.client.private.writes import (
     deepest_first,
 )
 from aeorsync.client.trash_selection import deleted_together
-from aeorsync.core.deletion_series import MAX_GAP_MS  # noqa: F401  # released under this path
+from aeorsync.core.deletion_series import MAX_GAP_MS as PAUSE_MS  # noqa: F401  # released
 from aeorsync.core.paths import TreePath, ancestors
 from aeorsync.errors import (
     BadRequestError,

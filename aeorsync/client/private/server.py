@@ -39,9 +39,8 @@ from aeorsync.client.private.deletion_records import DeletionRecords
 from aeorsync.client.private.rewrites import pick_version, rewrite_commit, winning_version
 from aeorsync.client.private.rewrites import rewrite_change as written_again  # noqa: F401  # released
 from aeorsync.client.private.trash_lookup import PrivateTrashLookup
-from aeorsync.client.private.vault import as_chunk, chunk_ids_of
+from aeorsync.client.private.vault import as_chunk, bounded_glob, chunk_ids_of, link_as_empty_file
 from aeorsync.core import modes
-from aeorsync.core.globs import MAX_GLOB
 from aeorsync.core.hashing import content_hash, parse_hash, parse_ids
 from aeorsync.core.paths import MAX_PATH, path_to_literal_glob
 from aeorsync.core.paths import parse as parse_path
@@ -212,8 +211,8 @@ class PrivateServer:
         part = self.encrypt_path(self._part)
         kdf = f"{self._store}/{layout.KDF_FILE}"
         globs = [
-            _bounded_glob(part),
-            _bounded_glob(part, "/**"),
+            bounded_glob(part),
+            bounded_glob(part, "/**"),
             path_to_literal_glob(kdf),
             path_to_literal_glob(self.root),
         ]
@@ -232,7 +231,7 @@ class PrivateServer:
     ) -> dict[str, FileAdded | LinkAdded | FolderAdded]:
         """Return the current entries at some paths, omitting paths that do not exist."""
         hidden = set(map(self.encrypt_path, paths))
-        globs = sorted(map(_bounded_glob, hidden))
+        globs = sorted(map(bounded_glob, hidden))
         if len(globs) > _MAX_GLOBS:
             globs = [path_to_literal_glob(self._store), f"{path_to_literal_glob(self._store)}/**"]
         return await self._list_matching(globs, hidden.__contains__)
@@ -240,7 +239,7 @@ class PrivateServer:
     async def list_subtree(self, path: str) -> dict[str, FileAdded | LinkAdded | FolderAdded]:
         """Return the current entry at a path and all its descendants."""
         top = self.encrypt_path(path)
-        globs = [_bounded_glob(top), _bounded_glob(top, "/**")]
+        globs = [bounded_glob(top), bounded_glob(top, "/**")]
         return await self._list_matching(globs, lambda one: f"{one}/".startswith(f"{top}/"))
 
     async def _list_matching(
@@ -292,7 +291,7 @@ class PrivateServer:
         first = (ids[0] for one in versions if (ids := chunk_ids_of(one)))
         headers = await vault.read_chunks(self._calls, first)
         # Our symlinks are stored as files, so a real symlink on the node has no header.
-        files += [_link_as_empty_file(link) for link in links]
+        files += [link_as_empty_file(link) for link in links]
         entries = await blocking.run(
             lambda: [self._decrypt_entry(file, headers) for file in files]
         )
@@ -693,25 +692,6 @@ class PrivateServer:
     async def send_recipes(self, recipes: Sequence[Delta]) -> set[bytes]:
         """Report that all chunks need a full upload. See `knows_deltas`."""
         return {recipe.id for recipe in recipes}
-
-
-def _bounded_glob(hidden: str, tail: str = "") -> str:
-    """Return the glob for a path, or for an ancestor's contents if that glob is too long."""
-    while len(f"{path_to_literal_glob(hidden)}/**".encode()) > MAX_GLOB:
-        hidden, tail = hidden.rpartition("/")[0], "/**"
-    return path_to_literal_glob(hidden) + tail
-
-
-def _link_as_empty_file(link: LinkAdded) -> FileAdded:
-    return FileAdded(
-        path=link.path,
-        hash=link.hash,
-        size=0,
-        content_type=None,
-        chunk_hashes=[],
-        etag=link.etag,
-        version=link.version,
-    )
 
 
 add_released_names(__name__)

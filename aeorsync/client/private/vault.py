@@ -16,6 +16,7 @@ from aeorsync.client.calls.downloads import DownloadCalls
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.client.calls.uploads import uncompressed_bytes
 from aeorsync.client.private.roots import store_path as store_path  # noqa: PLC0414
+from aeorsync.core.globs import MAX_GLOB
 from aeorsync.core.hashing import chunk_id, parse_hash, parse_ids
 from aeorsync.core.paths import path_to_literal_glob
 from aeorsync.core.private import layout
@@ -325,6 +326,26 @@ async def list_changes(calls: SyncCalls, globs: Iterable[str]) -> Changes:
         found.symlinks_added.extend(page.changes.symlinks_added)
         found.directories_added.extend(page.changes.directories_added)
     return found
+
+
+def bounded_glob(path: str, tail: str = "") -> str:
+    """Return the glob for a path, or for an ancestor's contents if that glob is too long."""
+    while len(f"{path_to_literal_glob(path)}/**".encode()) > MAX_GLOB:
+        path, tail = path.rpartition("/")[0], "/**"
+    return path_to_literal_glob(path) + tail
+
+
+def link_as_empty_file(link: LinkAdded) -> FileAdded:
+    """Return a symlink on the node as a file without chunks, which fails authentication."""
+    return FileAdded(
+        path=link.path,
+        hash=link.hash,
+        size=0,
+        content_type=None,
+        chunk_hashes=[],
+        etag=link.etag,
+        version=link.version,
+    )
 
 
 def chunk_ids_of(version: FileAdded | Loser) -> list[bytes]:
