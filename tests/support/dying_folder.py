@@ -47,7 +47,7 @@ def main(path: Path, verb: str, last: int, *, saves: bool, swaps: bool) -> None:
     with SafeRoot(path, "0123abcd").open_directory() as folder:
         seen = folder.fingerprint("file")
         assert seen is not None
-        for name in ("rename_new", "exchange", "replace"):
+        for name in ("rename_no_replace", "exchange", "replace"):
             setattr(rename, name, steps.dying(getattr(rename, name)))
         os.unlink = steps.dying(os.unlink)
         steps.count = 1
