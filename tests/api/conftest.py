@@ -100,7 +100,7 @@ class NoHoldings:
 
     has_surplus = False
 
-    async def release(self) -> DroppableFiles:
+    async def find_releasable_files(self) -> DroppableFiles:
         return NO_DROPPABLE_FILES
 
     def complete_trees(self, trees: Sequence[str]) -> list[int]:
