@@ -151,7 +151,7 @@ class NoMember:
     def write_rejection_reason_at(self, _: TreePath) -> str | None:
         return None
 
-    def names(self) -> dict[int, str]:
+    def node_names(self) -> dict[int, str]:
         return {}
 
     def peers(self) -> list[object]:
