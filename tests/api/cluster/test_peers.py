@@ -54,7 +54,7 @@ class FakeMember:
     rejection = NoMember.rejection
     addresses: list[str | None] = field(default_factory=list)
 
-    def names(self) -> dict[int, str]:
+    def node_names(self) -> dict[int, str]:
         return {7: "here"}
 
     def peers(self) -> list[PeerState]:
