@@ -94,7 +94,7 @@ class FakeMember:
         self.asked.append((force_activate, node_id, is_push))
         return TriggerReport(peers_synced=0, peers_failed=0, peers_skipped=0)
 
-    def wake(self, node_id: int, *, repair: bool, address: str | None) -> None:
+    def wake_peer_connection(self, node_id: int, *, repair: bool, address: str | None) -> None:
         self.asked.append(-node_id if repair else node_id)
         self.addresses.append(address)
 
