@@ -59,7 +59,7 @@ class Links:
     def progress(self, node_id: int) -> PeerLag | None:
         return PeerLag(queue_size=4, lag_ms=700) if node_id == 2 else None
 
-    def names(self) -> dict[int, str]:
+    def node_names(self) -> dict[int, str]:
         return {3: "cellar"}
 
 
