@@ -21,6 +21,7 @@ from typing import Annotated, Final, TypeAlias
 import msgspec
 
 from aeorsync.errors import DECODE_ERRORS, BadRequestError
+from aeorsync.moved import add_released_names
 from aeorsync.wire.limits import MIB
 
 MAX_FRAME: Final = 64 * MIB
