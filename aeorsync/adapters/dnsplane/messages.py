@@ -151,3 +151,6 @@ def parse_message(body: bytes) -> ClientMessage | None:
         return _decode(body) if _type_of(body).type in _CLIENT_MESSAGE_TYPES else None
     except DECODE_ERRORS as error:
         raise BadRequestError(f"this is not a message of the cluster port: {error}") from error
+
+
+add_released_names(__name__)
