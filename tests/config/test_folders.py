@@ -48,8 +48,8 @@ def written(folder: Path, text: str) -> Path:
 
 
 def table(**other: str) -> str:
-    told = {"local": '"/a"', "remote": '"http://h"'} | other
-    return "[[sync]]\n" + "".join(f"{key} = {value}\n" for key, value in told.items())
+    fields = {"local": '"/a"', "remote": '"http://h"'} | other
+    return "[[sync]]\n" + "".join(f"{key} = {value}\n" for key, value in fields.items())
 
 
 def test_every_table_is_a_folder(tmp_path: Path) -> None:
