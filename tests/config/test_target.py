@@ -22,10 +22,10 @@ def test_default_target_is_localhost_without_a_key() -> None:
 
 
 def test_flags_win_over_the_environment() -> None:
-    told = {"AEORSYNC_URL": "http://env:1/", "AEORSYNC_KEY": " k\n"}
-    assert resolve_target(None, None, told) == TargetNode("http://env:1", "k")
-    assert resolve_target("https://Flag:2", "f", told) == TargetNode("https://flag:2", "f")
-    assert resolve_target(None, "", told).key is None
+    variables = {"AEORSYNC_URL": "http://env:1/", "AEORSYNC_KEY": " k\n"}
+    assert resolve_target(None, None, variables) == TargetNode("http://env:1", "k")
+    assert resolve_target("https://Flag:2", "f", variables) == TargetNode("https://flag:2", "f")
+    assert resolve_target(None, "", variables).key is None
 
 
 @pytest.mark.parametrize(
@@ -54,8 +54,8 @@ def test_commands_trust_the_same_ca_file_as_nodes() -> None:
     assert resolve_target(None, None, {"AEORSYNC_CLUSTER_CA": ""}).cluster_ca is None
 
 
-def home(tmp_path: Path, **told: str) -> dict[str, str]:
-    return {"XDG_CONFIG_HOME": str(tmp_path), **told}
+def home(tmp_path: Path, **variables: str) -> dict[str, str]:
+    return {"XDG_CONFIG_HOME": str(tmp_path), **variables}
 
 
 def stored(tmp_path: Path, name: str, url: str, key: str | None) -> None:
@@ -72,10 +72,10 @@ def test_the_stored_login_is_the_default_target(tmp_path: Path) -> None:
     assert resolve_target(None, None, home(tmp_path), profile="work") == TargetNode(
         "http://b:2", "k2"
     )
-    told = home(tmp_path, AEORSYNC_URL="http://c:3", AEORSYNC_KEY="k3")
-    assert resolve_target(None, None, told) == TargetNode("http://c:3", "k3")
-    assert resolve_target(None, None, told, profile="work") == TargetNode("http://b:2", "k2")
-    assert resolve_target(None, "f", told, profile="work") == TargetNode("http://b:2", "f")
+    variables = home(tmp_path, AEORSYNC_URL="http://c:3", AEORSYNC_KEY="k3")
+    assert resolve_target(None, None, variables) == TargetNode("http://c:3", "k3")
+    assert resolve_target(None, None, variables, profile="work") == TargetNode("http://b:2", "k2")
+    assert resolve_target(None, "f", variables, profile="work") == TargetNode("http://b:2", "f")
     assert resolve_target("http://b:2", None, home(tmp_path)) == TargetNode("http://b:2", "k2")
 
 
