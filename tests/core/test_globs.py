@@ -209,9 +209,9 @@ def matched(glob: Glob | Globs) -> set[str]:
     return set(filter(glob.matches, PATHS))
 
 
-def drawn(parts: Sequence[str], most: int) -> list[str]:
+def drawn(parts: Sequence[str], max_parts: int) -> list[str]:
     draw = Random(1)
-    return ["".join(draw.choices(parts, k=draw.randint(0, most))) for _ in range(150)]
+    return ["".join(draw.choices(parts, k=draw.randint(0, max_parts))) for _ in range(150)]
 
 
 SIMPLE = [one for one in drawn(["a", "b", "/", "/", "*", "**", "?"], 6) if "***" not in one]
