@@ -37,8 +37,8 @@ ANSWERS = {
 async def test_calls_reuse_the_connection_if_the_response_allows_it(
     answer: bytes, connections: int
 ) -> None:
-    async with serving(server := Server(answer)) as way:
-        assert [await way.call("POST", "/x", b"[]") for _ in range(2)] == [b"{}"] * 2
+    async with serving(server := Server(answer)) as connection:
+        assert [await connection.call("POST", "/x", b"[]") for _ in range(2)] == [b"{}"] * 2
     assert (len(server.seen), server.bodies) == (connections, [b"[]"] * 2)
 
 
@@ -54,9 +54,9 @@ BROKEN = {
 
 @pytest.mark.parametrize("answer", BROKEN.values(), ids=BROKEN)
 async def test_incomplete_response_is_an_error(answer: bytes) -> None:
-    async with serving(Server(answer)) as way:
+    async with serving(Server(answer)) as connection:
         with pytest.raises(UnavailableError):
-            await way.call("POST", "/x", b"{}")
+            await connection.call("POST", "/x", b"{}")
 
 
 class Flood:
@@ -76,9 +76,9 @@ class Flood:
 
 @pytest.mark.parametrize("sign", [b"x", b"\r\n y: z"])
 async def test_endless_response_head_is_cut_off(sign: bytes) -> None:
-    async with serving(flood := Flood(b"X: ", sign * 1000)) as way:
+    async with serving(flood := Flood(b"X: ", sign * 1000)) as connection:
         with pytest.raises(UnavailableError):
-            await way.call("GET", "/")
+            await connection.call("GET", "/")
     assert flood.sent < 64 * MIB
 
 
@@ -89,28 +89,28 @@ async def test_a_slow_reader_gets_backpressure_and_large_pieces(
     field: bytes,
 ) -> None:
     flood = Flood(field + b"\r\n", bytes(MIB))
-    async with serving(flood) as way, way.exchange(ASK) as answer:
-        sizes, before = [len(await anext(answer.pieces))], None
+    async with serving(flood) as connection, connection.exchange(ASK) as response:
+        sizes, before = [len(await anext(response.pieces))], None
         while before != flood.sent:
             before = flood.sent
             assert before < 32 * MIB  # both socket buffers plus the client's buffer
             await asyncio.sleep(0.2)
         while sum(sizes) < before + 8 * MIB:
-            sizes.append(len(await anext(answer.pieces)))
+            sizes.append(len(await anext(response.pieces)))
     assert sum(sizes) / len(sizes) > 40 * KIB
     assert max(sizes) <= http1.MAX_BUFFERED + MIB
 
 
 async def test_no_body_is_awaited_for_a_head_request() -> None:
-    async with serving(Server(HEAD)) as way, way.exchange(Request("HEAD", "/")) as answer:
-        assert [piece async for piece in answer.pieces] == []
-        assert answer.headers["Content-Length"] == str(len(BODY))
+    async with serving(Server(HEAD)) as connection, connection.exchange(Request("HEAD", "/")) as response:
+        assert [piece async for piece in response.pieces] == []
+        assert response.headers["Content-Length"] == str(len(BODY))
 
 
 async def test_line_breaks_in_a_header_are_rejected() -> None:
-    async with serving(Server(OK)) as way:
+    async with serving(Server(OK)) as connection:
         with pytest.raises(UnavailableError):
-            await way.call("GET", "/", content_type="text/plain\r\nX: y")
+            await connection.call("GET", "/", content_type="text/plain\r\nX: y")
 
 
 @pytest.mark.parametrize("size", [1, MIB], ids=["slow", "more than it takes"])
@@ -130,9 +130,9 @@ async def test_streamed_request_body_stops_when_the_server_rejects_it(size: int)
             await asyncio.sleep(0.01 if size == 1 else 0)
 
     numbers = iter(range(200))
-    async with serving(refuse) as way:
+    async with serving(refuse) as connection:
         with pytest.raises(TooLargeError):
-            async with way.exchange(Request("PUT", "/", pieces, may_repeat=False)):
+            async with connection.exchange(Request("PUT", "/", pieces, may_repeat=False)):
                 pass
     assert got == b"3\r\nabc\r\n" * 2
     assert next(numbers, None)
@@ -140,11 +140,11 @@ async def test_streamed_request_body_stops_when_the_server_rejects_it(size: int)
 
 async def test_local_close_does_not_complete_a_response_without_a_length() -> None:
     server = sending(b"HTTP/1.1 200 OK\r\n\r\nhalf")
-    async with serving(server) as way, way.exchange(ASK) as answer:
-        assert await anext(answer.pieces) == b"half"
-        await way.close()
+    async with serving(server) as connection, connection.exchange(ASK) as response:
+        assert await anext(response.pieces) == b"half"
+        await connection.close()
         with pytest.raises(UnavailableError):
-            await anext(answer.pieces)
+            await anext(response.pieces)
 
 
 def test_reset_during_an_upload_raises_one_error_and_logs_nothing(caplog):
@@ -162,11 +162,11 @@ def test_reset_during_an_upload_raises_one_error_and_logs_nothing(caplog):
                 yield b"x"
 
         async def main():
-            way = Connection(f"http://127.0.0.1:{listener.getsockname()[1]}", size=1)
+            connection = Connection(f"http://127.0.0.1:{listener.getsockname()[1]}", size=1)
             with pytest.raises(UnavailableError):
-                async with way.exchange(Request("POST", "/x", body, may_repeat=False)):
+                async with connection.exchange(Request("POST", "/x", body, may_repeat=False)):
                     pass
-            await way.close()
+            await connection.close()
 
         thread = threading.Thread(target=hang_up)
         thread.start()
@@ -216,26 +216,26 @@ def sending(*parts: bytes, pause: float = 0.0) -> Serve:
     return serve
 
 
-async def read(way: Connection) -> list[bytes]:
-    async with way.exchange(ASK) as answer:
-        return [piece async for piece in answer.pieces]
+async def read(connection: Connection) -> list[bytes]:
+    async with connection.exchange(ASK) as response:
+        return [piece async for piece in response.pieces]
 
 
 @pytest.mark.parametrize("cut", [1, 100, MIB - 1, MIB, MIB + 1, len(BODY) - 1, len(BODY)])
 async def test_long_body_and_the_following_response_arrive_intact(cut: int) -> None:
-    async with serving(sending(HEAD + BODY[:cut], BODY[cut:], pause=0.01)) as way:
-        pieces = await read(way)
+    async with serving(sending(HEAD + BODY[:cut], BODY[cut:], pause=0.01)) as connection:
+        pieces = await read(connection)
         assert b"".join(pieces) == BODY
-        assert await way.call("GET", "/y") == b"{}"
+        assert await connection.call("GET", "/y") == b"{}"
 
 
 async def test_slow_body_is_delivered_without_waiting_for_a_full_buffer() -> None:
     parts = [BODY[at : at + 50 * KIB] for at in range(0, 500 * KIB, 50 * KIB)]
     async with (
-        serving(sending(HEAD, *parts, pause=2 * FLUSH_DELAY_S)) as way,
-        way.exchange(ASK) as answer,
+        serving(sending(HEAD, *parts, pause=2 * FLUSH_DELAY_S)) as connection,
+        connection.exchange(ASK) as response,
     ):
-        got = [await anext(answer.pieces) for _ in range(5)]
+        got = [await anext(response.pieces) for _ in range(5)]
         assert b"".join(got) == BODY[: sum(map(len, got))]
         assert sum(map(len, got)) < 500 * KIB
 
@@ -245,31 +245,31 @@ async def test_what_came_before_a_connection_broke_is_kept() -> None:
         await reader.readuntil(b"\r\n\r\n")
         writer.write(HEAD + BODY[: 2 * MIB + 7])
 
-    async def take(way: Connection) -> None:
-        async with way.exchange(ASK) as answer:
-            async for piece in answer.pieces:
+    async def take(connection: Connection) -> None:
+        async with connection.exchange(ASK) as response:
+            async for piece in response.pieces:
                 got.extend(piece)
 
     got = bytearray()
-    async with serving(hang_up) as way:
+    async with serving(hang_up) as connection:
         with pytest.raises(UnavailableError, match="before its response was complete"):
-            await take(way)
+            await take(connection)
     assert got == BODY[: 2 * MIB + 7]
 
 
 async def test_bytes_after_a_long_body_are_not_used_as_the_next_response() -> None:
-    async with serving(sending(HEAD + BODY + OK)) as way:
-        assert b"".join(await read(way)) == BODY
+    async with serving(sending(HEAD + BODY + OK)) as connection:
+        assert b"".join(await read(connection)) == BODY
         await asyncio.sleep(0.05)
         # This uses a new connection, whose first response is the long body again.
-        assert b"".join(await read(way)) == BODY
+        assert b"".join(await read(connection)) == BODY
 
 
 async def test_connection_is_reused_although_the_last_response_was_not_read() -> None:
     head = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % (100 + MIB)
-    async with serving(sending(head + bytes(100), bytes(MIB), pause=0.05)) as way:
-        async with way.exchange(ASK) as answer:
-            await anext(answer.pieces)
+    async with serving(sending(head + bytes(100), bytes(MIB), pause=0.05)) as connection:
+        async with connection.exchange(ASK) as response:
+            await anext(response.pieces)
             await asyncio.sleep(0.2)
         async with asyncio.timeout(5):
-            assert await way.call("GET", "/y") == b"{}"
+            assert await connection.call("GET", "/y") == b"{}"
