@@ -72,7 +72,7 @@ class Kept:
         self.worker = OwnWorker(self.path)
         self.follower = IndexUpdater(self.repository, self.worker, self.clock)  # type: ignore[arg-type]
 
-    def follow(self) -> None:
+    def update_index(self) -> None:
         """Bring the index up to date."""
         while self.follower.step():
             pass
@@ -82,7 +82,7 @@ class Kept:
         """Write files, and bring the index up to date."""
         for path, data in files.items():
             put(self.repository, path, data)
-        self.follow()
+        self.update_index()
 
     def begin_again(self) -> None:
         """Simulate a restart of the follower."""

@@ -30,7 +30,7 @@ def full(kept: Kept) -> Kept:
         "/home/会议.txt": "明天的会议改到下午",
     }.items():
         put(kept.repository, path, text.encode())
-    kept.follow()
+    kept.update_index()
     return kept
 
 
@@ -92,7 +92,7 @@ def test_hidden_files_are_filtered_before_pagination(
         put(kept.repository, f"/hidden/file {number}", f"a file, {number}".encode())
         if number % 10 == 0:
             put(kept.repository, f"/open/file {number}", b"x")
-    kept.follow()
+    kept.update_index()
 
     def allows(key: bytes, _found_in: str) -> bool:
         return key.startswith(b"open\0")

@@ -31,7 +31,7 @@ def test_tree_is_indexed_in_steps_and_then_tracked(
     assert kept.find("meanwhile") == ["/a/0.txt", "/a/00.txt"]
     put(kept.repository, "/a/late.txt", b"late")
     kept.begin_again()
-    kept.follow()
+    kept.update_index()
     assert kept.find("late") == ["/a/late.txt"]
 
 
@@ -44,9 +44,9 @@ def test_feed_change_ahead_of_the_head_is_indexed_with_the_head(
     put(kept.repository, "/c.txt", b"a word")
     with monkeypatch.context() as patch:
         patch.setattr(kept.repository.store, "head", lambda: before)
-        kept.follow()
+        kept.update_index()
         assert kept.find("word") == ["/b.txt"]
-    kept.follow()
+    kept.update_index()
     assert kept.find("word") == ["/b.txt", "/c.txt"]
 
 
@@ -65,11 +65,11 @@ def test_deletions_and_renames_are_followed_without_reading_again(kept: Kept) ->
     kept.take_in({"/a/b.txt": b"some words"})
     kept.worker.calls.clear()
     change(kept, lambda draft: rename(draft, parse("/a"), parse("/c")))
-    kept.follow()
+    kept.update_index()
     assert kept.find("words") == ["/c/b.txt"]
     assert "extract_text" not in kept.worker.calls
     change(kept, lambda draft: delete(draft, parse("/c/b.txt")))
-    kept.follow()
+    kept.update_index()
     assert kept.find("words") == []
     assert kept.find("b", looks="name") == []
     assert kept.follower.counts == Counts(entries=1)
@@ -109,7 +109,7 @@ def test_only_the_conflict_winner_is_indexed(kept: Kept) -> None:
     put(kept.repository, "/a.txt", b"ours")
     put(other, "/a.txt", b"theirs")
     exchange(kept.repository, other)
-    kept.follow()
+    kept.update_index()
     assert kept.find("theirs") == ["/a.txt"]
     assert kept.find("ours") == []
     other.close()
@@ -121,7 +121,7 @@ def test_truncated_feed_triggers_a_tree_comparison(kept: Kept) -> None:
     put(kept.repository, "/4.txt", b"other words")
     kept.repository.store.trim_feed(kept.repository.head.seq)
     kept.worker.calls.clear()
-    kept.follow()
+    kept.update_index()
     assert len(kept.find("text", looks="content")) == 18
     assert kept.find("other") == ["/4.txt"]
     assert kept.worker.calls.count("extract_text") == 1
@@ -137,7 +137,7 @@ def test_an_index_that_had_to_be_replaced_gets_all_files_again(kept: Kept, harm:
         kept.path.unlink()
     elif harm == "damaged":
         kept.path.write_bytes(b"no database" * 1000)
-    kept.follow()
+    kept.update_index()
     assert kept.find("text") == ["/a.txt"]
 
 
@@ -150,15 +150,15 @@ def test_missing_content_is_retried_later_without_side_effects(
     *_, name = [name for _, name, _ in kept.repository.references(version.content)]
     [chunk] = kept.repository.stored_chunks([name])
     kept.repository.store.sweep((), [name], 1 << 60)
-    kept.follow()
+    kept.update_index()
     assert kept.find("text") == []
     assert kept.find("a", looks="name") == ["/a.txt"]
     assert kept.repository.lost_chunks.list_to_fetch(10) == []
     kept.repository.store.put_chunks([chunk])
-    kept.follow()
+    kept.update_index()
     assert kept.find("text") == []
     kept.clock.now += RETRY_DELAY_MS
-    kept.follow()
+    kept.update_index()
     assert kept.find("text") == ["/a.txt"]
     [row] = kept.worker.index._db.execute("SELECT head, rest FROM texts")
     assert len(full_text(*row)) == len(text)  # without the pieces of the first try
@@ -184,7 +184,7 @@ def test_pdfs_are_read_once_their_library_is_there(
     monkeypatch.undo()
     kept.worker.is_lost = True  # restart the indexer process
     kept.begin_again()
-    kept.follow()
+    kept.update_index()
     assert kept.follower.counts.failed == 1  # it was read, and is no PDF
 
 

@@ -105,7 +105,7 @@ async def test_corruption_found_by_a_search_rebuilds_the_index(
     with pytest.raises(UnavailableError, match="damaged"):
         found.read(work)
     kept.worker.is_lost = True
-    kept.follow()
+    kept.update_index()
     assert found.read(work) == ["word"]
 
 
