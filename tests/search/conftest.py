@@ -84,7 +84,7 @@ class Kept:
             put(self.repository, path, data)
         self.update_index()
 
-    def begin_again(self) -> None:
+    def restart_updater(self) -> None:
         """Simulate a restart of the follower."""
         self.follower = IndexUpdater(self.repository, self.worker, self.clock)  # type: ignore[arg-type]
 

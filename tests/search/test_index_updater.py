@@ -30,7 +30,7 @@ def test_tree_is_indexed_in_steps_and_then_tracked(
     assert kept.find("text", looks="content") == [f"/a/{number}.txt" for number in range(1, 10)]
     assert kept.find("meanwhile") == ["/a/0.txt", "/a/00.txt"]
     put(kept.repository, "/a/late.txt", b"late")
-    kept.begin_again()
+    kept.restart_updater()
     kept.update_index()
     assert kept.find("late") == ["/a/late.txt"]
 
@@ -55,7 +55,7 @@ def test_walk_resumes_after_a_restart(kept: Kept, monkeypatch: pytest.MonkeyPatc
     for number in range(10):
         put(kept.repository, f"/{number}.txt", b"x")
     kept.follower.step()
-    kept.begin_again()
+    kept.restart_updater()
     kept.follower.step()
     kept.follower.refresh_counts()
     assert kept.follower.counts.entries == 8
@@ -183,7 +183,7 @@ def test_pdfs_are_read_once_their_library_is_there(
     assert kept.follower.counts == Counts(entries=1, texts=1)
     monkeypatch.undo()
     kept.worker.is_lost = True  # restart the indexer process
-    kept.begin_again()
+    kept.restart_updater()
     kept.update_index()
     assert kept.follower.counts.failed == 1  # it was read, and is no PDF
 
