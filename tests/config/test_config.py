@@ -25,13 +25,13 @@ from aeorsync.core.replication.failure_detector import DetectorSettings
 from aeorsync.errors import StartupError
 
 
-def told(environment: Mapping[str, str] | None = None, /, **flags: str) -> Settings:
+def load_settings(environment: Mapping[str, str] | None = None, /, **flags: str) -> Settings:
     return load(flags, environment or {})
 
 
 def refusal(environment: Mapping[str, str] | None = None, /, **flags: str) -> str:
     with pytest.raises(StartupError) as caught:
-        told(environment, **flags)
+        load_settings(environment, **flags)
     assert caught.value.exit_code == Exit.CONFIG
     return caught.value.message
 
@@ -39,7 +39,7 @@ def refusal(environment: Mapping[str, str] | None = None, /, **flags: str) -> st
 def complaint(**flags: str) -> str | None:
     """Return why the flags are refused; None if they are not."""
     try:
-        told(**flags)
+        load_settings(**flags)
     except StartupError as error:
         return error.message
     return None
@@ -52,7 +52,7 @@ def written(folder: Path, text: str) -> str:
 
 
 def test_unset_settings_have_the_documented_defaults() -> None:
-    assert told() == Settings(
+    assert load_settings() == Settings(
         data=Path("data.aeorsync"),
         auth=AuthMode.SELF,
         identity_file=None,
@@ -76,17 +76,17 @@ def test_unset_settings_have_the_documented_defaults() -> None:
 def test_a_flag_wins_over_the_environment_and_that_over_the_file(tmp_path: Path) -> None:
     file = written(tmp_path, "[server]\nport = 1001\n")
     environment = {"AEORSYNC_CONFIG": file}
-    assert told(environment).port == 1001
-    assert told(environment | {"AEORSYNC_PORT": "1002"}).port == 1002
-    assert told(environment | {"AEORSYNC_PORT": "1002"}, port="1003").port == 1003
-    assert told({"AEORSYNC_CONFIG": "/nowhere"}, config=file).port == 1001
-    assert told({"AEORSYNC_REPLACE_AFTER": "60"}).replace_after == 60
+    assert load_settings(environment).port == 1001
+    assert load_settings(environment | {"AEORSYNC_PORT": "1002"}).port == 1002
+    assert load_settings(environment | {"AEORSYNC_PORT": "1002"}, port="1003").port == 1003
+    assert load_settings({"AEORSYNC_CONFIG": "/nowhere"}, config=file).port == 1001
+    assert load_settings({"AEORSYNC_REPLACE_AFTER": "60"}).replace_after == 60
 
 
 def test_an_empty_variable_is_not_set_and_an_empty_flag_unsets() -> None:
-    assert told({"AEORSYNC_PORT": "", "AEORSYNC_DATA": ""}) == told()
-    assert told({"AEORSYNC_PEERS": "http://a:1"}, peers="").peers == ()
-    assert told({"AEORSYNC_ADVERTISE_URL": "http://a:1"}, advertise_url="").advertise_url is None
+    assert load_settings({"AEORSYNC_PORT": "", "AEORSYNC_DATA": ""}) == load_settings()
+    assert load_settings({"AEORSYNC_PEERS": "http://a:1"}, peers="").peers == ()
+    assert load_settings({"AEORSYNC_ADVERTISE_URL": "http://a:1"}, advertise_url="").advertise_url is None
 
 
 FULL = """
@@ -111,7 +111,7 @@ replace_after_seconds = 3600
 
 
 def test_every_key_of_a_full_file_is_taken(tmp_path: Path) -> None:
-    assert told({"AEORSYNC_JOIN_TOKEN": "secret"}, config=written(tmp_path, FULL)) == Settings(
+    assert load_settings({"AEORSYNC_JOIN_TOKEN": "secret"}, config=written(tmp_path, FULL)) == Settings(
         data=Path("nodeA.aeorsync"),
         auth=AuthMode.DISABLED,
         identity_file=None,
@@ -135,7 +135,7 @@ def test_every_key_of_a_full_file_is_taken(tmp_path: Path) -> None:
 
 def test_peers_may_be_a_comma_separated_string_and_are_deduplicated(tmp_path: Path) -> None:
     file = written(tmp_path, '[cluster]\npeers = "http://b:1, http://a:1,http://b:1/,,"\n')
-    assert told(config=file).peers == ("http://b:1", "http://a:1")
+    assert load_settings(config=file).peers == ("http://b:1", "http://a:1")
 
 
 @pytest.mark.parametrize(
@@ -227,7 +227,7 @@ def test_no_value_raises_anything_but_a_startup_error_that_says_where(
     ],
 )
 def test_auth_modes(text: str, mode: AuthMode, file: Path | None) -> None:
-    settings = told(auth=text, host="127.0.0.1")
+    settings = load_settings(auth=text, host="127.0.0.1")
     assert (settings.auth, settings.identity_file) == (mode, file)
 
 
@@ -271,7 +271,7 @@ def test_the_error_for_an_unknown_auth_mode_lists_the_valid_ones() -> None:
 
 @pytest.mark.parametrize("host", ["localhost", "127.0.0.1", "127.9.9.9", "::1", "[::1]"])
 def test_auth_may_be_disabled_on_loopback_but_not_behind_a_proxy(host: str) -> None:
-    settings = told(auth="disabled", host=host)
+    settings = load_settings(auth="disabled", host=host)
     assert settings.auth is AuthMode.DISABLED
     assert is_loopback(settings.host)
     assert "auth is disabled" in refusal(auth="no", host=host, trusted_proxies="127.0.0.1")
@@ -296,7 +296,7 @@ def test_auth_cannot_be_disabled_on_a_non_loopback_host(host: str) -> None:
 )
 def test_a_number_is_taken_within_its_range_only(name: str, low: int, high: int) -> None:
     for good in (low, high):
-        assert getattr(told(**{name: str(good)}), name) == good
+        assert getattr(load_settings(**{name: str(good)}), name) == good
     for bad in (low - 1, high + 1, "", "abc", "1_0", " 7", "+7", "7.0", "\u0667", "9" * 5000):
         assert f"{low} to {high}" in refusal(**{name: str(bad)})
 
@@ -306,7 +306,7 @@ def test_a_number_is_taken_within_its_range_only(name: str, low: int, high: int)
     [("1s", 1), ("90m", 5400), ("12H", 43_200), (" 30d ", 2_592_000), ("3650d", 315_360_000)],
 )
 def test_a_time_is_a_number_with_a_unit(text: str, seconds: int) -> None:
-    assert told(grave_retention=text).grave_retention == seconds
+    assert load_settings(grave_retention=text).grave_retention == seconds
 
 
 @pytest.mark.parametrize(
@@ -321,9 +321,9 @@ def test_a_time_is_a_number_with_a_unit(text: str, seconds: int) -> None:
     ],
 )
 def test_a_url_has_one_normal_form(text: str, url: str) -> None:
-    assert told(advertise_url=text).advertise_url == url
-    assert told(peers=text).peers == (url,)
-    assert told(join=text, join_token="t").join == url
+    assert load_settings(advertise_url=text).advertise_url == url
+    assert load_settings(peers=text).peers == (url,)
+    assert load_settings(join=text, join_token="t").join == url
 
 
 @pytest.mark.parametrize(
@@ -351,8 +351,8 @@ def test_a_password_in_a_url_is_refused_and_not_repeated(text: str) -> None:
 def test_joining_needs_a_token_which_is_never_shown() -> None:
     assert "AEORSYNC_JOIN_TOKEN" in refusal(join="http://a:1")
     assert "AEORSYNC_JOIN_TOKEN" in refusal(join="http://a:1", join_token="  ")
-    assert told({"AEORSYNC_JOIN_TOKEN": " t\n"}, join="http://a:1").join_token == "t"
-    assert "hunter2" not in repr(told(join="http://a:1", join_token="hunter2"))
+    assert load_settings({"AEORSYNC_JOIN_TOKEN": " t\n"}, join="http://a:1").join_token == "t"
+    assert "hunter2" not in repr(load_settings(join="http://a:1", join_token="hunter2"))
 
 
 @pytest.mark.parametrize(
@@ -368,8 +368,8 @@ def test_secret_can_be_read_from_a_file(tmp_path: Path) -> None:
     joining = {"AEORSYNC_JOIN_TOKEN_FILE": str(file)}
     assert "AEORSYNC_JOIN_TOKEN_FILE" in refusal(joining, join="http://a:1")
     file.write_text("aeor_k_filed\r\n")
-    assert told(joining, join="http://a:1").join_token == "aeor_k_filed"
-    assert told(joining, join="http://a:1", join_token="given").join_token == "given"
+    assert load_settings(joining, join="http://a:1").join_token == "aeor_k_filed"
+    assert load_settings(joining, join="http://a:1", join_token="given").join_token == "given"
     assert resolve_target(None, None, {"AEORSYNC_KEY_FILE": str(file)}).key == "aeor_k_filed"
     assert list(misspelled_variable_warnings(joining)) == []
 
@@ -377,20 +377,20 @@ def test_secret_can_be_read_from_a_file(tmp_path: Path) -> None:
 def test_a_node_joins_with_the_key_of_the_login(tmp_path: Path) -> None:
     home = {"XDG_CONFIG_HOME": str(tmp_path)}
     Profiles.for_current_user(home).save(Profile("default", "http://a:1", "aeor_k_stored"))
-    assert told(home, join="http://a:1/").join_token == "aeor_k_stored"
-    assert told(home, join="http://a:1", join_token="given").join_token == "given"
+    assert load_settings(home, join="http://a:1/").join_token == "aeor_k_stored"
+    assert load_settings(home, join="http://a:1", join_token="given").join_token == "given"
     assert "aeorsync login http://b:1" in refusal(home, join="http://b:1")
 
 
 def test_a_certificate_needs_its_key() -> None:
     assert "--tls-cert and --tls-key" in refusal(tls_cert="a.pem")
     assert "--tls-cert and --tls-key" in refusal(tls_key="a.pem")
-    assert told(tls_cert="a.pem", tls_key="b.pem").tls_key == Path("b.pem")
+    assert load_settings(tls_cert="a.pem", tls_key="b.pem").tls_key == Path("b.pem")
 
 
 def test_a_tilde_is_the_home_folder(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOME", "/home/me")
-    assert told(data="~/x").data == Path("/home/me/x")
+    assert load_settings(data="~/x").data == Path("/home/me/x")
     assert "/home/me/x.toml" in refusal({"AEORSYNC_CONFIG": "~/x.toml"})
     assert "--database" in refusal(data="~nobody-of-that-name/x")
 
@@ -417,29 +417,29 @@ def test_tombstone_retention_is_accepted_under_both_names(tmp_path: Path, name: 
     [setting] = [one for one in SETTINGS if one.name == "grave_retention"]
     assert f"--{name.replace('_', '-')}" in setting.flags
     environment = {f"AEORSYNC_{name.upper()}": "2h"}
-    assert told(environment).grave_retention == 7200
+    assert load_settings(environment).grave_retention == 7200
     assert list(misspelled_variable_warnings(environment)) == []
-    assert told(config=written(tmp_path, f'[storage]\n{name} = "3h"')).grave_retention == 10_800
+    assert load_settings(config=written(tmp_path, f'[storage]\n{name} = "3h"')).grave_retention == 10_800
 
 
 def test_tombstone_retention_takes_precedence_over_its_old_name(tmp_path: Path) -> None:
     environment = {"AEORSYNC_TOMBSTONE_RETENTION": "1h", "AEORSYNC_GRAVE_RETENTION": "2h"}
-    assert told(environment).grave_retention == 3600
+    assert load_settings(environment).grave_retention == 3600
     lines = ['tombstone_retention = "1h"', 'grave_retention = "2h"']
     for ordered in (lines, lines[::-1]):
         file = written(tmp_path, "\n".join(("[storage]", *ordered)))
-        assert told(config=file).grave_retention == 3600
+        assert load_settings(config=file).grave_retention == 3600
 
 
 def test_the_numbers_of_the_failure_detector_come_from_a_variable_or_a_table(
     tmp_path: Path,
 ) -> None:
     file = written(tmp_path, "[cluster.failure_detector]\nphi_threshold = 12\nsuspicion_s = 8\n")
-    assert told(config=file).failure_detector == DetectorSettings(phi_threshold=12, suspicion_s=8)
+    assert load_settings(config=file).failure_detector == DetectorSettings(phi_threshold=12, suspicion_s=8)
     variable = {"AEORSYNC_FAILURE_DETECTOR": "samples=20, heartbeat_s = 2"}
     wanted = DetectorSettings(samples=20, heartbeat_s=2)
-    assert told(variable, config=file).failure_detector == wanted
-    assert told().failure_detector == DetectorSettings()
+    assert load_settings(variable, config=file).failure_detector == wanted
+    assert load_settings().failure_detector == DetectorSettings()
 
 
 @pytest.mark.parametrize(
@@ -465,13 +465,13 @@ def test_debug_variable_enables_debugging() -> None:
 
 def test_cors_origins_are_normalized_and_deduplicated() -> None:
     origins = "https://App.example, http://localhost:3000,https://app.example"
-    settings = told({"AEORSYNC_CORS_ORIGINS": origins})
+    settings = load_settings({"AEORSYNC_CORS_ORIGINS": origins})
     assert settings.cors_origins == ("https://app.example", "http://localhost:3000")
-    assert told(cors_origins="*").cors_origins == ("*",)
+    assert load_settings(cors_origins="*").cors_origins == ("*",)
 
 
 def test_proxies_are_addresses_or_networks() -> None:
-    settings = told(trusted_proxies="127.0.0.1, ::1,10.0.0.0/8, 127.0.0.1/32")
+    settings = load_settings(trusted_proxies="127.0.0.1, ::1,10.0.0.0/8, 127.0.0.1/32")
     assert settings.trusted_proxies == ("127.0.0.1/32", "::1/128", "10.0.0.0/8")
 
 
