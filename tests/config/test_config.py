@@ -29,7 +29,7 @@ def load_settings(environment: Mapping[str, str] | None = None, /, **flags: str)
     return load(flags, environment or {})
 
 
-def refusal(environment: Mapping[str, str] | None = None, /, **flags: str) -> str:
+def load_error(environment: Mapping[str, str] | None = None, /, **flags: str) -> str:
     with pytest.raises(StartupError) as caught:
         load_settings(environment, **flags)
     assert caught.value.exit_code == Exit.CONFIG
@@ -168,7 +168,7 @@ def test_peers_may_be_a_comma_separated_string_and_are_deduplicated(tmp_path: Pa
 def test_invalid_config_file_error_names_the_file_and_the_key(
     tmp_path: Path, text: str, words: list[str]
 ) -> None:
-    message = refusal(config=written(tmp_path, text))
+    message = load_error(config=written(tmp_path, text))
     for word in ["node.toml", *words]:
         assert word in message
 
@@ -179,13 +179,13 @@ def test_config_with_a_bom_and_crlf_is_read(tmp_path: Path) -> None:
     assert load({"config": str(file)}, {}).port == 1001
     assert load({}, {"AEORSYNC_PORT": "1001\r"}).port == 1001
     file.write_bytes("[server]\nhost = 'caf\u00e9'\n".encode("latin-1"))
-    assert f"{file}: line 2 is not UTF-8 text; save the file as UTF-8" in refusal(config=str(file))
+    assert f"{file}: line 2 is not UTF-8 text; save the file as UTF-8" in load_error(config=str(file))
 
 
 def test_a_file_that_cannot_be_read_is_refused(tmp_path: Path) -> None:
-    assert "No such file" in refusal(config=str(tmp_path / "missing.toml"))
-    assert "cannot read" in refusal(config=str(tmp_path))
-    assert "--config" in refusal(config="a\0b")
+    assert "No such file" in load_error(config=str(tmp_path / "missing.toml"))
+    assert "cannot read" in load_error(config=str(tmp_path))
+    assert "--config" in load_error(config="a\0b")
 
 
 @examples(max_examples=25)
@@ -258,12 +258,12 @@ def test_an_invalid_value_is_rejected_with_its_flag(name: str) -> None:
     flag = next(setting.flag for setting in SETTINGS if setting.name == name)
     reason, texts = NOT_MEANT[name]
     for text in texts:
-        message = refusal(**{"host": "127.0.0.1", name: text})
+        message = load_error(**{"host": "127.0.0.1", name: text})
         assert (message.startswith(flag), reason in message, message.isprintable()) == (True,) * 3
 
 
 def test_the_error_for_an_unknown_auth_mode_lists_the_valid_ones() -> None:
-    message = refusal({"AEORSYNC_AUTH": "nope"})
+    message = load_error({"AEORSYNC_AUTH": "nope"})
     assert message.startswith("AEORSYNC_AUTH: 'nope'")
     for word in ["self", "./", "disabled", "false", "null", "no", "0", "file://"]:
         assert word in message
@@ -274,7 +274,7 @@ def test_auth_may_be_disabled_on_loopback_but_not_behind_a_proxy(host: str) -> N
     settings = load_settings(auth="disabled", host=host)
     assert settings.auth is AuthMode.DISABLED
     assert is_loopback(settings.host)
-    assert "auth is disabled" in refusal(auth="no", host=host, trusted_proxies="127.0.0.1")
+    assert "auth is disabled" in load_error(auth="no", host=host, trusted_proxies="127.0.0.1")
 
 
 @pytest.mark.parametrize(
@@ -282,7 +282,7 @@ def test_auth_may_be_disabled_on_loopback_but_not_behind_a_proxy(host: str) -> N
     ["0.0.0.0", "::", "10.0.0.1", "example.org", "127.1", "localhost.example", "128.0.0.1"],  # noqa: S104  # refused
 )
 def test_auth_cannot_be_disabled_on_a_non_loopback_host(host: str) -> None:
-    assert "auth is disabled" in refusal(auth="no", host=host)
+    assert "auth is disabled" in load_error(auth="no", host=host)
 
 
 @pytest.mark.parametrize(
@@ -298,7 +298,7 @@ def test_a_number_is_taken_within_its_range_only(name: str, low: int, high: int)
     for good in (low, high):
         assert getattr(load_settings(**{name: str(good)}), name) == good
     for bad in (low - 1, high + 1, "", "abc", "1_0", " 7", "+7", "7.0", "\u0667", "9" * 5000):
-        assert f"{low} to {high}" in refusal(**{name: str(bad)})
+        assert f"{low} to {high}" in load_error(**{name: str(bad)})
 
 
 @pytest.mark.parametrize(
@@ -336,21 +336,21 @@ def test_a_url_has_one_normal_form(text: str, url: str) -> None:
 )
 def test_invalid_node_url_is_rejected(text: str) -> None:
     for name in ("advertise_url", "peers", "join"):
-        assert f"--{name.replace('_', '-')}" in refusal(**{name: text})
+        assert f"--{name.replace('_', '-')}" in load_error(**{name: text})
 
 
 @pytest.mark.parametrize(
     "text", ["http://me:hunter2@a", "ftp://me:hunter2@a", "http://me:hunter2@a:x"]
 )
 def test_a_password_in_a_url_is_refused_and_not_repeated(text: str) -> None:
-    message = refusal(peers=text)
+    message = load_error(peers=text)
     assert "password" in message
     assert "hunter2" not in message
 
 
 def test_joining_needs_a_token_which_is_never_shown() -> None:
-    assert "AEORSYNC_JOIN_TOKEN" in refusal(join="http://a:1")
-    assert "AEORSYNC_JOIN_TOKEN" in refusal(join="http://a:1", join_token="  ")
+    assert "AEORSYNC_JOIN_TOKEN" in load_error(join="http://a:1")
+    assert "AEORSYNC_JOIN_TOKEN" in load_error(join="http://a:1", join_token="  ")
     assert load_settings({"AEORSYNC_JOIN_TOKEN": " t\n"}, join="http://a:1").join_token == "t"
     assert "hunter2" not in repr(load_settings(join="http://a:1", join_token="hunter2"))
 
@@ -360,13 +360,13 @@ def test_joining_needs_a_token_which_is_never_shown() -> None:
     ["cluster.token = 4711", "cluster.admin_token = ['4711']", "storage.postgres.pw = 4711"],
 )
 def test_a_secret_of_the_wrong_type_is_not_repeated(tmp_path: Path, text: str) -> None:
-    assert refusal(config=written(tmp_path, text)).endswith("must be a string")
+    assert load_error(config=written(tmp_path, text)).endswith("must be a string")
 
 
 def test_secret_can_be_read_from_a_file(tmp_path: Path) -> None:
     file = tmp_path / "secret"
     joining = {"AEORSYNC_JOIN_TOKEN_FILE": str(file)}
-    assert "AEORSYNC_JOIN_TOKEN_FILE" in refusal(joining, join="http://a:1")
+    assert "AEORSYNC_JOIN_TOKEN_FILE" in load_error(joining, join="http://a:1")
     file.write_text("aeor_k_filed\r\n")
     assert load_settings(joining, join="http://a:1").join_token == "aeor_k_filed"
     assert load_settings(joining, join="http://a:1", join_token="given").join_token == "given"
@@ -379,20 +379,20 @@ def test_a_node_joins_with_the_key_of_the_login(tmp_path: Path) -> None:
     Profiles.for_current_user(home).save(Profile("default", "http://a:1", "aeor_k_stored"))
     assert load_settings(home, join="http://a:1/").join_token == "aeor_k_stored"
     assert load_settings(home, join="http://a:1", join_token="given").join_token == "given"
-    assert "aeorsync login http://b:1" in refusal(home, join="http://b:1")
+    assert "aeorsync login http://b:1" in load_error(home, join="http://b:1")
 
 
 def test_a_certificate_needs_its_key() -> None:
-    assert "--tls-cert and --tls-key" in refusal(tls_cert="a.pem")
-    assert "--tls-cert and --tls-key" in refusal(tls_key="a.pem")
+    assert "--tls-cert and --tls-key" in load_error(tls_cert="a.pem")
+    assert "--tls-cert and --tls-key" in load_error(tls_key="a.pem")
     assert load_settings(tls_cert="a.pem", tls_key="b.pem").tls_key == Path("b.pem")
 
 
 def test_a_tilde_is_the_home_folder(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOME", "/home/me")
     assert load_settings(data="~/x").data == Path("/home/me/x")
-    assert "/home/me/x.toml" in refusal({"AEORSYNC_CONFIG": "~/x.toml"})
-    assert "--database" in refusal(data="~nobody-of-that-name/x")
+    assert "/home/me/x.toml" in load_error({"AEORSYNC_CONFIG": "~/x.toml"})
+    assert "--database" in load_error(data="~nobody-of-that-name/x")
 
 
 def test_every_setting_but_the_file_itself_is_a_field() -> None:
@@ -452,7 +452,7 @@ def test_the_numbers_of_the_failure_detector_come_from_a_variable_or_a_table(
     ],
 )
 def test_invalid_failure_detector_setting_is_rejected_by_name(text: str, reason: str) -> None:
-    message = refusal({"AEORSYNC_FAILURE_DETECTOR": text})
+    message = load_error({"AEORSYNC_FAILURE_DETECTOR": text})
     assert message.startswith("AEORSYNC_FAILURE_DETECTOR")
     assert reason in message
 
