@@ -36,7 +36,7 @@ def load_error(environment: Mapping[str, str] | None = None, /, **flags: str) ->
     return caught.value.message
 
 
-def complaint(**flags: str) -> str | None:
+def load_error_or_none(**flags: str) -> str | None:
     """Return why the flags are refused; None if they are not."""
     try:
         load_settings(**flags)
@@ -195,7 +195,7 @@ def test_no_file_raises_anything_but_a_startup_error(
 ) -> None:
     file = tmp_path_factory.getbasetemp() / "garbage.toml"
     file.write_bytes(text.encode("utf-8", "surrogatepass"))
-    complaint(config=str(file))
+    load_error_or_none(config=str(file))
 
 
 @given(
@@ -205,7 +205,7 @@ def test_no_value_raises_anything_but_a_startup_error_that_says_where(
     name: str, text: str
 ) -> None:
     setting = next(s for s in SETTINGS if s.name == name)
-    message = complaint(host="127.0.0.1", **{name: text})
+    message = load_error_or_none(host="127.0.0.1", **{name: text})
     # Settings that depend on another setting or name a file may fail for other reasons.
     if message is not None and name not in {"config", "join", "tls_cert", "tls_key"}:
         assert message.startswith(setting.flag)
