@@ -45,7 +45,7 @@ def load_error_or_none(**flags: str) -> str | None:
     return None
 
 
-def written(folder: Path, text: str) -> str:
+def write_config(folder: Path, text: str) -> str:
     file = folder / "node.toml"
     file.write_text(text)
     return str(file)
@@ -74,7 +74,7 @@ def test_unset_settings_have_the_documented_defaults() -> None:
 
 
 def test_a_flag_wins_over_the_environment_and_that_over_the_file(tmp_path: Path) -> None:
-    file = written(tmp_path, "[server]\nport = 1001\n")
+    file = write_config(tmp_path, "[server]\nport = 1001\n")
     environment = {"AEORSYNC_CONFIG": file}
     assert load_settings(environment).port == 1001
     assert load_settings(environment | {"AEORSYNC_PORT": "1002"}).port == 1002
@@ -111,7 +111,7 @@ replace_after_seconds = 3600
 
 
 def test_every_key_of_a_full_file_is_taken(tmp_path: Path) -> None:
-    assert load_settings({"AEORSYNC_JOIN_TOKEN": "secret"}, config=written(tmp_path, FULL)) == Settings(
+    assert load_settings({"AEORSYNC_JOIN_TOKEN": "secret"}, config=write_config(tmp_path, FULL)) == Settings(
         data=Path("nodeA.aeorsync"),
         auth=AuthMode.DISABLED,
         identity_file=None,
@@ -134,7 +134,7 @@ def test_every_key_of_a_full_file_is_taken(tmp_path: Path) -> None:
 
 
 def test_peers_may_be_a_comma_separated_string_and_are_deduplicated(tmp_path: Path) -> None:
-    file = written(tmp_path, '[cluster]\npeers = "http://b:1, http://a:1,http://b:1/,,"\n')
+    file = write_config(tmp_path, '[cluster]\npeers = "http://b:1, http://a:1,http://b:1/,,"\n')
     assert load_settings(config=file).peers == ("http://b:1", "http://a:1")
 
 
@@ -168,7 +168,7 @@ def test_peers_may_be_a_comma_separated_string_and_are_deduplicated(tmp_path: Pa
 def test_invalid_config_file_error_names_the_file_and_the_key(
     tmp_path: Path, text: str, words: list[str]
 ) -> None:
-    message = load_error(config=written(tmp_path, text))
+    message = load_error(config=write_config(tmp_path, text))
     for word in ["node.toml", *words]:
         assert word in message
 
@@ -360,7 +360,7 @@ def test_joining_needs_a_token_which_is_never_shown() -> None:
     ["cluster.token = 4711", "cluster.admin_token = ['4711']", "storage.postgres.pw = 4711"],
 )
 def test_a_secret_of_the_wrong_type_is_not_repeated(tmp_path: Path, text: str) -> None:
-    assert load_error(config=written(tmp_path, text)).endswith("must be a string")
+    assert load_error(config=write_config(tmp_path, text)).endswith("must be a string")
 
 
 def test_secret_can_be_read_from_a_file(tmp_path: Path) -> None:
@@ -419,7 +419,7 @@ def test_tombstone_retention_is_accepted_under_both_names(tmp_path: Path, name: 
     environment = {f"AEORSYNC_{name.upper()}": "2h"}
     assert load_settings(environment).grave_retention == 7200
     assert list(misspelled_variable_warnings(environment)) == []
-    assert load_settings(config=written(tmp_path, f'[storage]\n{name} = "3h"')).grave_retention == 10_800
+    assert load_settings(config=write_config(tmp_path, f'[storage]\n{name} = "3h"')).grave_retention == 10_800
 
 
 def test_tombstone_retention_takes_precedence_over_its_old_name(tmp_path: Path) -> None:
@@ -427,14 +427,14 @@ def test_tombstone_retention_takes_precedence_over_its_old_name(tmp_path: Path) 
     assert load_settings(environment).grave_retention == 3600
     lines = ['tombstone_retention = "1h"', 'grave_retention = "2h"']
     for ordered in (lines, lines[::-1]):
-        file = written(tmp_path, "\n".join(("[storage]", *ordered)))
+        file = write_config(tmp_path, "\n".join(("[storage]", *ordered)))
         assert load_settings(config=file).grave_retention == 3600
 
 
 def test_the_numbers_of_the_failure_detector_come_from_a_variable_or_a_table(
     tmp_path: Path,
 ) -> None:
-    file = written(tmp_path, "[cluster.failure_detector]\nphi_threshold = 12\nsuspicion_s = 8\n")
+    file = write_config(tmp_path, "[cluster.failure_detector]\nphi_threshold = 12\nsuspicion_s = 8\n")
     assert load_settings(config=file).failure_detector == DetectorSettings(phi_threshold=12, suspicion_s=8)
     variable = {"AEORSYNC_FAILURE_DETECTOR": "samples=20, heartbeat_s = 2"}
     wanted = DetectorSettings(samples=20, heartbeat_s=2)
