@@ -231,7 +231,7 @@ def test_auth_modes(text: str, mode: AuthMode, file: Path | None) -> None:
     assert (settings.auth, settings.identity_file) == (mode, file)
 
 
-NOT_MEANT = {
+INVALID_VALUES = {
     "auth": ("not", ["", "selff", "true", "1", "off", "file://", "file:/x", "/x"]),
     "host": (
         "address",
@@ -253,10 +253,10 @@ NOT_MEANT = {
 """For each setting, the expected error text and some invalid values."""
 
 
-@pytest.mark.parametrize("name", NOT_MEANT)
+@pytest.mark.parametrize("name", INVALID_VALUES)
 def test_an_invalid_value_is_rejected_with_its_flag(name: str) -> None:
     flag = next(setting.flag for setting in SETTINGS if setting.name == name)
-    reason, texts = NOT_MEANT[name]
+    reason, texts = INVALID_VALUES[name]
     for text in texts:
         message = load_error(**{"host": "127.0.0.1", name: text})
         assert (message.startswith(flag), reason in message, message.isprintable()) == (True,) * 3
