@@ -41,7 +41,7 @@ delete_remote = false
 """
 
 
-def written(folder: Path, text: str) -> Path:
+def write_config(folder: Path, text: str) -> Path:
     file = folder / "aeorsync.toml"
     file.write_text(text)
     return file
@@ -53,7 +53,7 @@ def table(**other: str) -> str:
 
 
 def test_every_table_is_a_folder(tmp_path: Path) -> None:
-    first, second = load(written(tmp_path, TWO))
+    first, second = load(write_config(tmp_path, TWO))
     assert first == SyncFolder(
         local=Path("/home/ada/docs"),
         remote=RemoteLocation("http://files.example:6830", TreePath("/docs")),
@@ -72,8 +72,8 @@ def test_every_table_is_a_folder(tmp_path: Path) -> None:
 
 
 def test_node_settings_and_synced_folders_share_one_config_file(tmp_path: Path) -> None:
-    assert load_settings({"config": str(written(tmp_path, TWO))}, {}).port == 6831
-    assert load(written(tmp_path, "[server]\nport = 1\n")) == ()
+    assert load_settings({"config": str(write_config(tmp_path, TWO))}, {}).port == 6831
+    assert load(write_config(tmp_path, "[server]\nport = 1\n")) == ()
 
 
 @pytest.mark.parametrize(
@@ -108,7 +108,7 @@ def test_invalid_folder_config_error_names_the_setting(
     tmp_path: Path, text: str, words: str
 ) -> None:
     with pytest.raises(StartupError) as caught:
-        load(written(tmp_path, text))
+        load(write_config(tmp_path, text))
     assert caught.value.exit_code == Exit.CONFIG
     assert words in caught.value.message
 
@@ -175,7 +175,7 @@ def test_updating_a_handwritten_entry_changes_only_address_and_profile(
         f"{table()}\n[[ sync ]]  # mine\n  remote = 'http://nas:1/b'  # at home\nNEW"
         f"  local = '~/b'\n  exclude = [\n    '[ab]',\n  ]\n{old}[server]\nport = 1\n"
     )
-    file = written(tmp_path, text.replace("NEW", "").replace("\n", end))
+    file = write_config(tmp_path, text.replace("NEW", "").replace("\n", end))
     moved = listed(file, str(Path("~/b").expanduser()), "https://nas:2/b", profile="new")
     assert (moved, moved.exclude) == (load(file)[1], ("[ab]",))
     text = text.replace("'http://nas:1/b'", '"https://nas:2/b"').replace("'old'", '"new"')
@@ -186,7 +186,7 @@ def test_uneditable_entry_is_kept_and_the_error_shows_what_to_write(
     tmp_path: Path,
 ) -> None:
     text = "sync = [{local = '/a', remote = 'http://nas:1/a'}]\n"
-    file = written(tmp_path, text)
+    file = write_config(tmp_path, text)
     with pytest.raises(StartupError, match='remote = "https://nas:2/a"'):
         listed(file, "/a", "https://nas:2/a")
     with pytest.raises(StartupError, match='local = "/b"'):
@@ -196,20 +196,20 @@ def test_uneditable_entry_is_kept_and_the_error_shows_what_to_write(
 
 @pytest.mark.parametrize("name", ["仕事\u3000メモ", "my\xa0notes", "\U0001f469\u200d\U0001f52c"])
 def test_folder_name_may_contain_unicode_spaces_and_joiners(tmp_path: Path, name: str) -> None:
-    file = written(tmp_path, table(exclude=f'["{name}"]'))
+    file = write_config(tmp_path, table(exclude=f'["{name}"]'))
     one = listed(file, f"/{name}", f"http://nas:1/{name}")
     assert load(file)[1] == one
 
 
 @pytest.mark.parametrize("name", ["a\tb", "caf\udce9"], ids=ascii)
 def test_no_folder_is_added_that_would_make_the_file_unreadable(tmp_path: Path, name: str) -> None:
-    file = written(tmp_path, table())
+    file = write_config(tmp_path, table())
     with pytest.raises(StartupError, match="is not the name of a file or folder"):
         listed(file, f"/{name}/notes", "http://nas:1/notes")
     assert file.read_text() == table()
 
 
 def test_config_file_keeps_its_crlf_line_endings(tmp_path: Path) -> None:
-    file = written(tmp_path, table().replace("\n", "\r\n"))
+    file = write_config(tmp_path, table().replace("\n", "\r\n"))
     listed(file, "/b", "http://nas:1/b")
     assert file.read_bytes().count(b"\n") == file.read_bytes().count(b"\r\n")
