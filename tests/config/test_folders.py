@@ -47,7 +47,7 @@ def write_config(folder: Path, text: str) -> Path:
     return file
 
 
-def table(**other: str) -> str:
+def sync_table(**other: str) -> str:
     fields = {"local": '"/a"', "remote": '"http://h"'} | other
     return "[[sync]]\n" + "".join(f"{key} = {value}\n" for key, value in fields.items())
 
@@ -81,26 +81,26 @@ def test_node_settings_and_synced_folders_share_one_config_file(tmp_path: Path) 
     [
         ("[[sync]]\nlocal = '/a'\n", "sync 1: remote is missing"),
         ("[[sync]]\nremote = 'http://h'\n", "sync 1: local is missing"),
-        (table(locl='"/b"'), "sync 1: there is no setting 'locl'; did you mean 'local'?"),
-        (table(direction='"up"'), "sync 1.direction: 'up' is not a direction"),
-        (table(direction="1"), "sync 1.direction: must be a string, not 1"),
-        (table(include='"*.txt"'), "sync 1.include: must be a list of strings"),
-        (table(exclude="[1]"), "sync 1.exclude: must be a list of strings"),
-        (table(exclude='[""]'), "sync 1.exclude: '' is not a pattern"),
-        (table(max_delete='"101%"'), "sync 1.max_delete: '101%' is neither a number"),
-        (table(max_delete="true"), "sync 1.max_delete: must be a whole number or a string"),
-        (table(max_delete="-1"), "sync 1.max_delete: '-1' is neither a number"),
-        (table(delete_local='"no"'), "sync 1.delete_local: must be true or false"),
-        (table(local='"docs"'), "sync 1.local: 'docs' must be an absolute path"),
-        (table(remote='"ftp://h/x"'), "sync 1.remote"),
-        (table(remote='"http://h/a/../b"'), "sync 1.remote"),
-        (table(remote='"http://h/a%FF"'), "has a path that is not UTF-8"),
-        (table(remote='"docs"'), "is not a URL like http://host:6830/path"),
+        (sync_table(locl='"/b"'), "sync 1: there is no setting 'locl'; did you mean 'local'?"),
+        (sync_table(direction='"up"'), "sync 1.direction: 'up' is not a direction"),
+        (sync_table(direction="1"), "sync 1.direction: must be a string, not 1"),
+        (sync_table(include='"*.txt"'), "sync 1.include: must be a list of strings"),
+        (sync_table(exclude="[1]"), "sync 1.exclude: must be a list of strings"),
+        (sync_table(exclude='[""]'), "sync 1.exclude: '' is not a pattern"),
+        (sync_table(max_delete='"101%"'), "sync 1.max_delete: '101%' is neither a number"),
+        (sync_table(max_delete="true"), "sync 1.max_delete: must be a whole number or a string"),
+        (sync_table(max_delete="-1"), "sync 1.max_delete: '-1' is neither a number"),
+        (sync_table(delete_local='"no"'), "sync 1.delete_local: must be true or false"),
+        (sync_table(local='"docs"'), "sync 1.local: 'docs' must be an absolute path"),
+        (sync_table(remote='"ftp://h/x"'), "sync 1.remote"),
+        (sync_table(remote='"http://h/a/../b"'), "sync 1.remote"),
+        (sync_table(remote='"http://h/a%FF"'), "has a path that is not UTF-8"),
+        (sync_table(remote='"docs"'), "is not a URL like http://host:6830/path"),
         ("sync = 1\n", "must be written as tables"),
         ("snyc = 1\n", "there is no setting 'snyc'; did you mean 'sync'?"),
-        (table() + table(local='"/a/b"'), "sync 1 and 2 overlap: /a and /a/b"),
-        (table(local='"/a/b"') + table(), "overlap"),
-        (table() + table(), "overlap"),
+        (sync_table() + sync_table(local='"/a/b"'), "sync 1 and 2 overlap: /a and /a/b"),
+        (sync_table(local='"/a/b"') + sync_table(), "overlap"),
+        (sync_table() + sync_table(), "overlap"),
         ("[[sync]\n", "not TOML"),
     ],
 )
@@ -172,7 +172,7 @@ def test_updating_a_handwritten_entry_changes_only_address_and_profile(
     tmp_path: Path, old: str, new: str, end: str
 ) -> None:
     text = (
-        f"{table()}\n[[ sync ]]  # mine\n  remote = 'http://nas:1/b'  # at home\nNEW"
+        f"{sync_table()}\n[[ sync ]]  # mine\n  remote = 'http://nas:1/b'  # at home\nNEW"
         f"  local = '~/b'\n  exclude = [\n    '[ab]',\n  ]\n{old}[server]\nport = 1\n"
     )
     file = write_config(tmp_path, text.replace("NEW", "").replace("\n", end))
@@ -196,20 +196,20 @@ def test_uneditable_entry_is_kept_and_the_error_shows_what_to_write(
 
 @pytest.mark.parametrize("name", ["仕事\u3000メモ", "my\xa0notes", "\U0001f469\u200d\U0001f52c"])
 def test_folder_name_may_contain_unicode_spaces_and_joiners(tmp_path: Path, name: str) -> None:
-    file = write_config(tmp_path, table(exclude=f'["{name}"]'))
+    file = write_config(tmp_path, sync_table(exclude=f'["{name}"]'))
     one = listed(file, f"/{name}", f"http://nas:1/{name}")
     assert load(file)[1] == one
 
 
 @pytest.mark.parametrize("name", ["a\tb", "caf\udce9"], ids=ascii)
 def test_no_folder_is_added_that_would_make_the_file_unreadable(tmp_path: Path, name: str) -> None:
-    file = write_config(tmp_path, table())
+    file = write_config(tmp_path, sync_table())
     with pytest.raises(StartupError, match="is not the name of a file or folder"):
         listed(file, f"/{name}/notes", "http://nas:1/notes")
-    assert file.read_text() == table()
+    assert file.read_text() == sync_table()
 
 
 def test_config_file_keeps_its_crlf_line_endings(tmp_path: Path) -> None:
-    file = write_config(tmp_path, table().replace("\n", "\r\n"))
+    file = write_config(tmp_path, sync_table().replace("\n", "\r\n"))
     listed(file, "/b", "http://nas:1/b")
     assert file.read_bytes().count(b"\n") == file.read_bytes().count(b"\r\n")
