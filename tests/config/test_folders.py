@@ -134,7 +134,7 @@ def test_config_path_comes_from_the_flag_the_variable_or_the_user_default(tmp_pa
     assert find_config_file(None, {}) == Path("~/.config/aeorsync/aeorsync.toml").expanduser()
 
 
-def listed(file: Path, local: str, url: str, **changes: Any) -> SyncFolder:
+def add_folder(file: Path, local: str, url: str, **changes: Any) -> SyncFolder:
     """Add a folder to the config file and return it."""
     folder = SyncFolder(Path(local), parse_remote(RawValue(url, "x")), **changes)
     return add(file, folder)
@@ -142,25 +142,25 @@ def listed(file: Path, local: str, url: str, **changes: Any) -> SyncFolder:
 
 def test_adding_a_folder_preserves_the_rest_of_the_file(tmp_path: Path) -> None:
     file = tmp_path / "new/aeorsync.toml"
-    one = listed(file, '/home/a"b/ä notes', "http://nas:1/my%20notes/50%25 ", profile="default")
+    one = add_folder(file, '/home/a"b/ä notes', "http://nas:1/my%20notes/50%25 ", profile="default")
     assert load(file) == (one,)
     file.write_text("# mine\n[server]\nport = 1\n" + file.read_text().rstrip())
-    two = listed(file, "/home/photos", "http://nas:1/", direction=Direction.PULL)
+    two = add_folder(file, "/home/photos", "http://nas:1/", direction=Direction.PULL)
     assert load(file) == (one, two)
     assert file.read_text().startswith("# mine\n[server]\nport = 1\n")
     before = file.read_text()
-    assert listed(file, "/home/photos", "http://nas:1/", profile="other") == two
+    assert add_folder(file, "/home/photos", "http://nas:1/", profile="other") == two
     assert file.read_text() == before
 
 
 def test_a_folder_whose_server_moved_gets_the_new_address(tmp_path: Path) -> None:
     file = tmp_path / "aeorsync.toml"
-    listed(file, "/a", "http://nas:1/a", profile="default")
-    other = listed(file, "/b", "http://nas:1/b")
-    moved = listed(file, "/a", "https://nas:2/a", profile="default")
+    add_folder(file, "/a", "http://nas:1/a", profile="default")
+    other = add_folder(file, "/b", "http://nas:1/b")
+    moved = add_folder(file, "/a", "https://nas:2/a", profile="default")
     assert load(file) == (moved, other)
     with pytest.raises(StartupError, match="overlap"):
-        listed(file, "/a/in", "http://nas:1/c")
+        add_folder(file, "/a/in", "http://nas:1/c")
     with pytest.raises(StartupError, match="overlap"):
         require_no_overlap(file, Path("/"))
     require_no_overlap(file, Path("/a"))
@@ -176,7 +176,7 @@ def test_updating_a_handwritten_entry_changes_only_address_and_profile(
         f"  local = '~/b'\n  exclude = [\n    '[ab]',\n  ]\n{old}[server]\nport = 1\n"
     )
     file = write_config(tmp_path, text.replace("NEW", "").replace("\n", end))
-    moved = listed(file, str(Path("~/b").expanduser()), "https://nas:2/b", profile="new")
+    moved = add_folder(file, str(Path("~/b").expanduser()), "https://nas:2/b", profile="new")
     assert (moved, moved.exclude) == (load(file)[1], ("[ab]",))
     text = text.replace("'http://nas:1/b'", '"https://nas:2/b"').replace("'old'", '"new"')
     assert file.read_bytes().decode() == text.replace("NEW", new).replace("\n", end)
@@ -188,16 +188,16 @@ def test_uneditable_entry_is_kept_and_the_error_shows_what_to_write(
     text = "sync = [{local = '/a', remote = 'http://nas:1/a'}]\n"
     file = write_config(tmp_path, text)
     with pytest.raises(StartupError, match='remote = "https://nas:2/a"'):
-        listed(file, "/a", "https://nas:2/a")
+        add_folder(file, "/a", "https://nas:2/a")
     with pytest.raises(StartupError, match='local = "/b"'):
-        listed(file, "/b", "https://nas:2/b")
+        add_folder(file, "/b", "https://nas:2/b")
     assert file.read_text() == text
 
 
 @pytest.mark.parametrize("name", ["仕事\u3000メモ", "my\xa0notes", "\U0001f469\u200d\U0001f52c"])
 def test_folder_name_may_contain_unicode_spaces_and_joiners(tmp_path: Path, name: str) -> None:
     file = write_config(tmp_path, sync_table(exclude=f'["{name}"]'))
-    one = listed(file, f"/{name}", f"http://nas:1/{name}")
+    one = add_folder(file, f"/{name}", f"http://nas:1/{name}")
     assert load(file)[1] == one
 
 
@@ -205,11 +205,11 @@ def test_folder_name_may_contain_unicode_spaces_and_joiners(tmp_path: Path, name
 def test_no_folder_is_added_that_would_make_the_file_unreadable(tmp_path: Path, name: str) -> None:
     file = write_config(tmp_path, sync_table())
     with pytest.raises(StartupError, match="is not the name of a file or folder"):
-        listed(file, f"/{name}/notes", "http://nas:1/notes")
+        add_folder(file, f"/{name}/notes", "http://nas:1/notes")
     assert file.read_text() == sync_table()
 
 
 def test_config_file_keeps_its_crlf_line_endings(tmp_path: Path) -> None:
     file = write_config(tmp_path, sync_table().replace("\n", "\r\n"))
-    listed(file, "/b", "http://nas:1/b")
+    add_folder(file, "/b", "http://nas:1/b")
     assert file.read_bytes().count(b"\n") == file.read_bytes().count(b"\r\n")
