@@ -54,51 +54,51 @@ def test_commands_trust_the_same_ca_file_as_nodes() -> None:
     assert resolve_target(None, None, {"AEORSYNC_CLUSTER_CA": ""}).cluster_ca is None
 
 
-def home(tmp_path: Path, **variables: str) -> dict[str, str]:
+def home_environment(tmp_path: Path, **variables: str) -> dict[str, str]:
     return {"XDG_CONFIG_HOME": str(tmp_path), **variables}
 
 
 def stored(tmp_path: Path, name: str, url: str, key: str | None) -> None:
-    Profiles.for_current_user(home(tmp_path)).save(Profile(name, url, key))
+    Profiles.for_current_user(home_environment(tmp_path)).save(Profile(name, url, key))
 
 
 def test_the_stored_login_is_the_default_target(tmp_path: Path) -> None:
     stored(tmp_path, "default", "http://a:1", "k1")
     stored(tmp_path, "work", "http://b:2", "k2")
-    assert resolve_target(None, None, home(tmp_path)) == TargetNode("http://a:1", "k1")
-    assert resolve_target(None, None, home(tmp_path, AEORSYNC_PROFILE="work")) == TargetNode(
+    assert resolve_target(None, None, home_environment(tmp_path)) == TargetNode("http://a:1", "k1")
+    assert resolve_target(None, None, home_environment(tmp_path, AEORSYNC_PROFILE="work")) == TargetNode(
         "http://b:2", "k2"
     )
-    assert resolve_target(None, None, home(tmp_path), profile="work") == TargetNode(
+    assert resolve_target(None, None, home_environment(tmp_path), profile="work") == TargetNode(
         "http://b:2", "k2"
     )
-    variables = home(tmp_path, AEORSYNC_URL="http://c:3", AEORSYNC_KEY="k3")
+    variables = home_environment(tmp_path, AEORSYNC_URL="http://c:3", AEORSYNC_KEY="k3")
     assert resolve_target(None, None, variables) == TargetNode("http://c:3", "k3")
     assert resolve_target(None, None, variables, profile="work") == TargetNode("http://b:2", "k2")
     assert resolve_target(None, "f", variables, profile="work") == TargetNode("http://b:2", "f")
-    assert resolve_target("http://b:2", None, home(tmp_path)) == TargetNode("http://b:2", "k2")
+    assert resolve_target("http://b:2", None, home_environment(tmp_path)) == TargetNode("http://b:2", "k2")
 
 
 def test_a_stored_key_goes_to_no_other_server(tmp_path: Path) -> None:
     stored(tmp_path, "default", "http://a:1", "k1")
-    assert resolve_target("http://evil:1", None, home(tmp_path)).key is None
-    assert resolve_target(None, None, home(tmp_path, AEORSYNC_URL="http://evil:1")).key is None
+    assert resolve_target("http://evil:1", None, home_environment(tmp_path)).key is None
+    assert resolve_target(None, None, home_environment(tmp_path, AEORSYNC_URL="http://evil:1")).key is None
     with pytest.raises(StartupError, match="is for http://a:1"):
-        resolve_target("http://evil:1", None, home(tmp_path), profile="default")
+        resolve_target("http://evil:1", None, home_environment(tmp_path), profile="default")
 
 
 def test_unknown_profile_error_lists_the_known_profiles(
     tmp_path: Path,
 ) -> None:
     with pytest.raises(StartupError, match="aeorsync login"):
-        resolve_target(None, None, home(tmp_path), profile="work")
+        resolve_target(None, None, home_environment(tmp_path), profile="work")
     stored(tmp_path, "home", "http://a:1", "k1")
     with pytest.raises(StartupError, match=r"AEORSYNC_PROFILE: .* known are home"):
-        resolve_target(None, None, home(tmp_path, AEORSYNC_PROFILE="work"))
+        resolve_target(None, None, home_environment(tmp_path, AEORSYNC_PROFILE="work"))
 
 
 def test_only_their_owner_can_read_stored_keys(tmp_path: Path) -> None:
-    profiles = Profiles.for_current_user(home(tmp_path / "new"))
+    profiles = Profiles.for_current_user(home_environment(tmp_path / "new"))
     file = profiles.save(Profile("default", "http://a:1", "secret", Path("ca.pem")))
     assert file.stat().st_mode & 0o777 == 0o600
     assert file.parent.stat().st_mode & 0o077 == 0
@@ -116,7 +116,7 @@ def test_a_malformed_profiles_file_is_rejected_without_quoting_it(tmp_path: Path
     file = tmp_path / "aeorsync" / "profiles.json"
     file.write_text('{"profiles": {"default": {"url": 7, "key": "secret"')
     with pytest.raises(StartupError, match=r"line 1 .*; fix it") as refusal:
-        resolve_target(None, None, home(tmp_path))
+        resolve_target(None, None, home_environment(tmp_path))
     assert "secret" not in str(refusal.value)
 
 
@@ -124,14 +124,14 @@ def test_removed_key_is_also_removed_from_a_symlinked_profiles_file(tmp_path: Pa
     stored(tmp_path, "default", "http://a:1", "secret")
     link = tmp_path / "aeorsync/profiles.json"
     link.symlink_to(link.rename(tmp_path / "dotfile"))
-    Profiles.for_current_user(home(tmp_path)).remove("default")
+    Profiles.for_current_user(home_environment(tmp_path)).remove("default")
     assert "secret" not in (tmp_path / "dotfile").read_text()
 
 
 def test_profiles_are_removed_individually_and_names_are_validated(tmp_path: Path) -> None:
     stored(tmp_path, "a", "http://a:1", "k")
     stored(tmp_path, "b", "http://b:1", None)
-    profiles = Profiles.for_current_user(home(tmp_path))
+    profiles = Profiles.for_current_user(home_environment(tmp_path))
     assert profiles.remove("a")
     assert not profiles.remove("a")
     assert [one.name for one in profiles.all()] == ["b"]
