@@ -58,13 +58,13 @@ def home_environment(tmp_path: Path, **variables: str) -> dict[str, str]:
     return {"XDG_CONFIG_HOME": str(tmp_path), **variables}
 
 
-def stored(tmp_path: Path, name: str, url: str, key: str | None) -> None:
+def store_profile(tmp_path: Path, name: str, url: str, key: str | None) -> None:
     Profiles.for_current_user(home_environment(tmp_path)).save(Profile(name, url, key))
 
 
 def test_the_stored_login_is_the_default_target(tmp_path: Path) -> None:
-    stored(tmp_path, "default", "http://a:1", "k1")
-    stored(tmp_path, "work", "http://b:2", "k2")
+    store_profile(tmp_path, "default", "http://a:1", "k1")
+    store_profile(tmp_path, "work", "http://b:2", "k2")
     assert resolve_target(None, None, home_environment(tmp_path)) == TargetNode("http://a:1", "k1")
     assert resolve_target(None, None, home_environment(tmp_path, AEORSYNC_PROFILE="work")) == TargetNode(
         "http://b:2", "k2"
@@ -80,7 +80,7 @@ def test_the_stored_login_is_the_default_target(tmp_path: Path) -> None:
 
 
 def test_a_stored_key_goes_to_no_other_server(tmp_path: Path) -> None:
-    stored(tmp_path, "default", "http://a:1", "k1")
+    store_profile(tmp_path, "default", "http://a:1", "k1")
     assert resolve_target("http://evil:1", None, home_environment(tmp_path)).key is None
     assert resolve_target(None, None, home_environment(tmp_path, AEORSYNC_URL="http://evil:1")).key is None
     with pytest.raises(StartupError, match="is for http://a:1"):
@@ -92,7 +92,7 @@ def test_unknown_profile_error_lists_the_known_profiles(
 ) -> None:
     with pytest.raises(StartupError, match="aeorsync login"):
         resolve_target(None, None, home_environment(tmp_path), profile="work")
-    stored(tmp_path, "home", "http://a:1", "k1")
+    store_profile(tmp_path, "home", "http://a:1", "k1")
     with pytest.raises(StartupError, match=r"AEORSYNC_PROFILE: .* known are home"):
         resolve_target(None, None, home_environment(tmp_path, AEORSYNC_PROFILE="work"))
 
@@ -112,7 +112,7 @@ def test_only_their_owner_can_read_stored_keys(tmp_path: Path) -> None:
 
 
 def test_a_malformed_profiles_file_is_rejected_without_quoting_it(tmp_path: Path) -> None:
-    stored(tmp_path, "default", "http://a:1", "k")
+    store_profile(tmp_path, "default", "http://a:1", "k")
     file = tmp_path / "aeorsync" / "profiles.json"
     file.write_text('{"profiles": {"default": {"url": 7, "key": "secret"')
     with pytest.raises(StartupError, match=r"line 1 .*; fix it") as refusal:
@@ -121,7 +121,7 @@ def test_a_malformed_profiles_file_is_rejected_without_quoting_it(tmp_path: Path
 
 
 def test_removed_key_is_also_removed_from_a_symlinked_profiles_file(tmp_path: Path) -> None:
-    stored(tmp_path, "default", "http://a:1", "secret")
+    store_profile(tmp_path, "default", "http://a:1", "secret")
     link = tmp_path / "aeorsync/profiles.json"
     link.symlink_to(link.rename(tmp_path / "dotfile"))
     Profiles.for_current_user(home_environment(tmp_path)).remove("default")
@@ -129,8 +129,8 @@ def test_removed_key_is_also_removed_from_a_symlinked_profiles_file(tmp_path: Pa
 
 
 def test_profiles_are_removed_individually_and_names_are_validated(tmp_path: Path) -> None:
-    stored(tmp_path, "a", "http://a:1", "k")
-    stored(tmp_path, "b", "http://b:1", None)
+    store_profile(tmp_path, "a", "http://a:1", "k")
+    store_profile(tmp_path, "b", "http://b:1", None)
     profiles = Profiles.for_current_user(home_environment(tmp_path))
     assert profiles.remove("a")
     assert not profiles.remove("a")
