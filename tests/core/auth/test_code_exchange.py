@@ -11,7 +11,7 @@ from aeorsync.errors import BadRequestError
 CODE = InvitationCode(7, "river-lamp")
 
 
-def exchanged(ours: InvitationCode, theirs: InvitationCode) -> tuple[SharedSecret, SharedSecret]:
+def run_exchange(ours: InvitationCode, theirs: InvitationCode) -> tuple[SharedSecret, SharedSecret]:
     host = KeyExchange(ours, is_host=True, random=os.urandom)
     guest = KeyExchange(theirs, is_host=False, random=os.urandom)
     messages = guest.message, host.message
@@ -19,7 +19,7 @@ def exchanged(ours: InvitationCode, theirs: InvitationCode) -> tuple[SharedSecre
 
 
 def test_with_the_same_code_each_side_decrypts_only_the_other_sides_messages() -> None:
-    host, guest = exchanged(CODE, CODE)
+    host, guest = run_exchange(CODE, CODE)
     assert host.decrypt(guest.encrypt(b"to the node")) == b"to the node"
     assert guest.decrypt(host.encrypt(b"to the laptop")) == b"to the laptop"
     assert host.decrypt(host.encrypt(b"sent back")) is None
@@ -30,7 +30,7 @@ def test_with_the_same_code_each_side_decrypts_only_the_other_sides_messages() -
     "other", [InvitationCode(7, "river-lake"), InvitationCode(8, "river-lamp")]
 )
 def test_decryption_fails_with_a_different_code(other: InvitationCode) -> None:
-    host, guest = exchanged(CODE, other)
+    host, guest = run_exchange(CODE, other)
     assert host.decrypt(guest.encrypt(b"x")) is None
     assert guest.decrypt(host.encrypt(b"x")) is None
 
