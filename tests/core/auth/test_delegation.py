@@ -28,7 +28,7 @@ def rules(draw: Random, least: int = 0) -> tuple[KeyRule, ...]:
     )
 
 
-def opened(record: KeyRecord, granted: tuple[tuple[KeyRule, ...], ...] = ()) -> set[object]:
+def allowed_operations(record: KeyRecord, granted: tuple[tuple[KeyRule, ...], ...] = ()) -> set[object]:
     """All that a key may do, in a small world."""
     access = access_of(record, granted)
     entered = {(path, "enter") for path in PATHS if access.may_list(path)}
@@ -47,7 +47,7 @@ def test_delegated_keys_never_gain_access_when_their_user_changes(user: UUID, se
             )
             child = delegation.inherit_parent_limits(wanted, maker)
             for granted in [()] if user == ROOT else [(rules(draw, 1),), ((),)]:
-                assert opened(child, granted) <= opened(maker, granted)
+                assert allowed_operations(child, granted) <= allowed_operations(maker, granted)
             assert not maker.is_limited or child.expires_at <= maker.expires_at
             assert child.made_by == maker.key_id
             maker = child
@@ -59,7 +59,7 @@ def test_limited_root_key_cannot_delegate_more_access_to_a_user(seed: int) -> No
     for _ in range(20):
         maker = key(1, rules=rules(draw, 1))
         child = delegation.inherit_parent_limits(key(2, user_id=ADA, rules=rules(draw)), maker)
-        assert opened(child, (rules(draw),)) <= opened(maker)
+        assert allowed_operations(child, (rules(draw),)) <= allowed_operations(maker)
 
 
 @SEEDS
@@ -78,7 +78,7 @@ def test_merged_key_record_allows_no_more_than_either_version(seed: int) -> None
         joined = merge_records(records)
         assert joined.is_revoked == any(record.is_revoked for record in records)
         assert all(joined.expires_at <= record.expires_at for record in records)
-        assert opened(joined) <= set.intersection(*map(opened, records))
+        assert allowed_operations(joined) <= set.intersection(*map(allowed_operations, records))
 
 
 def key(number: int, **changes: object) -> KeyRecord:
@@ -94,7 +94,7 @@ def test_a_user_without_anything_cannot_grant_it_to_themselves() -> None:
         key(2, user_id=ADA, rules=everything), key(1, user_id=ADA)
     )
     assert access_of(child).is_nobody
-    assert opened(child, (everything,))
+    assert allowed_operations(child, (everything,))
     grandchild = delegation.inherit_parent_limits(key(3, user_id=ADA, rules=everything), child)
     assert access_of(grandchild).is_nobody
 
