@@ -22,7 +22,7 @@ FLAGS = ["--------", "-r--l---", "crudl---", "c-------", "---d----", "crudlify"]
 SEEDS = pytest.mark.parametrize("seed", range(3))
 
 
-def rules(draw: Random, least: int = 0) -> tuple[KeyRule, ...]:
+def random_rules(draw: Random, least: int = 0) -> tuple[KeyRule, ...]:
     return tuple(
         KeyRule(draw.choice(GLOBS), draw.choice(FLAGS)) for _ in range(draw.randint(least, 3))
     )
@@ -40,13 +40,13 @@ def allowed_operations(record: KeyRecord, granted: tuple[tuple[KeyRule, ...], ..
 def test_delegated_keys_never_gain_access_when_their_user_changes(user: UUID, seed: int) -> None:
     draw = Random(seed)
     for _ in range(12):
-        maker = key(1, user_id=user, rules=rules(draw))
+        maker = key(1, user_id=user, rules=random_rules(draw))
         for number in range(2, 5):
             wanted = key(
-                number, user_id=user, rules=rules(draw), expires_at=draw.randint(1, 20_000)
+                number, user_id=user, rules=random_rules(draw), expires_at=draw.randint(1, 20_000)
             )
             child = delegation.inherit_parent_limits(wanted, maker)
-            for granted in [()] if user == ROOT else [(rules(draw, 1),), ((),)]:
+            for granted in [()] if user == ROOT else [(random_rules(draw, 1),), ((),)]:
                 assert allowed_operations(child, granted) <= allowed_operations(maker, granted)
             assert not maker.is_limited or child.expires_at <= maker.expires_at
             assert child.made_by == maker.key_id
@@ -57,9 +57,9 @@ def test_delegated_keys_never_gain_access_when_their_user_changes(user: UUID, se
 def test_limited_root_key_cannot_delegate_more_access_to_a_user(seed: int) -> None:
     draw = Random(seed)
     for _ in range(20):
-        maker = key(1, rules=rules(draw, 1))
-        child = delegation.inherit_parent_limits(key(2, user_id=ADA, rules=rules(draw)), maker)
-        assert allowed_operations(child, (rules(draw),)) <= allowed_operations(maker)
+        maker = key(1, rules=random_rules(draw, 1))
+        child = delegation.inherit_parent_limits(key(2, user_id=ADA, rules=random_rules(draw)), maker)
+        assert allowed_operations(child, (random_rules(draw),)) <= allowed_operations(maker)
 
 
 @SEEDS
@@ -69,7 +69,7 @@ def test_merged_key_record_allows_no_more_than_either_version(seed: int) -> None
         records = [
             key(
                 1,
-                rules=rules(draw),
+                rules=random_rules(draw),
                 expires_at=draw.randint(1, 99),
                 is_revoked=draw.random() < 0.3,
             )
