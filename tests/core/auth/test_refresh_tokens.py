@@ -23,7 +23,7 @@ def token(n: int) -> RefreshToken:
     )
 
 
-def chain_of(*numbers: int, at: int = NOW) -> LoginSession:
+def session_with_tokens(*numbers: int, at: int = NOW) -> LoginSession:
     """Build a session that issued the tokens with these numbers in sequence."""
     chain = refresh_tokens.begin_session(token(numbers[0]), KEY, at, at + YEAR)
     for old, new in itertools.pairwise(numbers):
@@ -49,20 +49,20 @@ def test_malformed_token_gets_the_same_error_as_any_invalid_token(text: str) -> 
 
 
 def test_session_record_round_trips_and_contains_no_token() -> None:
-    body = chain_of(1, 2).to_json()
-    assert LoginSession.from_json(body) == chain_of(1, 2)
+    body = session_with_tokens(1, 2).to_json()
+    assert LoginSession.from_json(body) == session_with_tokens(1, 2)
     assert not any(token(n).text[-32:] in body.decode() for n in (1, 2))
 
 
-REVOKED = replace(chain_of(1, 2), is_revoked=True)
+REVOKED = replace(session_with_tokens(1, 2), is_revoked=True)
 STATUSES = {
-    "the one given last": (chain_of(1, 2), 2, YEAR // 100, GOOD),
-    "the one before, for a minute": (chain_of(1, 2), 1, 60_000, GOOD),
-    "the one before, later": (chain_of(1, 2), 1, 60_001, REUSED),
-    "the one before, once the next was used": (chain_of(1, 2, 3), 1, 0, REUSED),
-    "any other of the chain": (chain_of(1), 9, 0, REUSED),
-    "unused for nearly 30 days": (chain_of(1), 1, LIFETIME_MS - 1, GOOD),
-    "unused for 30 days": (chain_of(1), 1, LIFETIME_MS, OVER),
+    "the one given last": (session_with_tokens(1, 2), 2, YEAR // 100, GOOD),
+    "the one before, for a minute": (session_with_tokens(1, 2), 1, 60_000, GOOD),
+    "the one before, later": (session_with_tokens(1, 2), 1, 60_001, REUSED),
+    "the one before, once the next was used": (session_with_tokens(1, 2, 3), 1, 0, REUSED),
+    "any other of the chain": (session_with_tokens(1), 9, 0, REUSED),
+    "unused for nearly 30 days": (session_with_tokens(1), 1, LIFETIME_MS - 1, GOOD),
+    "unused for 30 days": (session_with_tokens(1), 1, LIFETIME_MS, OVER),
     "its key has ended": (refresh_tokens.begin_session(token(1), KEY, NOW, NOW + 5), 1, 5, OVER),
     **{f"token {n} of a revoked chain": (REVOKED, n, 0, OVER) for n in (1, 2, 3)},
 }
@@ -76,7 +76,7 @@ def test_refresh_token_is_valid_only_once(
 
 
 def test_repeated_rotation_with_the_same_successor_changes_nothing() -> None:
-    chain = chain_of(1, 2)
+    chain = session_with_tokens(1, 2)
     assert refresh_tokens.rotate(chain, token(1), token(2), NOW + 59_000, NOW + YEAR) == chain
 
 
@@ -93,7 +93,7 @@ def test_successor_token_depends_on_the_cluster_secret() -> None:
 
 def test_rotation_with_a_new_secret_marks_the_earlier_successor_as_reused() -> None:
     later = NOW + 59_000
-    chain = refresh_tokens.rotate(chain_of(1, 2), token(1), token(3), later, NOW + YEAR)
+    chain = refresh_tokens.rotate(session_with_tokens(1, 2), token(1), token(3), later, NOW + YEAR)
     assert token_status(chain, token(2), NOW) is REUSED
     # Reusing the previous token does not extend its grace period.
     assert token_status(chain, token(1), NOW + 60_000) is GOOD
@@ -103,7 +103,7 @@ def test_rotation_with_a_new_secret_marks_the_earlier_successor_as_reused() -> N
 
 def test_concurrent_refresh_on_two_nodes_yields_the_same_valid_token() -> None:
     here, there = (
-        refresh_tokens.rotate(chain_of(1), token(1), token(2), NOW + late, NOW + YEAR)
+        refresh_tokens.rotate(session_with_tokens(1), token(1), token(2), NOW + late, NOW + YEAR)
         for late in (0, 9)
     )
     assert here != there
@@ -115,7 +115,7 @@ def test_concurrent_refresh_on_two_nodes_yields_the_same_valid_token() -> None:
 
 
 def test_diverged_token_chains_on_two_nodes_revoke_the_session() -> None:
-    here, there = chain_of(1, 2, 3), chain_of(1, 2)
+    here, there = session_with_tokens(1, 2, 3), session_with_tokens(1, 2)
     assert join_records([here, there]).is_revoked
     assert join_records([there, here]).is_revoked
     revoked = replace(there, is_revoked=True)
