@@ -12,7 +12,7 @@ def chunks(names: str, size: int = 10) -> list[Reference]:
     return [(name.encode(), size) for name in names]
 
 
-def named(old: str, new: str) -> dict[str, str]:
+def replaced_letters(old: str, new: str) -> dict[str, str]:
     """What the letters of a new file replaced."""
     found = find_replaced_chunks(chunks(old), chunks(new), {name.encode() for name in new})
     return {name.decode(): b"".join(bases).decode() for name, bases in found.items()}
@@ -34,7 +34,7 @@ REPLACED = {
 def test_delta_base_is_the_old_chunk_at_the_same_position(
     old: str, new: str, found: dict[str, str]
 ) -> None:
-    assert named(old, new) == found
+    assert replaced_letters(old, new) == found
 
 
 def test_chunk_that_overlaps_two_old_chunks_has_both_as_bases() -> None:
@@ -49,7 +49,7 @@ def test_bases_are_returned_only_for_wanted_chunks() -> None:
 
 @given(st.text("abcdefgh", max_size=30), st.text("abcdefghXYZW", max_size=30))
 def test_bases_are_few_old_chunks_that_are_not_in_use(old: str, new: str) -> None:
-    for name, bases in named(old, new).items():
+    for name, bases in replaced_letters(old, new).items():
         assert name not in old
         assert 1 <= len(bases) <= MAX_BASES
         assert set(bases) <= set(old) - set(new)
