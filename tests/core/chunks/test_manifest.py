@@ -25,7 +25,7 @@ Pairs = list[tuple[bytes, int]]
     "count", [0, 1, MAX_INLINE_REFS, MAX_INLINE_REFS + 1, 129, 700, 3000, 9000]
 )
 def test_the_list_reads_back_exactly_and_a_range_names_the_chunks_that_hold_it(count: int) -> None:
-    content, shelf = build(pairs := some(count, seed=count))
+    content, shelf = build(pairs := random_references(count, seed=count))
     assert (content.depth == 0) == (shelf == {}) == (count <= MAX_INLINE_REFS)
     assert (content.depth <= MAX_DEPTH, len(content.refs) <= MAX_INLINE_REFS * 40) == (True, True)
     assert set(manifest_piece_ids(content, shelf.__getitem__)) == set(shelf)
@@ -41,15 +41,15 @@ def test_the_list_reads_back_exactly_and_a_range_names_the_chunks_that_hold_it(c
 
 
 def test_the_format_is_frozen() -> None:
-    content, shelf = build(some(3000, least=1))
+    content, shelf = build(random_references(3000, least=1))
     assert (content.depth, len(shelf)) == (2, 98)
     frozen = "2de4ba3ef051b0d6879b313249f6a04bd57719068c7ef5b3cd4d9b2cb3e8cbba"
     assert chunk_id(content.refs).hex() == frozen
 
 
 def test_a_changed_chunk_changes_few_pieces() -> None:
-    pairs = some(8000)
-    assert len(build(some(2, seed=99) + pairs[1:])[1].keys() - build(pairs)[1].keys()) <= 4
+    pairs = random_references(8000)
+    assert len(build(random_references(2, seed=99) + pairs[1:])[1].keys() - build(pairs)[1].keys()) <= 4
 
 
 def build(pairs: Pairs) -> tuple[Content, dict[bytes, bytes]]:
@@ -61,7 +61,7 @@ def build(pairs: Pairs) -> tuple[Content, dict[bytes, bytes]]:
     return Content(b"h" * 32, sum(size for _, size in pairs), depth, refs), shelf
 
 
-def some(count: int, seed: int = 0, least: int = MIN_AVERAGE_CHUNK) -> Pairs:
+def random_references(count: int, seed: int = 0, least: int = MIN_AVERAGE_CHUNK) -> Pairs:
     source = random.Random(seed)
     return [(source.randbytes(32), source.randint(least, least + 999)) for _ in range(count)]
 
@@ -79,7 +79,7 @@ def test_a_torn_piece_is_refused(body: bytes) -> None:
 
 
 def test_a_piece_of_another_size_is_refused() -> None:
-    content, shelf = build(some(200))
+    content, shelf = build(random_references(200))
     name = content.refs[:32]
     shelf[name] = shelf[name][:-40]
     with pytest.raises(CorruptError):
@@ -124,6 +124,6 @@ def test_a_file_cut_finer_than_any_is_read_no_further_than_the_rule_allows() -> 
 
 
 def test_a_file_as_finely_cut_as_the_rule_allows_is_read() -> None:
-    pairs = some(MAX_EXTRA_CHUNKS, least=1) + [(bytes(32), MIN_AVERAGE_CHUNK)] * 1000
+    pairs = random_references(MAX_EXTRA_CHUNKS, least=1) + [(bytes(32), MIN_AVERAGE_CHUNK)] * 1000
     content, shelf = build(pairs)
     assert sum(1 for _ in data_references(content, shelf.__getitem__)) == len(pairs)
