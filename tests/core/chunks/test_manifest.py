@@ -96,7 +96,7 @@ def test_a_reference_that_covers_nothing_is_refused(sizes: tuple[int, ...]) -> N
         list(data_references(content, lambda _: b""))
 
 
-def bomb(depth: int) -> tuple[Content, dict[bytes, bytes]]:
+def manifest_bomb(depth: int) -> tuple[Content, dict[bytes, bytes]]:
     """A few pieces, each of which names the next 128 times."""
     shelf: dict[bytes, bytes] = {}
     name, size = chunk_id(b"x"), 1
@@ -108,7 +108,7 @@ def bomb(depth: int) -> tuple[Content, dict[bytes, bytes]]:
 
 
 def test_a_file_cut_finer_than_any_is_read_no_further_than_the_rule_allows() -> None:
-    content, shelf = bomb(4)
+    content, shelf = manifest_bomb(4)
     found: list[tuple[int, bytes, int]] = []
     with pytest.raises(CorruptError, match="more chunks"):
         found.extend(data_references(content, shelf.__getitem__))
