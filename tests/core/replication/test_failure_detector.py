@@ -16,7 +16,7 @@ SETTINGS = DetectorSettings()
 LOOK_S = 1.0
 
 
-def live(
+def simulate_heartbeats(
     detector: FailureDetector,
     random: Random,
     *,
@@ -47,7 +47,7 @@ def test_a_node_that_falls_silent_is_suspected_in_time_and_has_failed_10_s_later
     known_s: int,
 ) -> None:
     detector = FailureDetector(SETTINGS, 0)
-    last = live(detector, Random(1), until=known_s)
+    last = simulate_heartbeats(detector, Random(1), until=known_s)
     at = suspected_at(detector, last)
     assert 3 < at - last <= 5.01
     assert detector.evaluate(at + 9.9) is Availability.SUSPECTED
@@ -65,8 +65,8 @@ def test_heartbeat_jitter_of_300_ms_never_causes_suspicion(
 ) -> None:
     for seed in range(6):
         detector, random = FailureDetector(SETTINGS, 0), Random(seed)
-        live(detector, random, until=regular_s)
-        live(detector, random, now=regular_s, until=regular_s + 600, jitter_s=0.3)
+        simulate_heartbeats(detector, random, until=regular_s)
+        simulate_heartbeats(detector, random, now=regular_s, until=regular_s + 600, jitter_s=0.3)
 
 
 def test_early_heartbeats_do_not_shorten_the_expected_interval() -> None:
@@ -105,7 +105,7 @@ def test_node_without_any_heartbeat_is_suspected_and_then_failed() -> None:
 
 def test_local_pause_does_not_count_as_silence() -> None:
     detector = FailureDetector(SETTINGS, 0)
-    last = live(detector, Random(1), until=60)
+    last = simulate_heartbeats(detector, Random(1), until=60)
     detector.discount_pause(100, last + 101)
     assert detector.evaluate(last + 101) is Availability.ACTIVE
     # Whoever is silent after that is suspected all the same.
