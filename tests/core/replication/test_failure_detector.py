@@ -13,7 +13,7 @@ from aeorsync.core.replication.failure_detector import (
 )
 
 SETTINGS = DetectorSettings()
-LOOK_S = 1.0
+CHECK_INTERVAL_S = 1.0
 
 
 def simulate_heartbeats(
@@ -30,7 +30,7 @@ def simulate_heartbeats(
         heard = beat + random.uniform(-jitter_s, jitter_s)
         while look < heard:
             assert look < 2 or detector.evaluate(look) is Availability.ACTIVE
-            look += LOOK_S
+            look += CHECK_INTERVAL_S
         detector.record_heartbeat(heard, 1)
         last = heard
     return last
