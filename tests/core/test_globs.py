@@ -209,12 +209,12 @@ def matched(glob: Glob | Globs) -> set[str]:
     return set(filter(glob.matches, PATHS))
 
 
-def drawn(parts: Sequence[str], max_parts: int) -> list[str]:
+def random_globs(parts: Sequence[str], max_parts: int) -> list[str]:
     draw = Random(1)
     return ["".join(draw.choices(parts, k=draw.randint(0, max_parts))) for _ in range(150)]
 
 
-SIMPLE = [one for one in drawn(["a", "b", "/", "/", "*", "**", "?"], 6) if "***" not in one]
+SIMPLE = [one for one in random_globs(["a", "b", "/", "/", "*", "**", "?"], 6) if "***" not in one]
 
 
 def test_matching_agrees_with_the_reference_matcher() -> None:
@@ -245,6 +245,6 @@ def test_braces_are_their_alternatives() -> None:
 
 
 def test_any_text_is_a_glob_or_refused() -> None:
-    for text in drawn("ab/*?[]{},!^-\\é\0\ud800", 9):
+    for text in random_globs("ab/*?[]{},!^-\\é\0\ud800", 9):
         with suppress(BadRequestError):
             assert Glob.parse(text).matches("/a") is not Glob.parse(f"!{text}").matches("/a"), text
