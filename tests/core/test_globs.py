@@ -205,7 +205,7 @@ def test_error_names_the_glob_that_matches_nothing() -> None:
 PATHS = ["".join(path) for size in range(5) for path in product("ab/", repeat=size)]
 
 
-def matched(glob: Glob | Globs) -> set[str]:
+def matching_paths(glob: Glob | Globs) -> set[str]:
     return set(filter(glob.matches, PATHS))
 
 
@@ -219,7 +219,7 @@ SIMPLE = [one for one in random_globs(["a", "b", "/", "/", "*", "**", "?"], 6) i
 
 def test_matching_agrees_with_the_reference_matcher() -> None:
     for glob in SIMPLE:
-        assert matched(Glob.parse(glob)) == {path for path in PATHS if _reference(glob, path)}, (
+        assert matching_paths(Glob.parse(glob)) == {path for path in PATHS if _reference(glob, path)}, (
             glob
         )
 
@@ -227,7 +227,7 @@ def test_matching_agrees_with_the_reference_matcher() -> None:
 def test_a_set_matches_when_any_of_it_does() -> None:
     for at in range(0, 60, 3):
         some = SIMPLE[at : at + at % 4] + [f"!{SIMPLE[at + 4]}"] * (at % 2)
-        assert matched(Globs.parse(some)) == set().union(*map(matched, map(Glob.parse, some))), (
+        assert matching_paths(Globs.parse(some)) == set().union(*map(matching_paths, map(Glob.parse, some))), (
             some
         )
 
@@ -241,7 +241,7 @@ def test_braces_are_their_alternatives() -> None:
         if head.endswith("*") or tail.startswith("*"):
             continue  # stars that only meet once the braces are gone stay apart
         glob, first, second = (head + part + tail for part in (f"{{{one},{other}}}", one, other))
-        assert matched(Glob.parse(glob)) == matched(Globs.parse([first, second])), glob
+        assert matching_paths(Glob.parse(glob)) == matching_paths(Globs.parse([first, second])), glob
 
 
 def test_any_text_is_a_glob_or_refused() -> None:
