@@ -101,22 +101,22 @@ def test_a_set_has_only_so_many_globs_and_alternatives(glob: str, most: int, pat
         Globs.parse([glob] * (most + 1))
 
 
-def _reference(glob: str, path: str, before: str = "/") -> bool:
+def _reference_match(glob: str, path: str, before: str = "/") -> bool:
     """Match by trying everything: no braces, no classes, `before` is what came before."""
     if glob in {"", "**"}:
         return bool(glob) or not path
     if glob.startswith("**"):
         if glob[2] == "/" and before == "/":
             cuts = [0, *(at + 1 for at, char in enumerate(path) if char == "/")]
-            return any(_reference(glob[3:], path[at:]) for at in cuts)
-        return _reference("*" + glob[2:], path, "*")
+            return any(_reference_match(glob[3:], path[at:]) for at in cuts)
+        return _reference_match("*" + glob[2:], path, "*")
     if glob[0] == "*":
-        return _reference(glob[1:], path, "*") or (
-            path[:1] not in {"", "/"} and _reference(glob, path[1:], before)
+        return _reference_match(glob[1:], path, "*") or (
+            path[:1] not in {"", "/"} and _reference_match(glob, path[1:], before)
         )
     if not path or (path[0] != glob[0] and (glob[0] != "?" or path[0] == "/")):
         return False
-    return _reference(glob[1:], path[1:], glob[0])
+    return _reference_match(glob[1:], path[1:], glob[0])
 
 
 def test_a_hostile_glob_takes_no_exponential_time() -> None:
@@ -219,7 +219,7 @@ SIMPLE = [one for one in random_globs(["a", "b", "/", "/", "*", "**", "?"], 6) i
 
 def test_matching_agrees_with_the_reference_matcher() -> None:
     for glob in SIMPLE:
-        assert matching_paths(Glob.parse(glob)) == {path for path in PATHS if _reference(glob, path)}, (
+        assert matching_paths(Glob.parse(glob)) == {path for path in PATHS if _reference_match(glob, path)}, (
             glob
         )
 
