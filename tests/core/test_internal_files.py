@@ -18,7 +18,7 @@ NODE = {
 }
 
 
-def unread(name):
+def fail_if_read(name):
     raise AssertionError(name)
 
 
@@ -44,7 +44,7 @@ def test_data_folder_is_recognized_in_every_state(files):
 
 def test_a_ledger_is_known_by_names_alone():
     names = ["ledger.sqlite3", "ledger.sqlite3.lock", "note.json", "running"]
-    assert internal_files.classify_folder(names, unread) is InternalFileKind.LEDGER
+    assert internal_files.classify_folder(names, fail_if_read) is InternalFileKind.LEDGER
 
 
 def test_records_of_a_folder_that_was_refused_before_its_first_pass_are_known():
@@ -56,9 +56,9 @@ def test_records_of_a_folder_that_was_refused_before_its_first_pass_are_known():
 
 
 def test_files_in_user_folders_are_not_read():
-    assert internal_files.classify_folder({"notes.txt", "lock", "packs", ".git"}, unread) is None
-    assert internal_files.classify_folder(set(), unread) is None
-    assert internal_files.classify_file("notes.txt", unread) is None
+    assert internal_files.classify_folder({"notes.txt", "lock", "packs", ".git"}, fail_if_read) is None
+    assert internal_files.classify_folder(set(), fail_if_read) is None
+    assert internal_files.classify_file("notes.txt", fail_if_read) is None
 
 
 def test_folder_with_matching_names_but_other_content_belongs_to_the_user():
