@@ -69,7 +69,7 @@ def test_partitions_are_balanced_and_a_join_moves_copies_only_to_the_new_node(
     assert moved == after.count_held(2**63) <= PARTITIONS * min(copies / (len(nodes) + 1), 1)
 
 
-def told(text: str) -> int:
+def reference_fnv1a(text: str) -> int:
     """FNV-1a as its definition says, of UTF-16 code units."""
     data = text.encode("utf-16-be")
     value = 0x811C9DC5
@@ -87,7 +87,7 @@ def test_the_hash_of_ascii_is_plain_fnv_1a(text: str, value: int) -> None:
     "path", ["/", "/a", "/a/b/c.txt", "/é/日本", "/\U0001f600/a\U0001f600", "/\ufeff"]
 )
 def test_partition_is_the_hash_of_the_utf_16_code_units_of_the_path(path: str) -> None:
-    assert partition_of(path) == told(path) % PARTITIONS
+    assert partition_of(path) == reference_fnv1a(path) % PARTITIONS
 
 
 def test_files_of_one_folder_are_spread_evenly() -> None:
