@@ -17,7 +17,7 @@ from aeorsync.core.placement import (
 )
 
 
-def history(
+def membership_history(
     seed: int, zones: Sequence[str | None] = (None,)
 ) -> tuple[list[ContentNode], int, dict]:
     """Nodes that joined, some at once, and of which some were removed, some by a wrong clock.
@@ -41,7 +41,7 @@ def history(
 def test_copies_lie_in_as_many_zones_as_they_can_on_every_nodes_map_and_healthy_nodes_keep_theirs(
     seed: int,
 ) -> None:
-    sites, copies, nodes = history(seed, ("attic", "cellar", "office", None))
+    sites, copies, nodes = membership_history(seed, ("attic", "cellar", "office", None))
     failed = set(Random(seed).sample([*nodes, 1], seed % 3 if nodes else 1))
     before, after = make_map(sites, copies), make_map(sites, copies, failed=failed)
     shuffled = make_map(Random(seed).sample(sites, len(sites)), copies)
@@ -58,7 +58,7 @@ def test_copies_lie_in_as_many_zones_as_they_can_on_every_nodes_map_and_healthy_
 def test_partitions_are_balanced_and_a_join_moves_copies_only_to_the_new_node(
     seed: int,
 ) -> None:
-    sites, copies, nodes = history(seed)
+    sites, copies, nodes = membership_history(seed)
     before, after = make_map(sites, copies), make_map([*sites, ContentNode(2**63, 21)], copies)
     for counts in (list(map(before.count_held, nodes)), list(map(before.count_owned, nodes))):
         assert max(counts, default=0) - min(counts, default=0) <= 1
