@@ -52,7 +52,7 @@ def decisions() -> list[tuple[State | None, State | None, State | None, SyncPoli
     ]
 
 
-def after(
+def states_after_action(
     decision: Decision, agreed: State | None, local: State | None, remote: State | None
 ) -> tuple[State | None, State | None, State | None]:
     """Return the synced, local and remote states after the action."""
@@ -68,7 +68,7 @@ def after(
 
 def test_decision_loses_no_content_that_only_one_side_has() -> None:
     for agreed, local, remote, _, decision in decisions():
-        _, here, there = after(decision, agreed, local, remote)
+        _, here, there = states_after_action(decision, agreed, local, remote)
         beside = remote if decision.verb is Action.UPLOAD and decision.is_conflict else None
         # What both sides agreed on is what one of them edited or deleted on purpose.
         assert contents(local, remote) <= contents(here, there, beside, agreed), decision
@@ -76,7 +76,7 @@ def test_decision_loses_no_content_that_only_one_side_has() -> None:
 
 def test_reconciling_again_after_the_action_does_nothing() -> None:
     for *states, policy, decision in decisions():
-        again = reconcile(*after(decision, *states), policy)
+        again = reconcile(*states_after_action(decision, *states), policy)
         assert (
             again == decision if decision.verb is Action.KEEP else again.verb is Action.NOTHING
         ), states
