@@ -5,7 +5,7 @@ import pytest
 from aeorsync.core.stored_responses import NONCE_SIZE, RETENTION_MS, RecordedResponse, ResponseKey
 
 NOW = 1_700_000_000
-PLACE = ResponseKey.derive(bytes(16), "id")
+RESPONSE_KEY = ResponseKey.derive(bytes(16), "id")
 ANSWER = RecordedResponse(NOW, b"said", 201, {"etag": '"x"'}, b"body")
 LONG = RecordedResponse(NOW, b"said", 201, {"etag": '"x"'}, b"body" * 2000)
 RECORD = bytes(NONCE_SIZE) + bytes.fromhex(
@@ -15,29 +15,29 @@ RECORD = bytes(NONCE_SIZE) + bytes.fromhex(
 
 
 def test_record_format_matches_earlier_releases() -> None:
-    assert PLACE.encrypt(ANSWER, bytes(NONCE_SIZE)) == RECORD
-    assert PLACE.decrypt(RECORD, NOW) == ANSWER
+    assert RESPONSE_KEY.encrypt(ANSWER, bytes(NONCE_SIZE)) == RECORD
+    assert RESPONSE_KEY.decrypt(RECORD, NOW) == ANSWER
 
 
 def test_long_response_is_stored_compressed() -> None:
-    record = PLACE.encrypt(LONG, bytes(NONCE_SIZE))
+    record = RESPONSE_KEY.encrypt(LONG, bytes(NONCE_SIZE))
     assert len(record) < 200
-    assert PLACE.decrypt(record, NOW) == LONG
+    assert RESPONSE_KEY.decrypt(record, NOW) == LONG
 
 
 def test_record_is_unreadable_for_other_senders_and_after_expiry() -> None:
     assert ResponseKey.derive(bytes(16), "other").decrypt(RECORD, NOW) is None
     assert ResponseKey.derive(b"x" * 16, "id").decrypt(RECORD, NOW) is None
-    assert PLACE.decrypt(RECORD, NOW + RETENTION_MS + 1) is None
+    assert RESPONSE_KEY.decrypt(RECORD, NOW + RETENTION_MS + 1) is None
 
 
 @pytest.mark.parametrize("size", [0, 1, 11, 12, 13, 27, 28, 29, len(RECORD) - 1])
 def test_truncated_record_is_ignored(size: int) -> None:
-    assert PLACE.decrypt(RECORD[:size], NOW) is None
+    assert RESPONSE_KEY.decrypt(RECORD[:size], NOW) is None
 
 
 def test_damaged_record_is_ignored() -> None:
     for at in range(len(RECORD)):
         damaged = bytearray(RECORD)
         damaged[at] ^= 1
-        assert PLACE.decrypt(bytes(damaged), NOW) is None
+        assert RESPONSE_KEY.decrypt(bytes(damaged), NOW) is None
