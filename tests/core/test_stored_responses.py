@@ -6,7 +6,7 @@ from aeorsync.core.stored_responses import NONCE_SIZE, RETENTION_MS, RecordedRes
 
 NOW = 1_700_000_000
 RESPONSE_KEY = ResponseKey.derive(bytes(16), "id")
-ANSWER = RecordedResponse(NOW, b"said", 201, {"etag": '"x"'}, b"body")
+RESPONSE = RecordedResponse(NOW, b"said", 201, {"etag": '"x"'}, b"body")
 LONG = RecordedResponse(NOW, b"said", 201, {"etag": '"x"'}, b"body" * 2000)
 RECORD = bytes(NONCE_SIZE) + bytes.fromhex(
     "b56d29f411e362bce08448a301a4f89ece4fb13546decc359786278b818da6a92828e260b7643d41f04327dec64f08"
@@ -15,8 +15,8 @@ RECORD = bytes(NONCE_SIZE) + bytes.fromhex(
 
 
 def test_record_format_matches_earlier_releases() -> None:
-    assert RESPONSE_KEY.encrypt(ANSWER, bytes(NONCE_SIZE)) == RECORD
-    assert RESPONSE_KEY.decrypt(RECORD, NOW) == ANSWER
+    assert RESPONSE_KEY.encrypt(RESPONSE, bytes(NONCE_SIZE)) == RECORD
+    assert RESPONSE_KEY.decrypt(RECORD, NOW) == RESPONSE
 
 
 def test_long_response_is_stored_compressed() -> None:
