@@ -4,7 +4,7 @@ from aeorsync.core.tree.merkle import edit
 from aeorsync.core.tree.nodes import EMPTY_NODE, EMPTY_ROOT, Node, child_id, decode_node
 
 
-class Shelf:
+class MemoryNodeStore:
     """Nodes by id, and how many were read."""
 
     def __init__(self) -> None:

@@ -11,14 +11,14 @@ from aeorsync.core.tree.diff import LocalTree, RemoteTreeWalk, check_node
 from aeorsync.core.tree.merkle import MAX_ITEMS, is_boundary
 from aeorsync.core.tree.nodes import EMPTY_NODE, EMPTY_ROOT, Node, encode_node
 from aeorsync.errors import BadRequestError
-from tests.core.tree.shelves import Shelf, differences
+from tests.core.tree.shelves import MemoryNodeStore, differences
 
 KEYS = [b"k%04d" % number for number in range(3000)]
 
 
 def descend(ours: dict, theirs: dict, limit: int = 10_000) -> list[list[bytes]]:
     """Check a descent against a direct comparison and return what it requested."""
-    shelf, exchanges = Shelf(), []
+    shelf, exchanges = MemoryNodeStore(), []
     tree, descent = LocalTree(shelf.grow(ours), shelf.read), RemoteTreeWalk(shelf.grow(theirs))
     found = list(descent.compare_roots(tree))
     while names := descent.needed_node_ids(limit):
@@ -79,7 +79,7 @@ def test_few_differences_in_many_keys_cost_few_exchanges_and_nodes() -> None:
 
 
 def test_request_limit_bounds_memory_use() -> None:
-    shelf = Shelf()
+    shelf = MemoryNodeStore()
     tree = LocalTree(EMPTY_ROOT, shelf.read)
     descent = RemoteTreeWalk(shelf.grow({b"k%06d" % n: b"" for n in range(30_000)}))
     list(descent.compare_roots(tree))
@@ -90,7 +90,7 @@ def test_request_limit_bounds_memory_use() -> None:
 
 
 def test_missing_node_skips_only_its_subtree() -> None:
-    theirs = (shelf := Shelf()).grow(dict.fromkeys(KEYS[:2000], b""))
+    theirs = (shelf := MemoryNodeStore()).grow(dict.fromkeys(KEYS[:2000], b""))
     tree, descent = LocalTree(EMPTY_ROOT, shelf.read), RemoteTreeWalk(theirs)
     found = [
         *descent.compare_roots(tree),

@@ -16,7 +16,7 @@ from aeorsync.core.tree.diff import diff
 from aeorsync.core.tree.merkle import edit
 from aeorsync.core.tree.nodes import EMPTY_ROOT, KeyFinder, child_id, decode_node
 from aeorsync.errors import CorruptError
-from tests.core.tree.shelves import Shelf, differences
+from tests.core.tree.shelves import MemoryNodeStore, differences
 
 VECTORS = Path(__file__).parents[3] / "docs" / "vectors" / "tree.json"
 KEYS = [b"k%03d" % number for number in range(400)]
@@ -34,9 +34,9 @@ def edits_of(draw: Random, keys: list[bytes] = KEYS) -> dict[bytes, bytes | None
 
 
 @cache
-def history(seed: int) -> tuple[Shelf, list[tuple[bytes, dict[bytes, bytes]]]]:
+def history(seed: int) -> tuple[MemoryNodeStore, list[tuple[bytes, dict[bytes, bytes]]]]:
     """The roots of a tree that was edited again and again, each with what it should hold."""
-    shelf, draw, states = Shelf(), Random(seed), [(EMPTY_ROOT, {})]
+    shelf, draw, states = MemoryNodeStore(), Random(seed), [(EMPTY_ROOT, {})]
     for _ in range(40):
         (root, model), edits = states[-1], edits_of(draw, PLAIN[:1000] if seed == 0 else KEYS)
         made = edit(root, shelf.read, edits)
@@ -56,7 +56,7 @@ SEEDS = pytest.mark.parametrize("seed", range(4), ids=["crafted keys", "1", "2",
 def test_root_depends_only_on_contents_and_unused_nodes_are_dropped(seed: int) -> None:
     shelf, states = history(seed)
     for root, model in states:
-        assert root == Shelf().grow(model)
+        assert root == MemoryNodeStore().grow(model)
     (root, model), one_by_one = states[-1], EMPTY_ROOT
     for key in reversed(model):
         one_by_one = shelf.grow({key: model[key]}, one_by_one)
@@ -130,9 +130,9 @@ def big(count: int) -> dict[bytes, bytes]:
 
 
 @pytest.fixture(scope="module")
-def large() -> tuple[Shelf, bytes, list[bytes]]:
+def large() -> tuple[MemoryNodeStore, bytes, list[bytes]]:
     """A tree of 20,000 keys."""
-    shelf, items = Shelf(), big(20_000)
+    shelf, items = MemoryNodeStore(), big(20_000)
     return shelf, shelf.grow(items), list(items)
 
 
@@ -175,7 +175,7 @@ def test_a_changed_value_moves_no_boundary() -> None:
         node = shelf.read(name)
         return [node.keys, *(shape(child_id(ref)) for ref in node.values if node.level)]
 
-    root = (shelf := Shelf()).grow(big(3000))
+    root = (shelf := MemoryNodeStore()).grow(big(3000))
     assert shape(root) == shape(shelf.grow(dict.fromkeys(big(3000), b"another value"), root))
 
 
@@ -184,14 +184,14 @@ LONG = [long for key in PLAIN[10:70] if not merkle.is_boundary(0, long := key + 
 
 @pytest.mark.parametrize("keys", [PLAIN, LONG], ids=["many", "long"])
 def test_crafted_keys_cannot_make_a_huge_node(keys: list[bytes]) -> None:
-    root = (shelf := Shelf()).grow(dict.fromkeys(keys, b""))
+    root = (shelf := MemoryNodeStore()).grow(dict.fromkeys(keys, b""))
     for node in map(shelf.read, shelf.reachable(root)):
         assert len(node.keys) <= merkle.MAX_ITEMS
         assert sum(map(len, node.keys)) < merkle.MAX_KEY_BYTES + 5000
 
 
 def test_replacing_a_short_key_with_a_long_one_moves_the_size_cap_boundary() -> None:
-    shelf, short = Shelf(), PLAIN[5]
+    shelf, short = MemoryNodeStore(), PLAIN[5]
     long = next(key for n in range(99) if not merkle.is_boundary(0, key := b"%08d" % n * 400))
     for count in range(10, 20):
         one, other = (
@@ -210,7 +210,7 @@ def test_decoding_arbitrary_bytes_raises_only_corrupt_error(data: bytes) -> None
 def test_the_format_is_frozen() -> None:
     """Roots of known contents; when this fails, the format changed and needs a new version."""
     recorded = json.loads(VECTORS.read_text())
-    assert {count: Shelf().grow(big(int(count))).hex() for count in recorded["roots"]} == recorded[
+    assert {count: MemoryNodeStore().grow(big(int(count))).hex() for count in recorded["roots"]} == recorded[
         "roots"
     ]
     assert recorded["parameters"] == [merkle.FANOUT, merkle.MAX_ITEMS, merkle.MAX_KEY_BYTES]
