@@ -112,7 +112,7 @@ EDGES = [key for key in KEYS[:999] if is_boundary(0, key)]
 REF = bytes(32) + (1).to_bytes(8)
 
 
-def place_of(node: Node, **changes: object) -> tuple[bytes, TreePosition]:
+def body_and_position(node: Node, **changes: object) -> tuple[bytes, TreePosition]:
     body = encode_node(node)
     facts = {"level": node.level, "last": node.keys[-1] if node.keys else None, **changes}
     return body, TreePosition(node_id(body), **facts)  # type: ignore[arg-type]
@@ -123,21 +123,21 @@ def leaf(*names: bytes) -> Node:
 
 
 LIES = [
-    ("it is empty", place_of(Node(0, [], []))),
-    ("of level 0, not 1", place_of(leaf(*INNER[:3]), level=1)),
-    ("is malformed", place_of(Node(200, [b"a"], [REF]))),
-    ("out of order", place_of(leaf(INNER[0], INNER[0]))),
-    ("out of order", place_of(leaf(INNER[1], INNER[0]))),
-    ("out of order", place_of(leaf(*INNER[:3]), after=INNER[0])),
-    ("another key", place_of(leaf(*INNER[:3]), last=INNER[3])),
-    ("3 entries are below it", place_of(leaf(*INNER[:3]), count=4)),
-    ("2 entries are below it", place_of(Node(1, [b"a", b"b"], [REF, REF]), count=3)),
-    ("must end", place_of(leaf(*INNER[: MAX_ITEMS + 1]))),
-    ("must end", place_of(leaf(EDGES[0], EDGES[0] + b"x"))),
-    ("does not end at a node boundary", place_of(leaf(*INNER[:3]), is_edge=False)),
-    ("single child", place_of(Node(1, [b"a"], [REF]), level=None, last=None)),
-    ("a reference in it", place_of(Node(1, [b"a", b"b"], [REF, REF[:-1]]))),
-    ("a reference in it", place_of(Node(1, [b"a", b"b"], [REF, bytes(40)]))),
+    ("it is empty", body_and_position(Node(0, [], []))),
+    ("of level 0, not 1", body_and_position(leaf(*INNER[:3]), level=1)),
+    ("is malformed", body_and_position(Node(200, [b"a"], [REF]))),
+    ("out of order", body_and_position(leaf(INNER[0], INNER[0]))),
+    ("out of order", body_and_position(leaf(INNER[1], INNER[0]))),
+    ("out of order", body_and_position(leaf(*INNER[:3]), after=INNER[0])),
+    ("another key", body_and_position(leaf(*INNER[:3]), last=INNER[3])),
+    ("3 entries are below it", body_and_position(leaf(*INNER[:3]), count=4)),
+    ("2 entries are below it", body_and_position(Node(1, [b"a", b"b"], [REF, REF]), count=3)),
+    ("must end", body_and_position(leaf(*INNER[: MAX_ITEMS + 1]))),
+    ("must end", body_and_position(leaf(EDGES[0], EDGES[0] + b"x"))),
+    ("does not end at a node boundary", body_and_position(leaf(*INNER[:3]), is_edge=False)),
+    ("single child", body_and_position(Node(1, [b"a"], [REF]), level=None, last=None)),
+    ("a reference in it", body_and_position(Node(1, [b"a", b"b"], [REF, REF[:-1]]))),
+    ("a reference in it", body_and_position(Node(1, [b"a", b"b"], [REF, bytes(40)]))),
 ]
 
 
@@ -158,7 +158,7 @@ def test_bytes_that_are_no_node_are_refused(body: bytes) -> None:
 
 
 def test_node_with_a_wrong_hash_is_rejected() -> None:
-    body, place = place_of(leaf(*INNER[:3]))
+    body, place = body_and_position(leaf(*INNER[:3]))
     assert check_node(body, place).keys == INNER[:3]
     with pytest.raises(BadRequestError, match="name"):
         check_node(body + b"\0", place)
