@@ -30,7 +30,7 @@ def descend(ours: dict, theirs: dict, limit: int = 10_000) -> list[list[bytes]]:
     return exchanges
 
 
-def tree_of(draw: Random, size: int) -> dict[bytes, bytes]:
+def random_items(draw: Random, size: int) -> dict[bytes, bytes]:
     first, strays = draw.randrange(len(KEYS) - size), draw.sample(KEYS, draw.choice([0, 0, 2, 40]))
     return dict.fromkeys(KEYS[first : first + size], b"") | dict.fromkeys(strays, b"x")
 
@@ -42,7 +42,7 @@ SIZES = [0, 1, 30, 700, 2000]
 def test_descent_agrees_with_a_plain_comparison(size: int) -> None:
     draw = Random(size)
     for count in (0, 1, 1, 2, 5, 12):
-        base = tree_of(draw, size)
+        base = random_items(draw, size)
         edits = {
             draw.choice(draw.choice([KEYS, [*base, b"z"]])): draw.choice([None, b"y"])
             for _ in range(count)
@@ -56,7 +56,7 @@ def test_descent_agrees_with_a_plain_comparison(size: int) -> None:
 def test_trees_of_any_two_heights_are_compared(size: int) -> None:
     draw = Random(size)
     for other in SIZES:
-        descend(tree_of(draw, size), tree_of(draw, other))
+        descend(random_items(draw, size), random_items(draw, other))
 
 
 def test_trees_whose_nodes_end_at_a_cap_keep_the_rules_too() -> None:
