@@ -122,7 +122,7 @@ def leaf(*names: bytes) -> Node:
     return Node(0, list(names), [b"v"] * len(names))
 
 
-LIES = [
+INVALID_NODES = [
     ("it is empty", body_and_position(Node(0, [], []))),
     ("of level 0, not 1", body_and_position(leaf(*INNER[:3]), level=1)),
     ("is malformed", body_and_position(Node(200, [b"a"], [REF]))),
@@ -141,7 +141,7 @@ LIES = [
 ]
 
 
-@pytest.mark.parametrize(("rule", "lie"), LIES)
+@pytest.mark.parametrize(("rule", "lie"), INVALID_NODES)
 def test_a_node_that_does_not_fit_its_place_is_refused_for_the_rule_it_breaks(
     rule: str, lie: tuple[bytes, TreePosition]
 ) -> None:
