@@ -24,7 +24,7 @@ PLAIN = [key for number in range(2200) if not merkle.is_boundary(0, key := b"%08
 """Keys of which none ends a leaf."""
 
 
-def edits_of(draw: Random, keys: list[bytes] = KEYS) -> dict[bytes, bytes | None]:
+def random_edits(draw: Random, keys: list[bytes] = KEYS) -> dict[bytes, bytes | None]:
     """Few edits or many, which mostly write, mostly delete, or delete all that they name."""
     some, deletes = (
         draw.sample(keys, draw.choice([1, 3, 60, 300, 400])),
@@ -38,7 +38,7 @@ def history(seed: int) -> tuple[MemoryNodeStore, list[tuple[bytes, dict[bytes, b
     """The roots of a tree that was edited again and again, each with what it should hold."""
     shelf, draw, states = MemoryNodeStore(), Random(seed), [(EMPTY_ROOT, {})]
     for _ in range(40):
-        (root, model), edits = states[-1], edits_of(draw, PLAIN[:1000] if seed == 0 else KEYS)
+        (root, model), edits = states[-1], random_edits(draw, PLAIN[:1000] if seed == 0 else KEYS)
         made = edit(root, shelf.read, edits)
         shelf.nodes.update(made.new_bodies)
         assert set(made.dropped) == shelf.reachable(root) - shelf.reachable(made.root)
