@@ -125,14 +125,14 @@ def test_precomputed_leaves_do_not_change_the_result(seed: int) -> None:
         )
 
 
-def big(count: int) -> dict[bytes, bytes]:
+def numbered_items(count: int) -> dict[bytes, bytes]:
     return {f"folder{i // 100:04d}\0file{i:06d}".encode(): b"v" for i in range(count)}
 
 
 @pytest.fixture(scope="module")
 def large() -> tuple[MemoryNodeStore, bytes, list[bytes]]:
     """A tree of 20,000 keys."""
-    shelf, items = MemoryNodeStore(), big(20_000)
+    shelf, items = MemoryNodeStore(), numbered_items(20_000)
     return shelf, shelf.grow(items), list(items)
 
 
@@ -175,8 +175,8 @@ def test_a_changed_value_moves_no_boundary() -> None:
         node = shelf.read(name)
         return [node.keys, *(shape(child_id(ref)) for ref in node.values if node.level)]
 
-    root = (shelf := MemoryNodeStore()).grow(big(3000))
-    assert shape(root) == shape(shelf.grow(dict.fromkeys(big(3000), b"another value"), root))
+    root = (shelf := MemoryNodeStore()).grow(numbered_items(3000))
+    assert shape(root) == shape(shelf.grow(dict.fromkeys(numbered_items(3000), b"another value"), root))
 
 
 LONG = [long for key in PLAIN[10:70] if not merkle.is_boundary(0, long := key + b"x" * 4000)]
@@ -210,7 +210,7 @@ def test_decoding_arbitrary_bytes_raises_only_corrupt_error(data: bytes) -> None
 def test_the_format_is_frozen() -> None:
     """Roots of known contents; when this fails, the format changed and needs a new version."""
     recorded = json.loads(VECTORS.read_text())
-    assert {count: MemoryNodeStore().grow(big(int(count))).hex() for count in recorded["roots"]} == recorded[
+    assert {count: MemoryNodeStore().grow(numbered_items(int(count))).hex() for count in recorded["roots"]} == recorded[
         "roots"
     ]
     assert recorded["parameters"] == [merkle.FANOUT, merkle.MAX_ITEMS, merkle.MAX_KEY_BYTES]
