@@ -139,7 +139,7 @@ async def test_streamed_request_body_stops_when_the_server_rejects_it(size: int)
 
 
 async def test_local_close_does_not_complete_a_response_without_a_length() -> None:
-    server = sending(b"HTTP/1.1 200 OK\r\n\r\nhalf")
+    server = canned_server(b"HTTP/1.1 200 OK\r\n\r\nhalf")
     async with serving(server) as connection, connection.exchange(ASK) as response:
         assert await anext(response.pieces) == b"half"
         await connection.close()
@@ -201,7 +201,7 @@ def test_abort_after_close_raises_no_error():
 # Long bodies
 
 
-def sending(*parts: bytes, pause: float = 0.0) -> Serve:
+def canned_server(*parts: bytes, pause: float = 0.0) -> Serve:
     """A server that answers the first request of each connection with these bytes."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -223,7 +223,7 @@ async def read(connection: Connection) -> list[bytes]:
 
 @pytest.mark.parametrize("cut", [1, 100, MIB - 1, MIB, MIB + 1, len(BODY) - 1, len(BODY)])
 async def test_long_body_and_the_following_response_arrive_intact(cut: int) -> None:
-    async with serving(sending(HEAD + BODY[:cut], BODY[cut:], pause=0.01)) as connection:
+    async with serving(canned_server(HEAD + BODY[:cut], BODY[cut:], pause=0.01)) as connection:
         pieces = await read(connection)
         assert b"".join(pieces) == BODY
         assert await connection.call("GET", "/y") == b"{}"
@@ -232,7 +232,7 @@ async def test_long_body_and_the_following_response_arrive_intact(cut: int) -> N
 async def test_slow_body_is_delivered_without_waiting_for_a_full_buffer() -> None:
     parts = [BODY[at : at + 50 * KIB] for at in range(0, 500 * KIB, 50 * KIB)]
     async with (
-        serving(sending(HEAD, *parts, pause=2 * FLUSH_DELAY_S)) as connection,
+        serving(canned_server(HEAD, *parts, pause=2 * FLUSH_DELAY_S)) as connection,
         connection.exchange(ASK) as response,
     ):
         got = [await anext(response.pieces) for _ in range(5)]
@@ -258,7 +258,7 @@ async def test_what_came_before_a_connection_broke_is_kept() -> None:
 
 
 async def test_bytes_after_a_long_body_are_not_used_as_the_next_response() -> None:
-    async with serving(sending(HEAD + BODY + OK)) as connection:
+    async with serving(canned_server(HEAD + BODY + OK)) as connection:
         assert b"".join(await read(connection)) == BODY
         await asyncio.sleep(0.05)
         # This uses a new connection, whose first response is the long body again.
@@ -267,7 +267,7 @@ async def test_bytes_after_a_long_body_are_not_used_as_the_next_response() -> No
 
 async def test_connection_is_reused_although_the_last_response_was_not_read() -> None:
     head = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % (100 + MIB)
-    async with serving(sending(head + bytes(100), bytes(MIB), pause=0.05)) as connection:
+    async with serving(canned_server(head + bytes(100), bytes(MIB), pause=0.05)) as connection:
         async with connection.exchange(ASK) as response:
             await anext(response.pieces)
             await asyncio.sleep(0.2)
