@@ -59,7 +59,7 @@ async def test_incomplete_response_is_an_error(answer: bytes) -> None:
             await connection.call("POST", "/x", b"{}")
 
 
-class Flood:
+class FloodingServer:
     """A server that sends a head and then repeats one piece forever."""
 
     def __init__(self, head: bytes, piece: bytes) -> None:
@@ -76,7 +76,7 @@ class Flood:
 
 @pytest.mark.parametrize("sign", [b"x", b"\r\n y: z"])
 async def test_endless_response_head_is_cut_off(sign: bytes) -> None:
-    async with serving(flood := Flood(b"X: ", sign * 1000)) as connection:
+    async with serving(flood := FloodingServer(b"X: ", sign * 1000)) as connection:
         with pytest.raises(UnavailableError):
             await connection.call("GET", "/")
     assert flood.sent < 64 * MIB
@@ -88,7 +88,7 @@ async def test_endless_response_head_is_cut_off(sign: bytes) -> None:
 async def test_a_slow_reader_gets_backpressure_and_large_pieces(
     field: bytes,
 ) -> None:
-    flood = Flood(field + b"\r\n", bytes(MIB))
+    flood = FloodingServer(field + b"\r\n", bytes(MIB))
     async with serving(flood) as connection, connection.exchange(ASK) as response:
         sizes, before = [len(await anext(response.pieces))], None
         while before != flood.sent:
