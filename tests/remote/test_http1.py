@@ -19,7 +19,7 @@ from tests.support.loops import run
 
 BODY = noise(3 * MIB + 123)
 HEAD = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % len(BODY)
-ASK = Request("GET", "/x")
+REQUEST = Request("GET", "/x")
 CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 
 ANSWERS = {
@@ -89,7 +89,7 @@ async def test_a_slow_reader_gets_backpressure_and_large_pieces(
     field: bytes,
 ) -> None:
     flood = FloodingServer(field + b"\r\n", bytes(MIB))
-    async with serving(flood) as connection, connection.exchange(ASK) as response:
+    async with serving(flood) as connection, connection.exchange(REQUEST) as response:
         sizes, before = [len(await anext(response.pieces))], None
         while before != flood.sent:
             before = flood.sent
@@ -140,7 +140,7 @@ async def test_streamed_request_body_stops_when_the_server_rejects_it(size: int)
 
 async def test_local_close_does_not_complete_a_response_without_a_length() -> None:
     server = canned_server(b"HTTP/1.1 200 OK\r\n\r\nhalf")
-    async with serving(server) as connection, connection.exchange(ASK) as response:
+    async with serving(server) as connection, connection.exchange(REQUEST) as response:
         assert await anext(response.pieces) == b"half"
         await connection.close()
         with pytest.raises(UnavailableError):
@@ -217,7 +217,7 @@ def canned_server(*parts: bytes, pause: float = 0.0) -> Serve:
 
 
 async def read(connection: Connection) -> list[bytes]:
-    async with connection.exchange(ASK) as response:
+    async with connection.exchange(REQUEST) as response:
         return [piece async for piece in response.pieces]
 
 
@@ -233,7 +233,7 @@ async def test_slow_body_is_delivered_without_waiting_for_a_full_buffer() -> Non
     parts = [BODY[at : at + 50 * KIB] for at in range(0, 500 * KIB, 50 * KIB)]
     async with (
         serving(canned_server(HEAD, *parts, pause=2 * FLUSH_DELAY_S)) as connection,
-        connection.exchange(ASK) as response,
+        connection.exchange(REQUEST) as response,
     ):
         got = [await anext(response.pieces) for _ in range(5)]
         assert b"".join(got) == BODY[: sum(map(len, got))]
@@ -246,7 +246,7 @@ async def test_what_came_before_a_connection_broke_is_kept() -> None:
         writer.write(HEAD + BODY[: 2 * MIB + 7])
 
     async def take(connection: Connection) -> None:
-        async with connection.exchange(ASK) as response:
+        async with connection.exchange(REQUEST) as response:
             async for piece in response.pieces:
                 got.extend(piece)
 
@@ -268,7 +268,7 @@ async def test_bytes_after_a_long_body_are_not_used_as_the_next_response() -> No
 async def test_connection_is_reused_although_the_last_response_was_not_read() -> None:
     head = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % (100 + MIB)
     async with serving(canned_server(head + bytes(100), bytes(MIB), pause=0.05)) as connection:
-        async with connection.exchange(ASK) as response:
+        async with connection.exchange(REQUEST) as response:
             await anext(response.pieces)
             await asyncio.sleep(0.2)
         async with asyncio.timeout(5):
