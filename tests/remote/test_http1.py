@@ -22,7 +22,7 @@ HEAD = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % len(BODY)
 REQUEST = Request("GET", "/x")
 CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 
-ANSWERS = {
+RESPONSES = {
     "as usual": (OK, 1),
     "after a promise": (b"HTTP/1.1 100 Continue\r\nX: 1\r\n\r\n" + OK, 1),
     "no length": (b"HTTP/1.1 200 OK\r\n\r\n{}", 2),
@@ -33,7 +33,7 @@ ANSWERS = {
 }
 
 
-@pytest.mark.parametrize(("answer", "connections"), ANSWERS.values(), ids=ANSWERS)
+@pytest.mark.parametrize(("answer", "connections"), RESPONSES.values(), ids=RESPONSES)
 async def test_calls_reuse_the_connection_if_the_response_allows_it(
     answer: bytes, connections: int
 ) -> None:
