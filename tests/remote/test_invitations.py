@@ -17,7 +17,7 @@ from tests.api.streams import Served, served
 LAPTOP = Invitee("laptop")
 
 
-def talk(folder: Path, conversation: Callable[[Served, str], Awaitable[None]]) -> None:
+def run_against_node(folder: Path, conversation: Callable[[Served, str], Awaitable[None]]) -> None:
     async def whole() -> None:
         async with running(folder) as here, served(here) as node, here.client() as client:
             made = await client.post("/invitations", json={"path": "/notes"})
@@ -49,7 +49,7 @@ def test_a_lost_response_does_not_use_up_the_code(
 
     monkeypatch.setattr(invitations, "_post", losing)
     monkeypatch.setattr(invitations, "_PAUSE_S", 0.0)
-    talk(tmp_path, conversation)
+    run_against_node(tmp_path, conversation)
 
 
 def test_failures_have_user_readable_messages(tmp_path: Path) -> None:
@@ -66,4 +66,4 @@ def test_failures_have_user_readable_messages(tmp_path: Path) -> None:
         assert told == [f"{wrong} Two more tries.", f"{wrong} One more try.", ended, ended, ended]
         assert labels(node.here) == []
 
-    talk(tmp_path, conversation)
+    run_against_node(tmp_path, conversation)
