@@ -25,7 +25,7 @@ KIB = 1 << 10
 SIZE = 5120 * KIB
 
 
-class Signing:
+class ContinueServer:
     """A server that sends 100 Continue and then responds.
 
     Attributes:
@@ -77,7 +77,7 @@ def watched(
 async def test_a_request_on_a_dead_connection_is_retried_on_a_new_one(
     method: str, body: bytes
 ) -> None:
-    async with watched(server := Signing(first_goes_mute=True)) as way:
+    async with watched(server := ContinueServer(first_goes_mute=True)) as way:
         await way.call("POST", "/", b"{}")
         for _ in range(3):
             assert await way.call(method, "/", body) == b"{}"
@@ -85,7 +85,7 @@ async def test_a_request_on_a_dead_connection_is_retried_on_a_new_one(
 
 
 async def test_a_non_retryable_request_fails_when_its_connection_is_dead() -> None:
-    async with watched(server := Signing(first_goes_mute=True)) as way:
+    async with watched(server := ContinueServer(first_goes_mute=True)) as way:
         await way.call("POST", "/", b"{}")
         with pytest.raises(UnavailableError):
             async with way.exchange(Request("POST", "/", b"{}", may_repeat=False)):
@@ -95,7 +95,7 @@ async def test_a_non_retryable_request_fails_when_its_connection_is_dead() -> No
 
 
 async def test_a_request_to_a_slow_server_is_sent_only_once() -> None:
-    async with watched(server := Signing(think_s=0.7)) as way:
+    async with watched(server := ContinueServer(think_s=0.7)) as way:
         await way.call("GET", "/")
         await way.call("POST", "/", b"{}")
     assert server.asked == [b"get", b"post"]
@@ -138,7 +138,7 @@ async def test_a_slow_upload_that_flows_is_never_cut_off() -> None:
 
 async def test_connections_are_dropped_after_a_system_suspend() -> None:
     async with watched(
-        server := Signing(get=STREAM % b""), LivenessTimeouts(), clock := Clock()
+        server := ContinueServer(get=STREAM % b""), LivenessTimeouts(), clock := Clock()
     ) as way:
         await way.call("POST", "/", b"{}")
         async with way.exchange(Request("GET", "/", idle_s=600)) as answer:
