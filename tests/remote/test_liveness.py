@@ -67,7 +67,7 @@ class Clock(SystemClock):
         return super().now_ms() + self.slept_ms
 
 
-def watched(
+def checked_connection(
     serve: Serve, times: LivenessTimeouts = TIMES, clock: Clock | None = None
 ) -> AbstractAsyncContextManager[Connection]:
     return serving(serve, transport=ConnectionPool(system_trust(), 8, 300.0, times, clock))
@@ -77,7 +77,7 @@ def watched(
 async def test_a_request_on_a_dead_connection_is_retried_on_a_new_one(
     method: str, body: bytes
 ) -> None:
-    async with watched(server := ContinueServer(first_goes_mute=True)) as way:
+    async with checked_connection(server := ContinueServer(first_goes_mute=True)) as way:
         await way.call("POST", "/", b"{}")
         for _ in range(3):
             assert await way.call(method, "/", body) == b"{}"
@@ -85,7 +85,7 @@ async def test_a_request_on_a_dead_connection_is_retried_on_a_new_one(
 
 
 async def test_a_non_retryable_request_fails_when_its_connection_is_dead() -> None:
-    async with watched(server := ContinueServer(first_goes_mute=True)) as way:
+    async with checked_connection(server := ContinueServer(first_goes_mute=True)) as way:
         await way.call("POST", "/", b"{}")
         with pytest.raises(UnavailableError):
             async with way.exchange(Request("POST", "/", b"{}", may_repeat=False)):
@@ -95,14 +95,14 @@ async def test_a_non_retryable_request_fails_when_its_connection_is_dead() -> No
 
 
 async def test_a_request_to_a_slow_server_is_sent_only_once() -> None:
-    async with watched(server := ContinueServer(think_s=0.7)) as way:
+    async with checked_connection(server := ContinueServer(think_s=0.7)) as way:
         await way.call("GET", "/")
         await way.call("POST", "/", b"{}")
     assert server.asked == [b"get", b"post"]
 
 
 async def test_expect_continue_is_dropped_if_a_proxy_rejects_it() -> None:
-    async with watched(
+    async with checked_connection(
         server := Server(b"HTTP/1.1 417 No\r\nContent-Length: 0\r\n\r\n", OK), LivenessTimeouts()
     ) as way:
         for _ in range(2):
@@ -111,7 +111,7 @@ async def test_expect_continue_is_dropped_if_a_proxy_rejects_it() -> None:
 
 
 async def test_server_that_accepts_but_never_responds_is_detected_quickly() -> None:
-    async with watched(lambda reader, _: reader.read()) as way, asyncio.timeout(3):
+    async with checked_connection(lambda reader, _: reader.read()) as way, asyncio.timeout(3):
         with pytest.raises(SilentError):
             await way.call("POST", "/", b"{}", deadline_s=600)
 
@@ -130,14 +130,14 @@ async def test_a_slow_upload_that_flows_is_never_cut_off() -> None:
     pieces, fields = [bytes(KIB)] * (SIZE // KIB), {"Content-Length": str(SIZE)}
     asked = Request("PUT", "/", lambda: each(pieces), fields, may_repeat=False, idle_s=600)
     async with (
-        watched(sip, LivenessTimeouts(first_s=0.5, probe_s=0.7)) as way,
+        checked_connection(sip, LivenessTimeouts(first_s=0.5, probe_s=0.7)) as way,
         way.exchange(asked) as answer,
     ):
         assert answer.status == 200
 
 
 async def test_connections_are_dropped_after_a_system_suspend() -> None:
-    async with watched(
+    async with checked_connection(
         server := ContinueServer(get=STREAM % b""), LivenessTimeouts(), clock := Clock()
     ) as way:
         await way.call("POST", "/", b"{}")
@@ -163,7 +163,7 @@ async def test_a_stream_with_an_overdue_heartbeat_ends(monkeypatch: pytest.Monke
 
     monkeypatch.setattr(liveness, "_MIN_STREAM_IDLE_S", 0)
     began = time.monotonic()
-    async with watched(stream) as way, way.exchange(Request("GET", "/", idle_s=600)) as answer:
+    async with checked_connection(stream) as way, way.exchange(Request("GET", "/", idle_s=600)) as answer:
         with pytest.raises(UnavailableError):
             _ = [piece async for piece in answer.pieces]
     assert time.monotonic() - began > 2.4
@@ -185,7 +185,7 @@ async def test_requests_that_only_begin_do_not_keep_a_dead_stream_open(
     monkeypatch.setattr(liveness, "_MIN_STREAM_IDLE_S", 0)
     is_over = asyncio.Event()
     async with (
-        watched(answer_once, LivenessTimeouts(probe_s=1.0)) as way,
+        checked_connection(answer_once, LivenessTimeouts(probe_s=1.0)) as way,
         way.exchange(Request("GET", "/stream", idle_s=600)) as answer,
     ):
         retrying = asyncio.create_task(keep_retrying(way))
