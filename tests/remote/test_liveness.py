@@ -19,7 +19,7 @@ from tests.remote.servers import OK, Serve, Server, serving
 from tests.support.peer import each
 
 TIMES = LivenessTimeouts(reused_s=0.1, first_s=0.2, probe_s=0.3, lost_s=1.0)
-GO_ON = b"HTTP/1.1 100 Continue\r\n\r\n"
+CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 STREAM = b"HTTP/1.1 200 OK\r\n%b\r\n: hello\n\n"
 KIB = 1 << 10
 SIZE = 5120 * KIB
@@ -51,7 +51,7 @@ class ContinueServer:
             if self.first_goes_mute and number == 1 and len(self.asked) > 1:
                 await reader.read()
             if b"expect: 100-continue" in head:
-                writer.write(GO_ON)
+                writer.write(CONTINUE)
             if b"content-length: 2" in head:
                 await reader.readexactly(2)
             await asyncio.sleep(self.think_s)
