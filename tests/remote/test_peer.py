@@ -222,7 +222,7 @@ def test_small_call_sends_its_body_and_returns_the_result_or_raises(
 # Compression
 
 
-def zipping(*pieces: bytes) -> Peer:
+def gzip_peer(*pieces: bytes) -> Peer:
     """Return a peer that is asked for gzip and declares its response as gzip."""
     peer = Peer(*pieces, encoding="gzip")
     peer.remote.encoding = Encoding.GZIP
@@ -230,7 +230,7 @@ def zipping(*pieces: bytes) -> Peer:
 
 
 def test_a_compressed_page_is_read_as_if_it_were_not() -> None:
-    peer = zipping(gzip.compress(HEADER + ENTRIES + END))
+    peer = gzip_peer(gzip.compress(HEADER + ENTRIES + END))
     assert peer.page().parts == [pack([(b"a", b"b")])]
     assert peer.last.headers["Accept-Encoding"] == "gzip"
 
@@ -244,14 +244,14 @@ def test_unrequested_content_encoding_is_rejected(encoding: str) -> None:
 @pytest.mark.parametrize("body", [b"plain", gzip.compress(HEADER + END)[:-3]], ids=["none", "cut"])
 def test_a_broken_compression_is_refused(body: bytes) -> None:
     with pytest.raises(BadRequestError):
-        zipping(body).page()
+        gzip_peer(body).page()
 
 
 def test_a_decompression_bomb_uses_no_more_memory_than_a_page(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(calls, "MAX_PAGE_BYTES", 1_000_000)
-    peer = zipping(gzip.compress(HEADER + encode(Kind.ENTRIES, bytes(500_000)) * 60, 1))
+    peer = gzip_peer(gzip.compress(HEADER + encode(Kind.ENTRIES, bytes(500_000)) * 60, 1))
     tracemalloc.start()
     try:
         with pytest.raises(BadRequestError, match="page over"):
@@ -272,7 +272,7 @@ def test_the_throttle_counts_bytes_as_transferred() -> None:
             paid.append(size)
 
     body = gzip.compress(EMPTY_HEADER + chunk_frame(bytes(100_000)) + EMPTY_END)
-    peer = zipping(body[:40], body[40:])
+    peer = gzip_peer(body[:40], body[40:])
     peer.remote.throttle = Till()
     fetch(peer, chunk_id(bytes(100_000)))
     assert paid == [40, len(body) - 40]
