@@ -20,7 +20,7 @@ from tests.support.ports import free_port
 OURS, FOREIGN = (CertificateAuthority(SigningKey(letter * 32)) for letter in (b"k", b"f"))
 
 
-def strict(cafile: Path | None = None) -> ssl.SSLContext:
+def strict_context(cafile: Path | None = None) -> ssl.SSLContext:
     """Return a strict client context, the default since Python 3.13."""
     made = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     made.load_verify_locations(cafile)
@@ -55,9 +55,9 @@ def shake_hands(server: ssl.SSLContext, trust: ssl.SSLContext, name: str) -> Non
 def test_cluster_ca_passes_strict_verification(tmp_path: Path, name: str) -> None:
     node, file = member(tmp_path, OURS, name), tmp_path / "ca.pem"
     file.write_text(OURS.certificate)
-    shake_hands(node, strict(file), name)
+    shake_hands(node, strict_context(file), name)
     with pytest.raises(ssl.SSLCertVerificationError, match=r"mismatch|not valid for"):
-        shake_hands(node, strict(file), "b.example")
+        shake_hands(node, strict_context(file), "b.example")
     # Trusting the cluster CA trusts every member under any host name.
     shake_hands(node, load_trust(file), "b.example")
 
@@ -68,8 +68,8 @@ def test_ca_without_key_usage_is_still_accepted(
     ours = certificates.Authority(tmp_path, "ours")
     _, cert, _, key = ours.issue("a.example")
     with pytest.raises(ssl.SSLCertVerificationError):
-        shake_hands(showing(cert, key), strict(ours.file), "a.example")
-    monkeypatch.setattr(ssl, "create_default_context", lambda cafile=ours.file: strict(cafile))
+        shake_hands(showing(cert, key), strict_context(ours.file), "a.example")
+    monkeypatch.setattr(ssl, "create_default_context", lambda cafile=ours.file: strict_context(cafile))
     shake_hands(showing(cert, key), load_trust(ours.file), "a.example")
     shake_hands(showing(cert, key), system_trust.__wrapped__(), "a.example")
 
