@@ -28,7 +28,7 @@ def strict_context(cafile: Path | None = None) -> ssl.SSLContext:
     return made
 
 
-def showing(cert: str | Path, key: str | None = None) -> ssl.SSLContext:
+def server_context(cert: str | Path, key: str | None = None) -> ssl.SSLContext:
     """Return a server context with the given certificate."""
     made = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     made.load_cert_chain(cert, key)
@@ -39,7 +39,7 @@ def member(folder: Path, authority: CertificateAuthority, name: str = "nas") -> 
     """Return the server context of a cluster node."""
     file = folder / "node.pem"
     file.write_bytes(authority.issue(b"s" * KEY_SIZE, 7, [name], datetime.now(UTC)).pem)
-    return showing(file)
+    return server_context(file)
 
 
 def shake_hands(server: ssl.SSLContext, trust: ssl.SSLContext, name: str) -> None:
@@ -68,10 +68,10 @@ def test_ca_without_key_usage_is_still_accepted(
     ours = certificates.Authority(tmp_path, "ours")
     _, cert, _, key = ours.issue("a.example")
     with pytest.raises(ssl.SSLCertVerificationError):
-        shake_hands(showing(cert, key), strict_context(ours.file), "a.example")
+        shake_hands(server_context(cert, key), strict_context(ours.file), "a.example")
     monkeypatch.setattr(ssl, "create_default_context", lambda cafile=ours.file: strict_context(cafile))
-    shake_hands(showing(cert, key), load_trust(ours.file), "a.example")
-    shake_hands(showing(cert, key), system_trust.__wrapped__(), "a.example")
+    shake_hands(server_context(cert, key), load_trust(ours.file), "a.example")
+    shake_hands(server_context(cert, key), system_trust.__wrapped__(), "a.example")
 
 
 def test_a_file_with_only_the_certificate_of_a_server_trusts_it_by_its_name(
@@ -123,9 +123,9 @@ async def test_certificates_of_others_are_trusted_by_their_authority_and_name(
         async with serving(Server(OK), shown, trust=trust, is_node=True) as way:
             assert [await way.call("GET", "/") for _ in range(2)] == [b"{}"] * 2
 
-    await ask(showing(*other.issue("127.0.0.1")[1::2]))
+    await ask(server_context(*other.issue("127.0.0.1")[1::2]))
     with pytest.raises(UntrustedError, match="for another host"):
-        await ask(showing(*other.issue("elsewhere.example")[1::2]))
+        await ask(server_context(*other.issue("elsewhere.example")[1::2]))
     with pytest.raises(UntrustedError, match="untrusted certificate authority") as caught:
         await ask(member(tmp_path, FOREIGN))
     assert caught.value.is_unknown
