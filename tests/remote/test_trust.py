@@ -35,7 +35,7 @@ def server_context(cert: str | Path, key: str | None = None) -> ssl.SSLContext:
     return made
 
 
-def member(folder: Path, authority: CertificateAuthority, name: str = "nas") -> ssl.SSLContext:
+def member_context(folder: Path, authority: CertificateAuthority, name: str = "nas") -> ssl.SSLContext:
     """Return the server context of a cluster node."""
     file = folder / "node.pem"
     file.write_bytes(authority.issue(b"s" * KEY_SIZE, 7, [name], datetime.now(UTC)).pem)
@@ -53,7 +53,7 @@ def shake_hands(server: ssl.SSLContext, trust: ssl.SSLContext, name: str) -> Non
 
 @pytest.mark.parametrize("name", ["a.example", "127.0.0.1", "::1"])
 def test_cluster_ca_passes_strict_verification(tmp_path: Path, name: str) -> None:
-    node, file = member(tmp_path, OURS, name), tmp_path / "ca.pem"
+    node, file = member_context(tmp_path, OURS, name), tmp_path / "ca.pem"
     file.write_text(OURS.certificate)
     shake_hands(node, strict_context(file), name)
     with pytest.raises(ssl.SSLCertVerificationError, match=r"mismatch|not valid for"):
@@ -106,7 +106,7 @@ async def test_a_member_is_trusted_until_its_certificate_is_revoked_also_on_an_o
             raise RevokedError("revoked")
 
     trust = MemberTrust(OURS.certificate, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), vet)
-    async with serving(Server(OK), member(tmp_path, OURS), trust=trust, is_node=True) as way:
+    async with serving(Server(OK), member_context(tmp_path, OURS), trust=trust, is_node=True) as way:
         assert await way.call("GET", "/") == b"{}"
         revoked |= seen
         with pytest.raises(RevokedError):
@@ -127,7 +127,7 @@ async def test_certificates_of_others_are_trusted_by_their_authority_and_name(
     with pytest.raises(UntrustedError, match="for another host"):
         await ask(server_context(*other.issue("elsewhere.example")[1::2]))
     with pytest.raises(UntrustedError, match="untrusted certificate authority") as caught:
-        await ask(member(tmp_path, FOREIGN))
+        await ask(member_context(tmp_path, FOREIGN))
     assert caught.value.is_unknown
     assert isinstance(caught.value, UnavailableError)
 
@@ -137,7 +137,7 @@ async def test_second_ca_cannot_hide_behind_the_fingerprint_of_the_first(
 ) -> None:
     async def ask(shown: CertificateAuthority, told: str) -> str | None:
         server = Server(b"HTTP/1.1 200 OK\r\n\r\n" + told.encode())
-        async with listening(server, member(tmp_path, shown)) as port:
+        async with listening(server, member_context(tmp_path, shown)) as port:
             return await fetch_untrusted_ca(f"https://127.0.0.1:{port}")
 
     # Decoding stops at the padding, which two of three certificates have.
@@ -156,7 +156,7 @@ async def test_untrusted_certificate_is_reported_although_another_address_is_dow
 
     monkeypatch.setattr("aeorsync.remote.pool.resolve_host", both)
     trust = trust_cluster(OURS.certificate)
-    async with serving(Server(OK), member(tmp_path, FOREIGN), trust=trust) as way:
+    async with serving(Server(OK), member_context(tmp_path, FOREIGN), trust=trust) as way:
         with pytest.raises(UntrustedError):
             await way.call("GET", "/")
 
