@@ -161,7 +161,7 @@ async def test_untrusted_certificate_is_reported_although_another_address_is_dow
             await way.call("GET", "/")
 
 
-def refusal(code: int, words: str = "words of a library") -> ssl.SSLCertVerificationError:
+def verification_error(code: int, words: str = "words of a library") -> ssl.SSLCertVerificationError:
     error = ssl.SSLCertVerificationError(1, words)
     error.verify_code, error.verify_message = code, words
     return error
@@ -181,7 +181,7 @@ def refusal(code: int, words: str = "words of a library") -> ssl.SSLCertVerifica
 )
 def test_each_certificate_error_has_its_own_message(code: int, words: str) -> None:
     error = OSError("connection failed")
-    error.__cause__ = refusal(code)
+    error.__cause__ = verification_error(code)
     told = tls_error("https://peer", error)
     with pytest.raises(UntrustedError, match=f"^https://peer shows .*{words}"):
         raise told
