@@ -27,7 +27,7 @@ SIZES = [
 ]
 
 
-class Counting(threads.ThreadWorkerPool):
+class CountingPool(threads.ThreadWorkerPool):
     """A worker pool that counts submitted calls."""
 
     def __init__(self) -> None:
@@ -39,7 +39,7 @@ class Counting(threads.ThreadWorkerPool):
         return super().submit(call)
 
 
-class Busy(Counting):
+class Busy(CountingPool):
     """A worker pool that never has a free worker."""
 
     def submit(self, call: Callable[[], Any]) -> Future[Any]:
@@ -69,7 +69,7 @@ def test_hash_does_not_depend_on_piece_sizes(sizes: list[int]) -> None:
 
 
 def test_large_pieces_are_hashed_in_the_background_and_small_pieces_inline() -> None:
-    crew = Counting()
+    crew = CountingPool()
     with threads.use_worker_pool(crew):
         hashes([MIN_BACKGROUND_BYTES - 1] * 3)
         assert crew.asked == 0
@@ -86,7 +86,7 @@ def test_caller_hashes_inline_when_no_worker_is_free() -> None:
 
 
 def test_background_hashing_has_a_concurrency_limit() -> None:
-    crew = Counting()
+    crew = CountingPool()
     with threads.use_worker_pool(crew):
         with ExitStack() as turns:
             for _ in range(MAX_BACKGROUND_FILES):
