@@ -39,7 +39,7 @@ class CountingPool(threads.ThreadWorkerPool):
         return super().submit(call)
 
 
-class Busy(CountingPool):
+class BusyPool(CountingPool):
     """A worker pool that never has a free worker."""
 
     def submit(self, call: Callable[[], Any]) -> Future[Any]:
@@ -78,7 +78,7 @@ def test_large_pieces_are_hashed_in_the_background_and_small_pieces_inline() -> 
 
 
 def test_caller_hashes_inline_when_no_worker_is_free() -> None:
-    crew = Busy()
+    crew = BusyPool()
     with threads.use_worker_pool(crew):
         ahead, plain = hashes(SIZES)
     assert ahead == plain
