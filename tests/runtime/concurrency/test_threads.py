@@ -18,14 +18,14 @@ def pool() -> ElasticThreadPool:
     return ElasticThreadPool("test")
 
 
-def ask(answer: threading.Event) -> None:
+def wait_for_remote(answer: threading.Event) -> None:
     with waiting_for_remote():
         answer.wait(20)
 
 
 def test_waiting_threads_are_replaced_and_surplus_threads_exit(pool: ElasticThreadPool) -> None:
     answer = threading.Event()
-    asking = [pool.submit(lambda: ask(answer)) for _ in range(3 * MAX_WORKING)]
+    asking = [pool.submit(lambda: wait_for_remote(answer)) for _ in range(3 * MAX_WORKING)]
     assert pool.submit(lambda: "a login").result(10) == "a login"
     wait_until(lambda: pool._waiting == len(asking))
     assert pool._threads >= len(asking)
@@ -41,7 +41,7 @@ def test_replacement_threads_are_limited(
 ) -> None:
     monkeypatch.setattr(threads, "_MAX_THREADS", 20)
     answer = threading.Event()
-    asking = [pool.submit(lambda: ask(answer)) for _ in range(50)]
+    asking = [pool.submit(lambda: wait_for_remote(answer)) for _ in range(50)]
     wait_until(lambda: pool._waiting >= 20)
     assert pool._threads == 20
     answer.set()
