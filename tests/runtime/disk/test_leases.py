@@ -15,7 +15,7 @@ from aeorsync.runtime.disk.leases import is_open_for_writing
 WRITER = "import sys; file = open(sys.argv[1], 'a'); print(flush=True); sys.stdin.read()"
 
 
-def asked(path: Path) -> bool:
+def has_writer(path: Path) -> bool:
     handle = os.open(path, os.O_RDONLY)
     try:
         return is_open_for_writing(handle)
@@ -40,11 +40,11 @@ def test_writer_is_detected_without_false_positives(
     if kind != "ext4":
         monkeypatch.setattr(fcntl, "fcntl", refuse)
         monkeypatch.setattr(mounts, "file_system_type", lambda _: kind)
-    assert not asked(file)
+    assert not has_writer(file)
     command = [sys.executable, "-c", WRITER, file]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as writer:
         assert writer.stdout is not None
         writer.stdout.readline()
-        assert asked(file)
+        assert has_writer(file)
         writer.communicate()
-    assert not asked(file)
+    assert not has_writer(file)
