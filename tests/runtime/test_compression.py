@@ -7,24 +7,24 @@ from aeorsync.runtime import compression
 from aeorsync.runtime.compression import decompress
 
 
-def there_and_back(number: int) -> bool:
+def round_trips(number: int) -> bool:
     plain = os.urandom(64) * (50 + number) + b"%d" % number
     squeezed = compression.compress(plain)
     return squeezed is not None and decompress(squeezed, len(plain)) == plain
 
 
 def test_sequential_threads_share_a_compressor() -> None:
-    there_and_back(0)
+    round_trips(0)
     before = len(compression._compressors._idle)
     for number in range(20):
         with ThreadPoolExecutor(1) as thread:
-            assert thread.submit(there_and_back, number).result()
+            assert thread.submit(round_trips, number).result()
     assert len(compression._compressors._idle) == before
 
 
 def test_concurrent_threads_do_not_share_a_compressor() -> None:
     with ThreadPoolExecutor(8) as threads:
-        assert all(threads.map(there_and_back, range(100)))
+        assert all(threads.map(round_trips, range(100)))
     assert len(compression._compressors._idle) <= 9
     one, other = compression._compressors.acquire(), compression._compressors.acquire()
     assert one is not other
