@@ -35,7 +35,7 @@ def restored() -> Iterator[None]:
     structlog.reset_defaults()
 
 
-def logged(log_format: LogFormat, event: str, **fields: object) -> str:
+def log_output(log_format: LogFormat, event: str, **fields: object) -> str:
     stream = io.StringIO()
     log.set_up(log_format, stream)
     log.get_logger("aeorsync.test").info(event, **fields)
@@ -106,7 +106,7 @@ def test_long_and_recursive_values_are_truncated_and_objects_are_redacted() -> N
 
 @pytest.mark.parametrize("log_format", ["pretty", "json"])
 def test_no_secret_and_no_control_character_reaches_a_log(log_format: LogFormat) -> None:
-    line = logged(
+    line = log_output(
         log_format,
         f"event {KEY}\x1b[2J",
         path="a\nb\u202e",
@@ -120,7 +120,7 @@ def test_no_secret_and_no_control_character_reaches_a_log(log_format: LogFormat)
 
 
 def test_json_has_the_time_the_level_the_logger_and_the_fields() -> None:
-    entry = json.loads(logged("json", "cycle done", peer="http://a", fetched=3))
+    entry = json.loads(log_output("json", "cycle done", peer="http://a", fetched=3))
     assert entry.pop("time").endswith("Z")
     assert entry == {
         "event": "cycle done",
