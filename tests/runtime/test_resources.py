@@ -28,13 +28,13 @@ print(sum(start % (64 << 20) == 0 for start in starts))
 """
 
 
-def printed(script: str, how: str) -> int:
+def script_output(script: str, how: str) -> int:
     return int(subprocess.check_output([sys.executable, "-c", script, how], timeout=60))
 
 
 def test_threads_share_malloc_arenas() -> None:
-    assert printed(LOAD, "each its own") >= 4  # else this test would show nothing
-    assert printed(LOAD, "shared") <= 2
+    assert script_output(LOAD, "each its own") >= 4  # else this test would show nothing
+    assert script_output(LOAD, "shared") <= 2
 
 
 BUFFERS = """
@@ -51,8 +51,8 @@ print(resource.getrusage(resource.RUSAGE_SELF).ru_minflt - before)
 
 
 def test_freed_buffers_are_reused_without_page_faults() -> None:
-    assert printed(BUFFERS, "none") > 10_000  # else this test would show nothing
-    assert printed(BUFFERS, "spare") < 3_000
+    assert script_output(BUFFERS, "none") > 10_000  # else this test would show nothing
+    assert script_output(BUFFERS, "spare") < 3_000
 
 
 HELD = """
@@ -75,4 +75,4 @@ print(next(int(line.split()[1]) for line in open("/proc/self/status") if "VmRSS"
 
 
 def test_unused_memory_is_released() -> None:
-    assert printed(HELD, "given back") < printed(HELD, "held") - 20
+    assert script_output(HELD, "given back") < script_output(HELD, "held") - 20
