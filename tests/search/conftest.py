@@ -26,7 +26,7 @@ from tests.support.clock import FakeClock
 from tests.support.repositories import memory_repository, put
 
 
-class OwnWorker:
+class InProcessIndexer:
     """Does the work of `search.worker.IndexerProcess` in this process."""
 
     def __init__(self, path: Path) -> None:
@@ -69,7 +69,7 @@ class Kept:
         self.path = folder / database.FILE_NAME
         self.clock = FakeClock(1_800_000_000_000)
         self.repository: Repository = memory_repository(wall=self.clock)
-        self.worker = OwnWorker(self.path)
+        self.worker = InProcessIndexer(self.path)
         self.follower = IndexUpdater(self.repository, self.worker, self.clock)  # type: ignore[arg-type]
 
     def update_index(self) -> None:

@@ -18,7 +18,7 @@ from aeorsync.search.service import SearchService
 from aeorsync.search.words import parse_query
 from aeorsync.search.worker import IndexerExitedError
 from aeorsync.storage.commit.writer import Committed
-from tests.search.conftest import Kept, OwnWorker
+from tests.search.conftest import Kept, InProcessIndexer
 from tests.support.repositories import put
 
 
@@ -33,7 +33,7 @@ def pauses(monkeypatch: pytest.MonkeyPatch) -> list[float]:
         await real(0)
 
     monkeypatch.setattr(service.asyncio, "sleep", sleep)
-    monkeypatch.setattr(service, "IndexerProcess", OwnWorker)
+    monkeypatch.setattr(service, "IndexerProcess", InProcessIndexer)
     return found
 
 
@@ -65,9 +65,9 @@ async def test_indexer_stops_when_idle_or_the_disk_is_full_and_restarts(
     kept: Kept, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, spare: int
 ) -> None:
     monkeypatch.setattr(service, "_IDLE_TIMEOUT_S", 0.05)
-    monkeypatch.setattr(service, "IndexerProcess", OwnWorker)
+    monkeypatch.setattr(service, "IndexerProcess", InProcessIndexer)
     ended = threading.Event()
-    monkeypatch.setattr(OwnWorker, "stop", lambda _: ended.set())
+    monkeypatch.setattr(InProcessIndexer, "stop", lambda _: ended.set())
     found = made(kept, tmp_path)
     task = asyncio.create_task(found.run())
     with patch.object(

@@ -13,7 +13,7 @@ from aeorsync.search import finder, service
 from aeorsync.search.service import SearchService
 from tests.api.asking import put
 from tests.api.conftest import Browser, running
-from tests.search.conftest import OwnWorker
+from tests.search.conftest import InProcessIndexer
 
 
 class Searcher(Browser):
@@ -46,7 +46,7 @@ class Searcher(Browser):
 
 @pytest.fixture(autouse=True)
 def _in_this_process(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(service, "IndexerProcess", OwnWorker)
+    monkeypatch.setattr(service, "IndexerProcess", InProcessIndexer)
     monkeypatch.setattr(service, "CATCH_UP_TIMEOUT_S", 20.0)
     monkeypatch.setattr(service, "FIRST_SEARCH_TIMEOUT_S", 20.0)
     monkeypatch.setattr(service, "BUSY_PAUSE_FACTOR", 0.0)
