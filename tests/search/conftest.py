@@ -62,7 +62,7 @@ class InProcessIndexer:
             del self.index
 
 
-class Kept:
+class IndexedRepository:
     """A repository and an index that is updated on request."""
 
     def __init__(self, folder: Path) -> None:
@@ -112,8 +112,8 @@ class Kept:
 
 
 @pytest.fixture
-def kept(tmp_path: Path) -> Iterator[Kept]:
-    made = Kept(tmp_path)
+def kept(tmp_path: Path) -> Iterator[IndexedRepository]:
+    made = IndexedRepository(tmp_path)
     yield made
     made.worker.index.close()
     made.repository.close()

@@ -13,14 +13,14 @@ from aeorsync.search import finder
 from aeorsync.search.finder import FoundIn, SearchCursor, path_hints
 from aeorsync.search.index import HEAD_CHARS
 from aeorsync.search.words import name_tokens
-from tests.search.conftest import Kept
+from tests.search.conftest import IndexedRepository
 from tests.support.repositories import put
 
 NAMES = st.text("aB1 ._-e\u0301é\u200d会ß<\u0338", min_size=1, max_size=6)
 
 
 @pytest.fixture
-def full(kept: Kept) -> Kept:
+def full(kept: IndexedRepository) -> IndexedRepository:
     for path, text in {
         "/docs/annual report.txt": "profit and loss of the year",
         "/docs/old/report-2024.md": "last year",
@@ -34,7 +34,7 @@ def full(kept: Kept) -> Kept:
     return kept
 
 
-def test_name_and_content_matches_are_ranked_best_first(full: Kept) -> None:
+def test_name_and_content_matches_are_ranked_best_first(full: IndexedRepository) -> None:
     names = ["/docs/old/report-2024.md", "/docs/annual report.txt"]
     texts = ["/docs/notes.txt", "/home/diary.txt"]
     assert full.find("report") == names + texts
@@ -43,7 +43,7 @@ def test_name_and_content_matches_are_ranked_best_first(full: Kept) -> None:
     assert full.find("port", looks="name") == ["/docs/transport.txt", *names]
 
 
-def test_all_words_have_to_occur(full: Kept) -> None:
+def test_all_words_have_to_occur(full: IndexedRepository) -> None:
     assert full.find("profit loss") == ["/docs/annual report.txt"]
     assert full.find("profit trains") == []
     assert full.find('"profit loss"') == []
@@ -52,25 +52,25 @@ def test_all_words_have_to_occur(full: Kept) -> None:
     assert full.find("tra", looks="content") == []
 
 
-def test_words_of_scripts_without_spaces_are_found_in_names_and_texts(full: Kept) -> None:
+def test_words_of_scripts_without_spaces_are_found_in_names_and_texts(full: IndexedRepository) -> None:
     assert full.find("会") == full.find("下午") == ["/home/会议.txt"]
 
 
-def test_folder_can_be_found_and_used_as_the_search_scope(full: Kept) -> None:
+def test_folder_can_be_found_and_used_as_the_search_scope(full: IndexedRepository) -> None:
     assert full.find("old") == ["/docs/old"]
     assert full.find("report", folder=to_key(parse("/docs/old"))) == ["/docs/old/report-2024.md"]
     assert full.find("report", folder=to_key(parse("/home"))) == ["/home/diary.txt"]
     assert full.find("report", folder=to_key(parse("/none"))) == []
 
 
-def test_file_matching_by_name_and_content_is_returned_once(kept: Kept) -> None:
+def test_file_matching_by_name_and_content_is_returned_once(kept: IndexedRepository) -> None:
     kept.take_in({"/plan.txt": b"the plan"})
     assert kept.find("plan") == ["/plan.txt"]
 
 
 @pytest.mark.parametrize("size", [1, 7, 100])
 def test_pagination_returns_every_match_once(
-    kept: Kept, monkeypatch: pytest.MonkeyPatch, size: int
+    kept: IndexedRepository, monkeypatch: pytest.MonkeyPatch, size: int
 ) -> None:
     monkeypatch.setattr(finder, "ROUND_SIZE", 5)
     names = [f"/a/file {number}.txt" for number in range(17)]
@@ -85,7 +85,7 @@ def test_pagination_returns_every_match_once(
 
 
 def test_hidden_files_are_filtered_before_pagination(
-    kept: Kept, monkeypatch: pytest.MonkeyPatch
+    kept: IndexedRepository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(finder, "ROUND_SIZE", 3)
     for number in range(30):
@@ -113,7 +113,7 @@ def test_hidden_files_are_filtered_before_pagination(
         ("/none/**", []),
     ],
 )
-def test_paths_hidden_by_rules_are_not_examined(kept: Kept, glob: str, found: list[str]) -> None:
+def test_paths_hidden_by_rules_are_not_examined(kept: IndexedRepository, glob: str, found: list[str]) -> None:
     for number in range(10):
         put(kept.repository, f"/hidden/file {number}", f"a file, {number}".encode())
     kept.take_in({"/files/open/file": b"a file", "/files/open/other.md": b"a file as well"})
@@ -133,7 +133,7 @@ def test_paths_hidden_by_rules_are_not_examined(kept: Kept, glob: str, found: li
 @pytest.mark.parametrize("patience", [-1, 1, 150, 1000])
 @pytest.mark.parametrize("long", [-1, 1000])
 def test_all_query_strategies_return_the_same_texts(
-    kept: Kept, monkeypatch: pytest.MonkeyPatch, patience: int, long: int
+    kept: IndexedRepository, monkeypatch: pytest.MonkeyPatch, patience: int, long: int
 ) -> None:
     monkeypatch.setattr(finder, "_MAX_MISSES", patience)
     monkeypatch.setattr(finder, "_LONG", long)
@@ -157,7 +157,7 @@ def test_all_query_strategies_return_the_same_texts(
     assert set(found) == {"/end.txt", "/phrase.txt"}
 
 
-def test_result_order_reveals_nothing_about_identical_files_elsewhere(kept: Kept) -> None:
+def test_result_order_reveals_nothing_about_identical_files_elsewhere(kept: IndexedRepository) -> None:
     """Text indexed earlier for a hidden file is ordered by the age of the visible file."""
     kept.take_in({"/hidden/z": b"word, early"})
     kept.take_in({"/open/a": b"word, late", "/open/b": b"word, early"})

@@ -11,16 +11,16 @@ from aeorsync.search.index_updater import RETRY_DELAY_MS
 from aeorsync.search.worker import IndexerExitedError
 from aeorsync.storage.changes.operations import delete, rename
 from tests.search import samples
-from tests.search.conftest import Kept
+from tests.search.conftest import IndexedRepository
 from tests.support.repositories import exchange, memory_repository, put
 
 
-def change(kept: Kept, operation: object) -> None:
+def change(kept: IndexedRepository, operation: object) -> None:
     kept.repository.commit(operation).result(30)  # type: ignore[arg-type]
 
 
 def test_tree_is_indexed_in_steps_and_then_tracked(
-    kept: Kept, monkeypatch: pytest.MonkeyPatch
+    kept: IndexedRepository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(index_updater, "PATHS_PER_STEP", 4)
     for number in range(10):
@@ -36,7 +36,7 @@ def test_tree_is_indexed_in_steps_and_then_tracked(
 
 
 def test_feed_change_ahead_of_the_head_is_indexed_with_the_head(
-    kept: Kept, monkeypatch: pytest.MonkeyPatch
+    kept: IndexedRepository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     kept.take_in({"/a.txt": b"early"})
     put(kept.repository, "/b.txt", b"a word")
@@ -50,7 +50,7 @@ def test_feed_change_ahead_of_the_head_is_indexed_with_the_head(
     assert kept.find("word") == ["/b.txt", "/c.txt"]
 
 
-def test_walk_resumes_after_a_restart(kept: Kept, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_walk_resumes_after_a_restart(kept: IndexedRepository, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(index_updater, "PATHS_PER_STEP", 4)
     for number in range(10):
         put(kept.repository, f"/{number}.txt", b"x")
@@ -61,7 +61,7 @@ def test_walk_resumes_after_a_restart(kept: Kept, monkeypatch: pytest.MonkeyPatc
     assert kept.follower.counts.entries == 8
 
 
-def test_deletions_and_renames_are_followed_without_reading_again(kept: Kept) -> None:
+def test_deletions_and_renames_are_followed_without_reading_again(kept: IndexedRepository) -> None:
     kept.take_in({"/a/b.txt": b"some words"})
     kept.worker.calls.clear()
     change(kept, lambda draft: rename(draft, parse("/a"), parse("/c")))
@@ -75,14 +75,14 @@ def test_deletions_and_renames_are_followed_without_reading_again(kept: Kept) ->
     assert kept.follower.counts == Counts(entries=1)
 
 
-def test_equal_files_are_read_once(kept: Kept) -> None:
+def test_equal_files_are_read_once(kept: IndexedRepository) -> None:
     kept.take_in({f"/{number}.txt": b"equal" for number in range(5)})
     assert kept.worker.calls.count("extract_text") == 1
     assert len(kept.find("equal")) == 5
     assert kept.follower.counts == Counts(entries=5, texts=1)
 
 
-def test_file_type_follows_its_own_name_even_if_an_identical_file_has_another(kept: Kept) -> None:
+def test_file_type_follows_its_own_name_even_if_an_identical_file_has_another(kept: IndexedRepository) -> None:
     kept.take_in({"/a.pdf": samples.docx("word"), "/hidden.html": b"<tag>"})
     change(kept, lambda draft: rename(draft, parse("/a.pdf"), parse("/a.docx")))
     kept.take_in({"/open.txt": b"<tag>"})
@@ -90,7 +90,7 @@ def test_file_type_follows_its_own_name_even_if_an_identical_file_has_another(ke
 
 
 def test_a_file_that_is_renamed_just_before_it_is_read_is_found(
-    kept: Kept, monkeypatch: pytest.MonkeyPatch
+    kept: IndexedRepository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def rename_first(name: str, *arguments: object) -> object:
         if name == "due_texts":
@@ -104,7 +104,7 @@ def test_a_file_that_is_renamed_just_before_it_is_read_is_found(
     assert kept.find("word") == ["/b.txt"]
 
 
-def test_only_the_conflict_winner_is_indexed(kept: Kept) -> None:
+def test_only_the_conflict_winner_is_indexed(kept: IndexedRepository) -> None:
     other = memory_repository(8, kept.clock)
     put(kept.repository, "/a.txt", b"ours")
     put(other, "/a.txt", b"theirs")
@@ -115,7 +115,7 @@ def test_only_the_conflict_winner_is_indexed(kept: Kept) -> None:
     other.close()
 
 
-def test_truncated_feed_triggers_a_tree_comparison(kept: Kept) -> None:
+def test_truncated_feed_triggers_a_tree_comparison(kept: IndexedRepository) -> None:
     kept.take_in({f"/{number}.txt": f"text {number}".encode() for number in range(20)})
     change(kept, lambda draft: delete(draft, parse("/3.txt")))
     put(kept.repository, "/4.txt", b"other words")
@@ -128,7 +128,7 @@ def test_truncated_feed_triggers_a_tree_comparison(kept: Kept) -> None:
 
 
 @pytest.mark.parametrize("harm", ["removed", "damaged", "of another version"])
-def test_an_index_that_had_to_be_replaced_gets_all_files_again(kept: Kept, harm: str) -> None:
+def test_an_index_that_had_to_be_replaced_gets_all_files_again(kept: IndexedRepository, harm: str) -> None:
     kept.take_in({"/a.txt": b"text"})
     kept.worker.index._db.execute("PRAGMA user_version=1")
     kept.worker.index.close()
@@ -142,7 +142,7 @@ def test_an_index_that_had_to_be_replaced_gets_all_files_again(kept: Kept, harm:
 
 
 def test_missing_content_is_retried_later_without_side_effects(
-    kept: Kept, monkeypatch: pytest.MonkeyPatch
+    kept: IndexedRepository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("aeorsync.storage.content.files._READ_BATCH", 1)
     text = f"text {random.Random(0).randbytes(300_000).hex()}"
@@ -165,7 +165,7 @@ def test_missing_content_is_retried_later_without_side_effects(
 
 
 def test_unreadable_or_oversized_file_is_counted_as_failed_and_found_by_name(
-    kept: Kept, monkeypatch: pytest.MonkeyPatch
+    kept: IndexedRepository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     whole = samples.pdf("text")
     monkeypatch.setattr(index_updater.formats, "MAX_FILE_BYTES", len(whole) - 1)
@@ -176,7 +176,7 @@ def test_unreadable_or_oversized_file_is_counted_as_failed_and_found_by_name(
 
 
 def test_pdfs_are_read_once_their_library_is_there(
-    kept: Kept, monkeypatch: pytest.MonkeyPatch
+    kept: IndexedRepository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(index_updater.formats, "unavailable_extractors", lambda: ["pdf"])
     kept.take_in({"/a.pdf": b"%PDF"})
@@ -188,14 +188,14 @@ def test_pdfs_are_read_once_their_library_is_there(
     assert kept.follower.counts.failed == 1  # it was read, and is no PDF
 
 
-def test_records_of_the_system_are_not_found(kept: Kept) -> None:
+def test_records_of_the_system_are_not_found(kept: IndexedRepository) -> None:
     kept.take_in({"/.aeordb-other/a.txt": b"text"})
     assert kept.follower.counts == Counts()
 
 
 @pytest.mark.parametrize("needs_s", [3, 1000])
 def test_a_text_that_takes_long_is_read_after_all_others(
-    kept: Kept, monkeypatch: pytest.MonkeyPatch, needs_s: float
+    kept: IndexedRepository, monkeypatch: pytest.MonkeyPatch, needs_s: float
 ) -> None:
     call, read = kept.worker.call, list[tuple[object, float]]()
 
@@ -215,7 +215,7 @@ def test_a_text_that_takes_long_is_read_after_all_others(
     assert (kept.find("hard"), kept.follower.counts.failed) == (["/b.html"] * is_read, not is_read)
 
 
-def test_index_is_complete_only_after_text_extraction(kept: Kept) -> None:
+def test_index_is_complete_only_after_text_extraction(kept: IndexedRepository) -> None:
     put(kept.repository, "/a.txt", b"word")
     while not kept.follower.was_fully_indexed:
         kept.follower.step()

@@ -18,7 +18,7 @@ from aeorsync.search.service import SearchService
 from aeorsync.search.words import parse_query
 from aeorsync.search.worker import IndexerExitedError
 from aeorsync.storage.commit.writer import Committed
-from tests.search.conftest import Kept, InProcessIndexer
+from tests.search.conftest import IndexedRepository, InProcessIndexer
 from tests.support.repositories import put
 
 
@@ -37,7 +37,7 @@ def pauses(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     return found
 
 
-def made(kept: Kept, folder: Path) -> SearchService:
+def made(kept: IndexedRepository, folder: Path) -> SearchService:
     bus: Bus[Committed] = Bus()
     kept.repository.add_commit_listener(bus.publish_threadsafe)
     return SearchService(kept.repository, bus, kept.clock, folder)
@@ -45,7 +45,7 @@ def made(kept: Kept, folder: Path) -> SearchService:
 
 @pytest.mark.parametrize("writes", [0, 50])
 async def test_indexing_pauses_only_under_heavy_write_load(
-    kept: Kept, tmp_path: Path, pauses: list[float], writes: int
+    kept: IndexedRepository, tmp_path: Path, pauses: list[float], writes: int
 ) -> None:
     def step() -> bool:
         for number in range(writes):
@@ -62,7 +62,7 @@ async def test_indexing_pauses_only_under_heavy_write_load(
 
 @pytest.mark.parametrize("spare", [1 << 30, 0])
 async def test_indexer_stops_when_idle_or_the_disk_is_full_and_restarts(
-    kept: Kept, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, spare: int
+    kept: IndexedRepository, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, spare: int
 ) -> None:
     monkeypatch.setattr(service, "_IDLE_TIMEOUT_S", 0.05)
     monkeypatch.setattr(service, "IndexerProcess", InProcessIndexer)
@@ -92,7 +92,7 @@ async def test_indexer_stops_when_idle_or_the_disk_is_full_and_restarts(
     ],
 )
 async def test_corruption_found_by_a_search_rebuilds_the_index(
-    kept: Kept, tmp_path: Path, harm: str
+    kept: IndexedRepository, tmp_path: Path, harm: str
 ) -> None:
     def work(index: sqlite3.Connection) -> list[str]:
         question = SearchQuery(parse_query("word"), "both", b"", EVERYTHING, lambda *_: True)
@@ -110,7 +110,7 @@ async def test_corruption_found_by_a_search_rebuilds_the_index(
 
 
 async def test_failed_indexer_raises_instead_of_returning_no_results(
-    kept: Kept, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    kept: IndexedRepository, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(
         service, "FIRST_SEARCH_TIMEOUT_S", 60
