@@ -120,6 +120,6 @@ def pdf(text: str) -> bytes:
     return made + f"{end}startxref\n{len(made)}\n%%EOF".encode()
 
 
-def saved(name: str) -> bytes:
+def read_sample(name: str) -> bytes:
     """A file with made-up words, as LibreOffice 7.4 has saved it."""
     return lzma.decompress((Path(__file__).parent / "saved" / f"{name}.xz").read_bytes())

@@ -168,7 +168,7 @@ def test_kinds_with_missing_libraries_are_listed(monkeypatch: pytest.MonkeyPatch
 
 @pytest.mark.parametrize("name", ["report.doc", "report.rtf"])
 def test_an_old_document_has_its_text_notes_and_tables_but_no_codes(name: str) -> None:
-    words = read_text("document", samples.saved(name)).split()
+    words = read_text("document", samples.read_sample(name)).split()
     written = (
         "The annual report of Müller, 100 € Привет 日本語 🙂 shown link left right a footnote"
     )
@@ -176,7 +176,7 @@ def test_an_old_document_has_its_text_notes_and_tables_but_no_codes(name: str) -
 
 
 def test_legacy_presentation_yields_slides_and_notes_but_no_master_text() -> None:
-    lines = read_text("document", samples.saved("talk.ppt")).splitlines()
+    lines = read_text("document", samples.read_sample("talk.ppt")).splitlines()
     assert lines == ["First slide of Müller", "second line", "Привет 日本語", "spoken note"]
 
 
@@ -218,7 +218,7 @@ def test_format_is_detected_from_content_instead_of_extension(name: str) -> None
 
 
 def test_password_protected_legacy_document_raises_an_error() -> None:
-    data = bytearray(samples.saved("report.doc"))
+    data = bytearray(samples.read_sample("report.doc"))
     data[data.index(b"\xec\xa5") + 11] |= 1
     with pytest.raises(ValueError, match="password"):
         read_text("document", bytes(data))

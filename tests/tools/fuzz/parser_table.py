@@ -114,7 +114,7 @@ from aeorsync.wire import (
 from aeorsync.wire import peers as wire_terms
 from aeorsync.wire import push as wire_offers
 from aeorsync.wire import tree_nodes as wire_nodes
-from tests.search.samples import saved
+from tests.search.samples import read_sample
 from tests.tools.fuzz.parsers import Parser
 
 SECRET: Final = bytes(range(32))
@@ -1656,7 +1656,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     Parser(
         "text of a doc or ppt file",
         lambda data: "".join(office.old_office_text(data)),
-        [saved("report.doc")],
+        [read_sample("report.doc")],
         tuple(
             f"search.office:{name}"
             for name in (
