@@ -167,7 +167,7 @@ def test_result_order_reveals_nothing_about_identical_files_elsewhere(kept: Inde
     assert found == ["/open/b", "/open/a"]
 
 
-def fits(hint: str, path: str) -> bool:
+def matches_hint(hint: str, path: str) -> bool:
     """Return whether a path matches an index hint."""
     tokens = {*name_tokens(to_key(TreePath(path))).split(" ")}
     return any({*re.findall('"([^"]*)"', one)} <= tokens for one in hint.split(" OR "))
@@ -196,7 +196,7 @@ def test_hint_matches_every_path_that_its_rule_allows(example: tuple[str, str]) 
     if not Glob.parse(glob).matches(path):
         return
     access = Access.from_rule_lists([[(glob, "-r--l---")]])
-    assert all(fits(hint, path) for hint in path_hints(b"", access))
+    assert all(matches_hint(hint, path) for hint in path_hints(b"", access))
 
 
 @pytest.mark.parametrize("glob", ["**", "!/a/**", "/*/*", "/**", "**/[ab]*", "**/é*"])
@@ -211,7 +211,7 @@ def test_each_list_of_rules_gives_hints() -> None:
     )
 
     def is_shown(path: str, folder: bytes = b"") -> bool:
-        return all(fits(hint, path) for hint in path_hints(folder, access))
+        return all(matches_hint(hint, path) for hint in path_hints(folder, access))
 
     assert is_shown("/docs/a.pdf")
     assert is_shown("/docs/old/a.pdf", b"docs\0old")
