@@ -43,7 +43,7 @@ def test_text_score_increases_with_word_frequency() -> None:
     assert 0 < scores[0] < scores[-1] < 0.75
 
 
-def marked(text: str, words: str) -> list[str]:
+def highlighted_words(text: str, words: str) -> list[str]:
     found = text_snippet(
         normalize_text(text), [word.text_pattern() for word in parse_query(words)]
     )
@@ -54,10 +54,10 @@ def marked(text: str, words: str) -> list[str]:
 
 def test_a_snippet_is_cut_around_the_first_match() -> None:
     text = "before " * 5000 + "The Annual\nReport is here" + " after" * 5000
-    assert marked(text, '"annual report"') == ["Annual Report"]
-    assert marked(text, "is annual") == ["Annual", "is"]
-    assert marked("Crème brûlée", "brulee") == ["brûlée"]
-    assert marked("明天的会议改到下午", "会议") == ["会议"]
+    assert highlighted_words(text, '"annual report"') == ["Annual Report"]
+    assert highlighted_words(text, "is annual") == ["Annual", "is"]
+    assert highlighted_words("Crème brûlée", "brulee") == ["brûlée"]
+    assert highlighted_words("明天的会议改到下午", "会议") == ["会议"]
 
 
 def test_snippet_collapses_whitespace_and_ends_at_a_word_boundary() -> None:
@@ -67,11 +67,11 @@ def test_snippet_collapses_whitespace_and_ends_at_a_word_boundary() -> None:
     assert found.text.endswith(" after")
     assert "  " not in found.text
     assert len(found.text) > MAX_SNIPPET_CHARS - len(" after")
-    assert marked("会议" * 500, "会议")
+    assert highlighted_words("会议" * 500, "会议")
 
 
 def test_overlapping_matches_are_merged() -> None:
-    assert marked("one two three", '"one two" "two three"') == ["one two three"]
+    assert highlighted_words("one two three", '"one two" "two three"') == ["one two three"]
 
 
 def test_a_name_shows_its_matches() -> None:
