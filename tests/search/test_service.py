@@ -37,7 +37,7 @@ def pauses(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     return found
 
 
-def made(kept: IndexedRepository, folder: Path) -> SearchService:
+def make_service(kept: IndexedRepository, folder: Path) -> SearchService:
     bus: Bus[Committed] = Bus()
     kept.repository.add_commit_listener(bus.publish_threadsafe)
     return SearchService(kept.repository, bus, kept.clock, folder)
@@ -53,7 +53,7 @@ async def test_indexing_pauses_only_under_heavy_write_load(
         return real()
 
     put(kept.repository, "/before", b"x")
-    found = made(kept, tmp_path)
+    found = make_service(kept, tmp_path)
     real, found._updater.step = found._updater.step, step  # type: ignore[method-assign]
     await found._step()
     found.close()
@@ -68,7 +68,7 @@ async def test_indexer_stops_when_idle_or_the_disk_is_full_and_restarts(
     monkeypatch.setattr(service, "IndexerProcess", InProcessIndexer)
     ended = threading.Event()
     monkeypatch.setattr(InProcessIndexer, "stop", lambda _: ended.set())
-    found = made(kept, tmp_path)
+    found = make_service(kept, tmp_path)
     task = asyncio.create_task(found.run())
     with patch.object(
         type(kept.repository.store.disk_space), "available_bytes", return_value=spare
@@ -101,7 +101,7 @@ async def test_corruption_found_by_a_search_rebuilds_the_index(
 
     kept.take_in({"/a.txt": b"word " + random.Random(0).randbytes(9000).hex(" ", 4).encode()})
     kept.worker.index._db.execute(harm)
-    found = made(kept, tmp_path)
+    found = make_service(kept, tmp_path)
     with pytest.raises(UnavailableError, match="damaged"):
         found.read(work)
     kept.worker.is_lost = True
@@ -116,7 +116,7 @@ async def test_failed_indexer_raises_instead_of_returning_no_results(
         service, "FIRST_SEARCH_TIMEOUT_S", 60
     )  # however long its process takes to fail
     put(kept.repository, "/a.txt", b"x")
-    found = made(kept, tmp_path / "missing")
+    found = make_service(kept, tmp_path / "missing")
     task = asyncio.create_task(found.run())
     with pytest.raises(UnavailableError, match="the search indexer is not running: its process"):
         await found.prepare()
