@@ -86,7 +86,10 @@ def test_a_flag_wins_over_the_environment_and_that_over_the_file(tmp_path: Path)
 def test_an_empty_variable_is_not_set_and_an_empty_flag_unsets() -> None:
     assert load_settings({"AEORSYNC_PORT": "", "AEORSYNC_DATA": ""}) == load_settings()
     assert load_settings({"AEORSYNC_PEERS": "http://a:1"}, peers="").peers == ()
-    assert load_settings({"AEORSYNC_ADVERTISE_URL": "http://a:1"}, advertise_url="").advertise_url is None
+    assert (
+        load_settings({"AEORSYNC_ADVERTISE_URL": "http://a:1"}, advertise_url="").advertise_url
+        is None
+    )
 
 
 FULL = """
@@ -111,7 +114,9 @@ replace_after_seconds = 3600
 
 
 def test_every_key_of_a_full_file_is_taken(tmp_path: Path) -> None:
-    assert load_settings({"AEORSYNC_JOIN_TOKEN": "secret"}, config=write_config(tmp_path, FULL)) == Settings(
+    assert load_settings(
+        {"AEORSYNC_JOIN_TOKEN": "secret"}, config=write_config(tmp_path, FULL)
+    ) == Settings(
         data=Path("nodeA.aeorsync"),
         auth=AuthMode.DISABLED,
         identity_file=None,
@@ -179,7 +184,9 @@ def test_config_with_a_bom_and_crlf_is_read(tmp_path: Path) -> None:
     assert load({"config": str(file)}, {}).port == 1001
     assert load({}, {"AEORSYNC_PORT": "1001\r"}).port == 1001
     file.write_bytes("[server]\nhost = 'caf\u00e9'\n".encode("latin-1"))
-    assert f"{file}: line 2 is not UTF-8 text; save the file as UTF-8" in load_error(config=str(file))
+    assert f"{file}: line 2 is not UTF-8 text; save the file as UTF-8" in load_error(
+        config=str(file)
+    )
 
 
 def test_a_file_that_cannot_be_read_is_refused(tmp_path: Path) -> None:
@@ -419,7 +426,10 @@ def test_tombstone_retention_is_accepted_under_both_names(tmp_path: Path, name: 
     environment = {f"AEORSYNC_{name.upper()}": "2h"}
     assert load_settings(environment).grave_retention == 7200
     assert list(misspelled_variable_warnings(environment)) == []
-    assert load_settings(config=write_config(tmp_path, f'[storage]\n{name} = "3h"')).grave_retention == 10_800
+    assert (
+        load_settings(config=write_config(tmp_path, f'[storage]\n{name} = "3h"')).grave_retention
+        == 10_800
+    )
 
 
 def test_tombstone_retention_takes_precedence_over_its_old_name(tmp_path: Path) -> None:
@@ -434,8 +444,12 @@ def test_tombstone_retention_takes_precedence_over_its_old_name(tmp_path: Path) 
 def test_the_numbers_of_the_failure_detector_come_from_a_variable_or_a_table(
     tmp_path: Path,
 ) -> None:
-    file = write_config(tmp_path, "[cluster.failure_detector]\nphi_threshold = 12\nsuspicion_s = 8\n")
-    assert load_settings(config=file).failure_detector == DetectorSettings(phi_threshold=12, suspicion_s=8)
+    file = write_config(
+        tmp_path, "[cluster.failure_detector]\nphi_threshold = 12\nsuspicion_s = 8\n"
+    )
+    assert load_settings(config=file).failure_detector == DetectorSettings(
+        phi_threshold=12, suspicion_s=8
+    )
     variable = {"AEORSYNC_FAILURE_DETECTOR": "samples=20, heartbeat_s = 2"}
     wanted = DetectorSettings(samples=20, heartbeat_s=2)
     assert load_settings(variable, config=file).failure_detector == wanted

@@ -142,7 +142,9 @@ def add_folder(file: Path, local: str, url: str, **changes: Any) -> SyncFolder:
 
 def test_adding_a_folder_preserves_the_rest_of_the_file(tmp_path: Path) -> None:
     file = tmp_path / "new/aeorsync.toml"
-    one = add_folder(file, '/home/a"b/ä notes', "http://nas:1/my%20notes/50%25 ", profile="default")
+    one = add_folder(
+        file, '/home/a"b/ä notes', "http://nas:1/my%20notes/50%25 ", profile="default"
+    )
     assert load(file) == (one,)
     file.write_text("# mine\n[server]\nport = 1\n" + file.read_text().rstrip())
     two = add_folder(file, "/home/photos", "http://nas:1/", direction=Direction.PULL)

@@ -66,9 +66,9 @@ def test_the_stored_login_is_the_default_target(tmp_path: Path) -> None:
     store_profile(tmp_path, "default", "http://a:1", "k1")
     store_profile(tmp_path, "work", "http://b:2", "k2")
     assert resolve_target(None, None, home_environment(tmp_path)) == TargetNode("http://a:1", "k1")
-    assert resolve_target(None, None, home_environment(tmp_path, AEORSYNC_PROFILE="work")) == TargetNode(
-        "http://b:2", "k2"
-    )
+    assert resolve_target(
+        None, None, home_environment(tmp_path, AEORSYNC_PROFILE="work")
+    ) == TargetNode("http://b:2", "k2")
     assert resolve_target(None, None, home_environment(tmp_path), profile="work") == TargetNode(
         "http://b:2", "k2"
     )
@@ -76,13 +76,18 @@ def test_the_stored_login_is_the_default_target(tmp_path: Path) -> None:
     assert resolve_target(None, None, variables) == TargetNode("http://c:3", "k3")
     assert resolve_target(None, None, variables, profile="work") == TargetNode("http://b:2", "k2")
     assert resolve_target(None, "f", variables, profile="work") == TargetNode("http://b:2", "f")
-    assert resolve_target("http://b:2", None, home_environment(tmp_path)) == TargetNode("http://b:2", "k2")
+    assert resolve_target("http://b:2", None, home_environment(tmp_path)) == TargetNode(
+        "http://b:2", "k2"
+    )
 
 
 def test_a_stored_key_goes_to_no_other_server(tmp_path: Path) -> None:
     store_profile(tmp_path, "default", "http://a:1", "k1")
     assert resolve_target("http://evil:1", None, home_environment(tmp_path)).key is None
-    assert resolve_target(None, None, home_environment(tmp_path, AEORSYNC_URL="http://evil:1")).key is None
+    assert (
+        resolve_target(None, None, home_environment(tmp_path, AEORSYNC_URL="http://evil:1")).key
+        is None
+    )
     with pytest.raises(StartupError, match="is for http://a:1"):
         resolve_target("http://evil:1", None, home_environment(tmp_path), profile="default")
 

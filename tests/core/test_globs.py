@@ -219,17 +219,17 @@ SIMPLE = [one for one in random_globs(["a", "b", "/", "/", "*", "**", "?"], 6) i
 
 def test_matching_agrees_with_the_reference_matcher() -> None:
     for glob in SIMPLE:
-        assert matching_paths(Glob.parse(glob)) == {path for path in PATHS if _reference_match(glob, path)}, (
-            glob
-        )
+        assert matching_paths(Glob.parse(glob)) == {
+            path for path in PATHS if _reference_match(glob, path)
+        }, glob
 
 
 def test_a_set_matches_when_any_of_it_does() -> None:
     for at in range(0, 60, 3):
         some = SIMPLE[at : at + at % 4] + [f"!{SIMPLE[at + 4]}"] * (at % 2)
-        assert matching_paths(Globs.parse(some)) == set().union(*map(matching_paths, map(Glob.parse, some))), (
-            some
-        )
+        assert matching_paths(Globs.parse(some)) == set().union(
+            *map(matching_paths, map(Glob.parse, some))
+        ), some
 
 
 def test_braces_are_their_alternatives() -> None:
@@ -241,7 +241,9 @@ def test_braces_are_their_alternatives() -> None:
         if head.endswith("*") or tail.startswith("*"):
             continue  # stars that only meet once the braces are gone stay apart
         glob, first, second = (head + part + tail for part in (f"{{{one},{other}}}", one, other))
-        assert matching_paths(Glob.parse(glob)) == matching_paths(Globs.parse([first, second])), glob
+        assert matching_paths(Glob.parse(glob)) == matching_paths(Globs.parse([first, second])), (
+            glob
+        )
 
 
 def test_any_text_is_a_glob_or_refused() -> None:

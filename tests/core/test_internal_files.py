@@ -56,7 +56,10 @@ def test_records_of_a_folder_that_was_refused_before_its_first_pass_are_known():
 
 
 def test_files_in_user_folders_are_not_read():
-    assert internal_files.classify_folder({"notes.txt", "lock", "packs", ".git"}, fail_if_read) is None
+    assert (
+        internal_files.classify_folder({"notes.txt", "lock", "packs", ".git"}, fail_if_read)
+        is None
+    )
     assert internal_files.classify_folder(set(), fail_if_read) is None
     assert internal_files.classify_file("notes.txt", fail_if_read) is None
 

@@ -102,7 +102,10 @@ async def test_a_slow_reader_gets_backpressure_and_large_pieces(
 
 
 async def test_no_body_is_awaited_for_a_head_request() -> None:
-    async with serving(Server(HEAD)) as connection, connection.exchange(Request("HEAD", "/")) as response:
+    async with (
+        serving(Server(HEAD)) as connection,
+        connection.exchange(Request("HEAD", "/")) as response,
+    ):
         assert [piece async for piece in response.pieces] == []
         assert response.headers["Content-Length"] == str(len(BODY))
 

@@ -163,7 +163,10 @@ async def test_a_stream_with_an_overdue_heartbeat_ends(monkeypatch: pytest.Monke
 
     monkeypatch.setattr(liveness, "_MIN_STREAM_IDLE_S", 0)
     began = time.monotonic()
-    async with checked_connection(stream) as way, way.exchange(Request("GET", "/", idle_s=600)) as answer:
+    async with (
+        checked_connection(stream) as way,
+        way.exchange(Request("GET", "/", idle_s=600)) as answer,
+    ):
         with pytest.raises(UnavailableError):
             _ = [piece async for piece in answer.pieces]
     assert time.monotonic() - began > 2.4

@@ -35,7 +35,9 @@ def server_context(cert: str | Path, key: str | None = None) -> ssl.SSLContext:
     return made
 
 
-def member_context(folder: Path, authority: CertificateAuthority, name: str = "nas") -> ssl.SSLContext:
+def member_context(
+    folder: Path, authority: CertificateAuthority, name: str = "nas"
+) -> ssl.SSLContext:
     """Return the server context of a cluster node."""
     file = folder / "node.pem"
     file.write_bytes(authority.issue(b"s" * KEY_SIZE, 7, [name], datetime.now(UTC)).pem)
@@ -69,7 +71,9 @@ def test_ca_without_key_usage_is_still_accepted(
     _, cert, _, key = ours.issue("a.example")
     with pytest.raises(ssl.SSLCertVerificationError):
         shake_hands(server_context(cert, key), strict_context(ours.file), "a.example")
-    monkeypatch.setattr(ssl, "create_default_context", lambda cafile=ours.file: strict_context(cafile))
+    monkeypatch.setattr(
+        ssl, "create_default_context", lambda cafile=ours.file: strict_context(cafile)
+    )
     shake_hands(server_context(cert, key), load_trust(ours.file), "a.example")
     shake_hands(server_context(cert, key), system_trust.__wrapped__(), "a.example")
 
@@ -106,7 +110,9 @@ async def test_a_member_is_trusted_until_its_certificate_is_revoked_also_on_an_o
             raise RevokedError("revoked")
 
     trust = MemberTrust(OURS.certificate, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), vet)
-    async with serving(Server(OK), member_context(tmp_path, OURS), trust=trust, is_node=True) as way:
+    async with serving(
+        Server(OK), member_context(tmp_path, OURS), trust=trust, is_node=True
+    ) as way:
         assert await way.call("GET", "/") == b"{}"
         revoked |= seen
         with pytest.raises(RevokedError):
@@ -161,7 +167,9 @@ async def test_untrusted_certificate_is_reported_although_another_address_is_dow
             await way.call("GET", "/")
 
 
-def verification_error(code: int, words: str = "words of a library") -> ssl.SSLCertVerificationError:
+def verification_error(
+    code: int, words: str = "words of a library"
+) -> ssl.SSLCertVerificationError:
     error = ssl.SSLCertVerificationError(1, words)
     error.verify_code, error.verify_message = code, words
     return error

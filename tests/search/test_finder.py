@@ -52,7 +52,9 @@ def test_all_words_have_to_occur(full: IndexedRepository) -> None:
     assert full.find("tra", looks="content") == []
 
 
-def test_words_of_scripts_without_spaces_are_found_in_names_and_texts(full: IndexedRepository) -> None:
+def test_words_of_scripts_without_spaces_are_found_in_names_and_texts(
+    full: IndexedRepository,
+) -> None:
     assert full.find("会") == full.find("下午") == ["/home/会议.txt"]
 
 
@@ -113,7 +115,9 @@ def test_hidden_files_are_filtered_before_pagination(
         ("/none/**", []),
     ],
 )
-def test_paths_hidden_by_rules_are_not_examined(kept: IndexedRepository, glob: str, found: list[str]) -> None:
+def test_paths_hidden_by_rules_are_not_examined(
+    kept: IndexedRepository, glob: str, found: list[str]
+) -> None:
     for number in range(10):
         put(kept.repository, f"/hidden/file {number}", f"a file, {number}".encode())
     kept.take_in({"/files/open/file": b"a file", "/files/open/other.md": b"a file as well"})
@@ -157,7 +161,9 @@ def test_all_query_strategies_return_the_same_texts(
     assert set(found) == {"/end.txt", "/phrase.txt"}
 
 
-def test_result_order_reveals_nothing_about_identical_files_elsewhere(kept: IndexedRepository) -> None:
+def test_result_order_reveals_nothing_about_identical_files_elsewhere(
+    kept: IndexedRepository,
+) -> None:
     """Text indexed earlier for a hidden file is ordered by the age of the visible file."""
     kept.take_in({"/hidden/z": b"word, early"})
     kept.take_in({"/open/a": b"word, late", "/open/b": b"word, early"})

@@ -50,7 +50,9 @@ def test_feed_change_ahead_of_the_head_is_indexed_with_the_head(
     assert kept.find("word") == ["/b.txt", "/c.txt"]
 
 
-def test_walk_resumes_after_a_restart(kept: IndexedRepository, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_walk_resumes_after_a_restart(
+    kept: IndexedRepository, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(index_updater, "PATHS_PER_STEP", 4)
     for number in range(10):
         put(kept.repository, f"/{number}.txt", b"x")
@@ -82,7 +84,9 @@ def test_equal_files_are_read_once(kept: IndexedRepository) -> None:
     assert kept.follower.counts == Counts(entries=5, texts=1)
 
 
-def test_file_type_follows_its_own_name_even_if_an_identical_file_has_another(kept: IndexedRepository) -> None:
+def test_file_type_follows_its_own_name_even_if_an_identical_file_has_another(
+    kept: IndexedRepository,
+) -> None:
     kept.take_in({"/a.pdf": samples.docx("word"), "/hidden.html": b"<tag>"})
     change(kept, lambda draft: rename(draft, parse("/a.pdf"), parse("/a.docx")))
     kept.take_in({"/open.txt": b"<tag>"})
@@ -128,7 +132,9 @@ def test_truncated_feed_triggers_a_tree_comparison(kept: IndexedRepository) -> N
 
 
 @pytest.mark.parametrize("harm", ["removed", "damaged", "of another version"])
-def test_an_index_that_had_to_be_replaced_gets_all_files_again(kept: IndexedRepository, harm: str) -> None:
+def test_an_index_that_had_to_be_replaced_gets_all_files_again(
+    kept: IndexedRepository, harm: str
+) -> None:
     kept.take_in({"/a.txt": b"text"})
     kept.worker.index._db.execute("PRAGMA user_version=1")
     kept.worker.index.close()

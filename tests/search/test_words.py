@@ -85,7 +85,7 @@ def test_query_cannot_inject_fts_syntax(text: str) -> None:
             assert outside.replace("AND", "").strip(" *") == ""
 
 
-def has(name: str, word: SearchTerm) -> bool:
+def name_matches(name: str, word: SearchTerm) -> bool:
     """Whether the index and the pattern both find a word in a name."""
     tokens = set(name_tokens(name.encode()).split())
     wanted = set(word.name_query().split('"')[1::2])
@@ -114,7 +114,7 @@ def has(name: str, word: SearchTerm) -> bool:
     ],
 )
 def test_a_name_is_found_by_its_parts(name: str, text: str) -> None:
-    assert all(has(name, word) for word in parse_query(text))
+    assert all(name_matches(name, word) for word in parse_query(text))
 
 
 @pytest.mark.parametrize(
@@ -128,7 +128,7 @@ def test_a_name_is_found_by_its_parts(name: str, text: str) -> None:
     ],
 )
 def test_a_name_is_not_found_by_what_it_lacks(name: str, text: str) -> None:
-    assert not all(has(name, word) for word in parse_query(text))
+    assert not all(name_matches(name, word) for word in parse_query(text))
 
 
 @given(st.text(min_size=1, max_size=30), st.data())
@@ -140,7 +140,7 @@ def test_every_part_of_a_name_finds_it(name: str, data: st.DataObject) -> None:
     start = data.draw(st.integers(0, len(folded) - 1))
     part = folded[start : data.draw(st.integers(start + 1, len(folded)))].strip()
     if len(part) > 1:
-        assert has(name, SearchTerm(part))
+        assert name_matches(name, SearchTerm(part))
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,9 @@ from aeorsync.errors import BadRequestError
 CODE = InvitationCode(7, "river-lamp")
 
 
-def run_exchange(ours: InvitationCode, theirs: InvitationCode) -> tuple[SharedSecret, SharedSecret]:
+def run_exchange(
+    ours: InvitationCode, theirs: InvitationCode
+) -> tuple[SharedSecret, SharedSecret]:
     host = KeyExchange(ours, is_host=True, random=os.urandom)
     guest = KeyExchange(theirs, is_host=False, random=os.urandom)
     messages = guest.message, host.message

@@ -28,7 +28,9 @@ def random_rules(draw: Random, least: int = 0) -> tuple[KeyRule, ...]:
     )
 
 
-def allowed_operations(record: KeyRecord, granted: tuple[tuple[KeyRule, ...], ...] = ()) -> set[object]:
+def allowed_operations(
+    record: KeyRecord, granted: tuple[tuple[KeyRule, ...], ...] = ()
+) -> set[object]:
     """All that a key may do, in a small world."""
     access = access_of(record, granted)
     entered = {(path, "enter") for path in PATHS if access.may_list(path)}
@@ -58,7 +60,9 @@ def test_limited_root_key_cannot_delegate_more_access_to_a_user(seed: int) -> No
     draw = Random(seed)
     for _ in range(20):
         maker = key(1, rules=random_rules(draw, 1))
-        child = delegation.inherit_parent_limits(key(2, user_id=ADA, rules=random_rules(draw)), maker)
+        child = delegation.inherit_parent_limits(
+            key(2, user_id=ADA, rules=random_rules(draw)), maker
+        )
         assert allowed_operations(child, (random_rules(draw),)) <= allowed_operations(maker)
 
 

@@ -49,7 +49,10 @@ def test_the_format_is_frozen() -> None:
 
 def test_a_changed_chunk_changes_few_pieces() -> None:
     pairs = random_references(8000)
-    assert len(build(random_references(2, seed=99) + pairs[1:])[1].keys() - build(pairs)[1].keys()) <= 4
+    assert (
+        len(build(random_references(2, seed=99) + pairs[1:])[1].keys() - build(pairs)[1].keys())
+        <= 4
+    )
 
 
 def build(pairs: Pairs) -> tuple[Content, dict[bytes, bytes]]:

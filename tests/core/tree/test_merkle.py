@@ -176,7 +176,9 @@ def test_a_changed_value_moves_no_boundary() -> None:
         return [node.keys, *(shape(child_id(ref)) for ref in node.values if node.level)]
 
     root = (shelf := MemoryNodeStore()).grow(numbered_items(3000))
-    assert shape(root) == shape(shelf.grow(dict.fromkeys(numbered_items(3000), b"another value"), root))
+    assert shape(root) == shape(
+        shelf.grow(dict.fromkeys(numbered_items(3000), b"another value"), root)
+    )
 
 
 LONG = [long for key in PLAIN[10:70] if not merkle.is_boundary(0, long := key + b"x" * 4000)]
@@ -210,7 +212,8 @@ def test_decoding_arbitrary_bytes_raises_only_corrupt_error(data: bytes) -> None
 def test_the_format_is_frozen() -> None:
     """Roots of known contents; when this fails, the format changed and needs a new version."""
     recorded = json.loads(VECTORS.read_text())
-    assert {count: MemoryNodeStore().grow(numbered_items(int(count))).hex() for count in recorded["roots"]} == recorded[
-        "roots"
-    ]
+    assert {
+        count: MemoryNodeStore().grow(numbered_items(int(count))).hex()
+        for count in recorded["roots"]
+    } == recorded["roots"]
     assert recorded["parameters"] == [merkle.FANOUT, merkle.MAX_ITEMS, merkle.MAX_KEY_BYTES]
