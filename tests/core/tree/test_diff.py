@@ -11,7 +11,7 @@ from aeorsync.core.tree.diff import LocalTree, RemoteTreeWalk, check_node
 from aeorsync.core.tree.merkle import MAX_ITEMS, is_boundary
 from aeorsync.core.tree.nodes import EMPTY_NODE, EMPTY_ROOT, Node, encode_node
 from aeorsync.errors import BadRequestError
-from tests.core.tree.shelves import MemoryNodeStore, differences
+from tests.core.tree.node_store import MemoryNodeStore, differences
 
 KEYS = [b"k%04d" % number for number in range(3000)]
 

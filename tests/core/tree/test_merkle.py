@@ -16,7 +16,7 @@ from aeorsync.core.tree.diff import diff
 from aeorsync.core.tree.merkle import edit
 from aeorsync.core.tree.nodes import EMPTY_ROOT, KeyFinder, child_id, decode_node
 from aeorsync.errors import CorruptError
-from tests.core.tree.shelves import MemoryNodeStore, differences
+from tests.core.tree.node_store import MemoryNodeStore, differences
 
 VECTORS = Path(__file__).parents[3] / "docs" / "vectors" / "tree.json"
 KEYS = [b"k%03d" % number for number in range(400)]
