@@ -46,7 +46,7 @@ class Peer:
         )
 
     @property
-    def heard(self) -> object:
+    def last_request(self) -> object:
         """The body of the last request."""
         return msgspec.json.decode(self.last.content)
 
@@ -72,11 +72,11 @@ def test_a_page_is_read_however_it_is_cut(size: int) -> None:
 def test_a_diff_request_carries_the_cursor_and_the_node_id() -> None:
     peer = Peer(HEADER, END)
     run(peer.remote.fetch_changes("mark", ["/a/**"], 9))
-    assert peer.heard == {"cursor": "mark", "paths": ["/a/**"], "node_id": 9}
+    assert peer.last_request == {"cursor": "mark", "paths": ["/a/**"], "node_id": 9}
     fields = [peer.last.headers[name] for name in ("Accept", "X-AeorSync-Node", "Authorization")]
     assert fields == [FRAMES_TYPE, "9", "Bearer t"]
     peer.page()
-    assert (peer.heard, peer.last.headers.get("X-AeorSync-Node")) == ({}, None)
+    assert (peer.last_request, peer.last.headers.get("X-AeorSync-Node")) == ({}, None)
 
 
 BROKEN = {
@@ -214,7 +214,7 @@ def test_small_call_sends_its_body_and_returns_the_result_or_raises(
     ask: Callable[[PeerClient], Any], question: object, answer: object, result: object
 ) -> None:
     peer = Peer(msgspec.json.encode(answer))
-    assert (run(ask(peer.remote)), peer.heard) == (result, question)
+    assert (run(ask(peer.remote)), peer.last_request) == (result, question)
     with pytest.raises(UnauthorizedError):
         run(ask(Peer(b'{"error":"no"}', status=401).remote))
 
