@@ -152,12 +152,12 @@ def name_tokens(key: bytes) -> str:
     return " ".join((*sorted(tokens), *_folder_tokens(above), exact_path_token(key)))
 
 
-def template_ngrams(outline: bytes) -> set[str]:
+def template_ngrams(template: bytes) -> set[str]:
     """Return n-grams shared by all names that match an outline, in which NUL is a wildcard.
 
     Non-ASCII letters count as wildcards, because their folded form depends on adjacent characters.
     """
-    text = _SIGNS.sub(b"_", b"_%b_" % outline.lower())
+    text = _SIGNS.sub(b"_", b"_%b_" % template.lower())
     parts = [part.decode() for part in _OPEN.split(text) if len(part) > 1]
     return {part[max(0, end - 3) : end] for part in parts for end in range(len(part), 1, -3)}
 
