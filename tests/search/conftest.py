@@ -78,7 +78,7 @@ class IndexedRepository:
             pass
         self.follower.refresh_counts()
 
-    def take_in(self, files: dict[str, bytes]) -> None:
+    def write_and_index(self, files: dict[str, bytes]) -> None:
         """Write files, and bring the index up to date."""
         for path, data in files.items():
             put(self.repository, path, data)

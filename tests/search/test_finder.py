@@ -66,7 +66,7 @@ def test_folder_can_be_found_and_used_as_the_search_scope(full: IndexedRepositor
 
 
 def test_file_matching_by_name_and_content_is_returned_once(kept: IndexedRepository) -> None:
-    kept.take_in({"/plan.txt": b"the plan"})
+    kept.write_and_index({"/plan.txt": b"the plan"})
     assert kept.find("plan") == ["/plan.txt"]
 
 
@@ -77,7 +77,7 @@ def test_pagination_returns_every_match_once(
     monkeypatch.setattr(finder, "ROUND_SIZE", 5)
     names = [f"/a/file {number}.txt" for number in range(17)]
     texts = [f"/b/{number}.txt" for number in range(12)]
-    kept.take_in(dict.fromkeys(names, b"x") | {path: f"a file, {path}".encode() for path in texts})
+    kept.write_and_index(dict.fromkeys(names, b"x") | {path: f"a file, {path}".encode() for path in texts})
     found, place = [], SearchCursor()
     while place is not None:
         page, place = kept.page("file", place=place, limit=size)
@@ -120,7 +120,7 @@ def test_paths_hidden_by_rules_are_not_examined(
 ) -> None:
     for number in range(10):
         put(kept.repository, f"/hidden/file {number}", f"a file, {number}".encode())
-    kept.take_in({"/files/open/file": b"a file", "/files/open/other.md": b"a file as well"})
+    kept.write_and_index({"/files/open/file": b"a file", "/files/open/other.md": b"a file as well"})
     rules = [(glob, "-r--l---")]
     access = Access.from_rule_lists([rules])
     seen = set()
@@ -149,7 +149,7 @@ def test_all_query_strategies_return_the_same_texts(
         "none": "year",
         "phrase": "an annual report",
     }
-    kept.take_in({f"/{name}.txt": text.encode() for name, text in texts.items()})
+    kept.write_and_index({f"/{name}.txt": text.encode() for name, text in texts.items()})
     assert set(kept.find("annual")) == {"/beginning.txt", "/end.txt", "/phrase.txt"}
     assert set(kept.find("annual*")) == {f"/{name}.txt" for name in texts if name != "none"}
     assert kept.find('"annual report"') == ["/phrase.txt"]
@@ -165,8 +165,8 @@ def test_result_order_reveals_nothing_about_identical_files_elsewhere(
     kept: IndexedRepository,
 ) -> None:
     """Text indexed earlier for a hidden file is ordered by the age of the visible file."""
-    kept.take_in({"/hidden/z": b"word, early"})
-    kept.take_in({"/open/a": b"word, late", "/open/b": b"word, early"})
+    kept.write_and_index({"/hidden/z": b"word, early"})
+    kept.write_and_index({"/open/a": b"word, late", "/open/b": b"word, early"})
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(finder, "ROUND_SIZE", 1)
         found = kept.find("word", allows=lambda key, _: key.startswith(b"open"))

@@ -26,7 +26,7 @@ def test_tree_is_indexed_in_steps_and_then_tracked(
     for number in range(10):
         put(kept.repository, f"/a/{number}.txt", f"text {number}".encode())
     assert kept.follower.step()
-    kept.take_in({"/a/0.txt": b"changed meanwhile", "/a/00.txt": b"came meanwhile"})
+    kept.write_and_index({"/a/0.txt": b"changed meanwhile", "/a/00.txt": b"came meanwhile"})
     assert kept.find("text", looks="content") == [f"/a/{number}.txt" for number in range(1, 10)]
     assert kept.find("meanwhile") == ["/a/0.txt", "/a/00.txt"]
     put(kept.repository, "/a/late.txt", b"late")
@@ -38,7 +38,7 @@ def test_tree_is_indexed_in_steps_and_then_tracked(
 def test_feed_change_ahead_of_the_head_is_indexed_with_the_head(
     kept: IndexedRepository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    kept.take_in({"/a.txt": b"early"})
+    kept.write_and_index({"/a.txt": b"early"})
     put(kept.repository, "/b.txt", b"a word")
     before = kept.repository.head
     put(kept.repository, "/c.txt", b"a word")
@@ -64,7 +64,7 @@ def test_walk_resumes_after_a_restart(
 
 
 def test_deletions_and_renames_are_followed_without_reading_again(kept: IndexedRepository) -> None:
-    kept.take_in({"/a/b.txt": b"some words"})
+    kept.write_and_index({"/a/b.txt": b"some words"})
     kept.worker.calls.clear()
     change(kept, lambda draft: rename(draft, parse("/a"), parse("/c")))
     kept.update_index()
@@ -78,7 +78,7 @@ def test_deletions_and_renames_are_followed_without_reading_again(kept: IndexedR
 
 
 def test_equal_files_are_read_once(kept: IndexedRepository) -> None:
-    kept.take_in({f"/{number}.txt": b"equal" for number in range(5)})
+    kept.write_and_index({f"/{number}.txt": b"equal" for number in range(5)})
     assert kept.worker.calls.count("extract_text") == 1
     assert len(kept.find("equal")) == 5
     assert kept.follower.counts == Counts(entries=5, texts=1)
@@ -87,9 +87,9 @@ def test_equal_files_are_read_once(kept: IndexedRepository) -> None:
 def test_file_type_follows_its_own_name_even_if_an_identical_file_has_another(
     kept: IndexedRepository,
 ) -> None:
-    kept.take_in({"/a.pdf": samples.docx("word"), "/hidden.html": b"<tag>"})
+    kept.write_and_index({"/a.pdf": samples.docx("word"), "/hidden.html": b"<tag>"})
     change(kept, lambda draft: rename(draft, parse("/a.pdf"), parse("/a.docx")))
-    kept.take_in({"/open.txt": b"<tag>"})
+    kept.write_and_index({"/open.txt": b"<tag>"})
     assert (kept.find("word"), kept.find("tag")) == (["/a.docx"], ["/open.txt"])
 
 
@@ -104,7 +104,7 @@ def test_a_file_that_is_renamed_just_before_it_is_read_is_found(
 
     call = kept.worker.call
     monkeypatch.setattr(kept.worker, "call", rename_first)
-    kept.take_in({"/a.txt": b"word"})
+    kept.write_and_index({"/a.txt": b"word"})
     assert kept.find("word") == ["/b.txt"]
 
 
@@ -120,7 +120,7 @@ def test_only_the_conflict_winner_is_indexed(kept: IndexedRepository) -> None:
 
 
 def test_truncated_feed_triggers_a_tree_comparison(kept: IndexedRepository) -> None:
-    kept.take_in({f"/{number}.txt": f"text {number}".encode() for number in range(20)})
+    kept.write_and_index({f"/{number}.txt": f"text {number}".encode() for number in range(20)})
     change(kept, lambda draft: delete(draft, parse("/3.txt")))
     put(kept.repository, "/4.txt", b"other words")
     kept.repository.store.trim_feed(kept.repository.head.seq)
@@ -135,7 +135,7 @@ def test_truncated_feed_triggers_a_tree_comparison(kept: IndexedRepository) -> N
 def test_an_index_that_had_to_be_replaced_gets_all_files_again(
     kept: IndexedRepository, harm: str
 ) -> None:
-    kept.take_in({"/a.txt": b"text"})
+    kept.write_and_index({"/a.txt": b"text"})
     kept.worker.index._db.execute("PRAGMA user_version=1")
     kept.worker.index.close()
     del kept.worker.index  # simulate a restart of the indexer process
@@ -175,7 +175,7 @@ def test_unreadable_or_oversized_file_is_counted_as_failed_and_found_by_name(
 ) -> None:
     whole = samples.pdf("text")
     monkeypatch.setattr(index_updater.formats, "MAX_FILE_BYTES", len(whole) - 1)
-    kept.take_in({"/broken.docx": b"no archive", "/large.pdf": whole, "/a.txt": b"text"})
+    kept.write_and_index({"/broken.docx": b"no archive", "/large.pdf": whole, "/a.txt": b"text"})
     assert kept.follower.counts == Counts(entries=3, texts=3, failed=2)
     assert kept.find("broken") == ["/broken.docx"]
     assert kept.find("text") == ["/a.txt"]
@@ -185,7 +185,7 @@ def test_pdfs_are_read_once_their_library_is_there(
     kept: IndexedRepository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(index_updater.formats, "unavailable_extractors", lambda: ["pdf"])
-    kept.take_in({"/a.pdf": b"%PDF"})
+    kept.write_and_index({"/a.pdf": b"%PDF"})
     assert kept.follower.counts == Counts(entries=1, texts=1)
     monkeypatch.undo()
     kept.worker.is_lost = True  # restart the indexer process
@@ -195,7 +195,7 @@ def test_pdfs_are_read_once_their_library_is_there(
 
 
 def test_records_of_the_system_are_not_found(kept: IndexedRepository) -> None:
-    kept.take_in({"/.aeordb-other/a.txt": b"text"})
+    kept.write_and_index({"/.aeordb-other/a.txt": b"text"})
     assert kept.follower.counts == Counts()
 
 
@@ -215,7 +215,7 @@ def test_a_text_that_takes_long_is_read_after_all_others(
         return call(name, *arguments)
 
     monkeypatch.setattr(kept.worker, "call", slowly)
-    kept.take_in({"/a.txt": b"easy", "/b.html": b"hard"})
+    kept.write_and_index({"/a.txt": b"easy", "/b.html": b"hard"})
     assert read == [("page", 1), ("text", 1), ("text", 1), ("page", 5)]
     is_read = needs_s < 5
     assert (kept.find("hard"), kept.follower.counts.failed) == (["/b.html"] * is_read, not is_read)
