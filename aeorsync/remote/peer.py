@@ -132,7 +132,7 @@ class PeerClient:
         self.encoding = Encoding.ZSTD
         self.deltas = False  # whether the peer's last page announced delta support
 
-    def introduce(
+    def identify_as(
         self, node_id: int, run: int, at: str | None = None, certificate: int | None = None
     ) -> "PeerClient":
         """Identify this node in all further calls (see `Connection`), and return ``self``."""

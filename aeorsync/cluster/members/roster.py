@@ -92,7 +92,7 @@ class Roster:
         For ``at``, see `wire.headers.CALLER_URL_HEADER`.
         """
         shown = self.revocations.last_presented_serial(self.node_id)
-        return remote.introduce(self.node_id, self._repository.epoch, at, shown)
+        return remote.identify_as(self.node_id, self._repository.epoch, at, shown)
 
     async def members(self) -> dict[int, Membership]:
         """Return all members by node id, including removed ones."""
