@@ -29,7 +29,7 @@ def test_names_are_letters_digits_and_a_few_marks(name: str) -> None:
         *("root", "ROOT", "r\u043e\u043et\u202e", "\uff52\uff4f\uff4f\uff54"),
     ],
 )
-def test_names_that_mislead_are_refused(name: str) -> None:
+def test_misleading_usernames_are_rejected(name: str) -> None:
     with pytest.raises(BadRequestError):
         users.check_username(name)
 
