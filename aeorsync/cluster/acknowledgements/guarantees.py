@@ -21,7 +21,7 @@ from aeorsync.cluster.connections.peer_connection import PeerConnection
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.scope import PeerScope, scope_for_node
 from aeorsync.core.paths import TreePath, from_key, to_key
-from aeorsync.core.replication.consistency import Level, is_level_satisfied, parse_level, strictest
+from aeorsync.core.replication.consistency import Level, is_level_satisfied, parse_level, strictest_level
 from aeorsync.core.replication.failure_detector import Availability
 from aeorsync.errors import AeorError, BadRequestError, QuorumError, UnavailableError
 from aeorsync.runtime import blocking
@@ -141,7 +141,7 @@ class ConsistencyGuarantees:
             least = await blocking.run(self._level_at, to_key(path))
         elif is_about_files and (is_done or not stated):
             # The paths of a retried request are no longer known, so use the strictest level.
-            least = reduce(strictest, stated, self.settings.level)
+            least = reduce(strictest_level, stated, self.settings.level)
         return await self.writers.begin(least, path, level_at=self._level_at, is_done=is_done)
 
     def requires_acknowledgements(self) -> bool:

@@ -21,7 +21,7 @@ from aeorsync.core.replication.consistency import (
     Level,
     is_level_satisfied,
     required_voters,
-    strictest,
+    strictest_level,
 )
 from aeorsync.errors import OverloadedError, QuorumError, UnconfirmedError
 from aeorsync.storage.commit.draft import Draft
@@ -65,7 +65,7 @@ class WaitingWriter:
         voters = self._writers.voters
         keys = list(draft.edited)
         if self._level_at is not None:
-            self.level = reduce(strictest, map(self._level_at, keys), self.level)
+            self.level = reduce(strictest_level, map(self._level_at, keys), self.level)
         exclusions = voters.exclusions_for_keys(keys)
         self._writers.require_quorum(self.level, exclusions)
         self.exclusions |= exclusions

@@ -42,7 +42,7 @@ def parse_level(text: str) -> Level:
     )
 
 
-def strictest(one: Level, other: Level) -> Level:
+def strictest_level(one: Level, other: Level) -> Level:
     """Return the level that makes a client wait for more nodes; a number ranks below quorum."""
     return max(one, other, key=_rank)
 

@@ -4,7 +4,7 @@ from itertools import combinations, product
 
 import pytest
 
-from aeorsync.core.replication.consistency import Level, is_level_satisfied, parse_level, strictest
+from aeorsync.core.replication.consistency import Level, is_level_satisfied, parse_level, strictest_level
 from aeorsync.errors import BadRequestError
 
 
@@ -43,7 +43,7 @@ def test_each_level_requires_the_expected_number_of_four_voters(level: Level, fe
 
 
 def test_the_level_that_waits_for_more_wins() -> None:
-    assert strictest("quorum", 2) == "quorum"
-    assert strictest("strong", "quorum") == "strong"
-    assert strictest("eventual", 1) == 1
-    assert strictest(3, 2) == 3
+    assert strictest_level("quorum", 2) == "quorum"
+    assert strictest_level("strong", "quorum") == "strong"
+    assert strictest_level("eventual", 1) == 1
+    assert strictest_level(3, 2) == 3
