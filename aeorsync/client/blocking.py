@@ -28,7 +28,7 @@ from aeorsync.client.call import RETRY_TIMEOUT_S
 from aeorsync.client.calls.reads import Download
 from aeorsync.client.model import Entry
 from aeorsync.moved import add_released_names
-from aeorsync.runtime.concurrency.loop_thread import CallbackQueue, Portal
+from aeorsync.runtime.concurrency.loop_thread import CallbackQueue, LoopThread
 from aeorsync.wire.limits import MIB
 
 if TYPE_CHECKING:
@@ -79,7 +79,7 @@ class _BlockingIterator(Generator[T, None, None]):
     Any thread may close the iterator, which also ends a blocked ``next()``.
     """
 
-    def __init__(self, portal: Portal, source: BatchedIterator[T]) -> None:
+    def __init__(self, portal: LoopThread, source: BatchedIterator[T]) -> None:
         self._portal = portal
         self._source = source
         self._items: Iterator[T] = iter(())
@@ -140,7 +140,7 @@ class Reader(io.RawIOBase):
         entry: The file's metadata, including its size, ETag and timestamps.
     """
 
-    def __init__(self, portal: Portal, manager: AbstractAsyncContextManager[Download]) -> None:
+    def __init__(self, portal: LoopThread, manager: AbstractAsyncContextManager[Download]) -> None:
         """Open the file. Raises the same exceptions as `AsyncClient.open`."""
         super().__init__()
         self._portal = portal
@@ -317,7 +317,7 @@ class Client:
             read=read,
         )
         self.inner: AsyncClient | AsyncPrivateFolder = self._create_inner()
-        self.portal = Portal()
+        self.portal = LoopThread()
         _clients.add(self)
 
     def __reduce__(self) -> tuple[object, ...]:
@@ -327,7 +327,7 @@ class Client:
     def _reset_after_fork(self) -> None:
         """After a fork, replace the parent's connections and thread with new ones."""
         self.portal.prevent_finalization(self.inner)
-        self.inner, self.portal = self._create_inner(), Portal()
+        self.inner, self.portal = self._create_inner(), LoopThread()
 
     @property
     def address(self) -> str:

@@ -77,7 +77,9 @@ def test_pagination_returns_every_match_once(
     monkeypatch.setattr(finder, "ROUND_SIZE", 5)
     names = [f"/a/file {number}.txt" for number in range(17)]
     texts = [f"/b/{number}.txt" for number in range(12)]
-    kept.write_and_index(dict.fromkeys(names, b"x") | {path: f"a file, {path}".encode() for path in texts})
+    kept.write_and_index(
+        dict.fromkeys(names, b"x") | {path: f"a file, {path}".encode() for path in texts}
+    )
     found, place = [], SearchCursor()
     while place is not None:
         page, place = kept.page("file", place=place, limit=size)
@@ -120,7 +122,9 @@ def test_paths_hidden_by_rules_are_not_examined(
 ) -> None:
     for number in range(10):
         put(kept.repository, f"/hidden/file {number}", f"a file, {number}".encode())
-    kept.write_and_index({"/files/open/file": b"a file", "/files/open/other.md": b"a file as well"})
+    kept.write_and_index(
+        {"/files/open/file": b"a file", "/files/open/other.md": b"a file as well"}
+    )
     rules = [(glob, "-r--l---")]
     access = Access.from_rule_lists([rules])
     seen = set()

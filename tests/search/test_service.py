@@ -99,7 +99,9 @@ async def test_corruption_found_by_a_search_rebuilds_the_index(
         finder = Finder(index, question)
         return [finder.snippet(one).text[:4] for one in finder.find_page(SearchCursor(), 1)[0]]
 
-    kept.write_and_index({"/a.txt": b"word " + random.Random(0).randbytes(9000).hex(" ", 4).encode()})
+    kept.write_and_index(
+        {"/a.txt": b"word " + random.Random(0).randbytes(9000).hex(" ", 4).encode()}
+    )
     kept.worker.index._db.execute(harm)
     found = make_service(kept, tmp_path)
     with pytest.raises(UnavailableError, match="damaged"):

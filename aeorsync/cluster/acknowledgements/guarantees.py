@@ -21,7 +21,12 @@ from aeorsync.cluster.connections.peer_connection import PeerConnection
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.scope import PeerScope, scope_for_node
 from aeorsync.core.paths import TreePath, from_key, to_key
-from aeorsync.core.replication.consistency import Level, is_level_satisfied, parse_level, strictest_level
+from aeorsync.core.replication.consistency import (
+    Level,
+    is_level_satisfied,
+    parse_level,
+    strictest_level,
+)
 from aeorsync.core.replication.failure_detector import Availability
 from aeorsync.errors import AeorError, BadRequestError, QuorumError, UnavailableError
 from aeorsync.runtime import blocking

@@ -25,7 +25,7 @@ _inherited_objects: Final[list[object]] = []
 would close the parent's loop."""
 
 
-class Portal:
+class LoopThread:
     """Runs coroutines for other threads. Callable from any thread except its own."""
 
     def __init__(self) -> None:

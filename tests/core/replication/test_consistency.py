@@ -4,7 +4,12 @@ from itertools import combinations, product
 
 import pytest
 
-from aeorsync.core.replication.consistency import Level, is_level_satisfied, parse_level, strictest_level
+from aeorsync.core.replication.consistency import (
+    Level,
+    is_level_satisfied,
+    parse_level,
+    strictest_level,
+)
 from aeorsync.errors import BadRequestError
 
 

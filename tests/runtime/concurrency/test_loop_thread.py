@@ -6,11 +6,11 @@ from queue import SimpleQueue
 
 import pytest
 
-from aeorsync.runtime.concurrency.loop_thread import CallbackQueue, Portal
+from aeorsync.runtime.concurrency.loop_thread import CallbackQueue, LoopThread
 
 
 def test_closing_the_portal_cancels_a_running_call() -> None:
-    portal = Portal()
+    portal = LoopThread()
     calls: CallbackQueue = SimpleQueue()
     calls.put(portal.close)
     with pytest.raises(CancelledError):
