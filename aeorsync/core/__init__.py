@@ -4,7 +4,7 @@ Read `versions` first, then `merge`. All other packages are built on these two m
 
     versions, merge     versions of a path with their causal history; merging and conflicts
     paths, globs        path normalization; path patterns
-    protection          which paths are equivalent for key rules, policies and peer filters
+    equivalent_paths    which paths are equivalent for key rules, policies and peer filters
     chunks              file chunking; chunk manifests; deltas
     tree                the Merkle tree that maps all paths to their versions
     replication         the state that nodes keep about peers; when tombstones may be dropped

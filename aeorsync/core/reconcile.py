@@ -1,6 +1,6 @@
 """Decides the action for one path from its synced, local and remote states.
 
-The *synced state* (``agreed``) is the state that both sides last had in common. Each side is
+The *synced state* is the state that both sides last had in common. Each side is
 compared with it, and clocks play no part. *Touched* means another version of the same content:
 only the times or the executable bit changed, or the file was rewritten. *Edited* means that the
 content, the symlink target or the kind changed. *Gone* means that the synced version was deleted.

@@ -35,7 +35,7 @@ CREATE INDEX by_text ON entries (text) WHERE text IS NOT NULL;
 CREATE INDEX with_text ON entries (id) WHERE text IS NOT NULL;
 CREATE TABLE texts (
     id     INTEGER PRIMARY KEY AUTOINCREMENT,
-    hash   BLOB NOT NULL UNIQUE,                -- of the content, then its kinds.Kind
+    hash   BLOB NOT NULL UNIQUE,                -- of the content, then its ExtractorKind
     state  INTEGER NOT NULL,                    -- State
     due    INTEGER NOT NULL DEFAULT 0,          -- when to read it, milliseconds
     reason TEXT,                                -- why it could not be read

@@ -1,6 +1,6 @@
 """Writes the search index. Runs in a separate process (`service.process`).
 
-Each call is one small transaction. The follower's position is committed together with the data, so
+Each call is one small transaction. The updater's position is committed together with the data, so
 a lost call is repeated.
 """
 
@@ -49,7 +49,7 @@ class SearchIndex:
                 )
 
     def load_position(self) -> bytes | None:
-        """Return the follower's stored position, or None for a new index."""
+        """Return the updater's stored position, or None for a new index."""
         row = self._db.execute("SELECT value FROM notes WHERE name = ?", (_POSITION,)).fetchone()
         return None if row is None else row[0]
 
@@ -74,7 +74,7 @@ class SearchIndex:
 
         ``rows`` holds each path's key and, if it has a text, the text's ``hash``. ``gone`` lists
         deleted paths. ``span`` is a key range, excluding its start and including its end, for
-        which ``rows`` is complete. ``position`` is the follower's new position.
+        which ``rows`` is complete. ``position`` is the updater's new position.
         """
         with self._transaction():
             if span is not None:

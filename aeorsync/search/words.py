@@ -153,7 +153,7 @@ def name_tokens(key: bytes) -> str:
 
 
 def template_ngrams(template: bytes) -> set[str]:
-    """Return n-grams shared by all names that match an outline, in which NUL is a wildcard.
+    """Return n-grams shared by all names that match a template, in which NUL is a wildcard.
 
     Non-ASCII letters count as wildcards, because their folded form depends on adjacent characters.
     """

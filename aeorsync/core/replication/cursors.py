@@ -4,11 +4,11 @@ A reader without a cursor gets a full listing. The cursor contains the position 
 start of the listing. After the listing the reader follows the feed from that position, so it
 misses no change that was made meanwhile.
 
-    phase     position
-    -----     --------
-    FEED      in the feed, after ``seq``
-    LIVE      in the listing of live entries, past ``key``; the listing began at ``seq``
-    GRAVES    in the listing of tombstones, past ``key``; the listing began at ``seq``
+    phase       position
+    -----       --------
+    FEED        in the feed, after ``seq``
+    LIVE        in the listing of live entries, past ``key``; the listing began at ``seq``
+    TOMBSTONES  in the listing of tombstones, past ``key``; the listing began at ``seq``
 
 A cursor has two encodings:
 

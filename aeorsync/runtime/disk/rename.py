@@ -1,9 +1,9 @@
 """Renames files without overwriting, using Linux's ``renameat2`` or a fallback.
 
-    call            guarantee
-    ----            ---------
-    rename_new      raises FileExistsError and changes nothing if the new name exists
-    exchange        swaps two names atomically, so no file is ever without a name
+    call                guarantee
+    ----                ---------
+    rename_no_replace   raises FileExistsError and changes nothing if the new name exists
+    exchange            swaps two names atomically, so no file is ever without a name
 
 Names are single components in open folders. A rename is visible immediately, and durable after
 `durable.sync_open_folder` of the folders.
