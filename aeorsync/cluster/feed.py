@@ -210,11 +210,11 @@ def is_caught_up(cursor: Cursor, head: Head) -> bool:
 def iter_changes(
     repository: Repository, view: View, cursor: Cursor, reader_filter: ReaderFilter
 ) -> Iterator[FeedStep]:
-    """Yield the reader's entries from ``cursor``, scanning at most `MAX_ROWS_PER_PAGE` rows. Blocking.
+    """Yield the reader's entries from ``cursor``. Blocking.
 
-    The last step only advances the cursor, and is yielded even if there was no entry for the
-    reader. The caller may stop after any step. Raises StaleError if the feed no longer reaches
-    back to the cursor.
+    At most `MAX_ROWS_PER_PAGE` rows are scanned. The last step only advances the cursor, and is
+    yielded even if there was no entry for the reader. The caller may stop after any step. Raises
+    StaleError if the feed no longer reaches back to the cursor.
     """
     # A position that is valid now is valid in this epoch, whatever epoch the cursor is from.
     cursor = msgspec.structs.replace(cursor, epoch=repository.epoch)

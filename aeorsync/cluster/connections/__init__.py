@@ -1,1 +1,1 @@
-"""Opens, maintains and closes links, the configured connections to peers."""
+"""Opens, maintains and closes peer connections, which the code calls *links* for short."""

@@ -23,7 +23,7 @@ from aeorsync.wire.peers import Taken
 
 @dataclass(slots=True)
 class PeerConnectionContext:
-    """Dependencies shared by all links of a node; there is one, and no copy."""
+    """The dependencies that all peer connections of a node share. It is never copied."""
 
     repository: Repository
     node_id: int

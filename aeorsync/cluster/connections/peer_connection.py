@@ -55,7 +55,7 @@ _log = get_logger(__name__)
 
 
 class PeerConnection:
-    """The link to one peer. Belongs to one event loop."""
+    """The configured connection to one peer. Belongs to one event loop."""
 
     def __init__(
         self,
@@ -142,7 +142,7 @@ class PeerConnection:
         self.wake()
 
     def force_active(self) -> None:
-        """Activate the link as soon as the peer answers, even if the clocks do not agree."""
+        """Activate the link as soon as the peer responds, even if the clocks disagree."""
         self.is_forced = True
         self.retry_now()
 
@@ -208,7 +208,7 @@ class PeerConnection:
             self._publish_change()
 
     async def record_node_id(self, node_id: int) -> None:
-        """Record the id of the responding node, unless `PeerConnectionRegistry.verify_responder` rejects it."""
+        """Record the id of the responding node, unless the registry rejects that node."""
         if node_id != self.record.node_id or node_id == self.context.node_id:
             await self._claim(self, node_id)
             await self.update_record(node_id=node_id)
@@ -247,7 +247,7 @@ class PeerConnection:
             self.repairs.report_mismatch()
 
     async def wait_before_retry(self, seconds: float) -> None:
-        """Wait for so many seconds; `wake` ends the pause early, but not before `MIN_RETRY_S`."""
+        """Wait for ``seconds``; `wake` ends the pause early, but not before `MIN_RETRY_S`."""
         await asyncio.sleep(floor := min(MIN_RETRY_S, seconds))
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds - floor):
@@ -432,5 +432,5 @@ class FullPullTimer:
 
 
 def active_aeorsync_connections(links: Iterable[PeerConnection]) -> list[PeerConnection]:
-    """Return the active links that lead to aeorsync nodes."""
+    """Return the active peer connections that lead to aeorsync nodes."""
     return [link for link in links if link.is_active and link.versionless is None]

@@ -73,7 +73,7 @@ _log = get_logger(__name__)
 
 
 class PeerConnectionRegistry:
-    """The links of one node. Belongs to its event loop."""
+    """The peer connections of one node. Belongs to its event loop."""
 
     def __init__(
         self,
@@ -168,9 +168,10 @@ class PeerConnectionRegistry:
     async def add(
         self, address: str, changes: dict[str, object], node_id: int | None
     ) -> PeerState:
-        """Link to a node, or change the link to it if there is one.
+        """Add a peer connection to a node, or change the existing one.
 
-        ``changes`` are fields of the record; ``node_id`` is None if no node answers there.
+        ``changes`` are fields of the record. ``node_id`` is None if no node responds at the
+        address.
         """
         async with self._lock:
             link = (
@@ -189,7 +190,7 @@ class PeerConnectionRegistry:
             return await self._apply_changes(link, changes)
 
     async def add_mesh_connection(self, address: str, node_id: int) -> None:
-        """Link to a member that answers at an address, unless there is a link to it."""
+        """Add a peer connection to a member that responds at an address, unless one exists."""
         async with self._lock:
             if self._find_by_node_or_address(address, node_id) is None:
                 await self._add(address, {"meshed": True}, node_id)
@@ -246,7 +247,7 @@ class PeerConnectionRegistry:
         )
 
     async def _find_peer_address(self, record: PeerConnectionRecord) -> str | None:
-        """Return the address at which the node of a link answers; see `PeerDiscovery.find_new_address`."""
+        """Search for the address at which the node of a peer connection responds."""
         others = [link for link in self.all.values() if link.record.id != record.id]
         vacant = [one for link in others for one in link.record.others[:1]]
         vacant += [link.record.address for link in others if not link.is_active]
@@ -263,7 +264,7 @@ class PeerConnectionRegistry:
         return f"node {node_id}{who} answers at {address} now"
 
     async def _follow_address_changes(self) -> None:
-        """Move links to the addresses where `verify_responder` found their nodes; runs until cancelled."""
+        """Move peer connections to their nodes' new addresses; runs until cancelled."""
         while True:
             await self._has_unexpected_responder.wait()
             self._has_unexpected_responder.clear()
@@ -280,7 +281,7 @@ class PeerConnectionRegistry:
                     )
 
     async def _assign_address(self, address: str, node_id: int) -> None:
-        """Give a node the address at which it answered, though another link has that address.
+        """Assign an address to the node that responded there, although another link has it.
 
         See the table at the top of this module.
         """
@@ -317,7 +318,7 @@ class PeerConnectionRegistry:
         return next(now, None) or next(before, None)
 
     def _find_by_node_or_address(self, address: str, node_id: int) -> PeerConnection | None:
-        """Return the link to a node, else one with its address that no node has answered yet."""
+        """Return the link to a node, or else a link to its address that never had a response."""
         at = self._find_by_address(address)
         return self.by_node_id(node_id) or (at if at and at.record.node_id is None else None)
 
@@ -438,7 +439,7 @@ class PeerDiscovery:
         return await self._search(link.node_id, known, vacant)
 
     async def find_member_address(self, node_id: int) -> str | None:
-        """Return an address at which a member without a link answers; None if none is found."""
+        """Return an address at which an unconnected member responds; None if none is found."""
         return await self._search(node_id, await self._advertised_addresses(node_id), [])
 
     async def _search(self, node_id: int, known: list[str], vacant: list[str]) -> str | None:
@@ -463,7 +464,7 @@ class PeerDiscovery:
         return [*([heard] if heard else []), *(published.addresses if published else ())]
 
     async def _probe_addresses(self, node_id: int, addresses: list[str]) -> str | None:
-        """Return the first of some addresses at which a node answers; None without one."""
+        """Return the first of some addresses at which a node responds, or None."""
         node_ids = await asyncio.gather(*(fetch_node_id(self._context, one) for one in addresses))
         there = list(zip(addresses, node_ids, strict=True))
         for address, response in there:
@@ -571,7 +572,7 @@ class PresenceWatch:
         wall: WallClock,
         heartbeat_s: int,
     ) -> None:
-        """The wall clock goes on while this machine is suspended, unlike the monotonic one."""
+        """``wall`` keeps running while this machine is suspended, unlike the monotonic clock."""
         self._links = links
         self._wall = wall
         self._heartbeat_s = heartbeat_s

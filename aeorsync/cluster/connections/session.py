@@ -81,7 +81,7 @@ HONEYMOON_RETRY_S: Final = 5.0
 BACK_OFF_S: Final = 0.5
 BACK_OFF_CAP_S: Final = 300.0
 AddressFinder = Callable[[PeerConnectionRecord], Awaitable[str | None]]
-"""Returns the address at which the node of a link answers; None if it is not known."""
+"""Returns the address at which the node of a link responds; None if it is not known."""
 
 RELAY_WAIT_S: Final = 5.0
 """Seconds to wait for relayed changes to arrive directly from their origin."""
@@ -247,7 +247,7 @@ class NodeSession:
     # Node id and clock
 
     async def _compare_clocks(self) -> str | None:
-        """Send `INITIAL_CLOCK_PROBES` clock probes; return why data may not flow, or None if it may."""
+        """Send the initial clock probes; return why data may not flow, or None if it may."""
         await self._check_identity(await self._clock.probe(self._remote))
         for _ in range(INITIAL_CLOCK_PROBES - 1):
             try:
@@ -365,7 +365,7 @@ class NodeSession:
                 self._link.pusher.record_peer_pull()
 
     async def _pull(self, ahead: str | None) -> CycleReport:
-        """Run one pull cycle, from ``ahead`` or else from the recorded cursor; see `PeerConnection.run_pull_loop`."""
+        """Run one pull cycle, from ``ahead`` or else from the recorded cursor."""
         context, record = self._context, self._link.record
         if context.roster is not None:
             await context.roster.admit(record.peer_id)

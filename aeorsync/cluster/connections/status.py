@@ -1,16 +1,16 @@
-"""Tracks the status of one link: its state, its cycle results and the peer's presence.
+"""Tracks the status of a peer connection: its state, cycle results and the peer's presence.
 
 These events count as heartbeats of a peer:
 
     event                           next heartbeat is due
     -----                           ---------------------
-    bytes on its event stream       at the stream's announced interval (`wire.headers.HEARTBEAT_HEADER`),
-                                    or else with the next heartbeat event
+    bytes on its event stream       at the interval in `wire.headers.HEARTBEAT_HEADER`, or else
+                                    with the next heartbeat event
     a response, before the stream   after `HEARTBEAT_AFTER_RESPONSE_S`
-    a versionless peer's response   after `VERSIONLESS_HEARTBEAT_INTERVALS` sync intervals: it is polled once per
-                                    interval, and sends nothing by itself
-    a request from an unreachable   after `HEARTBEAT_AFTER_REQUEST_S`: it compares clocks at every heartbeat event of
-    peer                            this node
+    a versionless peer's response   after `VERSIONLESS_HEARTBEAT_INTERVALS` sync intervals: it is
+                                    polled once per interval, and sends nothing by itself
+    a request from an unreachable   after `HEARTBEAT_AFTER_REQUEST_S`: it compares clocks at every
+    peer                            heartbeat event of this node
 """
 
 import asyncio

@@ -53,7 +53,7 @@ class Direction(Enum):
 
 
 class PeerConnectionRecord(msgspec.Struct, frozen=True, kw_only=True):
-    """The stored record of a link."""
+    """The stored record of a peer connection."""
 
     id: int  # local id of the link; a placeholder for the peer's node id until that is known
     address: str  # base URL without a trailing slash
@@ -220,7 +220,7 @@ _PUSHES: Final = LocalRecordMap("pushes", msgpack_encoding(PushRecord))
 
 
 class PeerConnectionStore:
-    """Stores the links of this node and their cursors. Blocking; safe from any thread."""
+    """Stores peer connections and their cursors. Blocking; safe from any thread."""
 
     def __init__(self, repository: Repository) -> None:
         """Store them as local records of ``repository``."""
@@ -421,7 +421,7 @@ def is_valid_id(number: int) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class PeerConnectionDefaults:
-    """The node settings that apply to all links."""
+    """The node settings that apply to all peer connections."""
 
     # The compression of a peer's responses, unless its link sets one.
     compression: Encoding = Encoding.ZSTD
@@ -507,7 +507,7 @@ _PARSERS: Final[dict[str, Callable[[Any], object]]] = {
 
 @dataclass(frozen=True, slots=True)
 class PeerConnectionRemoval:
-    """The result of removing a link."""
+    """The result of removing a peer connection."""
 
     node_id: int
     peer_told: bool  # whether the peer has removed its link to this node, too
@@ -515,14 +515,14 @@ class PeerConnectionRemoval:
 
 
 class RemovalSide(Enum):
-    """The end of a link that removed it."""
+    """The end of a peer connection that removed it."""
 
     HERE = "here"
     THERE = "there"
 
 
 class DisconnectedNodes:
-    """The nodes whose links a user removed. Blocking; safe from any thread."""
+    """The nodes whose peer connections a user removed. Blocking; safe from any thread."""
 
     def __init__(self, repository: Repository) -> None:
         """Store them as local records of ``repository``."""

@@ -139,7 +139,7 @@ def is_stored_locally(repository: Repository, content: Content) -> bool:
 def _iter_entry_batches(
     repository: Repository, waiting: list[bytes]
 ) -> Iterator[list[tuple[bytes, bytes]]]:
-    """Yield the entries of the trees with some roots, those of `LEAVES_PER_STEP` tree nodes at a time."""
+    """Yield the entries of some trees, `LEAVES_PER_STEP` leaf nodes at a time."""
     seen, leaves, entries = {EMPTY_ROOT}, 0, list[tuple[bytes, bytes]]()
     while waiting:
         name = waiting.pop()
