@@ -133,12 +133,12 @@ def encode(message: ServerMessage | ClientMessage) -> bytes:
     return _HEAD.pack(len(body)) + body
 
 
-def parse_length(head: bytes, max_length: int = MAX_FRAME) -> int:
+def parse_length(head: bytes, most: int = MAX_FRAME) -> int:
     """Return the body length stated in a frame header of ``HEAD_SIZE`` bytes."""
     length: int = _HEAD.unpack(head)[0]
-    if length > max_length:
+    if length > most:
         raise BadRequestError(
-            f"a message can have at most {max_length} bytes here; its header states {length}"
+            f"a message can have at most {most} bytes here; its header states {length}"
         )
     return length
 
