@@ -62,7 +62,7 @@ class Site:
         writer.write(sent)
         return reader, writer
 
-    async def say(self, *pieces: bytes, after: int = 0) -> bytes:
+    async def exchange_raw(self, *pieces: bytes, after: int = 0) -> bytes:
         """Send raw bytes and return everything received until the connection closes.
 
         Args:
@@ -88,8 +88,8 @@ class Site:
         return answer
 
     async def hear(self, *pieces: bytes, after: int = 0) -> list[int]:
-        """Call `say` and return the status codes of the responses."""
-        return statuses(await self.say(*pieces, after=after))
+        """Call `exchange_raw` and return the status codes of the responses."""
+        return statuses(await self.exchange_raw(*pieces, after=after))
 
     async def free(self) -> None:
         """Wait until no connection is open and no request is in progress."""

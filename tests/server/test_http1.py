@@ -63,7 +63,7 @@ READ_IN_TWO_WAYS = {
 async def test_request_head_size_is_limited_however_it_is_split(site: Site, name: str) -> None:
     head, expected = HEADS[name]
     for size in (len(head), 10_000):
-        answer = await site.say(*(head[at : at + size] for at in range(0, len(head), size)))
+        answer = await site.exchange_raw(*(head[at : at + size] for at in range(0, len(head), size)))
         assert statuses(answer) == [expected], size
         assert expected == 200 or refusal(answer)[1] == "HEAD_TOO_LARGE"
     assert len(site.seen) == (2 if expected == 200 else 0)
@@ -71,7 +71,7 @@ async def test_request_head_size_is_limited_however_it_is_split(site: Site, name
 
 async def test_invalid_or_ambiguous_request_is_rejected_with_json(site: Site) -> None:
     for name, sent in {"junk": b"junk\r\n\r\n", **READ_IN_TWO_WAYS}.items():
-        assert (refusal(await site.say(sent)), site.seen) == (([400], "INVALID_INPUT"), []), name
+        assert (refusal(await site.exchange_raw(sent)), site.seen) == (([400], "INVALID_INPUT"), []), name
 
 
 async def test_every_valid_host_header_is_accepted(site: Site) -> None:
@@ -95,7 +95,7 @@ async def test_an_offer_to_upgrade_is_ignored_and_the_body_read(site: Site, body
     sent = b"PUT /up HTTP/1.1\r\n" + UPGRADE + body + GET % 1
     assert await site.hear(sent, b"junk\r\n", after=2) == [200, 200, 400]
     for at in range(0, len(sent), 7):
-        await site.say(sent[:at], sent[at:] + b"junk\r\n")
+        await site.exchange_raw(sent[:at], sent[at:] + b"junk\r\n")
     assert set(site.seen) == {("/up", b"abc"), ("/1", b"")}
 
 
@@ -114,7 +114,7 @@ async def test_an_upgrade_without_a_body_is_ignored(
 async def test_trailers_are_limited_and_not_treated_as_headers(site: Site) -> None:
     for trailers in (b"X: a\r\n" * 201, b"X: " + b"a" * limits.MAX_HEAD):
         assert await site.hear(CHUNKED + b"1\r\na\r\n0\r\n", trailers, b"\r\n\r\n") == [499]
-    await site.say(CHUNKED + b"1\r\na\r\n0\r\nIf-Match: *\r\n\r\n" + b"junk\r\n")
+    await site.exchange_raw(CHUNKED + b"1\r\na\r\n0\r\nIf-Match: *\r\n\r\n" + b"junk\r\n")
     assert site.seen == [("/body", None), ("/body", None), ("/body", b"a")]
     assert site.names == [b"host", b"transfer-encoding"]
 
@@ -192,7 +192,7 @@ async def test_number_of_connections_is_limited(site: Site, *, has_asked: bool) 
     with patch.object(limits, "MAX_CONNECTIONS", 1):
         reader, writer = await site.connect(LAST if has_asked else b"")
         await until(lambda: site.state.tasks if has_asked else site.state.connections)
-        assert refusal(await site.say()) == ([503], "SERVICE_UNAVAILABLE")
+        assert refusal(await site.exchange_raw()) == ([503], "SERVICE_UNAVAILABLE")
     writer.write(b"" if has_asked else LAST)
     site.may_answer.set()
     assert statuses(await reader.read()) == [200]

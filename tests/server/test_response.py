@@ -48,7 +48,7 @@ async def test_each_piece_is_one_http_chunk_and_large_pieces_are_not_copied(site
 
     site.app, made, noted = pieces, BoundedProtocol.connection_made, []
     with patch.object(BoundedProtocol, "connection_made", connection_made):
-        head, _, body = (await site.say(LAST)).partition(b"\r\n\r\n")
+        head, _, body = (await site.exchange_raw(LAST)).partition(b"\r\n\r\n")
     assert b"transfer-encoding: chunked" in head
     assert body == b"".join(
         b"%x\r\n%b\r\n" % (len(one), one) for one in (*filter(None, PIECES), b"")
@@ -59,17 +59,17 @@ async def test_each_piece_is_one_http_chunk_and_large_pieces_are_not_copied(site
 
 async def test_http_1_0_response_is_not_chunked_and_head_response_has_no_body(site: Site) -> None:
     site.app = pieces
-    answer = await site.say(b"GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n")
+    answer = await site.exchange_raw(b"GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n")
     head, _, body = answer.partition(b"\r\n\r\n")
     assert (b"transfer-encoding" in head.lower(), body) == (False, b"".join(PIECES))
     for asked in (b"HEAD / HTTP/1.0\r\n\r\n", LAST.replace(b"GET", b"HEAD")):
-        head, _, body = (await site.say(asked)).partition(b"\r\n\r\n")
+        head, _, body = (await site.exchange_raw(asked)).partition(b"\r\n\r\n")
         assert (statuses(head), body) == ([200], b""), asked
 
 
 async def test_aborted_response_never_looks_complete(site: Site) -> None:
     site.app = pieces
-    assert not (await site.say(b"GET /torn HTTP/1.1\r\nHost: x\r\n\r\n")).endswith(b"0\r\n\r\n")
+    assert not (await site.exchange_raw(b"GET /torn HTTP/1.1\r\nHost: x\r\n\r\n")).endswith(b"0\r\n\r\n")
     reader, writer = await site.connect(b"GET /torn HTTP/1.0\r\n\r\n")
     with pytest.raises(ConnectionResetError):
         await reader.read()
@@ -79,7 +79,7 @@ async def test_aborted_response_never_looks_complete(site: Site) -> None:
 async def test_date_header_is_current(site: Site) -> None:
     with patch.object(response, "_clock", clock := FakeClock()):
         for _ in range(2):
-            assert f"date: {format_date(clock.now_ms() // 1000)}\r\n".encode() in await site.say(
+            assert f"date: {format_date(clock.now_ms() // 1000)}\r\n".encode() in await site.exchange_raw(
                 LAST
             )
             clock.now += 1000
@@ -129,7 +129,7 @@ async def test_rejected_body_is_drained_briefly_and_never_parsed_as_a_request(
         assert await site.hear(*sent, after=2) == [401, 401, 400]
     with patch.object(response, "DRAIN_SECONDS", 0.01):
         rest = (GET % 1).ljust(96, b"a") + GET % 2
-        answer = await site.say(PUT + b"Content-Length: 99\r\n\r\nabc", rest, after=1)
+        answer = await site.exchange_raw(PUT + b"Content-Length: 99\r\n\r\nabc", rest, after=1)
     assert (statuses(answer), b"connection: close" in answer) == ([401], True)
 
 
@@ -151,7 +151,7 @@ async def test_endless_rejected_body_is_disconnected(site: Site) -> None:
 async def test_rejected_expect_continue_closes_and_frees_the_connection(site: Site) -> None:
     site.app = REFUSING
     for _ in range(3):
-        answer = await site.say(ASKS + b"\r\n")
+        answer = await site.exchange_raw(ASKS + b"\r\n")
         assert (statuses(answer), b"connection: close" in answer) == ([401], True)
     async with asyncio.timeout(10):
         while any(
