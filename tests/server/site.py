@@ -51,7 +51,7 @@ class Site:
         self.names = [name for name, _ in scope["headers"]]
         return await Response(b"done", 200 if body is not None else 499)(scope, receive, send)
 
-    def answer_in(self, seconds: float) -> None:
+    def respond_in(self, seconds: float) -> None:
         self.may_answer.clear()
         asyncio.get_running_loop().call_later(seconds, self.may_answer.set)
 

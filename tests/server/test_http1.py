@@ -125,7 +125,7 @@ async def test_trailers_are_limited_and_not_treated_as_headers(site: Site) -> No
 async def test_pipelined_requests_are_limited_and_answered_in_order(
     site: Site, count: int
 ) -> None:
-    site.answer_in(0.1)
+    site.respond_in(0.1)
     served = min(count, 17)
     assert (
         await site.hear(b"".join(GET % at for at in range(count)) + b"junk\r\n") == [200] * served
@@ -180,7 +180,7 @@ async def test_slow_client_may_trickle_a_body_but_not_a_head(site: Site) -> None
 
 
 async def test_client_waiting_for_a_response_does_not_time_out(site: Site) -> None:
-    site.answer_in(0.3)
+    site.respond_in(0.3)
     with patch.multiple(http1, HEAD_SECONDS=0.05, BODY_SECONDS=0.05):
         assert await site.hear(GET % 1, b"", b"junk\r\n") == [200]
 
