@@ -20,7 +20,7 @@ NOW = 1_800_000_000_000
 AUTHORITY = CertificateAuthority(SigningKey(b"k" * 32))
 
 
-class Kept:
+class CertificateHarness:
     """The certificate of a node whose clock and names the test controls."""
 
     def __init__(self, folder: Path) -> None:
@@ -46,11 +46,11 @@ class Kept:
 
 
 @pytest.fixture
-def kept(tmp_path: Path) -> Kept:
-    return Kept(tmp_path)
+def kept(tmp_path: Path) -> CertificateHarness:
+    return CertificateHarness(tmp_path)
 
 
-async def test_a_certificate_is_renewed_when_a_third_of_its_life_is_left(kept: Kept) -> None:
+async def test_a_certificate_is_renewed_when_a_third_of_its_life_is_left(kept: CertificateHarness) -> None:
     assert await kept.renewed()
     assert stat.S_IMODE(kept.file.stat().st_mode) == 0o600
     for days, is_due in ((0, False), (200, False), (220, True), (0, False)):
@@ -60,7 +60,7 @@ async def test_a_certificate_is_renewed_when_a_third_of_its_life_is_left(kept: K
     assert key == NOW // 1000, "the key stays, so a revocation does"
 
 
-async def test_new_names_or_a_clock_set_back_renew_the_certificate(kept: Kept) -> None:
+async def test_new_names_or_a_clock_set_back_renew_the_certificate(kept: CertificateHarness) -> None:
     assert await kept.renewed()
     kept.names = ["nas"]
     assert not await kept.renewed()
@@ -75,7 +75,7 @@ async def test_new_names_or_a_clock_set_back_renew_the_certificate(kept: Kept) -
 
 
 async def test_restart_keeps_the_certificate_unless_it_is_foreign_or_invalid(
-    kept: Kept,
+    kept: CertificateHarness,
 ) -> None:
     assert await kept.renewed()
     before, kept.own = kept.serial, kept.begin()
@@ -92,7 +92,7 @@ async def test_restart_keeps_the_certificate_unless_it_is_foreign_or_invalid(
         assert AUTHORITY.load_certificate(kept.file.read_bytes()).serial.node_id == 42
 
 
-async def test_old_certificate_is_kept_when_the_disk_is_full(kept: Kept) -> None:
+async def test_old_certificate_is_kept_when_the_disk_is_full(kept: CertificateHarness) -> None:
     assert await kept.renewed()
     before, full = kept.file.read_bytes(), OSError(28, "No space left on device")
     kept.clock.now += 300 * DAY_MS
@@ -105,7 +105,7 @@ async def test_old_certificate_is_kept_when_the_disk_is_full(kept: Kept) -> None
     assert await kept.renewed()
 
 
-async def test_connections_stay_open_while_the_certificate_is_renewed(kept: Kept) -> None:
+async def test_connections_stay_open_while_the_certificate_is_renewed(kept: CertificateHarness) -> None:
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while line := await reader.readline():
             writer.write(line)
