@@ -21,7 +21,7 @@ from tests.support.peer import FakePeer
 from tests.support.repositories import get, put
 
 
-def send_along(peer: FakePeer, *chunks: bytes) -> None:
+def send_inline(peer: FakePeer, *chunks: bytes) -> None:
     """Make the peer add the given frames to each diff page."""
     peer.frames = lambda name, told: [*told[:-1], *chunks, told[-1]] if name == "diff" else told
 
@@ -52,7 +52,7 @@ def test_inline_file_arrives_in_one_request_and_is_stored_once(
     ours: Repository, theirs: Repository, known: FakePeer
 ) -> None:
     root = ours.head.root.hex()
-    send_along(known, *inline_frames(theirs, [put(theirs, "/f", b"small").content]))
+    send_inline(known, *inline_frames(theirs, [put(theirs, "/f", b"small").content]))
     report = cycle(ours, known)
     assert (report.chunks, report.bytes, report.changed) == (1, 5, 1)
     put(theirs, "/copy", b"small")
@@ -65,7 +65,7 @@ def test_inline_file_arrives_in_one_request_and_is_stored_once(
 def test_file_that_was_not_inlined_is_requested(
     ours: Repository, theirs: Repository, known: FakePeer
 ) -> None:
-    send_along(known, *inline_frames(theirs, [put(theirs, "/f", b"small").content]))
+    send_inline(known, *inline_frames(theirs, [put(theirs, "/f", b"small").content]))
     put(theirs, "/g", noise(10_000))
     assert (cycle(ours, known).chunks, known.count("/sync/chunks")) == (2, 1)
     assert (get(ours, "/f"), get(ours, "/g")) == (b"small", noise(10_000))
@@ -75,7 +75,7 @@ def test_corrupt_inline_chunk_is_never_stored(
     ours: Repository, theirs: Repository, known: FakePeer
 ) -> None:
     put(theirs, "/f", b"small")
-    send_along(known, encode_chunk(chunk_id(b"small"), Codec.RAW, 5, b"smalk"))
+    send_inline(known, encode_chunk(chunk_id(b"small"), Codec.RAW, 5, b"smalk"))
     cycle(ours, known)
     assert (get(ours, "/f"), known.count("/sync/chunks")) == (b"small", 1)
 
@@ -85,7 +85,7 @@ def test_inline_chunk_that_belongs_to_no_file_is_discarded(
 ) -> None:
     put(theirs, "/f", b"small")
     before, known.withheld = ours.head.root, {chunk_id(b"small")}
-    send_along(known, encode_chunk(chunk_id(b"other"), Codec.RAW, 5, b"other"))
+    send_inline(known, encode_chunk(chunk_id(b"other"), Codec.RAW, 5, b"other"))
     assert (cycle(ours, known).problem_count, ours.head.root) == (1, before)
     assert ours.missing_chunks([chunk_id(b"other")]), "nobody needs it, so it is not kept"
 
