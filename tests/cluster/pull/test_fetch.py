@@ -26,7 +26,7 @@ from tests.support.small_disk import SmallRoom
 OLD = noise(MIB)
 
 
-def ids_asked(peer: FakePeer) -> list[list[bytes]]:
+def requested_ids(peer: FakePeer) -> list[list[bytes]]:
     """Return the chunk ids of each request."""
     bodies = [request.body for request in peer.asked("/sync/chunks")]
     return [[body[at : at + 32] for at in range(0, len(body), 32)] for body in bodies]
@@ -42,7 +42,7 @@ def test_large_file_is_fetched_in_ordered_bounded_batches_without_rereading(
     put_large(theirs, "/big", data)
     sizes = {name: size for _, name, size in theirs.references(content_of(theirs, "/big"))}
     report = cycle(ours, peer)
-    pieces, *batches = ids_asked(peer)
+    pieces, *batches = requested_ids(peer)
     assert [name for batch in batches for name in batch] == list(sizes)
     assert max(sum(sizes[name] for name in batch) for batch in batches) <= MIB
     assert (report.changed, report.chunks, read) == (1, len(pieces) + len(sizes), [])
@@ -58,7 +58,7 @@ def test_a_batch_never_holds_too_many_chunks_and_none_is_asked_for_twice(
     monkeypatch.setattr(fetch, "BATCH_IDS", 3)
     put_each(theirs, {f"/f{i}": bytes([i % 7]) for i in range(21)})
     assert cycle(ours, peer).chunks == 7
-    assert (sorted(map(len, ids_asked(peer))), len(files(ours))) == ([1, 3, 3], 21)
+    assert (sorted(map(len, requested_ids(peer))), len(files(ours))) == ([1, 3, 3], 21)
 
 
 def test_empty_files_mtime_changes_and_renames_transfer_and_read_no_chunks(
@@ -77,7 +77,7 @@ def test_empty_files_mtime_changes_and_renames_transfer_and_read_no_chunks(
         theirs.commit(partial(rename, path=parse(name), to=parse(f"/to{name}"))).result(30)
     assert cycle(ours, peer).files == 4  # two new paths and two deletions
     assert files(ours) == {"/empty": b"", "/to/a": OLD[:100_000], "/to/big": OLD}
-    assert (ours.head.root, ids_asked(peer)) == (theirs.head.root, [])
+    assert (ours.head.root, requested_ids(peer)) == (theirs.head.root, [])
 
 
 def test_lost_chunk_of_a_renamed_file_is_fetched_again(
@@ -90,7 +90,7 @@ def test_lost_chunk_of_a_renamed_file_is_fetched_again(
     theirs.commit(partial(rename, path=parse("/big"), to=parse("/moved"))).result(30)
     peer.requests.clear()
     assert cycle(ours, peer).chunks == 1
-    assert (files(ours), ids_asked(peer)) == ({"/moved": OLD}, [lost])
+    assert (files(ours), requested_ids(peer)) == ({"/moved": OLD}, [lost])
 
 
 def test_peer_that_sent_a_damaged_chunk_is_asked_to_verify_it(
