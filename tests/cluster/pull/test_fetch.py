@@ -178,12 +178,12 @@ def willing(ours: Repository, theirs: Repository, peer: FakePeer) -> FakePeer:
     peer.deltas = encode_delta
     put_large(theirs, "/f", OLD)
     cycle(ours, peer)
-    assert kinds_of_questions(peer) == {IDS_TYPE}, "what replaces nothing has no bases"
+    assert request_kinds(peer) == {IDS_TYPE}, "what replaces nothing has no bases"
     peer.requests.clear()
     return peer
 
 
-def kinds_of_questions(peer: FakePeer) -> set[str]:
+def request_kinds(peer: FakePeer) -> set[str]:
     return {one.headers["content-type"] for one in peer.asked("/sync/chunks")}
 
 
@@ -224,7 +224,7 @@ def test_peer_without_delta_support_is_sent_no_delta_bases(
     willing.deltas = None
     put_large(theirs, "/f", EDITED)
     assert cycle(ours, willing).bytes > 100_000
-    assert (kinds_of_questions(willing), ours.head.root) == ({IDS_TYPE}, theirs.head.root)
+    assert (request_kinds(willing), ours.head.root) == ({IDS_TYPE}, theirs.head.root)
 
 
 LIES: dict[str, Callable[[Delta], Delta]] = {
