@@ -42,7 +42,7 @@ async def rounds(cluster: Cluster, count: int, *some: Sim) -> None:
             cluster.tend(node)
 
 
-def graves(node: Sim) -> set[str]:
+def tombstones(node: Sim) -> set[str]:
     return {from_key(key) for key in node.entries().keys() - node.live().keys()}
 
 

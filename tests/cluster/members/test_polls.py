@@ -10,7 +10,7 @@ from hypothesis import Phase, given, settings
 from aeorsync.cluster.members.polls import QUERIES_FOLDER, REPLIES_FOLDER
 from aeorsync.core.paths import join
 from aeorsync.storage.changes.operations import FileState, put_file
-from tests.cluster.members.conftest import AGE_MS, graves, nodes, opened, perform, rounds
+from tests.cluster.members.conftest import AGE_MS, tombstones, nodes, opened, perform, rounds
 from tests.support.loops import run
 from tests.tools.simulation.cluster import PARTS, PATHS, Cluster, Sim
 
@@ -40,7 +40,7 @@ async def test_tombstones_expire_and_files_stay_deleted_when_filters_are_removed
     cluster.narrow(part, **terms)
     await written(cluster, "/a", "/b")
     await deleted_long_ago(cluster, "/a", "/b")
-    assert graves(a) == graves(b) == set()
+    assert tombstones(a) == tombstones(b) == set()
     await rounds(cluster, 2)
     heads = [node.repository.head for node in cluster.nodes]
     cluster.clock.now += AGE_MS
@@ -60,7 +60,7 @@ async def test_tombstone_is_kept_while_a_member_has_the_file_outside_its_filters
     await written(cluster, "/c")
     for _ in range(2):
         await rounds_without_giving(cluster, a, part, "/b", "/c")
-        assert graves(a) == {"/b"}
+        assert tombstones(a) == {"/b"}
     assert list(part.live()) == [b"b"]
     cluster.narrow(part)
     await rounds(cluster, 3)
@@ -94,7 +94,7 @@ async def test_file_passed_between_filtered_members_during_a_poll_stays_deleted(
     await cluster.part(one, other, "/b")
     await cluster.part(other, a, "/b")
     await rounds(cluster, ENOUGH)
-    assert (graves(a), list(one.live())) == ({"/b"}, [b"b"])
+    assert (tombstones(a), list(one.live())) == ({"/b"}, [b"b"])
 
 
 async def test_member_does_not_answer_a_poll_during_transfers(cluster: Cluster) -> None:
@@ -103,10 +103,10 @@ async def test_member_does_not_answer_a_poll_during_transfers(cluster: Cluster) 
     await written(cluster, "/b")
     part.is_quiet = False
     await deleted_long_ago(cluster, "/b")
-    assert graves(a) == {"/b"}
+    assert tombstones(a) == {"/b"}
     part.is_quiet = True
     await rounds(cluster, ENOUGH)
-    assert graves(a) == set()
+    assert tombstones(a) == set()
 
 
 async def test_tombstone_waits_for_a_member_that_could_not_check_after_a_restore(
@@ -116,7 +116,7 @@ async def test_tombstone_waits_for_a_member_that_could_not_check_after_a_restore
     cluster.narrow(part, **ONLY_A, given_paths=("/a",))
     await written(cluster, "/a")
     await deleted_long_ago(cluster, "/a")
-    assert graves(a) == {"/a"}
+    assert tombstones(a) == {"/a"}
 
 
 async def test_tombstone_waits_for_a_node_known_only_to_a_filtered_member(
@@ -129,7 +129,7 @@ async def test_tombstone_waits_for_a_node_known_only_to_a_filtered_member(
     await cluster.part(stranger, part, "/a")
     await rounds_without_giving(cluster, a, part, "/a")
     assert stranger.id not in a.members.all()
-    assert graves(a) == {"/a"}
+    assert tombstones(a) == {"/a"}
 
 
 @pytest.mark.parametrize("data", [b"", b"\xc1", b"\x91" * 5000, b"\x93\x02\xc4\x00\x91\x01"])
@@ -145,7 +145,7 @@ async def test_malformed_poll_records_are_ignored(cluster: Cluster, data: bytes)
     cluster.clock.now += AGE_MS
     for _ in range(ENOUGH):
         cluster.tend(a)
-    assert graves(a) == {"/a"}
+    assert tombstones(a) == {"/a"}
 
 
 NODES = st.integers(0, 2)

@@ -11,7 +11,7 @@ from aeorsync.core.replication.knowledge import Ack, to_vector
 from aeorsync.core.versions import Entry
 from aeorsync.storage.commit.path_state import state_of
 from aeorsync.storage.records.members import ACKS
-from tests.cluster.members.conftest import AGE_MS, graves, nodes, opened, perform, rounds
+from tests.cluster.members.conftest import AGE_MS, tombstones, nodes, opened, perform, rounds
 from tests.support.loops import run
 from tests.support.repositories import put
 from tests.tools.simulation.cluster import PARTS, PATHS, Cluster
@@ -55,12 +55,12 @@ def test_version_vectors_stay_accurate_and_deleted_files_stay_deleted(
         cluster.clock.now += AGE_MS
         for _ in range(12):
             await rounds(cluster, 1)
-            if all(graves(node) <= kept for node in staying):
+            if all(tombstones(node) <= kept for node in staying):
                 break
         await rounds(cluster, 1)
         assert cluster.overclaims() == []
         for node in staying:
-            assert (node.live(), graves(node) - kept) == (expected, set())
+            assert (node.live(), tombstones(node) - kept) == (expected, set())
 
     with opened(3) as cluster:
         run(story(cluster), 120)
@@ -80,7 +80,7 @@ async def test_tombstone_is_dropped_after_all_acknowledge_it_and_the_roots_are_u
     await rounds(cluster, 1)
     cluster.delete(b, "/a")
     await rounds(cluster, 3)
-    assert graves(a) == graves(b) == graves(c) == {"/a"}
+    assert tombstones(a) == tombstones(b) == tombstones(c) == {"/a"}
     assert len({node.repository.head.root for node in cluster.nodes}) == 1
     cluster.clock.now += AGE_MS
     assert await is_forgotten(cluster)
@@ -96,7 +96,7 @@ async def test_tombstones_are_kept_while_a_member_is_offline_and_dropped_after_i
     cluster.delete(a, "/a")
     cluster.clock.now += AGE_MS
     await rounds(cluster, 4, a, b)
-    assert graves(a) == graves(b) == {"/a"}
+    assert tombstones(a) == tombstones(b) == {"/a"}
     cluster.remove(a, away)
     await rounds(cluster, 3)
     # The removed node still has the deleted file, and no member accepts it.
@@ -115,7 +115,7 @@ async def test_tombstone_waits_for_a_node_known_only_to_a_silent_member(cluster:
     cluster.delete(a, "/a")
     cluster.clock.now += AGE_MS
     await rounds(cluster, 4, b, a)
-    assert graves(b) == {"/a"}
+    assert tombstones(b) == {"/a"}
     assert await is_forgotten(cluster)
 
 
@@ -126,7 +126,7 @@ async def test_tombstone_waits_for_a_node_that_was_only_partly_pulled(cluster: C
     cluster.delete(a, "/a")
     cluster.clock.now += AGE_MS
     await rounds(cluster, 4, b, a)
-    assert graves(a) == graves(b) == {"/a"}
+    assert tombstones(a) == tombstones(b) == {"/a"}
 
 
 async def test_acknowledgement_received_before_its_dependencies_does_not_count(
@@ -149,7 +149,7 @@ async def test_acknowledgement_received_before_its_dependencies_does_not_count(
     assert stranger.id not in a.members.all()
     cluster.tend(a)
     cluster.tend(a)
-    assert graves(a) == {"/a"}
+    assert tombstones(a) == {"/a"}
     assert await is_forgotten(cluster)
 
 
@@ -166,9 +166,9 @@ async def test_resent_dropped_tombstone_is_ignored_but_a_live_version_is_accepte
     b.members.acknowledge(Ack(b.id, 1, to_vector(b.repository.known_versions())))
     await cluster.cycle(a, b)
     cluster.tend(a)
-    assert (graves(a), graves(b)) == (set(), {"/a"})
+    assert (tombstones(a), tombstones(b)) == (set(), {"/a"})
     await cluster.part(a, b, "/a")
-    assert graves(a) == set()
+    assert tombstones(a) == set()
     cluster.write(b, "/b", 2)
     await cluster.part(a, b, "/b")
     assert a.live() == b.live()
@@ -184,10 +184,10 @@ async def test_single_node_expires_tombstones_by_age_across_restarts(cluster: Cl
     cluster.restart(a)
     cluster.write(a, "/b", 1)
     cluster.tend(a)
-    assert graves(a)
+    assert tombstones(a)
     cluster.clock.now += AGE_MS
     cluster.tend(a)
-    assert not graves(a)
+    assert not tombstones(a)
     assert cluster.overclaims() == []
 
 
@@ -203,7 +203,7 @@ async def test_tombstone_is_kept_until_all_that_its_writer_had_seen_is_known(
     a.repository.commit(lambda draft: draft.write(parse("/a"), deleted, seen)).result(timeout=30)
     cluster.clock.now += AGE_MS
     await rounds(cluster, 4, b, a)
-    assert graves(a) == graves(b) == {"/a"}
+    assert tombstones(a) == tombstones(b) == {"/a"}
     cluster.note()
     assert await is_forgotten(cluster)
 
