@@ -29,7 +29,7 @@ DAY_S = 86_400
 SURE, UNSURE = MissedDeletions(), MissedDeletions(is_reliable=False)
 
 
-class Returning:
+class ReturningNode:
     """Node 7, which has two other members and the file /x."""
 
     def __init__(self) -> None:
@@ -64,8 +64,8 @@ class Returning:
 
 
 @pytest.fixture
-def node(monkeypatch: pytest.MonkeyPatch) -> Iterator[Returning]:
-    made = Returning()
+def node(monkeypatch: pytest.MonkeyPatch) -> Iterator[ReturningNode]:
+    made = ReturningNode()
     monkeypatch.setattr(
         absence,
         "find_missed_deletions",
@@ -75,7 +75,7 @@ def node(monkeypatch: pytest.MonkeyPatch) -> Iterator[Returning]:
         yield made
 
 
-async def test_no_check_is_needed_within_the_retention_or_without_peers(node: Returning) -> None:
+async def test_no_check_is_needed_within_the_retention_or_without_peers(node: ReturningNode) -> None:
     assert (await node.start(after_days=29)).may_sync
     book = PeerConnectionStore(node.repository)
     book.remove(book.load_all()[0])
@@ -83,7 +83,7 @@ async def test_no_check_is_needed_within_the_retention_or_without_peers(node: Re
 
 
 async def test_correcting_a_clock_that_was_years_behind_unblocks_sync(
-    node: Returning,
+    node: ReturningNode,
 ) -> None:
     node.clock.ahead = -3 * 365 * DAY_S * 1000
     away = await node.start(after_days=0)
@@ -94,7 +94,7 @@ async def test_correcting_a_clock_that_was_years_behind_unblocks_sync(
     assert away.pending_check() is None
 
 
-async def test_check_starts_when_an_outdated_clock_is_corrected(node: Returning) -> None:
+async def test_check_starts_when_an_outdated_clock_is_corrected(node: ReturningNode) -> None:
     node.clock.ahead = then = -40 * DAY_S * 1000
     away = await node.start()
     await away.require_may_sync()
@@ -109,7 +109,7 @@ async def test_check_starts_when_an_outdated_clock_is_corrected(node: Returning)
         await away.require_may_sync()
 
 
-async def test_one_reliable_peer_completes_the_check(node: Returning) -> None:
+async def test_one_reliable_peer_completes_the_check(node: ReturningNode) -> None:
     away = await node.start()
     with pytest.raises(AwayError):
         await away.require_may_sync()
@@ -122,7 +122,7 @@ async def test_one_reliable_peer_completes_the_check(node: Returning) -> None:
     ("second", "later_s"), [(9, 0), (8, RELIABLE_PEER_WAIT_S)], ids=["all", "patience"]
 )
 async def test_unreliable_peer_suffices_if_no_reliable_peer_responds(
-    node: Returning, second: int, later_s: float
+    node: ReturningNode, second: int, later_s: float
 ) -> None:
     away = await node.start()
     with pytest.raises(AwayError, match="another node"):
@@ -132,7 +132,7 @@ async def test_unreliable_peer_suffices_if_no_reliable_peer_responds(
     assert away.may_sync
 
 
-async def test_reliable_peer_is_used_after_an_unreliable_one(node: Returning) -> None:
+async def test_reliable_peer_is_used_after_an_unreliable_one(node: ReturningNode) -> None:
     away = await node.start()
     with pytest.raises(AwayError):
         await node.hear(8, UNSURE)
@@ -150,7 +150,7 @@ async def test_reliable_peer_is_used_after_an_unreliable_one(node: Returning) ->
         await away.apply_user_decision(deletes=True)
 
 
-async def test_missed_deletion_counts_when_two_peers_respond_concurrently(node: Returning) -> None:
+async def test_missed_deletion_counts_when_two_peers_respond_concurrently(node: ReturningNode) -> None:
     def delete(_: object) -> int:
         wait_until(
             lambda: away._missed_deletions
@@ -164,7 +164,7 @@ async def test_missed_deletion_counts_when_two_peers_respond_concurrently(node: 
     assert ([type(end) for end in ends], away.may_sync) == ([AwayError, AwayError], False)
 
 
-async def test_restart_does_not_clear_a_pending_decision(node: Returning) -> None:
+async def test_restart_does_not_clear_a_pending_decision(node: ReturningNode) -> None:
     await node.start()
     with pytest.raises(AwayError, match="/x"):
         await node.hear(8, node.forgotten())
@@ -175,7 +175,7 @@ async def test_restart_does_not_clear_a_pending_decision(node: Returning) -> Non
     assert (await node.start(after_days=0)).may_sync
 
 
-async def test_deleting_is_refused_until_a_peer_has_responded(node: Returning) -> None:
+async def test_deleting_is_refused_until_a_peer_has_responded(node: ReturningNode) -> None:
     away = await node.start()
     with pytest.raises(ConflictError, match="no other node"):
         await away.apply_user_decision(deletes=True)
@@ -186,7 +186,7 @@ async def test_deleting_is_refused_until_a_peer_has_responded(node: Returning) -
     await node.hear(8, node.forgotten())
 
 
-async def test_node_that_joins_with_files_cannot_skip_the_comparison(node: Returning) -> None:
+async def test_node_that_joins_with_files_cannot_skip_the_comparison(node: ReturningNode) -> None:
     FROM_OTHER_CLUSTER.write(node.repository, value=True)
     away = await node.start(after_days=0)
     with pytest.raises(ConflictError, match="aeorsync leave"):
@@ -194,7 +194,7 @@ async def test_node_that_joins_with_files_cannot_skip_the_comparison(node: Retur
     assert not away.may_sync
 
 
-async def ran_alone(node: Returning) -> MissedDeletionGuard:
+async def ran_alone(node: ReturningNode) -> MissedDeletionGuard:
     """Start a 20-day-old copy and run it for 20 more days without reaching a peer."""
     await (await node.start(after_days=20))._record_running()
     away = await node.start(after_days=20)
@@ -203,7 +203,7 @@ async def ran_alone(node: Returning) -> MissedDeletionGuard:
 
 
 async def test_old_copy_that_ran_alone_checks_with_the_first_peer_it_reaches(
-    node: Returning,
+    node: ReturningNode,
 ) -> None:
     away = await ran_alone(node)
     with pytest.raises(AwayError, match="/x"):
@@ -213,7 +213,7 @@ async def test_old_copy_that_ran_alone_checks_with_the_first_peer_it_reaches(
 
 @pytest.mark.parametrize("is_reached", [True, False])
 async def test_node_that_ran_alone_blocks_peers_until_its_check_ends_or_times_out(
-    node: Returning, *, is_reached: bool
+    node: ReturningNode, *, is_reached: bool
 ) -> None:
     away = await ran_alone(node)
     with pytest.raises(AwayError):
@@ -226,7 +226,7 @@ async def test_node_that_ran_alone_blocks_peers_until_its_check_ends_or_times_ou
     await (await node.start(after_days=1)).require_may_sync(for_node=True)
 
 
-def old_key(node: Returning) -> str:
+def old_key(node: ReturningNode) -> str:
     path = join(join(SYSTEM, "api-keys"), "old.json")
     record = FileState(node.repository.store_bytes(b"{}"), "application/json")
     node.repository.commit(lambda draft: put_file(draft, path, record)).result()
@@ -234,7 +234,7 @@ def old_key(node: Returning) -> str:
 
 
 async def test_missed_deletions_of_system_records_apply_without_confirmation(
-    node: Returning,
+    node: ReturningNode,
 ) -> None:
     path = old_key(node)
     away = await node.start()
@@ -246,7 +246,7 @@ async def test_missed_deletions_of_system_records_apply_without_confirmation(
 
 @pytest.mark.parametrize("restarts", [False, True])
 async def test_interrupted_absence_check_does_not_restore_a_deleted_key(
-    node: Returning, *, restarts: bool
+    node: ReturningNode, *, restarts: bool
 ) -> None:
     path = old_key(node)
     answer = MissedDeletions(node.forgotten(path).entries | node.forgotten().entries)
