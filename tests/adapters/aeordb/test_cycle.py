@@ -104,7 +104,7 @@ class World:
             self.tick()
 
 
-DEEDS = ("put here", "put there", "delete here", "delete there", "look", "tick", "tick, cut off")
+ACTIONS = ("put here", "put there", "delete here", "delete there", "look", "tick", "tick, cut off")
 
 
 # An AeorDB node whose garbage collection made our cursor unknown, and that has nothing left of
@@ -120,7 +120,7 @@ DEEDS = ("put here", "put there", "delete here", "delete there", "look", "tick",
         ("delete there", "/b"),
     ]
 )
-@given(st.lists(st.tuples(st.sampled_from(DEEDS), st.sampled_from(PATHS)), max_size=14))
+@given(st.lists(st.tuples(st.sampled_from(ACTIONS), st.sampled_from(PATHS)), max_size=14))
 def test_nodes_converge_and_then_stay_idle(deeds: list[tuple[str, str]]) -> None:
     world = World()
     with patch.object(
