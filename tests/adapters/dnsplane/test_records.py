@@ -32,7 +32,7 @@ def repository() -> Iterator[Repository]:
     opened.close()
 
 
-def take(repository: Repository, sender: str, *records: bytes) -> int:
+def import_records(repository: Repository, sender: str, *records: bytes) -> int:
     return import_snapshot(
         RecordFiles(repository), sender, [msgspec.Raw(one) for one in records], None
     )
@@ -44,19 +44,19 @@ def held(repository: Repository) -> list[bytes]:
 
 
 def test_a_snapshot_deletes_only_what_its_node_wrote(repository: Repository) -> None:
-    take(repository, "x", A)
-    take(repository, "y", B)
+    import_records(repository, "x", A)
+    import_records(repository, "y", B)
     assert held(repository) == [A, B]
-    assert take(repository, "y") == 1
+    assert import_records(repository, "y") == 1
     assert held(repository) == [A]
-    assert take(repository, "new") == 0
+    assert import_records(repository, "new") == 0
 
 
 def test_record_changed_by_someone_else_is_not_deleted(repository: Repository) -> None:
-    take(repository, "x", A)
+    import_records(repository, "x", A)
     (path,) = (path for path in files(repository) if path.endswith(".json"))
     put(repository, path, LONGER)
-    assert take(repository, "x") == 0
+    assert import_records(repository, "x") == 0
     assert held(repository) == [LONGER]
 
 
@@ -64,8 +64,8 @@ def test_returning_record_updates_the_file_that_a_user_named(
     repository: Repository,
 ) -> None:
     put(repository, "/dnsrecords/mine.json", b" " + A)
-    assert take(repository, "x", A) == 0
-    assert take(repository, "x", LONGER) == 1
+    assert import_records(repository, "x", A) == 0
+    assert import_records(repository, "x", LONGER) == 1
     assert [path for path in files(repository) if path.endswith(".json")] == [
         "/dnsrecords/mine.json"
     ]
@@ -78,14 +78,14 @@ def test_returning_record_updates_the_file_that_a_user_named(
 def test_a_snapshot_with_anything_but_records_changes_nothing(
     repository: Repository, bad: bytes
 ) -> None:
-    take(repository, "x", A)
+    import_records(repository, "x", A)
     with pytest.raises(BadRequestError):
-        take(repository, "x", B, bad)
+        import_records(repository, "x", B, bad)
     assert held(repository) == [A]
 
 
 def test_names_cannot_lead_out_of_the_folder(repository: Repository) -> None:
-    take(repository, "x", b'{"name":"../../etc/0/25.","type":"*","value":"v"}', b'{"x":1}')
+    import_records(repository, "x", b'{"name":"../../etc/0/25.","type":"*","value":"v"}', b'{"x":1}')
     assert all(
         path.count("/") <= 2 and path.startswith("/dnsrecords") for path in files(repository)
     )
@@ -106,14 +106,14 @@ def test_response_timestamp_is_the_time_of_the_last_change() -> None:
     clock = FakeClock()
     repository = memory_repository(wall=clock)
     senders = SnapshotTracker(RecordFiles(repository))
-    take(repository, "x", A)
+    import_records(repository, "x", A)
     written_at = clock.now_ms() // 1000
     clock.now += 3_600_000
     first = senders.own_snapshot(clock.now_ms())
     assert first.timestamp_unix == written_at
     put(repository, "/elsewhere", b"")
     assert senders.own_snapshot(clock.now_ms() + 5).seq == first.seq
-    take(repository, "x")
+    import_records(repository, "x")
     last = senders.own_snapshot(clock.now_ms())
     assert last.seq > first.seq
     assert last.timestamp_unix == written_at + 3600
@@ -122,12 +122,12 @@ def test_response_timestamp_is_the_time_of_the_last_change() -> None:
 
 
 def test_file_edited_to_hold_another_record_keeps_it(repository: Repository) -> None:
-    take(repository, "x", A)
+    import_records(repository, "x", A)
     (path,) = (path for path in files(repository) if path.endswith(".json"))
     put(repository, path, B)
-    take(repository, "x", A)  # it has not pulled since
+    import_records(repository, "x", A)  # it has not pulled since
     assert sorted(held(repository)) == [A, B]
-    take(repository, "x")
+    import_records(repository, "x")
     assert held(repository) == [B]
 
 
@@ -135,17 +135,17 @@ def test_file_edited_to_hold_another_record_keeps_it(repository: Repository) -> 
 def test_snapshot_does_not_remove_a_version_that_conflicts_with_its_record(
     repository: Repository, later: tuple[bytes, ...]
 ) -> None:
-    take(repository, "x", A)
+    import_records(repository, "x", A)
     (path,) = (path for path in files(repository) if path.endswith(".json"))
     with closing(memory_repository(9)) as other:
         pull(other, repository)
         put(other, path, B)
-        take(repository, "x", A.replace(b"60", b"70"))
-        take(repository, "x", LONGER)
+        import_records(repository, "x", A.replace(b"60", b"70"))
+        import_records(repository, "x", LONGER)
         pull(repository, other)
     assert held(repository) == [LONGER]
-    take(repository, "x", *later)
-    assert take(repository, "x", *later) == 0
+    import_records(repository, "x", *later)
+    assert import_records(repository, "x", *later) == 0
     kept = [one.content for one in entry_at(repository, path).versions if not one.deleted]
     assert B in [b"".join(repository.read(one)) for one in kept]
     assert held(repository) == list(later or [B])
@@ -158,7 +158,7 @@ def test_folder_that_never_had_records_causes_no_remote_deletions(
     put(repository, "/dnsrecords/first.json", b"{")
     senders = SnapshotTracker(RecordFiles(repository))
     assert senders.own_snapshot(1).node_id == ""
-    take(repository, "x", A)
+    import_records(repository, "x", A)
     repository.commit(lambda draft: operations.delete(draft, FOLDER, recursive=True)).result()
     assert senders.own_snapshot(2).node_id
 
@@ -173,7 +173,7 @@ def test_updated_record_is_sent_when_two_files_hold_the_same_record(
 ) -> None:
     put(repository, "/dnsrecords/a.json", A)
     put(repository, "/dnsrecords/copy.json", A)
-    take(repository, "x", LONGER)
+    import_records(repository, "x", LONGER)
     assert held(repository) == [LONGER]
 
 
@@ -191,7 +191,7 @@ def test_invalid_file_keeps_its_last_valid_record_unless_it_was_deleted() -> Non
             put(repository, path, text)
             clock.now += 5_000
         assert held(repository) == [LONGER]
-        assert take(repository, "x", LONGER) == 0
+        assert import_records(repository, "x", LONGER) == 0
         repository.commit(lambda draft: operations.delete(draft, path)).result()
         clock.now += 5_000
         put(repository, path, b"{")
