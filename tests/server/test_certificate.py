@@ -50,7 +50,9 @@ def kept(tmp_path: Path) -> CertificateHarness:
     return CertificateHarness(tmp_path)
 
 
-async def test_a_certificate_is_renewed_when_a_third_of_its_life_is_left(kept: CertificateHarness) -> None:
+async def test_a_certificate_is_renewed_when_a_third_of_its_life_is_left(
+    kept: CertificateHarness,
+) -> None:
     assert await kept.renewed()
     assert stat.S_IMODE(kept.file.stat().st_mode) == 0o600
     for days, is_due in ((0, False), (200, False), (220, True), (0, False)):
@@ -60,7 +62,9 @@ async def test_a_certificate_is_renewed_when_a_third_of_its_life_is_left(kept: C
     assert key == NOW // 1000, "the key stays, so a revocation does"
 
 
-async def test_new_names_or_a_clock_set_back_renew_the_certificate(kept: CertificateHarness) -> None:
+async def test_new_names_or_a_clock_set_back_renew_the_certificate(
+    kept: CertificateHarness,
+) -> None:
     assert await kept.renewed()
     kept.names = ["nas"]
     assert not await kept.renewed()
@@ -105,7 +109,9 @@ async def test_old_certificate_is_kept_when_the_disk_is_full(kept: CertificateHa
     assert await kept.renewed()
 
 
-async def test_connections_stay_open_while_the_certificate_is_renewed(kept: CertificateHarness) -> None:
+async def test_connections_stay_open_while_the_certificate_is_renewed(
+    kept: CertificateHarness,
+) -> None:
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while line := await reader.readline():
             writer.write(line)

@@ -63,7 +63,9 @@ READ_IN_TWO_WAYS = {
 async def test_request_head_size_is_limited_however_it_is_split(site: Site, name: str) -> None:
     head, expected = HEADS[name]
     for size in (len(head), 10_000):
-        answer = await site.exchange_raw(*(head[at : at + size] for at in range(0, len(head), size)))
+        answer = await site.exchange_raw(
+            *(head[at : at + size] for at in range(0, len(head), size))
+        )
         assert statuses(answer) == [expected], size
         assert expected == 200 or refusal(answer)[1] == "HEAD_TOO_LARGE"
     assert len(site.seen) == (2 if expected == 200 else 0)
@@ -71,7 +73,10 @@ async def test_request_head_size_is_limited_however_it_is_split(site: Site, name
 
 async def test_invalid_or_ambiguous_request_is_rejected_with_json(site: Site) -> None:
     for name, sent in {"junk": b"junk\r\n\r\n", **READ_IN_TWO_WAYS}.items():
-        assert (refusal(await site.exchange_raw(sent)), site.seen) == (([400], "INVALID_INPUT"), []), name
+        assert (refusal(await site.exchange_raw(sent)), site.seen) == (
+            ([400], "INVALID_INPUT"),
+            [],
+        ), name
 
 
 async def test_every_valid_host_header_is_accepted(site: Site) -> None:

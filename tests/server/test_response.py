@@ -69,7 +69,9 @@ async def test_http_1_0_response_is_not_chunked_and_head_response_has_no_body(si
 
 async def test_aborted_response_never_looks_complete(site: Site) -> None:
     site.app = pieces
-    assert not (await site.exchange_raw(b"GET /torn HTTP/1.1\r\nHost: x\r\n\r\n")).endswith(b"0\r\n\r\n")
+    assert not (await site.exchange_raw(b"GET /torn HTTP/1.1\r\nHost: x\r\n\r\n")).endswith(
+        b"0\r\n\r\n"
+    )
     reader, writer = await site.connect(b"GET /torn HTTP/1.0\r\n\r\n")
     with pytest.raises(ConnectionResetError):
         await reader.read()
@@ -79,8 +81,9 @@ async def test_aborted_response_never_looks_complete(site: Site) -> None:
 async def test_date_header_is_current(site: Site) -> None:
     with patch.object(response, "_clock", clock := FakeClock()):
         for _ in range(2):
-            assert f"date: {format_date(clock.now_ms() // 1000)}\r\n".encode() in await site.exchange_raw(
-                LAST
+            assert (
+                f"date: {format_date(clock.now_ms() // 1000)}\r\n".encode()
+                in await site.exchange_raw(LAST)
             )
             clock.now += 1000
 

@@ -38,7 +38,7 @@ def import_records(repository: Repository, sender: str, *records: bytes) -> int:
     )
 
 
-def held(repository: Repository) -> list[bytes]:
+def stored_records(repository: Repository) -> list[bytes]:
     snapshot = SnapshotTracker(RecordFiles(repository)).own_snapshot(FakeClock().now_ms())
     return [bytes(record) for record in snapshot.records or ()]
 
@@ -46,9 +46,9 @@ def held(repository: Repository) -> list[bytes]:
 def test_a_snapshot_deletes_only_what_its_node_wrote(repository: Repository) -> None:
     import_records(repository, "x", A)
     import_records(repository, "y", B)
-    assert held(repository) == [A, B]
+    assert stored_records(repository) == [A, B]
     assert import_records(repository, "y") == 1
-    assert held(repository) == [A]
+    assert stored_records(repository) == [A]
     assert import_records(repository, "new") == 0
 
 
@@ -57,7 +57,7 @@ def test_record_changed_by_someone_else_is_not_deleted(repository: Repository) -
     (path,) = (path for path in files(repository) if path.endswith(".json"))
     put(repository, path, LONGER)
     assert import_records(repository, "x") == 0
-    assert held(repository) == [LONGER]
+    assert stored_records(repository) == [LONGER]
 
 
 def test_returning_record_updates_the_file_that_a_user_named(
@@ -69,7 +69,7 @@ def test_returning_record_updates_the_file_that_a_user_named(
     assert [path for path in files(repository) if path.endswith(".json")] == [
         "/dnsrecords/mine.json"
     ]
-    assert held(repository) == [LONGER]
+    assert stored_records(repository) == [LONGER]
 
 
 @pytest.mark.parametrize(
@@ -81,15 +81,17 @@ def test_a_snapshot_with_anything_but_records_changes_nothing(
     import_records(repository, "x", A)
     with pytest.raises(BadRequestError):
         import_records(repository, "x", B, bad)
-    assert held(repository) == [A]
+    assert stored_records(repository) == [A]
 
 
 def test_names_cannot_lead_out_of_the_folder(repository: Repository) -> None:
-    import_records(repository, "x", b'{"name":"../../etc/0/25.","type":"*","value":"v"}', b'{"x":1}')
+    import_records(
+        repository, "x", b'{"name":"../../etc/0/25.","type":"*","value":"v"}', b'{"x":1}'
+    )
     assert all(
         path.count("/") <= 2 and path.startswith("/dnsrecords") for path in files(repository)
     )
-    assert len(held(repository)) == 2
+    assert len(stored_records(repository)) == 2
 
 
 def test_node_that_lost_its_sequence_number_is_accepted_again(repository: Repository) -> None:
@@ -126,9 +128,9 @@ def test_file_edited_to_hold_another_record_keeps_it(repository: Repository) -> 
     (path,) = (path for path in files(repository) if path.endswith(".json"))
     put(repository, path, B)
     import_records(repository, "x", A)  # it has not pulled since
-    assert sorted(held(repository)) == [A, B]
+    assert sorted(stored_records(repository)) == [A, B]
     import_records(repository, "x")
-    assert held(repository) == [B]
+    assert stored_records(repository) == [B]
 
 
 @pytest.mark.parametrize("later", [(), (A,)], ids=["deleted", "changed"])
@@ -143,12 +145,12 @@ def test_snapshot_does_not_remove_a_version_that_conflicts_with_its_record(
         import_records(repository, "x", A.replace(b"60", b"70"))
         import_records(repository, "x", LONGER)
         pull(repository, other)
-    assert held(repository) == [LONGER]
+    assert stored_records(repository) == [LONGER]
     import_records(repository, "x", *later)
     assert import_records(repository, "x", *later) == 0
     kept = [one.content for one in entry_at(repository, path).versions if not one.deleted]
     assert B in [b"".join(repository.read(one)) for one in kept]
-    assert held(repository) == list(later or [B])
+    assert stored_records(repository) == list(later or [B])
 
 
 def test_folder_that_never_had_records_causes_no_remote_deletions(
@@ -165,7 +167,7 @@ def test_folder_that_never_had_records_causes_no_remote_deletions(
 
 def test_a_record_that_was_saved_on_windows_stays_a_record(repository: Repository) -> None:
     put(repository, "/dnsrecords/mine.json", b"\xef\xbb\xbf" + A + b"\r\n")
-    assert held(repository) == [A]
+    assert stored_records(repository) == [A]
 
 
 def test_updated_record_is_sent_when_two_files_hold_the_same_record(
@@ -174,7 +176,7 @@ def test_updated_record_is_sent_when_two_files_hold_the_same_record(
     put(repository, "/dnsrecords/a.json", A)
     put(repository, "/dnsrecords/copy.json", A)
     import_records(repository, "x", LONGER)
-    assert held(repository) == [LONGER]
+    assert stored_records(repository) == [LONGER]
 
 
 @pytest.mark.parametrize("at_s", [0, -62_135_596_800])
@@ -190,12 +192,12 @@ def test_invalid_file_keeps_its_last_valid_record_unless_it_was_deleted() -> Non
         for text in (A, LONGER, LONGER[:-1], b""):
             put(repository, path, text)
             clock.now += 5_000
-        assert held(repository) == [LONGER]
+        assert stored_records(repository) == [LONGER]
         assert import_records(repository, "x", LONGER) == 0
         repository.commit(lambda draft: operations.delete(draft, path)).result()
         clock.now += 5_000
         put(repository, path, b"{")
-        assert held(repository) == []
+        assert stored_records(repository) == []
 
 
 def test_a_snapshot_from_before_an_edit_does_not_undo_it() -> None:
@@ -206,4 +208,4 @@ def test_a_snapshot_from_before_an_edit_does_not_undo_it() -> None:
         put(repository, "/dnsrecords/mine.json", LONGER)
         for at_s, wanted in ((then, LONGER), (then + 120, A)):
             import_snapshot(RecordFiles(repository), "x", [msgspec.Raw(A)], at_s)
-            assert held(repository) == [wanted]
+            assert stored_records(repository) == [wanted]

@@ -170,5 +170,7 @@ def test_options_lists_methods_and_advertises_dav_to_windows_at_the_root(call: B
 
 async def test_options_asterisk_is_answered_without_a_key() -> None:
     async with serving(App(StartupGate(SystemClock()), API_ENDPOINTS)) as site:
-        reply = await site.exchange_raw(b"OPTIONS * HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
+        reply = await site.exchange_raw(
+            b"OPTIONS * HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
+        )
     assert (statuses(reply), b"PROPFIND" in reply) == ([200], True)

@@ -75,7 +75,9 @@ def node(monkeypatch: pytest.MonkeyPatch) -> Iterator[ReturningNode]:
         yield made
 
 
-async def test_no_check_is_needed_within_the_retention_or_without_peers(node: ReturningNode) -> None:
+async def test_no_check_is_needed_within_the_retention_or_without_peers(
+    node: ReturningNode,
+) -> None:
     assert (await node.start(after_days=29)).may_sync
     book = PeerConnectionStore(node.repository)
     book.remove(book.load_all()[0])
@@ -150,7 +152,9 @@ async def test_reliable_peer_is_used_after_an_unreliable_one(node: ReturningNode
         await away.apply_user_decision(deletes=True)
 
 
-async def test_missed_deletion_counts_when_two_peers_respond_concurrently(node: ReturningNode) -> None:
+async def test_missed_deletion_counts_when_two_peers_respond_concurrently(
+    node: ReturningNode,
+) -> None:
     def delete(_: object) -> int:
         wait_until(
             lambda: away._missed_deletions

@@ -10,7 +10,7 @@ from hypothesis import Phase, given, settings
 from aeorsync.cluster.members.polls import QUERIES_FOLDER, REPLIES_FOLDER
 from aeorsync.core.paths import join
 from aeorsync.storage.changes.operations import FileState, put_file
-from tests.cluster.members.conftest import AGE_MS, tombstones, nodes, opened, perform, rounds
+from tests.cluster.members.conftest import AGE_MS, nodes, opened, perform, rounds, tombstones
 from tests.support.loops import run
 from tests.tools.simulation.cluster import PARTS, PATHS, Cluster, Sim
 
