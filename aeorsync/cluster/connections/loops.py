@@ -3,8 +3,8 @@
 Only a peer that accepts changes and does not pull them itself needs pushes. A push runs:
 
     user request       immediately, even if the peer pulls
-    interval           `FIRST_PUSH_DELAY_S` after the link became active, then at every interval, unless
-                       the peer has pulled since; an empty offer checks whether it pulls now
+    interval           `FIRST_PUSH_DELAY_S` after the link became active, then at every interval,
+                       unless the peer has pulled since; an empty offer checks whether it pulls now
     local commit       immediately, if the peer did not pull at the last check
     after a failure    with exponential backoff
 

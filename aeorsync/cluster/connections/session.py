@@ -15,7 +15,7 @@ While a link is active, its `NodeSession` runs these tasks concurrently:
     greet        notifies the peer that this node is online, so that it ends its backoff
     push         sends the changes that the peer does not pull (`cluster.connections.loops`)
     repair       compares the trees when they differ unexpectedly (also in `loops`)
-    rewrite      gives new timestamps to versions from the future, once (`rewrite_future_versions_once`)
+    rewrite      gives new timestamps to versions from the future, once per connection
     report       sends cycle results and acknowledgements to the peer (`CycleReporter`)
     calibrate    sends clock probes on heartbeats; if the clocks disagree, all tasks end
 """

@@ -179,7 +179,7 @@ class Rebalancer:
         )
         if failed == self._placement.failed:
             return False
-        _log.info("others take over the copies of nodes that are away", nodes=sorted(failed))
+        _log.info("other nodes take over the copies of offline nodes", nodes=sorted(failed))
         self._placement.failed = failed
         return True
 
@@ -213,7 +213,9 @@ class Rebalancer:
                 )
                 await blocking.await_result(paid)
             return True
-        _log.info("fetching files that belong here now", files=len(found.lacking), bytes=size)
+        _log.info(
+            "fetching files that are assigned to this node", files=len(found.lacking), bytes=size
+        )
         if not self._has_peers:
             self._moves = msgspec.structs.replace(self._moves, problem=_NO_SOURCE)
             return False
@@ -297,9 +299,7 @@ class HistoryFetcher:
             is_broken |= problem is not None
         await blocking.run(self._repository.flush)
         if lacking:
-            _log.info(
-                "old versions fetched that belong here", files=len(lacking) - left, left=left
-            )
+            _log.info("assigned old versions fetched", files=len(lacking) - left, left=left)
         if len(lacking) > _MAX_VERSIONS_PER_SCAN and left < len(lacking):
             return  # the next scan continues immediately; until then nothing counts as lost
         if is_broken and digest != self._tried:
