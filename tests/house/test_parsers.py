@@ -24,7 +24,7 @@ HINT = re.compile("decode|load|unpack|fromhex")
 """One of these is in whatever `CALLS` finds."""
 # Its own bytes, which nobody else could have changed, or no bytes at all.
 OWN = {
-    "cluster.members.polls:TombstonePolls._read": "skips invalid records; see `test_polls`",
+    "cluster.members.polls:TombstonePolls._read_records": "skips invalid records; see `test_polls`",
     "cluster.members.absence:Absence._keep": "a record in our own database",
     "cluster.members.absence:Absence._last": "a record in our own database",
     "storage.records.exposed_keys:ExposedKeys._known": "a record in our own database",
