@@ -119,7 +119,7 @@ def listed_flags(access: Access, path: TreePath, kind: Kind) -> str:
 
     A folder that leads to a permitted path can be read and listed, regardless of its own flags.
     """
-    flags = access.flags(path)
+    flags = access.permission_flags(path)
     if kind != Kind.DIRECTORY or Op.LIST.value in flags or not access.may_list(path):
         return flags
     return "".join(

@@ -375,7 +375,7 @@ class Access:
                 hasher.update(f"\3{root}\0".encode())
         return hasher.digest()
 
-    def flags(self, path: str) -> str:
+    def permission_flags(self, path: str) -> str:
         """The eight flags of a path, as `effective_permissions` shows them."""
         return format_flags([op for op in Op if self.may(path, op)])
 

@@ -44,24 +44,24 @@ def test_no_options_give_no_rules() -> None:
 
 def test_a_folder_rule_covers_the_folder_and_its_contents() -> None:
     may = access(read=["docs"])
-    assert [may.flags(path) for path in ("/docs", "/docs/a", "/docs/a/b")] == ["-r--l---"] * 3
-    assert [may.flags(path) for path in ("/", "/docsx", "/x")] == ["--------"] * 3
+    assert [may.permission_flags(path) for path in ("/docs", "/docs/a", "/docs/a/b")] == ["-r--l---"] * 3
+    assert [may.permission_flags(path) for path in ("/", "/docsx", "/x")] == ["--------"] * 3
     assert may.may_list("/")
-    assert access(write=["/docs/"]).flags("/docs/a") == "crudl---"
-    assert access(read=["/"]).flags("/a/b") == "-r--l---"
+    assert access(write=["/docs/"]).permission_flags("/docs/a") == "crudl---"
+    assert access(read=["/"]).permission_flags("/a/b") == "-r--l---"
 
 
 def test_the_more_specific_path_wins() -> None:
     may = access(write=["docs"], read=["docs/fixed"], deny=["docs/fixed/private"])
-    assert may.flags("/docs/a") == "crudl---"
-    assert may.flags("/docs/fixed/a") == "-r--l---"
-    assert may.flags("/docs/fixed/private/a") == "--------"
-    assert access(deny=["docs"], read=["docs/public"]).flags("/docs/public/a") == "-r--l---"
+    assert may.permission_flags("/docs/a") == "crudl---"
+    assert may.permission_flags("/docs/fixed/a") == "-r--l---"
+    assert may.permission_flags("/docs/fixed/private/a") == "--------"
+    assert access(deny=["docs"], read=["docs/public"]).permission_flags("/docs/public/a") == "-r--l---"
 
 
 def test_the_stricter_option_wins_for_the_same_path() -> None:
-    assert access(write=["a"], read=["a"], deny=["a"]).flags("/a") == "--------"
-    assert access(write=["a"], read=["a"]).flags("/a") == "-r--l---"
+    assert access(write=["a"], read=["a"], deny=["a"]).permission_flags("/a") == "--------"
+    assert access(write=["a"], read=["a"]).permission_flags("/a") == "-r--l---"
 
 
 def test_raw_rules_come_first_and_in_order() -> None:

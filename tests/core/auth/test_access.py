@@ -18,7 +18,7 @@ def access(*rules: tuple[str, str]) -> Access:
 
 def test_the_first_rule_that_matches_decides() -> None:
     mine = access(("/a/secret", "--------"), ("/a/**", "crud----"), ("/a/x", "--------"))
-    assert list(map(mine.flags, ("/a/secret", "/a/x", "/b"))) == ["-" * 8, "crud----", "-" * 8]
+    assert list(map(mine.permission_flags, ("/a/secret", "/a/x", "/b"))) == ["-" * 8, "crud----", "-" * 8]
 
 
 def test_empty_rule_list_does_not_restrict_and_nobody_is_denied_everything() -> None:
@@ -53,7 +53,7 @@ def test_earlier_deny_rule_prevents_entering_an_ancestor() -> None:
 def test_all_layers_have_to_allow() -> None:
     both = Access.from_rule_lists([[("/a/**", "crudl---")], [("/a/b/**", "-r--l---")]])
 
-    assert both.flags("/a/b/c") == "-r--l---"
+    assert both.permission_flags("/a/b/c") == "-r--l---"
     assert not both.may("/a/c", Op.READ)
     assert both.may_list("/a")
     assert not both.may_list("/a/c")
@@ -101,5 +101,5 @@ def test_each_rule_is_evaluated_once_per_path() -> None:
     with patch.object(Glob, "matches", autospec=True, side_effect=Glob.matches) as matches:
         mine = access(("/a/*x*", "--------"), ("/a/*y*", "-r--l---"))
         assert (mine.may("/a/y", Op.LIST), mine.may("/a/y", Op.READ)) == (True, True)
-        assert (mine.flags("/a/y"), mine.may("/a/x", Op.READ)) == ("-r--l---", False)
+        assert (mine.permission_flags("/a/y"), mine.may("/a/x", Op.READ)) == ("-r--l---", False)
     assert [call.args[1] for call in matches.call_args_list] == ["/a/y", "/a/y", "/a/x"]

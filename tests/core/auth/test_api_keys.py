@@ -108,8 +108,8 @@ def test_key_access_is_limited_by_every_nonempty_rule_list(
 ) -> None:
     record = replace(RECORD, rules=rules, bounds=bounds)
     access = api_keys.access_of(record, (user,))
-    assert access.flags("/a/x") == "-r--l---"
-    assert access.flags("/b") == "--------"
+    assert access.permission_flags("/a/x") == "-r--l---"
+    assert access.permission_flags("/b") == "--------"
 
 
 def test_user_bounds_grant_nothing() -> None:
@@ -118,8 +118,8 @@ def test_user_bounds_grant_nothing() -> None:
     leaning = replace(ruled, leans_on_user=True)
     assert api_keys.access_of(other, ((), (READ,))).is_nobody
     assert api_keys.access_of(leaning, ((), (READ,))).is_nobody
-    assert api_keys.access_of(ruled, ((), (READ,))).flags("/a/x") == "-r--l---"
-    assert api_keys.access_of(ruled, ((), (READ,))).flags("/b") == "--------"
+    assert api_keys.access_of(ruled, ((), (READ,))).permission_flags("/a/x") == "-r--l---"
+    assert api_keys.access_of(ruled, ((), (READ,))).permission_flags("/b") == "--------"
 
 
 def test_without_any_rule_root_may_do_everything_and_others_nothing() -> None:
