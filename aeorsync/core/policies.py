@@ -116,9 +116,9 @@ class PolicyTable:
             store = _to_nfc_path(private_store_path(root))
             applied[store] = _policy_for_store(applied[_to_nfc_path(root)], applied.get(store))
         # The same policies plus those that stores inherit, by the NFC form of the folder.
-        self.all: Final = dict(sorted(applied.items()))
+        self.applied: Final = dict(sorted(applied.items()))
         self._effective: dict[TreePath, PathPolicy] = {}
-        for folder, policy in self.all.items():  # sorted, so those above come first
+        for folder, policy in self.applied.items():  # sorted, so those above come first
             above = DEFAULT_POLICY if folder == ROOT else self.effective_policy(parent(folder))
             copies = above.copies if policy.copies is None else policy.copies
             self._effective[folder] = PathPolicy(
@@ -158,7 +158,7 @@ class PolicyTable:
     @property
     def has_newest_wins(self) -> bool:
         """Whether any folder has the conflict policy `newest`."""
-        return any(policy.conflicts == "newest" for policy in self.all.values())
+        return any(policy.conflicts == "newest" for policy in self.applied.values())
 
     def conflict_fingerprint(self, may_know: Callable[[TreePath], bool]) -> str:
         """Return a fingerprint that changes whenever the conflict policies change.
@@ -166,7 +166,7 @@ class PolicyTable:
         ``may_know`` returns whether the reader is allowed to know about a folder.
         """
         conflict_policies = [
-            (one.folder, one.conflicts) for one in self.all.values() if one.conflicts
+            (one.folder, one.conflicts) for one in self.applied.values() if one.conflicts
         ]
         known = [one for one in conflict_policies if may_know(one[0])]
         if not self.has_newest_wins or not known:

@@ -44,7 +44,7 @@ def writable_filter(table: PolicyTable, node_id: int) -> Filters:
 
 def check_writer_policies(table: PolicyTable) -> None:
     """Check that the write permissions of every node can be expressed as globs."""
-    named = chain.from_iterable(policy.writers or () for policy in table.all.values())
+    named = chain.from_iterable(policy.writers or () for policy in table.applied.values())
     for node_id in {0, *named}:
         layers = _permission_layers(table, node_id)
         if deep := layers.get(_TOO_DEEP):
@@ -80,7 +80,7 @@ def _permission_layers(table: PolicyTable, node_id: int) -> dict[int, list[TreeP
     """
     layers: dict[int, list[TreePath]] = {}
     known: list[tuple[TreePath, int]] = []
-    for folder, policy in table.all.items():
+    for folder, policy in table.applied.items():
         if policy.writers is None:
             continue
         may_write = not policy.writers or node_id in policy.writers

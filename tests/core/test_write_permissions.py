@@ -37,7 +37,7 @@ def test_a_filter_passes_just_the_paths_that_the_node_may_write() -> None:
         passing = Filter.parse(*writable_filter(known, node))
         for path in (*FOLDERS[1:], *(join(one, "x") for one in said)):
             allowed = known.effective_policy(path).writers
-            assert passing.passes(path) == (not allowed or node in allowed), (known.all, path)
+            assert passing.passes(path) == (not allowed or node in allowed), (known.applied, path)
 
 
 def test_two_filters_pass_what_both_pass() -> None:

@@ -151,7 +151,7 @@ class ConsistencyGuarantees:
 
     def requires_acknowledgements(self) -> bool:
         """Whether a setting or a policy makes clients wait for other nodes. Blocking at first."""
-        asked = (policy.consistency for policy in self._policies.table.all.values())
+        asked = (policy.consistency for policy in self._policies.table.applied.values())
         return self.settings.level != "eventual" or any(asked)
 
     async def _policy_levels(self) -> list[Level]:
@@ -159,7 +159,7 @@ class ConsistencyGuarantees:
         table = self._policies.cached_table
         if table is None:
             table = await blocking.run(lambda: self._policies.table)
-        texts = (policy.consistency for policy in table.all.values())
+        texts = (policy.consistency for policy in table.applied.values())
         return [self._level_or_default(text) for text in texts if text is not None]
 
     def _level_at(self, key: bytes) -> Level:

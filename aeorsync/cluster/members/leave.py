@@ -92,7 +92,7 @@ def find_orphans(repository: Repository, node_id: int) -> Orphans:
     gone = Members(repository).removed_or_former_ids() | placement.roles.leaving() - {node_id}
     unwritten = [
         to_glob(folder)
-        for folder, policy in repository.policies.table.all.items()
+        for folder, policy in repository.policies.table.applied.items()
         if policy.writers
         and has_writer(policy.writers, gone)
         and not has_writer(policy.writers, gone | {node_id})

@@ -202,7 +202,7 @@ class Placement:
         table = self._policies.table
         return {
             folder: (table.effective_policy(folder).copies, table.effective_policy(folder).zones)
-            for folder in table.all
+            for folder in table.applied
         }
 
     @property

@@ -44,7 +44,9 @@ def test_no_options_give_no_rules() -> None:
 
 def test_a_folder_rule_covers_the_folder_and_its_contents() -> None:
     may = access(read=["docs"])
-    assert [may.permission_flags(path) for path in ("/docs", "/docs/a", "/docs/a/b")] == ["-r--l---"] * 3
+    assert [may.permission_flags(path) for path in ("/docs", "/docs/a", "/docs/a/b")] == [
+        "-r--l---"
+    ] * 3
     assert [may.permission_flags(path) for path in ("/", "/docsx", "/x")] == ["--------"] * 3
     assert may.may_list("/")
     assert access(write=["/docs/"]).permission_flags("/docs/a") == "crudl---"
@@ -56,7 +58,10 @@ def test_the_more_specific_path_wins() -> None:
     assert may.permission_flags("/docs/a") == "crudl---"
     assert may.permission_flags("/docs/fixed/a") == "-r--l---"
     assert may.permission_flags("/docs/fixed/private/a") == "--------"
-    assert access(deny=["docs"], read=["docs/public"]).permission_flags("/docs/public/a") == "-r--l---"
+    assert (
+        access(deny=["docs"], read=["docs/public"]).permission_flags("/docs/public/a")
+        == "-r--l---"
+    )
 
 
 def test_the_stricter_option_wins_for_the_same_path() -> None:

@@ -18,7 +18,11 @@ def access(*rules: tuple[str, str]) -> Access:
 
 def test_the_first_rule_that_matches_decides() -> None:
     mine = access(("/a/secret", "--------"), ("/a/**", "crud----"), ("/a/x", "--------"))
-    assert list(map(mine.permission_flags, ("/a/secret", "/a/x", "/b"))) == ["-" * 8, "crud----", "-" * 8]
+    assert list(map(mine.permission_flags, ("/a/secret", "/a/x", "/b"))) == [
+        "-" * 8,
+        "crud----",
+        "-" * 8,
+    ]
 
 
 def test_empty_rule_list_does_not_restrict_and_nobody_is_denied_everything() -> None:

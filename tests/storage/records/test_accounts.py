@@ -148,7 +148,10 @@ def test_rules_set_on_two_nodes_at_once_both_bind(a: Peer, b: Peer, user: UserRe
     b.edit(user, rules=(KeyRule("/docs/**", "crudl---"),))
     sync(a, b)
     access = a.access(a.find(a.new_key(user_id=user.user_id)))
-    assert (access.permission_flags("/docs/public/x"), access.permission_flags("/docs/x")) == ("-r--l---", "--------")
+    assert (access.permission_flags("/docs/public/x"), access.permission_flags("/docs/x")) == (
+        "-r--l---",
+        "--------",
+    )
 
 
 def test_two_users_of_one_name_are_both_kept(a: Peer, b: Peer) -> None:
