@@ -1,8 +1,8 @@
-"""A stand-in for a real AeorDB node, made from the description of its protocol alone.
+"""A fake AeorDB node, written only from the description of its protocol.
 
-It serves what such a node serves to peers, and pulls as such a node pulls: `AeorDB.pull` is one
-cycle, `AeorDB.tick` one round of its 30 s loop. It overwrites, knows no conflicts, keeps no
-tombstones, sends its system files with every diff, and takes an unknown cursor for an empty tree.
+It serves the peer endpoints and pulls like a real node: `AeorDB.pull` is one cycle, and
+`AeorDB.tick` is one round of its 30 s loop. It overwrites files, has no conflicts or tombstones,
+sends its system files with every diff, and treats an unknown cursor as an empty tree.
 """
 
 import asyncio
@@ -57,7 +57,7 @@ def absolute(target: str) -> str:
 
 @dataclass
 class Peer:
-    """A peer as it is remembered; `state` starts disconnected, always."""
+    """A stored peer. `state` always starts as disconnected."""
 
     node_id: int
     address: str
@@ -68,7 +68,7 @@ class Peer:
 
 @dataclass
 class AeorDB:
-    """One node. Attributes below `peers` are ways to misbehave."""
+    """A fake node. The attributes below `peers` make it misbehave."""
 
     seed: bytes = field(default_factory=lambda: secrets.token_bytes(32))
     node_id: int = field(default_factory=lambda: secrets.randbelow((1 << 64) - 1) + 1)
@@ -95,7 +95,7 @@ class AeorDB:
             self._cut(data)
         self._commit()
 
-    # What its users do
+    # User operations
 
     def put(self, path: str, data: bytes, content_type: str = "text/plain") -> None:
         with self.lock:
@@ -130,7 +130,7 @@ class AeorDB:
             return state[1] if state is not None and state[0] == "link" else None
 
     def files(self) -> dict[str, bytes | str]:
-        """All there is, but for indexes and logs: bytes of files, targets of links."""
+        """Return all file contents and link targets, except indexes and logs."""
         with self.lock:
             return {
                 path: self.read(path) or b"" if kind == "file" else value
@@ -139,7 +139,7 @@ class AeorDB:
             }
 
     def collect_garbage(self) -> None:
-        """Only the head survives, and its chunks."""
+        """Remove everything except the head and its chunks."""
         with self.lock:
             self.roots = {self.head: self.roots[self.head]}
             live = {n for kind, value in self.tree.values() if kind == "file" for n in value[0]}
@@ -147,7 +147,7 @@ class AeorDB:
             self.chunks = {name: data for name, data in self.chunks.items() if name in live}
 
     def lose_everything(self) -> None:
-        """As if its disk had been replaced; it keeps its name."""
+        """Simulate a replaced disk. The node keeps its ID."""
         with self.lock:
             self.tree, self.roots = {}, {}
             for peer in self.peers:
@@ -163,11 +163,11 @@ class AeorDB:
         return names
 
     def _commit(self) -> None:
-        # Wall-clock times are hashed in, so no root ever comes again.
+        # The real hash includes wall-clock times, so a root never repeats.
         self.head = blake3(secrets.token_bytes(32)).hexdigest()
         self.roots[self.head] = dict(self.tree)
 
-    # What it asks of others
+    # Outgoing requests
 
     def mint(self) -> str:
         now = int(time.time())
@@ -196,16 +196,16 @@ class AeorDB:
         return self.peers[-1]
 
     def tick(self) -> None:
-        """One round of the loop: peers one after another, only active ones."""
+        """Run one round of the loop: pull from each active peer in turn."""
         for peer in self.peers:
             if peer.state == "active":
                 self.pull(peer)
 
     def pull(self, peer: Peer) -> int:
-        """One cycle; returns how many changes were told.
+        """Run one cycle and return the number of reported changes.
 
         Raises:
-            httpx.HTTPStatusError: The peer refused.
+            httpx.HTTPStatusError: The peer rejected a request.
         """
         headers = {"Authorization": f"Bearer {self.mint()}"}
         body: dict[str, str] = {"current_root_hash": self.head}
@@ -229,7 +229,7 @@ class AeorDB:
     def _take_chunks(self, chunks: list[dict[str, Any]]) -> None:
         with self.lock:
             for chunk in chunks:
-                # Unverified, and what is there already stays.
+                # Chunks are not verified, and existing chunks are kept.
                 self.chunks.setdefault(chunk["hash"], base64.b64decode(chunk["data"]))
 
     def _apply(self, told: dict[str, list[dict[str, Any]]]) -> None:
@@ -250,7 +250,7 @@ class AeorDB:
             if self.tree.get(item["path"], ("", None))[0] == kind:
                 self.delete(item["path"])
 
-    # What others ask of it
+    # Incoming requests
 
     @property
     def url(self) -> str:
@@ -258,7 +258,7 @@ class AeorDB:
 
     def diff(self, since: str | None, *, is_peer: bool) -> dict[str, Any]:
         with self.lock:
-            # An unknown cursor is an empty tree; nothing says so.
+            # An unknown cursor is silently treated as an empty tree.
             old: Tree = self.roots.get(since or "", {})
             new = self.tree
             changes: dict[str, list[dict[str, Any]]] = {
@@ -429,7 +429,7 @@ _HOW = ("added", "modified", "deleted")
 
 
 def _only(answer: dict[str, Any], paths: list[str] | None) -> dict[str, Any]:
-    """What an answer holds of some paths; globs without wildcards are all this needs."""
+    """Filter a diff response by paths. Only globs without wildcards are supported."""
     if paths is None:
         return answer
     plain = {path.replace("\\", "") for path in paths}
@@ -442,7 +442,7 @@ def _only(answer: dict[str, Any], paths: list[str] | None) -> dict[str, Any]:
 
 class _Server(uvicorn.Server):
     def install_signal_handlers(self) -> None:
-        """None: it runs in a thread."""
+        """Do nothing, because the server runs in a thread."""
 
     @contextmanager
     def capture_signals(self) -> Iterator[None]:
@@ -451,7 +451,7 @@ class _Server(uvicorn.Server):
 
 @contextmanager
 def serving(node: AeorDB) -> Iterator[AeorDB]:
-    """Let a node answer on a socket of its own."""
+    """Serve a fake node on its own socket."""
     with socket.socket() as listener:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         listener.bind(("127.0.0.1", node.port))

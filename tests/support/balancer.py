@@ -1,6 +1,7 @@
-"""A balancer before some nodes: each request goes to the next one, as nginx does it by default.
+"""A round-robin load balancer in front of several nodes, like nginx by default.
 
-It can lose answers: then the node has done what was asked, and whoever asked never hears of it.
+The balancer can drop responses: the node then processes the request, but the client never learns
+the result.
 """
 
 import http.client
@@ -14,13 +15,13 @@ _HOPS = {"connection", "transfer-encoding", "keep-alive", "content-length", "dat
 
 
 class Balancer:
-    """Listens on a free port of this machine.
+    """Listens on a free local port.
 
     Attributes:
-        url: Where.
-        asked: Method, path and port of the node, of each request.
-        loses: Told of a request that was answered, whether nobody is to hear that; runs before
-            the connection is cut.
+        url: The balancer's URL.
+        requests: The method, path and node port of each request.
+        drops_response: Called with the method and path after the node responds. If it returns
+            true, the connection is closed without a response.
     """
 
     def __init__(self, ports: Sequence[int]) -> None:

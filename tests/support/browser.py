@@ -1,4 +1,4 @@
-"""The console as somebody has it before them: in Debian's Chromium, at a desk and on a phone."""
+"""Drives the web console in Debian's Chromium, at desktop and phone sizes."""
 
 import os
 import re
@@ -16,19 +16,19 @@ from playwright.sync_api import Browser, Page, Request, ViewportSize, expect, sy
 from tests.support.nodes import NodeProcess
 
 SHOTS: Final = "CONSOLE_SHOTS"
-"""Variable that names the folder for pictures; without it none are kept."""
+"""The environment variable with the folder for screenshots. If it is unset, none are saved."""
 
 DESK: Final[ViewportSize] = {"width": 1440, "height": 900}
 PHONE: Final[ViewportSize] = {"width": 360, "height": 780}
 
 PATIENCE_MS: Final = 30_000
-"""Other tests run beside these."""
+"""The timeout is long because other tests run concurrently."""
 
 _RULES: Final[dict[Any, dict[str, object]]] = {
     "dark": {"runOnly": ["color-contrast", "link-in-text-block"]},
     "light": {},
 }
-"""What axe-core is asked for; in the dark only the colours are others."""
+"""The axe-core options for each theme. The dark theme differs only in its colors."""
 
 _BARRIERS: Final = """async (rules) => {
     const options = { ...rules, resultTypes: ["violations"], preload: { assets: ["media"] } };
@@ -61,13 +61,14 @@ _TIDY: Final = """async () => {
     sessionStorage.clear();
     return (localStorage.order ?? "name asc") === "name asc" && !localStorage.theme;
 }"""
-"""Ends what a test began, and waits for what is on its way; false if only loading anew helps."""
+"""Resets the page after a test and waits for pending requests. Returns false if a reload is
+needed."""
 
 
 @contextmanager
 def running() -> Iterator[Browser]:
-    """Run a browser; where there is none, the test is skipped, and fails in CI."""
-    # The one without windows needs less than half of the time.
+    """Run a browser. If none is installed, the test is skipped, or fails in CI."""
+    # The headless shell needs less than half the time.
     program = shutil.which("chromium-headless-shell") or shutil.which("chromium")
     if program is None:
         text = "no Chromium on PATH: ./scripts/install --test could not get it by apt"
@@ -83,21 +84,21 @@ def running() -> Iterator[Browser]:
 
 @dataclass
 class Troubles:
-    """What a page complained of: errors, refused requests, breaches of its policy.
+    """The errors of a page: exceptions, failed requests and policy violations.
 
     Attributes:
-        expected: Patterns of what a test provokes.
+        expected: Patterns of the errors that a test provokes.
     """
 
     seen: list[str] = field(default_factory=list)
     expected: list[str] = field(default_factory=list)
 
     def expect(self, pattern: str) -> None:
-        """Take what matches for a part of the test."""
+        """Mark errors that match a pattern as expected."""
         self.expected.append(pattern)
 
     def watch(self, page: Page) -> None:
-        """Note what goes wrong in a page from now on."""
+        """Record the errors of a page from now on."""
         page.on(
             "console",
             lambda told: (
@@ -107,7 +108,7 @@ class Troubles:
             ),
         )
         page.on("pageerror", lambda error: self.seen.append(f"uncaught: {error}"))
-        # A page that is left breaks off what it asked for.
+        # Leaving a page aborts its requests.
         page.on(
             "requestfailed",
             lambda request: (
@@ -118,7 +119,7 @@ class Troubles:
         )
 
     def unexpected(self) -> list[str]:
-        """What no test asked for."""
+        """Return the errors that no test expected."""
         return [
             text
             for text in self.seen
@@ -127,9 +128,9 @@ class Troubles:
 
 
 class Window:
-    """A browser window that one test after the other uses.
+    """A browser window that consecutive tests share.
 
-    Loading the console costs as much as twenty clicks, so it stays loaded where it can.
+    Loading the console costs as much as twenty clicks, so it stays loaded when possible.
     """
 
     def __init__(self, browser: Browser, node: NodeProcess, locale: str = "en-GB") -> None:
@@ -144,11 +145,11 @@ class Window:
         self.troubles.watch(self.page)
 
     def close(self) -> None:
-        """Close it."""
+        """Close the window."""
         self.context.close()
 
     def signed_in(self, key: str | None = None) -> Iterator[Page]:
-        """Lend the console to a test, which finds nothing of those before it."""
+        """Yield a signed-in console without state from earlier tests."""
         if "/console/#" not in self.page.url:
             sign_in(self.page, self.node, key, "history")
             expect(self.page.get_by_role("heading", level=1)).to_be_visible()
@@ -159,7 +160,7 @@ class Window:
         self._judge()
 
     def strange(self) -> Iterator[Page]:
-        """Lend a test the empty page of somebody who was never here before."""
+        """Yield the empty page of a first-time visitor."""
         yield self.page
         self._restore()
         self._forget()
@@ -195,7 +196,7 @@ def sign_in(page: Page, node: NodeProcess, key: str | None = None, place: str = 
 
 
 def go(page: Page, place: str) -> None:
-    """Change the address within the console; nothing of the page before is found afterwards."""
+    """Navigate within the console, and clear the content of the previous page."""
     change = """(place) => new Promise((done) => {
         const hash = new URL(`#/${place}`, location).hash;
         if (hash === location.hash) return done();
@@ -208,7 +209,7 @@ def go(page: Page, place: str) -> None:
 
 @contextmanager
 def requests(page: Page) -> Iterator[list[Request]]:
-    """What a page asks for meanwhile."""
+    """Record the requests that a page sends during the block."""
     asked: list[Request] = []
 
     def note(request: Request) -> None:
@@ -223,7 +224,7 @@ def requests(page: Page) -> Iterator[list[Request]]:
 
 @contextmanager
 def altered(page: Page, script: str) -> Iterator[None]:
-    """Alter the browser meanwhile, by a script that returns how that is undone."""
+    """Modify the browser during the block, with a script that returns its undo function."""
     undo = page.evaluate_handle(script)
     try:
         yield
@@ -232,7 +233,7 @@ def altered(page: Page, script: str) -> Iterator[None]:
 
 
 def look(page: Page, name: str) -> None:
-    """See that a page fits at a desk and on a phone; keep pictures of that name if wanted."""
+    """Check that a page fits desktop and phone widths, and save screenshots if enabled."""
     before = page.viewport_size or DESK
     for place, size in {"desk": DESK, "phone": PHONE}.items():
         page.set_viewport_size(size)
@@ -246,7 +247,7 @@ def look(page: Page, name: str) -> None:
 
 
 def audit(page: Page, name: str) -> None:
-    """`look`, and see that nobody is kept out, by axe-core: WCAG 2.2 AA and good practice."""
+    """Run `look`, then check accessibility with axe-core: WCAG 2.2 AA and best practices."""
     look(page, name)
     if not page.evaluate("'axe' in window"):
         page.evaluate(f"() => {{ {Axe().axe_script}\n }}")

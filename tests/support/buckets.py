@@ -1,4 +1,4 @@
-"""A server with the part of S3 that a shared store uses; it works badly when it is told to.
+"""A fake S3 server with the operations that a shared store uses, and fault injection.
 
 Signatures are not checked. Objects are files in a folder.
 """
@@ -17,29 +17,28 @@ from urllib.parse import parse_qs, unquote, urlsplit
 from xml.sax.saxutils import escape
 
 Trouble = Literal["none", "slow", "refuses", "hides", "cuts", "lies", "deaf", "hangs"]
-"""What is wrong with a part of the answers:
+"""The fault that affects a fraction of the responses:
 
-    slow       they take seconds
+    slow       the response takes seconds
     refuses    503
-    hides      404, as a proxy says whose server restarts
-    cuts       half of the bytes come, then the connection ends
-    lies       a byte is wrong
-    deaf       the request is carried out, and never answered
-    hangs      nothing happens until the trouble is over
-"""
+    hides      404, as from a proxy whose server is restarting
+    cuts       the connection closes after half of the bytes
+    lies       one byte is wrong
+    deaf       the request is processed, but there is no response
+    hangs      nothing happens until the fault is cleared"""
 TROUBLES: Final[tuple[Trouble, ...]] = ("slow", "refuses", "hides", "cuts", "lies", "deaf")
 _UNSERVED: Final = {"refuses", "hides"}
 
 
 class S3Server:
-    """Listens on a free port of this machine.
+    """Listens on a free local port.
 
     Attributes:
-        url: Where a bucket is.
-        trouble: What is wrong at present.
-        part: How many of the requests it hits, 0 to 1.
-        troubled: How many it has hit.
-        refusal: The status and the code with which it answers everything; None if it works.
+        url: The URL of a bucket.
+        trouble: The current fault.
+        part: The fraction of requests that the fault affects, from 0 to 1.
+        troubled: The number of affected requests so far.
+        refusal: The status and error code of every response, or None for normal operation.
     """
 
     def __init__(self, folder: Path, tls: ssl.SSLContext | None = None) -> None:
@@ -73,23 +72,23 @@ class S3Server:
         shutil.rmtree(self._folder)
 
     def file_of(self, key: str) -> Path:
-        """Where an object lies."""
+        """Return the file that stores an object."""
         return self._folder / key.replace("/", "%")
 
     def keys(self, prefix: str = "") -> list[str]:
-        """The keys of all objects that begin like this, in order."""
+        """Return the sorted keys of all objects with a prefix."""
         names = (path.name.replace("%", "/") for path in self._folder.iterdir())
         return sorted(name for name in names if name.startswith(prefix) and "." not in name)
 
     def draw(self) -> Trouble:
-        """What is wrong with the next answer."""
+        """Choose the fault for the next response."""
         trouble = self.trouble if random.random() < self.part else "none"
         self.troubled += trouble != "none"
         return trouble
 
 
 class _Handler(BaseHTTPRequestHandler):
-    disable_nagle_algorithm = True  # or each answer waits 40 ms for a sign of the client
+    disable_nagle_algorithm = True  # otherwise each response waits 40 ms for an ACK
     protocol_version = "HTTP/1.1"
     server_of: S3Server
 
@@ -100,7 +99,7 @@ class _Handler(BaseHTTPRequestHandler):
         try:
             super().handle()
         except OSError:
-            return  # who asked is gone
+            return  # the client has disconnected
 
     def do_PUT(self) -> None:
         body = self._body()

@@ -1,4 +1,4 @@
-"""Certificates made on the fly: an authority, and what it signs."""
+"""Generates a certificate authority and server certificates for tests."""
 
 import ipaddress
 from datetime import UTC, datetime, timedelta
@@ -18,7 +18,7 @@ def _name(text: str) -> x509.Name:
 
 
 class Authority:
-    """Signs certificates; ``file`` is what its believers are given."""
+    """A certificate authority. ``file`` is its PEM certificate, for clients to trust."""
 
     def __init__(self, folder: Path, name: str) -> None:
         self._folder = folder
@@ -33,7 +33,7 @@ class Authority:
         self.file.write_bytes(signed.public_bytes(Encoding.PEM))
 
     def issue(self, host: str, lasts: timedelta = DAY) -> tuple[str, ...]:
-        """Flags of a node whose certificate is for a host (an address or a name)."""
+        """Issue a certificate for an IP address or host name, and return a node's TLS flags."""
         key = generate_private_key(SECP256R1())
         try:
             name: x509.GeneralName = x509.IPAddress(ipaddress.ip_address(host))

@@ -1,15 +1,15 @@
-"""Wall clocks that stand where a test puts them."""
+"""Wall clocks that tests control."""
 
 from typing import Final
 
 from aeorsync.runtime.clock import SystemClock
 
 SKEW: Final = "TEST_SKEW_S"
-"""Variable of the environment that tells `tests.support.skewed` how wrong the clock is."""
+"""The environment variable with the clock offset for `tests.support.skewed`."""
 
 
 def skewed(seconds: int) -> dict[str, str]:
-    """What makes a `NodeProcess` believe in another time."""
+    """Return the environment that skews the clock of a `NodeProcess`."""
     return {SKEW: f"{seconds}"} if seconds else {}
 
 
@@ -31,7 +31,7 @@ class FakeClock:
 
 
 class SetClock(FakeClock):
-    """A clock that somebody sets while a node runs."""
+    """A fake clock whose wall time can be changed while a node runs."""
 
     ahead = 0
 
@@ -43,15 +43,15 @@ class SetClock(FakeClock):
 
 
 class PassingClock(SystemClock):
-    """The clock of this machine, for which time passes though nobody waits.
+    """The system clock, with a way to advance it without waiting.
 
-    Nodes keep only versions that stand for a second, or that somebody else replaces.
+    Nodes keep only versions that last for a second, or that another writer replaces.
     """
 
     ahead_ms = 0
 
     def pass_s(self, seconds: int) -> None:
-        """Let time pass."""
+        """Advance the clock."""
         self.ahead_ms += seconds * 1000
 
     def now_ms(self) -> int:

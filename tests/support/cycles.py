@@ -1,4 +1,4 @@
-"""Short words for cycles between a repository and a fake peer."""
+"""Runs sync cycles between a repository and a fake peer."""
 
 from random import Random
 
@@ -12,7 +12,7 @@ from tests.support.peer import ADDRESS, FakePeer
 
 
 def context(target: Repository, peer: FakePeer, **link: object) -> PeerContext:
-    """The two sides of a cycle."""
+    """Return the context for a cycle between ``target`` and ``peer``."""
     record = PeerConnectionRecord(id=1, address=ADDRESS, node_id=peer.node_id, **link)  # type: ignore[arg-type]
     database = peer.repository.database_id
     return PeerContext(target, peer.remote(), record, target.head.node, database, 5)
@@ -21,7 +21,7 @@ def context(target: Repository, peer: FakePeer, **link: object) -> PeerContext:
 def cycle(
     target: Repository, peer: FakePeer, ahead: str | None = None, **link: object
 ) -> CycleReport:
-    """One cycle in which ``target`` pulls from ``peer``."""
+    """Run one cycle in which ``target`` pulls from ``peer``."""
     return run(run_cycle(context(target, peer, **link), ahead))
 
 
@@ -39,5 +39,5 @@ def remove(repository: Repository, path: str) -> None:
 
 
 def noise(size: int, seed: int = 1) -> bytes:
-    """Bytes that do not compress."""
+    """Return incompressible bytes."""
     return Random(seed).randbytes(size)

@@ -1,14 +1,17 @@
-"""A stand-in for AeorDB's desktop client, with its habits, good and bad.
+"""A fake of AeorDB's desktop client, including its quirks.
 
-    start     GET /system/health; POST /auth/token, else the raw API key is the bearer
-    pass      pull (POST /sync/diff, GET each file), then push (walk, PUT, PATCH, DELETE)
-    live      the folder is watched -> push; GET /system/events with the raw key -> pull
-    now and then a full pass
+    start          GET /system/health; POST /auth/token, else the raw API key is the bearer
+    pass           pull (POST /sync/diff, GET each file), then push (walk, PUT, PATCH, DELETE)
+    live           the folder is watched -> push; GET /system/events with the raw key -> pull
+    periodically   a full pass
 
-What makes it faithful: every request ends after 30 s in all, be it a stream; all six arrays of a
-diff are demanded; paths are not percent-encoded; every symlink is put on every pass; a pull writes
-over whatever is there; the cursor is saved even after failures; a token is never
-renewed. Deletions travel both ways, as where somebody has switched that on.
+These quirks make the fake faithful:
+
+- Every request times out after 30 s in total, even a stream.
+- All six arrays of a diff are required, and paths are not percent-encoded.
+- Every symlink is uploaded on every pass, and a pull overwrites local files.
+- The cursor is saved even after failures, and a token is never renewed.
+- Deletions are synced in both directions, as if that option were enabled.
 """
 
 import json
@@ -45,7 +48,7 @@ SSE_KINDS = "entries_created,entries_deleted"
 
 @dataclass
 class Seen:
-    """What a client took notice of."""
+    """A record of the events, failures and requests of a client."""
 
     events: list[dict[str, Any]] = field(default_factory=list)
     failures: list[str] = field(default_factory=list)
@@ -55,7 +58,7 @@ class Seen:
 
 
 class Desktop:
-    """One relationship between a folder and a server."""
+    """Syncs one folder with one server."""
 
     def __init__(self, folder: Path, url: str, key: str) -> None:
         folder.mkdir(parents=True, exist_ok=True)
@@ -73,7 +76,7 @@ class Desktop:
     # Start and auth
 
     def is_reachable(self) -> bool:
-        """Whether the server answers at all; nobody need be anybody for that."""
+        """Return whether the server responds. No credentials are needed."""
         with suppress(httpx.HTTPError):
             reply = httpx.get(
                 f"{self.url}/system/health", timeout=HEALTH_S, trust_env=False, verify=NO_TLS
@@ -83,7 +86,7 @@ class Desktop:
 
     @property
     def bearer(self) -> str:
-        """A token, got once and never renewed; the key itself where there is none to be had."""
+        """A token that is never renewed, or the API key if no token is available."""
         if self._bearer is None:
             try:
                 reply = self._http.post("/auth/token", json={"api_key": self.key})
@@ -93,7 +96,7 @@ class Desktop:
         return self._bearer
 
     def _send(self, method: str, path: str, **fields: Any) -> httpx.Response:
-        """A request that has to be done after 30 s."""
+        """Send a request with a 30 s timeout."""
         self.seen.calls.append((method, path))
         headers = {"Authorization": f"Bearer {self.bearer}", **fields.pop("headers", {})}
         request = self._http.build_request(method, f"{self.url}{path}", headers=headers, **fields)
@@ -108,12 +111,12 @@ class Desktop:
             self._push()
 
     def pull(self) -> None:
-        """Take what changed there."""
+        """Download the remote changes."""
         with self._pass:
             self._pull()
 
     def push(self) -> None:
-        """Send what changed here."""
+        """Upload the local changes."""
         with self._pass:
             self._push()
 
@@ -132,7 +135,7 @@ class Desktop:
             self._try(f"link {entry['path']}", self._take_link, entry["path"], entry["target"])
         for entry in (*changes["files_deleted"], *changes["symlinks_deleted"]):
             self._try(f"drop {entry['path']}", self._drop, entry["path"])
-        # Whatever failed: a known habit of the client.
+        # Saved even after failures, like the real client does.
         self.cursor = str(body["root_hash"])
 
     def _try(self, what: str, action: Callable[..., None], *arguments: str) -> None:
@@ -187,7 +190,7 @@ class Desktop:
                 del self.known[path]
 
     def _push_file(self, path: str, content: str, gone: dict[str, str]) -> None:
-        """Put a file, or move the one of this content that is gone from elsewhere."""
+        """Upload a file, or move a vanished file that had the same content."""
         old = next((was for was, its in gone.items() if its == content), None)
         if path not in self.known and old is not None:
             if self._tell("PATCH", f"/files{old}", json={"to": path}):
@@ -216,7 +219,7 @@ class Desktop:
         return not reply.is_error
 
     def _walk(self) -> tuple[dict[str, str], dict[str, str]]:
-        """Content hashes of files, targets of symlinks. Files are read whole: another habit."""
+        """Return file hashes and symlink targets. Like the real client, read files whole."""
         files: dict[str, str] = {}
         links: dict[str, str] = {}
         for folder, names, others in os.walk(self.folder):
@@ -233,15 +236,15 @@ class Desktop:
         return self.folder / path.lstrip("/")
 
     def browse(self, path: str) -> list[tuple[str, int]]:
-        """The names in a folder, and what they are."""
+        """Return the names and entry types in a remote folder."""
         items = self._send("GET", f"/files{path}").json()["items"]
         return [(item["name"], item["entry_type"]) for item in items]
 
     def has_heard(self, data: bytes) -> bool:
-        """Whether it heard of a file of these bytes, and pulled after that.
+        """Return whether the client received an event for this content and pulled afterward.
 
-        Who edits a file before the client heard of its own last edit loses the edit: it pulls
-        what it put over whatever is there.
+        An edit is lost if it is made before the client receives the event for its own last upload,
+        because the client then downloads that upload over the file.
         """
         content = blake3(data).hexdigest()
         return any(
@@ -253,7 +256,7 @@ class Desktop:
     # Live
 
     def __enter__(self) -> Self:
-        """Sync once, then stay in step in the background."""
+        """Sync once, then keep syncing in the background."""
         self.sync()
         for work in (self._listen, self._watch, self._repeat):
             thread = threading.Thread(target=work, daemon=True)
@@ -265,7 +268,7 @@ class Desktop:
         self.close()
 
     def close(self) -> None:
-        """Be gone."""
+        """Stop the background threads and close the connections."""
         self._stopped.set()
         if self._stream is not None:
             with suppress(OSError):
@@ -289,7 +292,7 @@ class Desktop:
             pause = min(pause * 2, RECONNECT_MAX_S)
 
     def _events(self) -> Iterator[dict[str, Any]]:
-        """Events as they come, with the raw API key as bearer, till 30 s are over."""
+        """Yield events for 30 s, using the raw API key as the bearer."""
         until = time.monotonic() + TOTAL_S
         query = f"events={SSE_KINDS}&path_prefix=/"
         headers = {"Authorization": f"Bearer {self.key}"}
@@ -318,7 +321,7 @@ class Desktop:
                     self.push()
 
     def _looks(self) -> dict[Path, tuple[int, int]]:
-        """Size and time of every entry."""
+        """Return the size and modification time of every entry."""
         found = {}
         for path in self.folder.rglob("*"):
             with suppress(FileNotFoundError):
@@ -333,7 +336,7 @@ class Desktop:
 
 
 def _parse_block(block: str) -> dict[str, Any] | None:
-    """An event, as the client reads it: with a blank after each colon, all four fields there."""
+    """Parse an event like the real client: a space after each colon, and all four fields."""
     kind = data = None
     for line in block.split("\n"):
         if line.startswith("event: "):

@@ -1,7 +1,7 @@
-"""A process that puts a file into a folder, or takes one away, and dies at one of the steps.
+"""A process that installs or removes a file in a folder, and crashes at a given step.
 
-Arguments: the folder, "place" or "remove", the step, whether somebody saves the file meanwhile,
-whether the disk can swap two files.
+Arguments: the folder, "place" or "remove", the step, whether a user saves the file concurrently,
+and whether the disk can swap two files.
 """
 
 import os
@@ -17,7 +17,7 @@ from aeorsync.runtime.disk import rename
 
 
 class Steps:
-    """Counts calls; kills this process at one of them."""
+    """Counts calls, and kills this process at a given call."""
 
     def __init__(self, last: int, saves: Path | None) -> None:
         self.last = last
@@ -25,7 +25,7 @@ class Steps:
         self.count = 0
 
     def dying(self, real: Callable[..., Any]) -> Callable[..., Any]:
-        """The same, but counted."""
+        """Wrap a function so that its calls are counted."""
 
         def call(*args: Any, **kwargs: Any) -> Any:
             self.count += 1
@@ -40,7 +40,7 @@ class Steps:
 
 
 def main(path: Path, verb: str, last: int, *, saves: bool, swaps: bool) -> None:
-    """Do it, as far as that goes."""
+    """Run the operation until the process is killed."""
     if not swaps:
         rename._renameat2 = None
     steps = Steps(last, path if saves else None)

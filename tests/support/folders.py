@@ -1,4 +1,4 @@
-"""A folder, its ledger, and a scan of both."""
+"""A local folder with its ledger and a scanner."""
 
 from collections.abc import Sequence
 from contextlib import closing
@@ -20,14 +20,14 @@ LATER = 60_000_000_000
 
 
 class Later(SystemClock):
-    """A clock ahead of the disk, so that nothing is too young to be sure of."""
+    """A clock ahead of the disk, so that no file is too recent to trust its timestamp."""
 
     def now_ns(self) -> int:
         return super().now_ns() + LATER
 
 
 class World:
-    """A folder, its ledger, and what is left out of it."""
+    """A folder, its ledger and its ignore rules."""
 
     def __init__(self, base: Path) -> None:
         self.path = base / "folder"
@@ -51,7 +51,7 @@ class World:
         return Scan(self.root, self.ledger, self.rules, self.clock, self.troubles.append)
 
     def make(self, *paths: str) -> None:
-        """Write files that hold their own paths."""
+        """Write files whose content is their own path."""
         for path in paths:
             (self.path / path).parent.mkdir(parents=True, exist_ok=True)
             (self.path / path).write_text(path)
@@ -68,7 +68,7 @@ class World:
         return {path: one for path, one in by_path.items() if path not in fresh.failed}
 
     def agree(self, found: dict[str, LocalChange]) -> None:
-        """Record everything as if it had been sent."""
+        """Record all changes as synced."""
         with self.ledger.transaction():
             for path, one in found.items():
                 if one.fingerprint is None:
@@ -83,7 +83,7 @@ class World:
 
 
 def put(folder: Directory, name: str, expected: Fingerprint | None, text: str = "theirs") -> None:
-    """Put a file in the place of what was seen there, as a download does."""
+    """Replace the expected entry with a file, as a download does."""
     with closing(folder.create_staged_file()) as staged:
         staged.write(text.encode())
         staged.set_times_and_mode(1_000_000_007, executable=False)
@@ -91,10 +91,10 @@ def put(folder: Directory, name: str, expected: Fingerprint | None, text: str = 
 
 
 def change(folder: Directory, verb: str, name: str, seen: Fingerprint) -> None:
-    """Do one of the two things by which a file can be lost: "place" another, or "remove" it."""
+    """Run one of the two operations that can lose a file: "place" (replace) or "remove"."""
     folder.remove(name, seen) if verb == "remove" else put(folder, name, seen)
 
 
 def texts(folder: Path) -> dict[str, str]:
-    """What each entry of a folder of files holds, our temporary ones included."""
+    """Return the content of each file in a folder, including temporary files."""
     return {path.name: path.read_text() for path in folder.iterdir()}

@@ -1,4 +1,4 @@
-"""A disk that takes names for one that differ in case, as far as folders look at it."""
+"""Simulates file systems that treat different names as equal."""
 
 import os
 from collections.abc import Callable
@@ -12,12 +12,12 @@ from aeorsync.runtime.disk import open_files, rename
 
 
 def fold_case(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Make the disk look like one that does not tell case apart."""
+    """Simulate a case-insensitive file system."""
     _fold(monkeypatch, str.lower, str)
 
 
 def cut_ends(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Make the disk look like one that cuts dots off the end of each name."""
+    """Simulate a file system that strips trailing dots from names."""
     _fold(monkeypatch, _cut, _cut)
 
 

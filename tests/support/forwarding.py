@@ -1,4 +1,4 @@
-"""A forward proxy, as companies have them, with a list of what it was asked for."""
+"""A corporate-style forward proxy that records its requests."""
 
 import socket
 import threading
@@ -9,15 +9,15 @@ _PIECE = 65_536
 
 
 class ForwardProxy:
-    """Passes requests on, and opens ways (CONNECT), on a port of the loopback.
+    """Forwards requests and opens CONNECT tunnels, on a loopback port.
 
     Attributes:
-        asked: The first line of each connection.
-        heads: What came with it.
+        requests: The request line of each connection.
+        heads: The request head of each connection.
     """
 
     def __init__(self, hosts: dict[str, str] | None = None) -> None:
-        """Prepare; ``hosts`` are such as only the proxy reaches, and where."""
+        """Create the proxy. ``hosts`` maps names that only the proxy resolves to addresses."""
         self._hosts = hosts or {}
         self.asked: list[str] = []
         self.heads: list[bytes] = []
@@ -68,7 +68,7 @@ class ForwardProxy:
 
 
 def _plain(data: bytes, place: bytes) -> bytes:
-    """A request as a server gets it."""
+    """Rewrite a proxy request into the form that a server receives."""
     return data.replace(b" http://" + place, b" ", 1) if place else data
 
 

@@ -1,4 +1,4 @@
-"""The guarantees of a node without a cluster around it."""
+"""Builds the consistency guarantees of a standalone node."""
 
 from collections.abc import Mapping
 
@@ -23,7 +23,7 @@ def guarantees_alone(
     links: Mapping[int, PeerConnection] | None = None,
     terms: ConsistencySettings = EVENTUAL,
 ) -> ConsistencyGuarantees:
-    """Those of a node whose links a test chooses; without any, it has none."""
+    """Return the guarantees of a node with the given peer connections, by default none."""
     own = repository.head.node
     roles = Roles(repository)
     rights = WriteRights(own, lambda: repository.policies.table, roles.all)

@@ -1,4 +1,4 @@
-"""A server that means harm to folder clients; what it tells is up to a test."""
+"""A malicious server for sync clients, whose responses each test chooses."""
 
 import asyncio
 import json
@@ -26,7 +26,7 @@ MTIME = 1_700_000_000_000_000_000
 
 
 def a_file(path: str, body: bytes = b"theirs", **changed: object) -> dict[str, Any]:
-    """A file as an honest server tells it, but for the changes."""
+    """Return a valid file entry, with some fields overridden."""
     return {
         "path": path,
         "hash": content_hash(body).hex(),
@@ -42,7 +42,7 @@ def a_file(path: str, body: bytes = b"theirs", **changed: object) -> dict[str, A
 
 
 def a_link(path: str, target: str, **changed: object) -> dict[str, Any]:
-    """A link, likewise."""
+    """Return a valid symlink entry, with some fields overridden."""
     plain = {"path": path, "hash": "", "target": target, "mtime_ns": MTIME, "version": "7-2"}
     return {**plain, **changed}
 
@@ -54,15 +54,14 @@ def a_page(*, full: bool = True, more: bool = False, root: str = "c1", **changes
 
 @dataclass
 class HostileServer:
-    """Speaks what a folder client needs of a server; see `aeorsync.folder.model.remote`.
+    """Implements the server protocol of `aeorsync.folder.model.remote`.
 
     Attributes:
-        pages: What it tells, once; then nothing but what it was sent.
-        repeats: Whether it tells the first for ever.
-        bodies: The chunks it has.
-        lies: Chunks it sends for others.
-        taken: What it was sent.
-        refuses: Whether it takes no commit.
+        pages: The changes to report once. Later pages report only what was committed.
+        repeats: Whether to return the first page forever.
+        bodies: The chunks that the server has.
+        lies: Wrong chunks to send, by requested ID.
+        taken: The commits that the server received.
     """
 
     pages: list[Any] = field(default_factory=lambda: [a_page()])
@@ -96,7 +95,7 @@ class HostileServer:
             raise BadRequestError(f"broken answer: {error}") from error
 
     def echo(self) -> dict[str, Any]:
-        """What it was sent, as it is told to all others."""
+        """Return the received commits as a list of changes."""
         told = {"etag": '"e"', "version": "9-9"}
         found: dict[str, Any] = {"files_added": [], "symlinks_added": [], "directories_added": []}
         for request in self.taken:
@@ -112,32 +111,32 @@ class HostileServer:
         return found
 
     async def seen(self, versions: Mapping[str, Held]) -> SeenReply:
-        """Whatever it is asked about was replaced, it says."""
+        """Claim that every version was replaced."""
         return SeenReply([], [*versions])
 
     async def deletions(
         self, versions: Mapping[str, Held], *, confirm: bool = False
     ) -> dict[str, int]:
-        """It does not say when it deleted anything."""
+        """Report no deletion times."""
         del versions, confirm
         return {}
 
     async def older(self, contents: Mapping[str, bytes]) -> set[str]:
-        """None of these files was ever here."""
+        """Report that none of these contents ever existed."""
         del contents
         return set()
 
     async def deleted(self, request: TrashRequest) -> TrashReply:
-        """Nothing was ever deleted here."""
+        """Report no deleted versions."""
         del request
         return TrashReply([])
 
     async def committed(self, op: str) -> CommitReply:
-        """Nothing of that name."""
+        """Report that the commit is unknown."""
         raise NotFoundError(op)
 
     async def check(self, hashes: Sequence[bytes]) -> set[bytes]:
-        """All of them have to be sent."""
+        """Request all chunks."""
         return set(hashes)
 
     async def send_chunks(
@@ -147,21 +146,21 @@ class HostileServer:
         volatile: bool = False,
         coming: int = 0,
     ) -> None:
-        """Take them."""
+        """Record the chunks."""
         del volatile, coming
         self.sent += chunks
 
     async def knows_deltas(self) -> bool:
-        """It does not."""
+        """Return False."""
         return False
 
     async def parts(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
-        """None of them."""
+        """Return no parts."""
         del ids
         return {}
 
     async def send_recipes(self, recipes: Sequence[Delta]) -> set[bytes]:
-        """Make nothing."""
+        """Refuse all recipes."""
         return {recipe.id for recipe in recipes}
 
     async def commit(
@@ -170,7 +169,7 @@ class HostileServer:
         chunks: Sequence[Chunk] = (),
         along: ChunkProducer | None = None,
     ) -> CommitReply:
-        """Say yes to everything."""
+        """Accept every commit."""
         del along
         self.taken.append(request)
         self.sent += chunks
@@ -189,7 +188,7 @@ class HostileServer:
     async def chunks(
         self, ids: Sequence[bytes], bases: DeltaBases | None = None, *, checked: bool = False
     ) -> AsyncIterator[Chunk | Delta]:
-        """What it has of them, or lies."""
+        """Yield the stored chunks, or the wrong ones from ``lies``."""
         del bases, checked
         held = {chunk_id(body): body for body in self.bodies}
         for name in ids:
@@ -199,15 +198,15 @@ class HostileServer:
                 yield Chunk(name, Codec.RAW, len(held[name]), held[name])
 
     async def resolve(self, path: str, pick: str, if_match: str | None = None) -> None:
-        """Nothing."""
+        """Do nothing."""
 
     async def give_up(self, path: str, version: str) -> None:
-        """Nothing."""
+        """Do nothing."""
 
     async def events(
         self, kinds: Iterable[str] = (), prefix: str | None = None, last_id: str | None = None
     ) -> AsyncGenerator[Any, None]:
-        """None ever."""
+        """Wait forever without yielding an event."""
         del kinds, prefix, last_id
         await asyncio.Event().wait()
         yield None
@@ -215,11 +214,11 @@ class HostileServer:
 
 @dataclass
 class Victim:
-    """A folder with a real client, and sentinels outside of it that must stay as they are.
+    """A folder with a real sync client, and sentinel files outside it that must not change.
 
     Attributes:
-        base: Where all of it lies: `folder` is synced, all else is outside.
-        server: What it talks to.
+        base: The parent folder. Only `folder` inside it is synced.
+        server: The server that the client uses.
     """
 
     base: Path
@@ -238,12 +237,12 @@ class Victim:
 
     @property
     def folder(self) -> Path:
-        """The one that is synced."""
+        """The synced folder."""
         return self.base / "folder"
 
     @property
     def outside(self) -> Path:
-        """Nobody's business."""
+        """A folder that the client must not touch."""
         return self.base / "outside"
 
     def sync(self) -> Outcome:
@@ -258,12 +257,12 @@ class Victim:
             return await sync.run_once(self.events.append)
 
     def check_outside(self) -> None:
-        """Demand that nothing outside was changed, made, or told to the server."""
+        """Assert that nothing outside the folder was changed, created or uploaded."""
         assert self._look() == self._before
         assert b"sentinel" not in b"".join(bytes(chunk.stored) for chunk in self.server.sent)
 
     def names(self) -> list[str]:
-        """What is in the folder, but not below links."""
+        """Return the paths in the folder, without following symlinks."""
         return sorted(str(path.relative_to(self.folder)) for path in self.folder.rglob("*"))
 
     def _look(self) -> dict[str, object]:

@@ -1,8 +1,8 @@
-"""Servers in this process, with all that they answer, and none of the time it takes to start one.
+"""In-process servers with the complete API, which start much faster than node processes.
 
-A host is a node with its data folder; its clients call it through `Wire`, which counts steps and
-may break at any of them, and two of them exchange what they have by the cycle that real links run.
-What is put back is the data folder, as from a backup.
+A host is a node with its data folder. Clients call it through `Wire`, whose hook can fail at any
+request. Two hosts sync with the same cycle as real peer connections. The data folder can be backed
+up and restored.
 """
 
 import shutil
@@ -25,15 +25,15 @@ from tests.support.repositories import open_repository
 from tests.tools.simulation import cluster
 
 Hook = Callable[[str, bool], Awaitable[None] | None]
-"""Told of each request before it is made, and after it was answered (True): may raise."""
+"""Called before each request (False) and after its response (True). It may raise."""
 
 
 class KilledError(BaseException):
-    """The client dies here, as by ``kill -9``: nothing of ours may catch this."""
+    """Simulates ``kill -9`` of the client. The product must never catch this exception."""
 
 
 class Wire(httpx.AsyncBaseTransport):
-    """From one client to one host, without a socket."""
+    """Connects one client to one host without a socket."""
 
     def __init__(self, host: "Host") -> None:
         self.host = host
@@ -52,7 +52,7 @@ class Wire(httpx.AsyncBaseTransport):
 
 
 class Host:
-    """One node, in a folder of its own. Enter it in the event loop of its clients."""
+    """A node with its own data folder. Enter it in the event loop of its clients."""
 
     def __init__(
         self, folder: Path, number: int, wall: WallClock | None = None, **changes: object
@@ -68,17 +68,17 @@ class Host:
 
     @property
     def repository(self) -> Repository:
-        """Its files."""
+        """The node's repository."""
         return self.here.node.repository
 
     async def start(self) -> None:
-        """Open the folder."""
+        """Start the node."""
         self.here: Running = await self._stack.enter_async_context(
             running(self.folder, wall=self.wall, **self.changes)
         )
 
     async def stop(self) -> None:
-        """Close it."""
+        """Stop the node."""
         await self._stack.aclose()
 
     async def __aenter__(self) -> Self:
@@ -89,20 +89,20 @@ class Host:
         await self.stop()
 
     def client(self, wire: Wire | None = None, token: str | None = None) -> AsyncClient:
-        """Somebody who calls it, as root unless they have another token, and is not patient."""
+        """Return a client without retries, which uses the root token by default."""
         bearer = token or self.here.token
         connection = Connection("http://node", lambda: bearer, wire or Wire(self))
         return AsyncClient("", connection=connection, patience_s=0)
 
     async def save(self) -> None:
-        """Make a copy of the data folder, as a backup does while nobody works."""
+        """Back up the data folder while the node is stopped."""
         await self.stop()
         shutil.rmtree(self._copy, ignore_errors=True)
         shutil.copytree(self.folder, self._copy)
         await self.start()
 
     async def put_back(self) -> None:
-        """Put the last copy in the place of the data folder."""
+        """Restore the data folder from the last backup."""
         await self.stop()
         shutil.rmtree(self.folder)
         shutil.copytree(self._copy, self.folder)
@@ -114,7 +114,7 @@ class Host:
 
 
 async def pull(asker: Host, server: Host) -> None:
-    """Bring to one host what another has, by a whole cycle."""
+    """Run a complete pull cycle from ``server`` to ``asker``."""
     context = PeerContext(
         asker.repository,
         cast("PeerClient", cluster.Wire(server.repository)),

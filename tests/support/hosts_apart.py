@@ -1,4 +1,4 @@
-"""Two hosts on one wire, as network namespaces of this machine; for root only."""
+"""Two connected hosts in separate network namespaces. Requires root."""
 
 import ctypes
 import os
@@ -9,10 +9,10 @@ from pathlib import Path
 
 SERVER = "10.99.0.1"
 SERVER_ON_WIRE = "fe80::99:1"
-"""Its link-local address: good only together with ``%wire``."""
+"""The server's link-local address, valid only with the zone ``%wire``."""
 CLIENT = ("10.99.0.2", "10.99.0.3")
 NETWORK = Path("/proc/thread-self/ns/net")
-"""The namespace of whoever opens it."""
+"""The network namespace of the thread that opens this path."""
 _NEW_NET = 0x40000000
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -25,7 +25,7 @@ class HostsApart:
         self._address = 0
 
     def make(self) -> None:
-        """Make them; OSError where that is not allowed."""
+        """Create the namespaces. Raise OSError if that is not permitted."""
         for host in (self._server, self._client):
             ip("netns", "add", host)
             ip("-n", host, "link", "set", "lo", "up")
@@ -35,21 +35,21 @@ class HostsApart:
             for address in addresses:
                 ip("-n", host, "address", "add", f"{address}/24", "dev", "wire")
             ip("-n", host, "link", "set", "wire", "up")
-        # Those that the system gives itself are not of use for a second or two.
+        # Automatic link-local addresses are unusable for a second or two.
         for host, local in ((self._server, SERVER_ON_WIRE), (self._client, "fe80::99:2")):
             ip("-n", host, "address", "add", f"{local}/64", "dev", "wire", "nodad")
         self._go(0)
 
     def move(self) -> None:
-        """Give the client its other address: nothing that goes to the old one arrives."""
+        """Switch the client to its other address, and drop packets to the old address."""
         self._go(1 - self._address)
 
     def part(self) -> None:
-        """Let nothing arrive at the client any more."""
+        """Drop all packets to the client."""
         ip("-n", self._server, "route", "replace", "blackhole", CLIENT[self._address])
 
     def remove(self) -> None:
-        """Remove them."""
+        """Remove the namespaces."""
         for host in (self._server, self._client):
             with suppress(OSError):
                 ip("netns", "delete", host)
@@ -64,13 +64,13 @@ class HostsApart:
 
     @contextmanager
     def at_server(self) -> Iterator[None]:
-        """Be there, with all processes and sockets that are made meanwhile."""
+        """Create the block's processes and sockets in the server's namespace."""
         with inside(self._server):
             yield
 
     @contextmanager
     def at_client(self) -> Iterator[None]:
-        """Likewise."""
+        """Create the block's processes and sockets in the client's namespace."""
         with inside(self._client):
             yield
 

@@ -1,4 +1,4 @@
-"""A placement that tests make up: this node keeps the files of some folders only."""
+"""A fake placement in which this node stores the files of only some folders."""
 
 from dataclasses import dataclass, field
 

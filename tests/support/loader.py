@@ -1,11 +1,11 @@
-"""The process that has loaded the package: forks one that runs a command whenever it is asked to.
+"""A fork server that has imported the package, and forks a process for each command.
 
-    request   JSON: module, script, words, folder, environment; with stdin, stdout and stderr, and
-              the network namespace of who asks
-    answer    the process id, in decimal
+    request    JSON: module, script, words, folder, environment; with stdin, stdout and stderr,
+               and the caller's network namespace
+    response   the process id, in decimal
 
-Who asks must be the subreaper: the process is forked twice, so it becomes a child of theirs, and
-they wait for it as for any other. See `tests.support.processes`.
+The caller must be a subreaper. The process is forked twice, so it becomes the caller's child and
+can be awaited like any other. See `tests.support.processes`.
 """
 
 import atexit
@@ -41,27 +41,27 @@ _LATE: Final = (
     "uvicorn.protocols.http.httptools_impl",
     "zoneinfo",
 )
-"""What others load when they are used for the first time."""
+"""Modules that dependencies import lazily."""
 _AUTHORITIES: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR")
 _COLLAPSE: Final = 25
 """MADV_COLLAPSE of madvise(2)."""
 
 
 def load() -> None:
-    """Import all there is to import."""
+    """Import all modules."""
     for module in pkgutil.walk_packages(aeorsync.__path__, "aeorsync."):
         if not module.name.endswith("__main__"):
             importlib.import_module(module.name)
     for name in _LATE:
         importlib.import_module(name)
-    system_trust()  # which takes a node as long as a third of its start
+    system_trust()  # takes a third of a node's startup time
     gc.collect()
     gc.freeze()
     gather_pages()
 
 
 def gather_pages() -> None:
-    """Ask for huge pages, where the system has them: a fork copies one entry for each page."""
+    """Request huge pages if available, because a fork copies one entry per page."""
     advise = ctypes.CDLL(None).madvise
     for line in Path("/proc/self/maps").read_text().splitlines():
         span, rights, _, _, _, *name = line.split()
@@ -71,16 +71,16 @@ def gather_pages() -> None:
 
 
 def next_request(asked: socket.socket) -> dict[str, Any]:
-    """Wait for requests; return, in a process of its own, what that one has to do."""
+    """Serve requests. Each forked process returns with its own request."""
     while True:
         text, files, _, _ = socket.recv_fds(asked, _REQUEST_BYTES, 4)
         if not text:
-            os._exit(0)  # nobody is left who could ask
+            os._exit(0)  # the caller has exited
         told, telling = os.pipe()
         child = os.fork()
         if child:
             os.close(telling)
-            # It is a child of who asks no sooner than the one between has ended.
+            # The process becomes the caller's child only after the intermediate one has exited.
             os.waitpid(child, 0)
             asked.send(os.read(told, 32))
             for file in (told, *files):
@@ -105,7 +105,7 @@ def next_request(asked: socket.socket) -> dict[str, Any]:
 
 
 def become(request: dict[str, Any]) -> None:
-    """Be what a process of its own would be: its folder, environment, streams and arguments."""
+    """Apply the request's working directory, environment, streams and arguments."""
     os.chdir(request["folder"])
     if any(os.environ.get(name) != request["environment"].get(name) for name in _AUTHORITIES):
         system_trust.cache_clear()
@@ -122,7 +122,7 @@ def become(request: dict[str, Any]) -> None:
 
 
 def end(code: int) -> None:
-    """End as the interpreter does, which would also take apart all that was loaded, one by one."""
+    """Exit like the interpreter, but skip the slow teardown of all modules."""
     threading._shutdown()
     atexit._run_exitfuncs()
     with contextlib.suppress(OSError):

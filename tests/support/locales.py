@@ -1,4 +1,4 @@
-"""Locales of other languages and encodings, as machines have them that were set up long ago."""
+"""Builds locales with other languages and legacy encodings."""
 
 import subprocess
 from pathlib import Path
@@ -7,10 +7,10 @@ import pytest
 
 
 def locale(folder: Path, language: str, charmap: str) -> dict[str, str]:
-    """The environment of somebody with a locale that is made for a test.
+    """Compile a locale and return the environment that selects it.
 
     Raises:
-        Skipped: Its sources are not here.
+        Skipped: The locale sources are not installed.
     """
     name = f"{language}.{charmap}"
     make = ["localedef", "-i", language, "-f", charmap, str(folder / name)]

@@ -1,4 +1,4 @@
-"""Running a test's coroutine."""
+"""Runs the coroutines of tests."""
 
 import asyncio
 import inspect
@@ -10,7 +10,7 @@ T = TypeVar("T")
 
 
 def run(coroutine: Coroutine[Any, Any, T], seconds: float = 30) -> T:
-    """Run it to its end, in an event loop of its own, but not for ever."""
+    """Run a coroutine in a new event loop, with a timeout."""
 
     async def bounded() -> T:
         async with asyncio.timeout(seconds):
@@ -20,7 +20,7 @@ def run(coroutine: Coroutine[Any, Any, T], seconds: float = 30) -> T:
 
 
 async def until(condition: Callable[[], object]) -> None:
-    """Let others work until something holds that nobody tells of; look ever less often."""
+    """Poll with a growing interval until a condition is true."""
     pause = 0.001
     async with asyncio.timeout(45):
         while not condition():
@@ -30,7 +30,7 @@ async def until(condition: Callable[[], object]) -> None:
 
 @asynccontextmanager
 async def beside(work: Coroutine[Any, Any, object]) -> AsyncIterator[None]:
-    """Have something run meanwhile, from the first ``await`` on; its failure is the test's."""
+    """Run a coroutine during the block, from the first ``await``. Its failure fails the test."""
     task = asyncio.create_task(work)
     try:
         yield

@@ -1,4 +1,4 @@
-"""Keeps a store in dictionaries, for tests that need no disk: the shortest store there is."""
+"""A minimal in-memory store for tests that need no disk."""
 
 import threading
 from collections.abc import Callable, Collection, Sequence

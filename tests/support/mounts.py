@@ -1,4 +1,4 @@
-"""File systems of other kinds than ours, mounted for a test and gone after it."""
+"""Mounts other file system types for the duration of a test."""
 
 import os
 import shutil
@@ -22,17 +22,17 @@ SIZES = {"xfs": 300 << 20, "exfat": 16 << 20, "ntfs": 16 << 20}
 
 
 class Disk:
-    """One that can be plugged in and pulled out.
+    """A removable disk.
 
     Attributes:
-        path: Where it is mounted; an empty folder while it is away.
+        path: The mount point, which is an empty folder while the disk is unmounted.
     """
 
     def __init__(self, kind: str, base: Path) -> None:
-        """Make one that is away.
+        """Create an unmounted disk.
 
         Raises:
-            Skipped: It cannot be had here; the reason names what is missing.
+            Skipped: A requirement is missing. The reason names it.
         """
         missing = [name for name in PROGRAMS[kind] if shutil.which(name) is None]
         if os.geteuid() != 0:
@@ -55,10 +55,10 @@ class Disk:
         run(f"mkfs.{kind}", *MAKING[kind], self._source)
 
     def plug_in(self) -> None:
-        """Mount it.
+        """Mount the disk.
 
         Raises:
-            Skipped: The kernel does not let us.
+            Skipped: The kernel lacks the driver.
         """
         match self.kind:
             case "xfs":
@@ -73,7 +73,7 @@ class Disk:
                 self._serve()
 
     def pull_out(self) -> None:
-        """Unmount it, whoever uses it."""
+        """Unmount the disk, even if it is in use."""
         if os.path.ismount(self.path):
             subprocess.run(["umount", self.path], check=False, stderr=subprocess.DEVNULL)
         if os.path.ismount(self.path):
@@ -82,13 +82,13 @@ class Disk:
             server.wait(10)
         self._servers.clear()
         if self._loop:
-            # The driver may still be writing the last of it.
+            # The driver may still be flushing data.
             run("losetup", "--detach", self._loop)
             self._loop = ""
             time.sleep(0.2)
 
     def _attach(self) -> str:
-        """Make the image a device; another one than before, as sticks get them."""
+        """Attach the image to a different loop device than before, as happens with USB sticks."""
         attach = "losetup", "--find", "--show", self._source
         self._loop = run(*attach).strip()
         if self._loop == self._last:
@@ -98,7 +98,7 @@ class Disk:
         return self._loop
 
     def _serve(self) -> None:
-        """Mount a folder by way of a server for SFTP that talks through a pair of sockets."""
+        """Mount a folder through an SFTP server on a socket pair."""
         ours, theirs = socket.socketpair()
         with ours, theirs:
             sftp = ["/usr/lib/openssh/sftp-server"]
@@ -112,7 +112,7 @@ class Disk:
 
 @contextmanager
 def disk(kind: str, base: Path) -> Iterator[Disk]:
-    """A disk that is plugged in, and gone afterwards, whatever happens."""
+    """Yield a mounted disk, and always unmount it afterward."""
     made = Disk(kind, base)
     try:
         made.plug_in()
@@ -130,10 +130,10 @@ def run(*command: str | Path) -> str:
 
 @contextmanager
 def mounted(place: Path, source: Path | None = None) -> Iterator[None]:
-    """Mount an empty disk at a folder for the block, or another folder of the same disk.
+    """Mount an empty disk at a folder during the block, or bind-mount ``source``.
 
     Raises:
-        Skipped: We may not mount anything here.
+        Skipped: Mounting is not permitted.
     """
     if os.geteuid() != 0:
         pytest.skip("mounting needs root")
@@ -147,7 +147,7 @@ def mounted(place: Path, source: Path | None = None) -> Iterator[None]:
     try:
         yield
     finally:
-        # The folders above may have other names by now.
+        # The parent folders may have been renamed.
         place = Path(f"/proc/self/fd/{handle}").readlink()
         os.close(handle)
         run("umount", "--lazy", place)

@@ -1,4 +1,4 @@
-"""A name server on loopback that knows the SRV records it is told."""
+"""A loopback DNS server that serves the given SRV records."""
 
 import socket
 from threading import Thread
@@ -13,12 +13,13 @@ NAME = "_aeorsync._tcp.example.org"
 
 
 class NameServer:
-    """Answers for `NAME` over UDP.
+    """Responds to queries for `NAME` over UDP.
 
     Attributes:
-        records: Priority, weight, port and target of each record; no such name without any.
-        fails: Whether it answers that it cannot.
-        asked: How often it was asked.
+        records: The priority, weight, port and target of each record. If empty, the name does not
+            exist.
+        fails: Whether to respond with SERVFAIL.
+        query_count: The number of queries so far.
     """
 
     def __init__(self, *records: str) -> None:
@@ -31,7 +32,7 @@ class NameServer:
 
     @property
     def service(self) -> str:
-        """What ``--peers-srv`` needs to ask it."""
+        """The value of ``--peers-srv`` that uses this server."""
         return f"{NAME}@127.0.0.1:{self._socket.getsockname()[1]}"
 
     def __enter__(self) -> Self:

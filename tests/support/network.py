@@ -1,4 +1,4 @@
-"""Some hosts on a network of their own, whose wires can be cut in one direction; for root only."""
+"""Hosts on a private network whose links can be cut in one direction. Requires root."""
 
 import itertools
 import os
@@ -19,7 +19,7 @@ class Network:
         self._hosts = [f"aeorsync-{os.getpid()}-{number}" for number in range(size)]
 
     def make(self) -> None:
-        """Make them; OSError where that is not allowed."""
+        """Create the hosts. Raise OSError if that is not permitted."""
         ip("netns", "add", self._hub)
         ip("-n", self._hub, "link", "add", "hub", "type", "bridge")
         ip("-n", self._hub, "link", "set", "hub", "up")
@@ -34,29 +34,29 @@ class Network:
         self.heal()
 
     def cut(self, *ways: tuple[int, int]) -> None:
-        """Let nothing arrive that one host sends another, without telling the sender."""
+        """Silently drop the packets from each sender to its receiver."""
         for sender, receiver in ways:
             self._lead(sender, receiver, _NOBODY)
 
     def part(self, *group: int) -> None:
-        """Let nothing pass between some hosts and all others."""
+        """Drop all packets between a group of hosts and the other hosts."""
         others = [number for number in range(len(self._hosts)) if number not in group]
         self.cut(*itertools.product(group, others), *itertools.product(others, group))
 
     def heal(self) -> None:
-        """Let everything arrive again."""
+        """Deliver all packets again."""
         for sender, receiver in itertools.permutations(range(len(self._hosts)), 2):
             self._lead(sender, receiver, _mac(receiver))
 
     def remove(self) -> None:
-        """Remove them."""
+        """Remove the hosts."""
         for host in (*self._hosts, self._hub):
             with suppress(OSError):
                 ip("netns", "delete", host)
 
     @contextmanager
     def at(self, number: int) -> Iterator[None]:
-        """Be at a host, with all processes and sockets that are made meanwhile."""
+        """Create the block's processes and sockets on a host."""
         with inside(self._hosts[number]):
             yield
 
@@ -67,7 +67,7 @@ class Network:
 
 @contextmanager
 def on_a_network(size: int) -> Iterator[Network]:
-    """Some hosts that are there during a block; OSError where that is not allowed."""
+    """Yield a network of hosts. Raise OSError if that is not permitted."""
     network = Network(size)
     try:
         network.make()

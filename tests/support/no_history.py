@@ -1,4 +1,4 @@
-"""For tests that make garbage by overwriting files."""
+"""Disables the version history, for tests that create garbage by overwriting files."""
 
 from aeorsync.storage.repository import Repository
 

@@ -1,4 +1,4 @@
-"""Real nodes: processes on loopback, started and ended like a user would."""
+"""Real node processes on loopback, started and stopped as a user would."""
 
 import json
 import os
@@ -21,15 +21,15 @@ from tests.support.clock import SKEW
 from tests.support.ports import free_port
 
 NO_TLS = ssl.create_default_context()
-"""Shared, since making one for each client takes longer than most requests."""
+"""A shared context, because creating one per client takes longer than most requests."""
 
 
 class NodeFailedError(Exception):
-    """The process ended instead of getting ready.
+    """The process exited before it was ready.
 
     Attributes:
         code: Its exit code.
-        output: What it printed.
+        output: Its log output.
     """
 
     def __init__(self, code: int, output: str) -> None:
@@ -39,13 +39,13 @@ class NodeFailedError(Exception):
 
 
 class NodeProcess:
-    """One ``aeorsync start`` and what it said about itself."""
+    """A running ``aeorsync start`` process and the details that it printed at startup."""
 
     def __init__(self, data: Path, *flags: str, port: int = 0, **environment: str) -> None:
-        """Start it and wait until it is ready.
+        """Start the node and wait until it is ready.
 
         Raises:
-            NodeFailedError: It ended instead.
+            NodeFailedError: The process exited.
         """
         self.data = data
         self.flags = flags
@@ -61,7 +61,7 @@ class NodeProcess:
         self.await_ready()
 
     def launch(self) -> None:
-        """Start the process, whatever becomes of it."""
+        """Start the process without waiting."""
         module = "tests.support.skewed" if SKEW in self.environment else "aeorsync"
         command = [sys.executable, "-m", module, "start", "-D", str(self.data)]
         command += ["--host", "127.0.0.1", "--port", str(self.port), "--log-format", "json"]
@@ -74,10 +74,10 @@ class NodeProcess:
             )
 
     def await_ready(self) -> None:
-        """Wait until a process that was launched is ready.
+        """Wait until a launched process is ready.
 
         Raises:
-            NodeFailedError: It ended instead.
+            NodeFailedError: The process exited.
         """
         assert self.process.stdout is not None
         line = self.process.stdout.readline()
@@ -94,48 +94,48 @@ class NodeProcess:
 
     @property
     def url(self) -> str:
-        """Where it answers."""
+        """The node's base URL."""
         scheme = "https" if {"--tls-cert", "--tls"} & {*self.flags} else "http"
         return f"{scheme}://127.0.0.1:{self.port}"
 
     @property
     def log_file(self) -> Path:
-        """Where it logs to, through all its starts."""
+        """The log file, which is shared across restarts."""
         return Path(f"{self.data}.log")
 
     @property
     def log(self) -> str:
-        """What it logged so far."""
+        """The log output so far."""
         return self.log_file.read_text()
 
     def kill(self) -> None:
-        """End it as ``kill -9`` does."""
+        """Kill the node with SIGKILL."""
         self.process.kill()
         self._finish()
 
     def stop(self) -> int:
-        """End it as a service manager does; returns its exit code."""
+        """Stop the node with SIGTERM and return its exit code."""
         self.process.send_signal(signal.SIGTERM)
         return self._finish()
 
     def restart(self, *flags: str) -> None:
-        """Stop it and start it again, with other flags if there are any."""
+        """Restart the node, with new flags if any are given."""
         self.stop()
         self.flags = flags or self.flags
         self.start()
 
     @property
     def joining(self) -> tuple[str, ...]:
-        """The flags by which another node joins this one."""
+        """The flags with which another node joins this node."""
         return "--join", self.url, "--join-token", self.key or ""
 
     @property
     def asking(self) -> tuple[str, ...]:
-        """The flags by which a command asks this node."""
+        """The flags with which a command connects to this node."""
         return "--url", self.url, "--key", self.key or ""
 
     def admit(self, data: Path, *flags: str, port: int = 0, **environment: str) -> "NodeProcess":
-        """Start a node that joins this one, and is asked with the same key."""
+        """Start a node that joins this node and uses the same root key."""
         other = NodeProcess(data, *self.joining, *flags, port=port, **environment)
         other.key = self.key
         return other
@@ -151,7 +151,7 @@ class NodeProcess:
         )
 
     def ask(self, method: str, url: str, key: str | None = None, **how: Any) -> httpx.Response:
-        """Make one request, whatever comes of it."""
+        """Send a request and return the response, whatever its status."""
         with self.client(key) as client:
             return client.request(method, url, **how)
 
@@ -162,19 +162,19 @@ class NodeProcess:
         return answer.json()
 
     def get(self, url: str, **query: Any) -> Any:
-        """What it tells at a URL."""
+        """Send a GET request and return its JSON."""
         return self.told("GET", url, params=query or None)
 
     def post(self, url: str, **body: Any) -> Any:
-        """What it answers to a JSON object, or to no body."""
+        """Send a POST request with a JSON object or no body, and return its JSON."""
         return self.told("POST", url, json=body or None)
 
     def put(self, path: str, body: bytes | None = None) -> None:
-        """Store a file, which has its path in it unless told otherwise."""
+        """Store a file. The default content is its path."""
         self.told("PUT", f"/files{path}", content=path.encode() if body is None else body)
 
     def read(self, path: str) -> bytes | None:
-        """The bytes of a file; None if it is not there, or not yet."""
+        """Return a file's content, or None if it is missing or not yet available."""
         answer = self.ask("GET", f"/files{path}")
         assert answer.status_code in {200, 404, 503}, answer.text
         return answer.content if answer.status_code == 200 else None
@@ -184,19 +184,19 @@ class NodeProcess:
         self.told("DELETE", f"/files{path}")
 
     def paths(self) -> set[str]:
-        """Those of all its files and symlinks."""
+        """Return the paths of all files and symlinks."""
         return {one["path"] for one in self.get("/files/?depth=-1&limit=1000")["items"]}
 
     def peers(self) -> list[dict[str, Any]]:
-        """Its links."""
+        """Return the node's peer connections."""
         return list(self.get("/sync/peers")["items"])
 
     def link(self, peer: "NodeProcess") -> dict[str, Any]:
-        """Its link to another node."""
+        """Return the peer connection to another node."""
         return next(one for one in self.peers() if one["node_id"] == peer.node_id)
 
     def change(self, peer: "NodeProcess", **terms: object) -> None:
-        """Change the terms of its link to another node."""
+        """Change the settings of the peer connection to another node."""
         self.told("PATCH", f"/sync/peers/{peer.node_id}", json=terms)
 
     def members(self) -> dict[int, dict[str, Any]]:
@@ -219,7 +219,7 @@ class NodeProcess:
 
 @contextmanager
 def service(data: Path, *flags: str, log: Path, **environment: str) -> Iterator[str]:
-    """A node as systemd starts it, which names the process; gives its URL."""
+    """Start a node as systemd does, which sets SYSTEMD_EXEC_PID, and yield its URL."""
     port = free_port()
     words = [sys.executable, "-m", "aeorsync", "start", "-D", str(data), *flags]
     words += ["--host", "127.0.0.1", "--port", str(port)]
@@ -242,7 +242,7 @@ Pair = tuple[NodeProcess, NodeProcess]
 
 @contextmanager
 def pair(folder: Path, *flags: str, **environment: str) -> Iterator[Pair]:
-    """Two nodes of one cluster, linked and active."""
+    """Yield two nodes of one cluster with an active peer connection."""
     with (
         NodeProcess(folder / "a", *flags, **environment) as a,
         a.admit(folder / "b", *flags, **environment) as b,
@@ -253,7 +253,7 @@ def pair(folder: Path, *flags: str, **environment: str) -> Iterator[Pair]:
 
 @contextmanager
 def mesh(folder: Path, *flags: str, size: int = 3) -> Iterator[list[NodeProcess]]:
-    """Nodes of one cluster that are all linked, and know that of each other."""
+    """Yield the nodes of a cluster, once they all report a full mesh."""
     with ExitStack() as stack:
         nodes = [stack.enter_context(NodeProcess(folder / "0", *flags))]
         for name in range(1, size):
@@ -268,11 +268,11 @@ def _topologies(node: NodeProcess) -> list[str]:
 
 
 def is_active(node: NodeProcess) -> bool:
-    """Whether all links of a node are active, and there are some."""
+    """Return whether a node has peer connections and all of them are active."""
     try:
         answer = node.ask("GET", "/sync/peers")
     except httpx.TransportError:
-        return False  # a node that has just joined starts anew
+        return False  # a node restarts after joining
     return answer.is_success and {peer["state"] for peer in answer.json()["items"]} == {"active"}
 
 
@@ -282,7 +282,7 @@ def root_of(node: NodeProcess) -> str:
 
 
 def await_links(*nodes: NodeProcess) -> None:
-    """Wait until all links of these nodes are active."""
+    """Wait until all peer connections of these nodes are active."""
     wait_until(lambda: all(map(is_active, nodes)))
 
 
@@ -292,21 +292,21 @@ def settle(*nodes: NodeProcess) -> None:
 
 
 def pause(a: NodeProcess, b: NodeProcess, *, is_paused: bool) -> None:
-    """Cut the links between two nodes, or let them run again."""
+    """Pause or resume the peer connections between two nodes."""
     a.change(b, enabled=not is_paused)
     b.change(a, enabled=not is_paused)
 
 
 def wait_until(condition: Callable[[], object], seconds: float = 60) -> None:
-    """Wait until something holds.
+    """Wait until a condition is true.
 
     Raises:
-        TimeoutError: It never did.
+        TimeoutError: The condition stayed false.
     """
     began = time.monotonic()
     while not condition():
         waited = time.monotonic() - began
         if waited > seconds:
             raise TimeoutError("what was waited for never came")
-        # Mostly it asks nodes, which have better things to do than to answer.
+        # Most conditions query nodes, so back off to avoid slowing them down.
         time.sleep(min(0.01 + waited / 4, 0.5))
