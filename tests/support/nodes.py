@@ -307,6 +307,6 @@ def wait_until(condition: Callable[[], object], seconds: float = 60) -> None:
     while not condition():
         waited = time.monotonic() - began
         if waited > seconds:
-            raise TimeoutError("what was waited for never came")
+            raise TimeoutError("timed out waiting for the condition")
         # Most conditions query nodes, so back off to avoid slowing them down.
         time.sleep(min(0.01 + waited / 4, 0.5))
