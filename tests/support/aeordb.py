@@ -178,14 +178,14 @@ class AeorDB:
         """``--join URL --join-token TOKEN``, as its command line does at start."""
         with httpx.Client(timeout=30, trust_env=False, verify=NO_TLS) as client:
             if token.startswith("aeor_k_"):
-                answer = client.post(f"{url}/auth/token", json={"api_key": token})
-                token = answer.raise_for_status().json()["token"]
-            answer = client.post(
+                response = client.post(f"{url}/auth/token", json={"api_key": token})
+                token = response.raise_for_status().json()["token"]
+            response = client.post(
                 f"{url}/sync/join",
                 json={"node_url": advertise},
                 headers={"Authorization": f"Bearer {token}"},
             )
-            reply = answer.raise_for_status().json()
+            reply = response.raise_for_status().json()
         self.seed = base64.b64decode(reply["signing_key"])
         self.system["/.aeordb-system/config/jwt_signing_key"] = self.seed
         self._cut(self.seed)
@@ -212,18 +212,18 @@ class AeorDB:
         if peer.cursor is not None:
             body["since_root_hash"] = peer.cursor
         with httpx.Client(timeout=None, trust_env=False, verify=NO_TLS, headers=headers) as client:  # noqa: S113
-            answer = client.post(f"{peer.address}/sync/diff", json=body).raise_for_status().json()
-            changes = answer.get("changes", {})
+            response = client.post(f"{peer.address}/sync/diff", json=body).raise_for_status().json()
+            changes = response.get("changes", {})
             names = (f"{kind}_{how}" for kind in ("files", "symlinks") for how in _HOW)
-            told = {name: changes.get(name) or [] for name in names}
-            count = sum(map(len, told.values()))
-            if count and answer.get("chunk_hashes_needed"):
-                asked = {"hashes": answer["chunk_hashes_needed"]}
-                reply = client.post(f"{peer.address}/sync/chunks", json=asked).raise_for_status()
+            reported = {name: changes.get(name) or [] for name in names}
+            count = sum(map(len, reported.values()))
+            if count and response.get("chunk_hashes_needed"):
+                payload = {"hashes": response["chunk_hashes_needed"]}
+                reply = client.post(f"{peer.address}/sync/chunks", json=payload).raise_for_status()
                 self._take_chunks(reply.json()["chunks"])
         if count:
-            self._apply(told)
-        peer.cursor = answer["root_hash"]
+            self._apply(reported)
+        peer.cursor = response["root_hash"]
         return count
 
     def _take_chunks(self, chunks: list[dict[str, Any]]) -> None:
@@ -232,18 +232,18 @@ class AeorDB:
                 # Chunks are not verified, and existing chunks are kept.
                 self.chunks.setdefault(chunk["hash"], base64.b64decode(chunk["data"]))
 
-    def _apply(self, told: dict[str, list[dict[str, Any]]]) -> None:
-        for item in (*told["files_added"], *told["files_modified"]):
+    def _apply(self, reported: dict[str, list[dict[str, Any]]]) -> None:
+        for item in (*reported["files_added"], *reported["files_modified"]):
             try:
                 data = b"".join(self.chunks[name] for name in item["chunk_hashes"])
             except KeyError:
                 self.skipped.append(item["path"])
                 continue
             self.put(item["path"], data, item.get("content_type") or "application/octet-stream")
-        self._apply_gone("file", told["files_deleted"])
-        for item in (*told["symlinks_added"], *told["symlinks_modified"]):
+        self._apply_gone("file", reported["files_deleted"])
+        for item in (*reported["symlinks_added"], *reported["symlinks_modified"]):
             self.link(item["path"], item["target"])
-        self._apply_gone("link", told["symlinks_deleted"])
+        self._apply_gone("link", reported["symlinks_deleted"])
 
     def _apply_gone(self, kind: str, gone: list[dict[str, Any]]) -> None:
         for item in gone:
@@ -331,11 +331,11 @@ class AeorDB:
         claims = self._claims(request)
         if claims is None:
             return JSONResponse({"error": "Invalid or expired token"}, 401)
-        asked = json.loads(body)
-        self.requests.append(("diff", asked))
+        payload = json.loads(body)
+        self.requests.append(("diff", payload))
         is_peer = claims["sub"] == ROOT_USER and claims.get("scope") == "sync"
-        answer = self.diff(asked.get("since_root_hash"), is_peer=is_peer)
-        return JSONResponse(_only(answer, asked.get("paths")))
+        response = self.diff(payload.get("since_root_hash"), is_peer=is_peer)
+        return JSONResponse(_only(response, payload.get("paths")))
 
     async def _serve_chunks(self, request: Request) -> Response:
         body = await request.body()
@@ -374,10 +374,10 @@ class AeorDB:
         claims = self._claims(request)
         if claims is None or claims["sub"] != ROOT_USER:
             return JSONResponse({"error": "root only"}, 401 if claims is None else 403)
-        asked = json.loads(await request.body())
-        if "node_url" not in asked:
+        payload = json.loads(await request.body())
+        if "node_url" not in payload:
             return JSONResponse({"error": "node_url is required"}, 400)
-        peer = Peer(secrets.randbelow(1 << 53) + 1, asked["node_url"], asked.get("label"))
+        peer = Peer(secrets.randbelow(1 << 53) + 1, payload["node_url"], payload.get("label"))
         self.peers.append(peer)
         return JSONResponse(
             {
@@ -428,16 +428,16 @@ class AeorDB:
 _HOW = ("added", "modified", "deleted")
 
 
-def _only(answer: dict[str, Any], paths: list[str] | None) -> dict[str, Any]:
+def _only(response: dict[str, Any], paths: list[str] | None) -> dict[str, Any]:
     """Filter a diff response by paths. Only globs without wildcards are supported."""
     if paths is None:
-        return answer
+        return response
     plain = {path.replace("\\", "") for path in paths}
     changes = {
         name: [item for item in items if item["path"] in plain]
-        for name, items in answer["changes"].items()
+        for name, items in response["changes"].items()
     }
-    return {**answer, "changes": changes}
+    return {**response, "changes": changes}
 
 
 class _Server(uvicorn.Server):
