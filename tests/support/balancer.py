@@ -63,11 +63,11 @@ class Balancer:
             self.asked.append((request.command, request.path, port))
         fields = {k: v for k, v in request.headers.items() if k.lower() not in _HOPS}
         try:
-            way = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
-            way.request(request.command, request.path, body, fields)
-            answer = way.getresponse()
-            told = answer.read()
-            way.close()
+            connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
+            connection.request(request.command, request.path, body, fields)
+            response = connection.getresponse()
+            response_body = response.read()
+            connection.close()
         except (OSError, http.client.HTTPException):
             request.send_response(502)
             request.send_header("Content-Length", "0")
@@ -76,15 +76,15 @@ class Balancer:
         if self.loses(request.command, request.path):
             request.close_connection = True
             return
-        request.send_response(answer.status)
-        for name, value in answer.getheaders():
+        request.send_response(response.status)
+        for name, value in response.getheaders():
             if name.lower() not in _HOPS:
                 request.send_header(name, value)
-        size = answer.getheader("Content-Length") if request.command == "HEAD" else len(told)
+        size = response.getheader("Content-Length") if request.command == "HEAD" else len(response_body)
         request.send_header("Content-Length", str(size))
         request.end_headers()
         if request.command != "HEAD":
-            request.wfile.write(told)
+            request.wfile.write(response_body)
 
 
 def _body(request: BaseHTTPRequestHandler) -> bytes:
