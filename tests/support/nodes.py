@@ -84,10 +84,10 @@ class NodeProcess:
         if not line:
             code = self._finish()
             raise NodeFailedError(code, self.log)
-        facts = json.loads(line)
-        self.node_id = int(facts["node_id"])
-        self.key = facts.get("root_key") or self.key
-        self.fingerprint: str | None = facts.get("fingerprint")
+        startup = json.loads(line)
+        self.node_id = int(startup["node_id"])
+        self.key = startup.get("root_key") or self.key
+        self.fingerprint: str | None = startup.get("fingerprint")
         if self.fingerprint:
             key = DataFolder(self.data).read_signing_key()
             self.trust = trust_cluster(get_cluster_ca(key).certificate)
@@ -150,16 +150,16 @@ class NodeProcess:
             verify=self.trust,
         )
 
-    def ask(self, method: str, url: str, key: str | None = None, **how: Any) -> httpx.Response:
+    def ask(self, method: str, url: str, key: str | None = None, **options: Any) -> httpx.Response:
         """Send a request and return the response, whatever its status."""
         with self.client(key) as client:
-            return client.request(method, url, **how)
+            return client.request(method, url, **options)
 
-    def told(self, method: str, url: str, **how: Any) -> Any:
+    def told(self, method: str, url: str, **options: Any) -> Any:
         """Make a request that has to succeed; return its JSON."""
-        answer = self.ask(method, url, **how)
-        assert answer.is_success, answer.text
-        return answer.json()
+        response = self.ask(method, url, **options)
+        assert response.is_success, response.text
+        return response.json()
 
     def get(self, url: str, **query: Any) -> Any:
         """Send a GET request and return its JSON."""
@@ -175,9 +175,9 @@ class NodeProcess:
 
     def read(self, path: str) -> bytes | None:
         """Return a file's content, or None if it is missing or not yet available."""
-        answer = self.ask("GET", f"/files{path}")
-        assert answer.status_code in {200, 404, 503}, answer.text
-        return answer.content if answer.status_code == 200 else None
+        response = self.ask("GET", f"/files{path}")
+        assert response.status_code in {200, 404, 503}, response.text
+        return response.content if response.status_code == 200 else None
 
     def delete(self, path: str) -> None:
         """Delete a file."""
@@ -195,9 +195,9 @@ class NodeProcess:
         """Return the peer connection to another node."""
         return next(one for one in self.peers() if one["node_id"] == peer.node_id)
 
-    def change(self, peer: "NodeProcess", **terms: object) -> None:
+    def change(self, peer: "NodeProcess", **settings: object) -> None:
         """Change the settings of the peer connection to another node."""
-        self.told("PATCH", f"/sync/peers/{peer.node_id}", json=terms)
+        self.told("PATCH", f"/sync/peers/{peer.node_id}", json=settings)
 
     def members(self) -> dict[int, dict[str, Any]]:
         """The nodes of its cluster, by their ids."""
@@ -223,11 +223,11 @@ def service(data: Path, *flags: str, log: Path, **environment: str) -> Iterator[
     port = free_port()
     words = [sys.executable, "-m", "aeorsync", "start", "-D", str(data), *flags]
     words += ["--host", "127.0.0.1", "--port", str(port)]
-    with log.open("wb") as told:
+    with log.open("wb") as log_stream:
         process = subprocess.Popen(
             [sys.executable, "-m", "tests.support.started", "service", *words],
             stdout=subprocess.DEVNULL,
-            stderr=told,
+            stderr=log_stream,
             env={**os.environ, **environment},
         )
     try:
@@ -270,10 +270,10 @@ def _topologies(node: NodeProcess) -> list[str]:
 def is_active(node: NodeProcess) -> bool:
     """Return whether a node has peer connections and all of them are active."""
     try:
-        answer = node.ask("GET", "/sync/peers")
+        response = node.ask("GET", "/sync/peers")
     except httpx.TransportError:
         return False  # a node restarts after joining
-    return answer.is_success and {peer["state"] for peer in answer.json()["items"]} == {"active"}
+    return response.is_success and {peer["state"] for peer in response.json()["items"]} == {"active"}
 
 
 def root_of(node: NodeProcess) -> str:
