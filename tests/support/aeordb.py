@@ -92,14 +92,14 @@ class AeorDB:
         self.system["/.aeordb-system/users/root"] = b'{"name":"root"}'
         self.system["/.aeordb-config/cors.json"] = b"[]"
         for data in self.system.values():
-            self._cut(data)
+            self._store_chunks(data)
         self._commit()
 
     # User operations
 
     def put(self, path: str, data: bytes, content_type: str = "text/plain") -> None:
         with self.lock:
-            self.tree[path] = ("file", (tuple(self._cut(data)), content_type))
+            self.tree[path] = ("file", (tuple(self._store_chunks(data)), content_type))
             self._commit()
 
     def link(self, path: str, target: str) -> None:
@@ -143,7 +143,7 @@ class AeorDB:
         with self.lock:
             self.roots = {self.head: self.roots[self.head]}
             live = {n for kind, value in self.tree.values() if kind == "file" for n in value[0]}
-            live.update(name for data in self.system.values() for name in self._cut(data))
+            live.update(name for data in self.system.values() for name in self._store_chunks(data))
             self.chunks = {name: data for name, data in self.chunks.items() if name in live}
 
     def lose_everything(self) -> None:
@@ -154,7 +154,7 @@ class AeorDB:
                 peer.cursor = None
             self._commit()
 
-    def _cut(self, data: bytes) -> list[str]:
+    def _store_chunks(self, data: bytes) -> list[str]:
         names = []
         for at in range(0, len(data), CUT):
             piece = data[at : at + CUT]
@@ -188,7 +188,7 @@ class AeorDB:
             reply = response.raise_for_status().json()
         self.seed = base64.b64decode(reply["signing_key"])
         self.system["/.aeordb-system/config/jwt_signing_key"] = self.seed
-        self._cut(self.seed)
+        self._store_chunks(self.seed)
         self.peers.append(Peer(reply["responding_node_id"], url, "Join target"))
 
     def add_peer(self, url: str) -> Peer:
@@ -268,7 +268,7 @@ class AeorDB:
                 self._compare(changes, path, old.get(path), new.get(path))
             if is_peer:
                 for path, data in self.system.items():
-                    state = ("file", (tuple(self._cut(data)), "application/octet-stream"))
+                    state = ("file", (tuple(self._store_chunks(data)), "application/octet-stream"))
                     changes["files_added"].append(self._told(path, state))
             files = (*changes["files_added"], *changes["files_modified"])
             needed = {name for item in files for name in item["chunk_hashes"]}
