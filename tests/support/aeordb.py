@@ -269,7 +269,7 @@ class AeorDB:
             if is_peer:
                 for path, data in self.system.items():
                     state = ("file", (tuple(self._store_chunks(data)), "application/octet-stream"))
-                    changes["files_added"].append(self._told(path, state))
+                    changes["files_added"].append(self._diff_entry(path, state))
             files = (*changes["files_added"], *changes["files_modified"])
             needed = {name for item in files for name in item["chunk_hashes"]}
             return {
@@ -287,14 +287,14 @@ class AeorDB:
         if new is None:
             return
         if old is None or old[0] != new[0]:
-            changes[f"{names[new[0]]}_added"].append(self._told(path, new))
+            changes[f"{names[new[0]]}_added"].append(self._diff_entry(path, new))
         elif (old[1][0] if old[0] == "file" else old[1]) != (
             new[1][0] if new[0] == "file" else new[1]
         ):
             # Of files only the chunks count: another content type is no change.
-            changes[f"{names[new[0]]}_modified"].append(self._told(path, new))
+            changes[f"{names[new[0]]}_modified"].append(self._diff_entry(path, new))
 
-    def _told(self, path: str, state: State) -> dict[str, Any]:
+    def _diff_entry(self, path: str, state: State) -> dict[str, Any]:
         if state[0] == "link":
             identity = blake3(f"symlinkid:{path}\0{state[1]}".encode()).hexdigest()
             return {"path": path, "hash": identity, "target": state[1]}
