@@ -240,12 +240,12 @@ class AeorDB:
                 self.skipped.append(item["path"])
                 continue
             self.put(item["path"], data, item.get("content_type") or "application/octet-stream")
-        self._apply_gone("file", reported["files_deleted"])
+        self._apply_deletions("file", reported["files_deleted"])
         for item in (*reported["symlinks_added"], *reported["symlinks_modified"]):
             self.link(item["path"], item["target"])
-        self._apply_gone("link", reported["symlinks_deleted"])
+        self._apply_deletions("link", reported["symlinks_deleted"])
 
-    def _apply_gone(self, kind: str, gone: list[dict[str, Any]]) -> None:
+    def _apply_deletions(self, kind: str, gone: list[dict[str, Any]]) -> None:
         for item in gone:
             if self.tree.get(item["path"], ("", None))[0] == kind:
                 self.delete(item["path"])
