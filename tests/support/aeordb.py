@@ -220,13 +220,13 @@ class AeorDB:
             if count and response.get("chunk_hashes_needed"):
                 payload = {"hashes": response["chunk_hashes_needed"]}
                 reply = client.post(f"{peer.address}/sync/chunks", json=payload).raise_for_status()
-                self._take_chunks(reply.json()["chunks"])
+                self._store_received_chunks(reply.json()["chunks"])
         if count:
             self._apply(reported)
         peer.cursor = response["root_hash"]
         return count
 
-    def _take_chunks(self, chunks: list[dict[str, Any]]) -> None:
+    def _store_received_chunks(self, chunks: list[dict[str, Any]]) -> None:
         with self.lock:
             for chunk in chunks:
                 # Chunks are not verified, and existing chunks are kept.

@@ -76,7 +76,7 @@ class World:
         found = self.ours.stored_chunks([bytes.fromhex(x) for x in told["chunk_hashes_needed"]])
         plain = [(c.id.hex(), bytes(self.ours.plain_chunk(c.id))) for c in found]
         data = [{"hash": name, "data": base64.b64encode(body)} for name, body in plain]
-        self.theirs._take_chunks(data)
+        self.theirs._store_received_chunks(data)
         self.theirs._apply(told["changes"])
         if not is_cut_off:
             self.cursor = reply.root_hash
