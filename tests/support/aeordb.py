@@ -169,7 +169,7 @@ class AeorDB:
 
     # Outgoing requests
 
-    def mint(self) -> str:
+    def create_sync_token(self) -> str:
         now = int(time.time())
         claims = {"sub": ROOT_USER, "iss": "aeordb", "iat": now, "exp": now + 300, "scope": "sync"}
         return jwt.encode(claims, Ed25519PrivateKey.from_private_bytes(self.seed), "EdDSA")
@@ -207,7 +207,7 @@ class AeorDB:
         Raises:
             httpx.HTTPStatusError: The peer rejected a request.
         """
-        headers = {"Authorization": f"Bearer {self.mint()}"}
+        headers = {"Authorization": f"Bearer {self.create_sync_token()}"}
         body: dict[str, str] = {"current_root_hash": self.head}
         if peer.cursor is not None:
             body["since_root_hash"] = peer.cursor
