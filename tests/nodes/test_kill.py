@@ -173,7 +173,7 @@ def test_retry_at_another_node_does_not_repeat_the_change(nodes: Pair) -> None:
         lose.is_on = True
         client.move("/file", "/moved")
         settle(a, b)
-        first, second = (port for _, path, port in line.asked if path.startswith("/files/lock"))
+        first, second = (port for _, path, port in line.requests if path.startswith("/files/lock"))
         assert first != second
         for node in (a, b):
             with Client(node.url, a.key) as direct:

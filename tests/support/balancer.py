@@ -25,7 +25,7 @@ class Balancer:
     """
 
     def __init__(self, ports: Sequence[int]) -> None:
-        self.asked: list[tuple[str, str, int]] = []
+        self.requests: list[tuple[str, str, int]] = []
         self.loses: Callable[[str, str], bool] = lambda _method, _path: False
         self._ports = itertools.cycle(ports)
         self._lock = threading.Lock()
@@ -60,7 +60,7 @@ class Balancer:
         body = _body(request)
         with self._lock:
             port = next(self._ports)
-            self.asked.append((request.command, request.path, port))
+            self.requests.append((request.command, request.path, port))
         fields = {k: v for k, v in request.headers.items() if k.lower() not in _HOPS}
         try:
             connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
