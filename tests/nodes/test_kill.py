@@ -112,7 +112,7 @@ def test_request_is_applied_once_if_the_node_is_killed_before_it_responds(
 ) -> None:
     with Balancer([node.port]) as line, Client(line.url, node.key) as client:
         client.put("/before", b"x")
-        lose = line.loses = Loser(node)
+        lose = line.drops_response = Loser(node)
         lock = client.put("/lock", b"mine", base="", on_conflict="refuse")
         lose.is_on = True
         client.put("/lock", b"still mine", base=lock.etag, on_conflict="refuse")
@@ -166,7 +166,7 @@ def test_retry_at_another_node_does_not_repeat_the_change(nodes: Pair) -> None:
     with Balancer([a.port, b.port]) as line, Client(line.url, a.key) as client:
         client.put("/file", b"x")
         settle(a, b)
-        lose = line.loses = Loser()
+        lose = line.drops_response = Loser()
         lock = client.put("/lock", b"mine", base="", on_conflict="refuse")
         assert not lock.conflict
         settle(a, b)

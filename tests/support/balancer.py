@@ -26,7 +26,7 @@ class Balancer:
 
     def __init__(self, ports: Sequence[int]) -> None:
         self.requests: list[tuple[str, str, int]] = []
-        self.loses: Callable[[str, str], bool] = lambda _method, _path: False
+        self.drops_response: Callable[[str, str], bool] = lambda _method, _path: False
         self._ports = itertools.cycle(ports)
         self._lock = threading.Lock()
         outer = self
@@ -73,7 +73,7 @@ class Balancer:
             request.send_header("Content-Length", "0")
             request.end_headers()
             return
-        if self.loses(request.command, request.path):
+        if self.drops_response(request.command, request.path):
             request.close_connection = True
             return
         request.send_response(response.status)
