@@ -42,7 +42,7 @@ class Balancer:
                 if not self.raw_requestline or not self.parse_request():
                     self.close_connection = True
                     return
-                outer._pass(self)
+                outer._forward(self)
 
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         self._server.daemon_threads = True
@@ -56,7 +56,7 @@ class Balancer:
         self._server.shutdown()
         self._server.server_close()
 
-    def _pass(self, request: BaseHTTPRequestHandler) -> None:
+    def _forward(self, request: BaseHTTPRequestHandler) -> None:
         body = _body(request)
         with self._lock:
             port = next(self._ports)
