@@ -68,7 +68,7 @@ def page(window: Window) -> Iterator[Page]:
 @pytest.fixture
 def signed_out(other_window: Window) -> Iterator[Page]:
     """A blank page in a browser that is not signed in."""
-    yield from other_window.strange()
+    yield from other_window.signed_out()
 
 
 @pytest.fixture

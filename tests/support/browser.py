@@ -159,7 +159,7 @@ class Window:
             self._forget()
         self._judge()
 
-    def strange(self) -> Iterator[Page]:
+    def signed_out(self) -> Iterator[Page]:
         """Yield the empty page of a first-time visitor."""
         yield self.page
         self._restore()
