@@ -157,14 +157,14 @@ class Window:
         self._restore()
         if not self.page.evaluate(_TIDY):
             self._forget()
-        self._judge()
+        self._assert_no_errors()
 
     def signed_out(self) -> Iterator[Page]:
         """Yield the empty page of a first-time visitor."""
         yield self.page
         self._restore()
         self._forget()
-        self._judge()
+        self._assert_no_errors()
 
     def _restore(self) -> None:
         for other in self.context.pages[1:]:
@@ -179,7 +179,7 @@ class Window:
         self.page.evaluate("localStorage.clear(), sessionStorage.clear()")
         self.context.clear_cookies()
 
-    def _judge(self) -> None:
+    def _assert_no_errors(self) -> None:
         unexpected = self.troubles.unexpected()
         self.troubles.seen.clear()
         self.troubles.expected.clear()
