@@ -156,14 +156,14 @@ class Window:
         yield self.page
         self._restore()
         if not self.page.evaluate(_TIDY):
-            self._forget()
+            self._clear_storage()
         self._assert_no_errors()
 
     def signed_out(self) -> Iterator[Page]:
         """Yield the empty page of a first-time visitor."""
         yield self.page
         self._restore()
-        self._forget()
+        self._clear_storage()
         self._assert_no_errors()
 
     def _restore(self) -> None:
@@ -173,7 +173,7 @@ class Window:
         if self.page.viewport_size != DESK:
             self.page.set_viewport_size(DESK)
 
-    def _forget(self) -> None:
+    def _clear_storage(self) -> None:
         # A page of the same origin reaches the storage, and keeps the process of the browser.
         self.page.goto(f"{self.node.url}/console/icon.svg")
         self.page.evaluate("localStorage.clear(), sessionStorage.clear()")
