@@ -110,7 +110,7 @@ class _Handler(BaseHTTPRequestHandler):
         fresh = path.with_name(f"{path.name}.{threading.get_ident()}")
         fresh.write_bytes(body)
         fresh.replace(path)
-        self._answer(200, trouble=trouble)
+        self._respond(200, trouble=trouble)
 
     def do_GET(self) -> None:
         trouble = self._begin()
@@ -123,30 +123,30 @@ class _Handler(BaseHTTPRequestHandler):
             with self.server_of.file_of(self._key).open("rb") as file:
                 self._send(file, trouble)
         except FileNotFoundError:
-            self._answer(404, b"<Error><Code>NoSuchKey</Code></Error>")
+            self._respond(404, b"<Error><Code>NoSuchKey</Code></Error>")
 
     def _send(self, file: BinaryIO, trouble: Trouble) -> None:
         asked = re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))
         if asked is None:
-            self._answer(200, file.read(), trouble)
+            self._respond(200, file.read(), trouble)
             return
         size = file.seek(0, 2)
         first = int(asked[1])
         last = min(int(asked[2] or size), size - 1)
         if first > last:
-            self._answer(416, b"<Error><Code>InvalidRange</Code></Error>")
+            self._respond(416, b"<Error><Code>InvalidRange</Code></Error>")
             return
         file.seek(first)
         place = f"bytes {first}-{last}/{size}"
         data = file.read(last + 1 - first)
-        self._answer(206, data, trouble, **{"Content-Range": place})
+        self._respond(206, data, trouble, **{"Content-Range": place})
 
     do_HEAD = do_GET  # noqa: N815
 
     def do_DELETE(self) -> None:
         if self._begin() not in _UNSERVED:
             self.server_of.file_of(self._key).unlink(missing_ok=True)
-            self._answer(204)
+            self._respond(204)
 
     def do_POST(self) -> None:
         """Delete many objects."""
@@ -157,7 +157,7 @@ class _Handler(BaseHTTPRequestHandler):
         for key in keys:
             self.server_of.file_of(key).unlink(missing_ok=True)
         gone = "".join(f"<Deleted><Key>{key}</Key></Deleted>" for key in keys)
-        self._answer(200, f"<DeleteResult>{gone}</DeleteResult>".encode())
+        self._respond(200, f"<DeleteResult>{gone}</DeleteResult>".encode())
 
     def _list(self) -> None:
         asked = parse_qs(urlsplit(self.path).query)
@@ -170,7 +170,7 @@ class _Handler(BaseHTTPRequestHandler):
                 f"<ETag>&quot;x&quot;</ETag><Size>{found.st_size}</Size></Contents>"
             )
         text = f"<IsTruncated>false</IsTruncated>{''.join(rows)}"
-        self._answer(200, f"<ListBucketResult>{text}</ListBucketResult>".encode())
+        self._respond(200, f"<ListBucketResult>{text}</ListBucketResult>".encode())
 
     @property
     def _key(self) -> str:
@@ -182,7 +182,7 @@ class _Handler(BaseHTTPRequestHandler):
     def _begin(self) -> Trouble:
         if self.server_of.refusal is not None:
             status, code = self.server_of.refusal
-            self._answer(status, f"<Error><Code>{code}</Code></Error>".encode())
+            self._respond(status, f"<Error><Code>{code}</Code></Error>".encode())
             return "refuses"
         trouble = self.server_of.draw()
         while trouble == "hangs" and self.server_of.trouble == "hangs":
@@ -190,12 +190,12 @@ class _Handler(BaseHTTPRequestHandler):
         if trouble == "slow":
             time.sleep(random.uniform(0.5, 3))
         elif trouble == "refuses":
-            self._answer(503, b"<Error><Code>SlowDown</Code></Error>")
+            self._respond(503, b"<Error><Code>SlowDown</Code></Error>")
         elif trouble == "hides":
-            self._answer(404, b"404 page not found\n")
+            self._respond(404, b"404 page not found\n")
         return trouble
 
-    def _answer(
+    def _respond(
         self, status: int, data: bytes = b"", trouble: Trouble = "none", **fields: str
     ) -> None:
         if trouble == "deaf":
