@@ -103,7 +103,7 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_PUT(self) -> None:
         body = self._body()
-        trouble = self._begin()
+        trouble = self._inject_fault()
         if trouble in _UNSERVED:
             return
         path = self.server_of.file_of(self._key)
@@ -113,7 +113,7 @@ class _Handler(BaseHTTPRequestHandler):
         self._respond(200, trouble=trouble)
 
     def do_GET(self) -> None:
-        trouble = self._begin()
+        trouble = self._inject_fault()
         if trouble in _UNSERVED:
             return
         if not self._key:
@@ -144,14 +144,14 @@ class _Handler(BaseHTTPRequestHandler):
     do_HEAD = do_GET  # noqa: N815
 
     def do_DELETE(self) -> None:
-        if self._begin() not in _UNSERVED:
+        if self._inject_fault() not in _UNSERVED:
             self.server_of.file_of(self._key).unlink(missing_ok=True)
             self._respond(204)
 
     def do_POST(self) -> None:
         """Delete many objects."""
         body = self._body().decode()
-        if self._begin() in _UNSERVED:
+        if self._inject_fault() in _UNSERVED:
             return
         keys = re.findall("<Key>(.*?)</Key>", body)
         for key in keys:
@@ -179,7 +179,7 @@ class _Handler(BaseHTTPRequestHandler):
     def _body(self) -> bytes:
         return self.rfile.read(int(self.headers.get("Content-Length", 0)))
 
-    def _begin(self) -> Trouble:
+    def _inject_fault(self) -> Trouble:
         if self.server_of.refusal is not None:
             status, code = self.server_of.refusal
             self._respond(status, f"<Error><Code>{code}</Code></Error>".encode())
