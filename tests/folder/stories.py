@@ -107,7 +107,7 @@ class Hosted(Person):
                 return await folder.run_once()
 
         if isinstance(self.host.wall, PassingClock):
-            self.host.wall.pass_s(2)
+            self.host.wall.advance_s(2)
         with patch.object(self, "options", options or self.options):
             return self.loop.run(once())
 

@@ -50,7 +50,7 @@ class PassingClock(SystemClock):
 
     ahead_ms = 0
 
-    def pass_s(self, seconds: int) -> None:
+    def advance_s(self, seconds: int) -> None:
         """Advance the clock."""
         self.ahead_ms += seconds * 1000
 

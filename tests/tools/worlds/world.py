@@ -69,7 +69,7 @@ class World:
             ViolationError: Something was lost.
         """
         for who in people:
-            self.servers.clock.pass_s(2)
+            self.servers.clock.advance_s(2)
             before = self.servers.shown(TOP, who.node)
             if who.sync() in GONE:
                 who.forget()
