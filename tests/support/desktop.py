@@ -180,20 +180,20 @@ class Desktop:
     def _push(self) -> None:
         files, links = self._walk()
         for path, target in links.items():
-            self._tell("PUT", f"/links{path}", json={"target": target})
+            self._send_change("PUT", f"/links{path}", json={"target": target})
         gone = {path: content for path, content in self.known.items() if path not in files}
         fresh = {path: new for path, new in files.items() if self.known.get(path) != new}
         for path, content in fresh.items():
             self._push_file(path, content, gone)
         for path in gone:
-            if self._tell("DELETE", f"/files{path}"):
+            if self._send_change("DELETE", f"/files{path}"):
                 del self.known[path]
 
     def _push_file(self, path: str, content: str, gone: dict[str, str]) -> None:
         """Upload a file, or move a vanished file that had the same content."""
         old = next((was for was, its in gone.items() if its == content), None)
         if path not in self.known and old is not None:
-            if self._tell("PATCH", f"/files{old}", json={"to": path}):
+            if self._send_change("PATCH", f"/files{old}", json={"to": path}):
                 del gone[old], self.known[old]
                 self.known[path] = content
         elif self._put(path):
@@ -206,9 +206,9 @@ class Desktop:
                     yield piece
 
         headers = {"Content-Type": "application/octet-stream"}
-        return self._tell("PUT", f"/files{path}", content=pieces(), headers=headers)
+        return self._send_change("PUT", f"/files{path}", content=pieces(), headers=headers)
 
-    def _tell(self, method: str, path: str, **fields: Any) -> bool:
+    def _send_change(self, method: str, path: str, **fields: Any) -> bool:
         try:
             reply = self._send(method, path, **fields)
         except httpx.HTTPError as error:
