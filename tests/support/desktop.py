@@ -312,15 +312,15 @@ class Desktop:
                         return
 
     def _watch(self) -> None:
-        seen = self._looks()
+        seen = self._stat_all()
         while not self._stopped.wait(DEBOUNCE_S):
-            now = self._looks()
+            now = self._stat_all()
             if now != seen:
                 seen = now
                 with suppress(httpx.HTTPError):
                     self.push()
 
-    def _looks(self) -> dict[Path, tuple[int, int]]:
+    def _stat_all(self) -> dict[Path, tuple[int, int]]:
         """Return the size and modification time of every entry."""
         found = {}
         for path in self.folder.rglob("*"):
