@@ -132,7 +132,7 @@ class Desktop:
             self._try(f"get {entry['path']}", self._get, entry["path"])
         for entry in (*changes["symlinks_added"], *changes["symlinks_modified"]):
             _ = entry["hash"]
-            self._try(f"link {entry['path']}", self._take_link, entry["path"], entry["target"])
+            self._try(f"link {entry['path']}", self._create_link, entry["path"], entry["target"])
         for entry in (*changes["files_deleted"], *changes["symlinks_deleted"]):
             self._try(f"drop {entry['path']}", self._drop, entry["path"])
         # Saved even after failures, like the real client does.
@@ -166,7 +166,7 @@ class Desktop:
                     file.write(piece)
         self.known[path] = content.hexdigest()
 
-    def _take_link(self, path: str, target: str) -> None:
+    def _create_link(self, path: str, target: str) -> None:
         local = self._local(path)
         local.parent.mkdir(parents=True, exist_ok=True)
         if local.is_symlink() or local.exists():
