@@ -134,7 +134,7 @@ class Desktop:
             _ = entry["hash"]
             self._try(f"link {entry['path']}", self._create_link, entry["path"], entry["target"])
         for entry in (*changes["files_deleted"], *changes["symlinks_deleted"]):
-            self._try(f"drop {entry['path']}", self._drop, entry["path"])
+            self._try(f"drop {entry['path']}", self._delete_local, entry["path"])
         # Saved even after failures, like the real client does.
         self.cursor = str(body["root_hash"])
 
@@ -173,7 +173,7 @@ class Desktop:
             local.unlink()
         local.symlink_to(target)
 
-    def _drop(self, path: str) -> None:
+    def _delete_local(self, path: str) -> None:
         self._local(path).unlink(missing_ok=True)
         self.known.pop(path, None)
 
