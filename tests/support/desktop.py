@@ -258,7 +258,7 @@ class Desktop:
     def __enter__(self) -> Self:
         """Sync once, then keep syncing in the background."""
         self.sync()
-        for work in (self._listen, self._watch, self._repeat):
+        for work in (self._listen, self._watch, self._sync_periodically):
             thread = threading.Thread(target=work, daemon=True)
             thread.start()
             self._threads.append(thread)
@@ -329,7 +329,7 @@ class Desktop:
                 found[path] = seen.st_size, seen.st_mtime_ns
         return found
 
-    def _repeat(self) -> None:
+    def _sync_periodically(self) -> None:
         while not self._stopped.wait(PERIOD_S):
             with suppress(httpx.HTTPError):
                 self.sync()
