@@ -115,16 +115,16 @@ def test_running_clients_receive_each_others_changes_promptly(desktop: Make) -> 
     with desktop("a") as a, desktop("b") as b:
         wait_until(lambda: a.seen.connects and b.seen.connects)
         write(a.folder, "live.txt", b"one")
-        wait_until(lambda: tree(b.folder) == {"live.txt": b"one"} and a.has_heard(b"one"))
+        wait_until(lambda: tree(b.folder) == {"live.txt": b"one"} and a.has_pulled(b"one"))
         # An overwrite is reported as entries_created, the only event type the client handles for
         # it.
         heard = len(b.seen.events)
         write(a.folder, "live.txt", b"two!")
-        wait_until(lambda: tree(b.folder) == {"live.txt": b"two!"} and a.has_heard(b"two!"))
+        wait_until(lambda: tree(b.folder) == {"live.txt": b"two!"} and a.has_pulled(b"two!"))
         kinds = [event["event_type"] for event in b.seen.events[heard:]]
         assert "entries_created" in kinds
         write(b.folder, "sub/back.txt", b"b")
-        wait_until(lambda: len(tree(a.folder)) == 2 and b.has_heard(b"b"))
+        wait_until(lambda: len(tree(a.folder)) == 2 and b.has_pulled(b"b"))
         (a.folder / "live.txt").rename(a.folder / "sub" / "moved.txt")
         wait_until(lambda: tree(b.folder) == {"sub/back.txt": b"b", "sub/moved.txt": b"two!"})
         (b.folder / "sub" / "back.txt").unlink()

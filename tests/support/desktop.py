@@ -240,7 +240,7 @@ class Desktop:
         items = self._send("GET", f"/files{path}").json()["items"]
         return [(item["name"], item["entry_type"]) for item in items]
 
-    def has_heard(self, data: bytes) -> bool:
+    def has_pulled(self, data: bytes) -> bool:
         """Return whether the client received an event for this content and pulled afterward.
 
         An edit is lost if it is made before the client receives the event for its own last upload,
