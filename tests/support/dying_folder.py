@@ -24,7 +24,7 @@ class Steps:
         self.saves = saves
         self.count = 0
 
-    def dying(self, real: Callable[..., Any]) -> Callable[..., Any]:
+    def counted(self, real: Callable[..., Any]) -> Callable[..., Any]:
         """Wrap a function so that its calls are counted."""
 
         def call(*args: Any, **kwargs: Any) -> Any:
@@ -48,8 +48,8 @@ def main(path: Path, verb: str, last: int, *, saves: bool, swaps: bool) -> None:
         seen = folder.fingerprint("file")
         assert seen is not None
         for name in ("rename_no_replace", "exchange", "replace"):
-            setattr(rename, name, steps.dying(getattr(rename, name)))
-        os.unlink = steps.dying(os.unlink)
+            setattr(rename, name, steps.counted(getattr(rename, name)))
+        os.unlink = steps.counted(os.unlink)
         steps.count = 1
         try:
             if verb == "remove":
