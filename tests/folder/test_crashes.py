@@ -80,7 +80,7 @@ def test_a_crash_at_any_step_leaves_a_complete_file_and_keeps_user_edits(
         base.mkdir()
         world = World(base)
         (world.path / "file").write_text("agreed")
-        world.agree(world.scan())
+        world.record_synced(world.scan())
         args = [str(world.path), verb, str(steps), str(saves), str(swaps)]
         dying = [sys.executable, "-m", "tests.support.dying_folder", *args]
         done = subprocess.run(dying, check=False)

@@ -117,7 +117,7 @@ def test_a_scan_reads_nothing_outside_when_directories_become_symlinks(
     outside.mkdir()
     (outside / "secret").write_text("secret")
     world.make("a/file", "file")
-    world.agree(world.scan("file"))
+    world.record_synced(world.scan("file"))
     world.make("file")  # only its content can tell whether it has changed, so the scan reads it
 
     def swapping(found: Listing, handle: int, salt: bytes) -> bytes:
@@ -212,7 +212,7 @@ def test_a_write_while_the_modification_time_is_being_set_is_detected(
 
 def test_a_file_that_grows_while_it_is_read_is_left_for_the_next_scan(world: World) -> None:
     world.make("file")
-    world.agree(world.scan())
+    world.record_synced(world.scan())
     world.make("file")  # only its content can tell whether it has changed, so the scan reads it
     read = file_content.read_content
 
@@ -239,5 +239,5 @@ def test_a_tree_deleted_during_a_scan_does_not_abort_the_scan(world: World) -> N
     with meanwhile(churn):
         for _ in range(ROUNDS):
             world.scan()
-    world.agree(world.scan())
+    world.record_synced(world.scan())
     assert world.scan() == {}

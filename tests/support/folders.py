@@ -67,7 +67,7 @@ class World:
             by_path[path] = replace(by_path[path], content=content, is_unread=False)
         return {path: one for path, one in by_path.items() if path not in fresh.failed}
 
-    def agree(self, found: dict[str, LocalChange]) -> None:
+    def record_synced(self, found: dict[str, LocalChange]) -> None:
         """Record all changes as synced."""
         with self.ledger.transaction():
             for path, one in found.items():

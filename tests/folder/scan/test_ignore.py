@@ -37,12 +37,12 @@ def test_command_line_excludes_override_ignore_files(world: World) -> None:
 def test_include_patterns_limit_the_scan_to_matches_and_their_contents(world: World) -> None:
     world.ignore(include=["a/b", "*.txt"])
     assert set(world.scan()) == {"a/b", "a/b/keep.log", "a/b/x.log", "a/x.txt"}
-    world.agree(world.scan())
+    world.record_synced(world.scan())
     assert world.scan() == {}
 
 
 def test_newly_ignored_paths_leave_the_ledger_without_counting_as_deleted(world: World) -> None:
-    world.agree(world.scan())
+    world.record_synced(world.scan())
     (world.path / IGNORE_FILE_NAME).write_text("a/\n")
     assert set(world.scan()) == {IGNORE_FILE_NAME}
     assert [path for path, _ in world.ledger.synced_below()] == ["build", "top.log", "build/out"]
@@ -107,7 +107,7 @@ UNCLEAR = {
 def test_an_invalid_ignore_file_blocks_its_directory_until_it_is_removed(
     world: World, data: bytes
 ) -> None:
-    world.agree(world.scan())
+    world.record_synced(world.scan())
     before = dict(world.ledger.synced_below())
     (world.path / "a/b" / IGNORE_FILE_NAME).write_bytes(data)
     (world.path / "a/b/passwords").touch()

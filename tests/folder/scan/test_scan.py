@@ -29,7 +29,7 @@ from tests.support.folders import World
 
 def is_still(world: World) -> bool:
     """Record all local changes as synced, and return whether a second scan finds none."""
-    world.agree(world.scan())
+    world.record_synced(world.scan())
     return world.scan() == {}
 
 
@@ -48,7 +48,7 @@ def test_an_edit_is_found_though_size_and_mtime_stay(world: World) -> None:
 
 def test_a_deleted_directory_is_reported_with_all_its_contents(world: World) -> None:
     world.make("a/b/c")
-    world.agree(world.scan())
+    world.record_synced(world.scan())
     shutil.rmtree(world.path / "a")
     found = world.scan()
     assert list(found) == list(world.scan("a/b/c")) == ["a", "a/b", "a/b/c"]
@@ -101,7 +101,7 @@ def test_an_edit_in_the_very_same_tick_is_found(
         (world.path / "file").write_bytes(text)
         found = world.scan()
         assert [one.content.hash for one in found.values()] == [content_hash(text)]
-        world.agree(found)
+        world.record_synced(found)
 
 
 @pytest.mark.parametrize("year", [1950, 2100, 2300])
@@ -136,7 +136,7 @@ def test_a_folder_of_very_many_entries_is_compared_in_slices(
 
 def test_an_unreadable_directory_is_reported_and_not_treated_as_deleted(world: World) -> None:
     world.make("a/b/file", "a/c")
-    world.agree(world.scan())
+    world.record_synced(world.scan())
     real = listing.read
 
     def refused(handle: int, known: Collection[str] | None) -> Listing:
@@ -154,7 +154,7 @@ def test_an_unreadable_directory_is_reported_and_not_treated_as_deleted(world: W
 
 def test_an_inaccessible_path_is_reported_and_the_others_are_scanned(world: World) -> None:
     world.make("a/file", "b/other")
-    world.agree(world.scan())
+    world.record_synced(world.scan())
     real = listing.read_named
 
     def refused(handle: int, names: Collection[str]) -> Listing:
@@ -170,7 +170,7 @@ def test_an_inaccessible_path_is_reported_and_the_others_are_scanned(world: Worl
 
 def test_a_conflict_copy_is_reported_as_a_copy_when_edited_or_deleted(world: World) -> None:
     world.make("file")
-    world.agree(world.scan())
+    world.record_synced(world.scan())
     shown = world.path / "file (conflict x)"
     shown.write_text("theirs")
     copy = ConflictCopy(
@@ -195,7 +195,7 @@ def test_a_conflict_copy_is_reported_as_a_copy_when_edited_or_deleted(world: Wor
 
 def test_a_folder_that_vanished_is_an_error_and_not_a_deletion(world: World) -> None:
     (world.path / "file").write_text("x")
-    world.agree(world.scan())
+    world.record_synced(world.scan())
     world.path.rename(world.path.parent / "away")
     world.path.mkdir()
     with pytest.raises(RootGoneError):
@@ -209,7 +209,7 @@ def test_deep_trees_are_scanned_and_their_deletion_needs_linear_lookups(
     world.make(file := f"{paths[-1]}/file")
     found = world.scan()
     assert len(found) == 151
-    world.agree(found)
+    world.record_synced(found)
     (world.path / file).write_text("edited")
     assert list(world.scan()) == [file]
     shutil.rmtree(world.path / "d")
@@ -338,7 +338,7 @@ def test_a_scan_reports_all_changes_and_the_next_scan_none(
     *, is_watched: bool, bursts: list[list[Step]]
 ) -> None:
     with new_world() as world:
-        world.agree(world.scan())
+        world.record_synced(world.scan())
         for burst in bursts:
             named = {path for step in burst for path in take(world, step)}
             check(world, named if is_watched else set())
@@ -356,7 +356,7 @@ def test_changes_not_recorded_as_synced_are_reported_again(
             found = world.scan()
             files = [path for path, one in found.items() if one.content]
             left = set(chance.sample(files, chance.randint(0, len(files))))
-            world.agree({path: one for path, one in found.items() if path not in left})
+            world.record_synced({path: one for path, one in found.items() if path not in left})
             assert world.scan().keys() == left
 
 
@@ -372,6 +372,6 @@ def check(world: World, named: set[str]) -> None:
     for path in order:
         above = path.rpartition("/")[0]
         assert above not in order or order.index(above) < order.index(path)
-    world.agree(found)
+    world.record_synced(found)
     assert agreed(world) == now
     assert world.scan() == {}
