@@ -281,7 +281,7 @@ def test_plain_http_requests_use_the_forward_proxy_and_its_credentials(
         with Client(url, node.key) as client:
             client.put("/large", body)
             assert client.read("/large") == body
-    assert all(url in line for line in proxy.asked)
+    assert all(url in line for line in proxy.requests)
     assert b"Proxy-Authorization: Basic YWRhOnNlIGNyZXQ=" in proxy.heads[0]
 
 
@@ -297,7 +297,7 @@ def test_watched_folder_receives_changes_through_a_forward_proxy(
             folder.await_state("in-sync")
             client.put("/files/notes/news", content=b"x").raise_for_status()
             wait_until((folder.root / "news").exists, 10)
-        assert proxy.asked
+        assert proxy.requests
 
 
 @pytest.mark.parametrize("host", [BEHIND, "127.0.0.1"])
@@ -314,7 +314,7 @@ def test_nodes_tunnel_tls_through_a_proxy_only_if_there_is_no_direct_route(
         with NodeProcess(tmp_path / "b", *joining, *flags, HTTPS_PROXY=proxy.address) as b:
             b.key = a.key
             await_links(b)
-        assert set(proxy.asked) == ({f"CONNECT {host}:{a.port}"} if host == BEHIND else set())
+        assert set(proxy.requests) == ({f"CONNECT {host}:{a.port}"} if host == BEHIND else set())
 
 
 @pytest.mark.parametrize("version", ["1.0", "1.1"])

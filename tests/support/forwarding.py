@@ -19,7 +19,7 @@ class ForwardProxy:
     def __init__(self, hosts: dict[str, str] | None = None) -> None:
         """Create the proxy. ``hosts`` maps names that only the proxy resolves to addresses."""
         self._hosts = hosts or {}
-        self.asked: list[str] = []
+        self.requests: list[str] = []
         self.heads: list[bytes] = []
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
@@ -46,7 +46,7 @@ class ForwardProxy:
                 if not piece:
                     return
             method, target, _ = head.split(b" ", 2)
-            self.asked.append(f"{method.decode()} {target.decode()}")
+            self.requests.append(f"{method.decode()} {target.decode()}")
             self.heads.append(head)
             place = target.removeprefix(b"http://").partition(b"/")[0]
             host, _, port = place.decode().rpartition(":")
