@@ -233,7 +233,7 @@ class Victim:
         (self.outside / "inner").mkdir()
         (self.outside / "inner/x").write_text("sentinel")
         (self.base / "x").write_text("sentinel")
-        self._before = self._look()
+        self._before = self._snapshot_outside()
 
     @property
     def folder(self) -> Path:
@@ -258,14 +258,14 @@ class Victim:
 
     def check_outside(self) -> None:
         """Assert that nothing outside the folder was changed, created or uploaded."""
-        assert self._look() == self._before
+        assert self._snapshot_outside() == self._before
         assert b"sentinel" not in b"".join(bytes(chunk.stored) for chunk in self.server.sent)
 
     def names(self) -> list[str]:
         """Return the paths in the folder, without following symlinks."""
         return sorted(str(path.relative_to(self.folder)) for path in self.folder.rglob("*"))
 
-    def _look(self) -> dict[str, object]:
+    def _snapshot_outside(self) -> dict[str, object]:
         found: dict[str, object] = {}
         for path in sorted(self.base.rglob("*")):
             name = str(path.relative_to(self.base))
