@@ -76,7 +76,7 @@ async def test_restored_node_loses_only_its_unreplicated_writes(tmp_path: Path, 
         put(b.repository, "/old5", b"new")
         await exchange(b, c)
         put(a.repository, "/untold", b"untold")
-        await a.put_back()
+        await a.restore_backup()
         # The node writes immediately, with counters that it may have used before.
         for number in range(3):
             put(a.repository, f"/again{number}", b"again")

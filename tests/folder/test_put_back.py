@@ -64,7 +64,7 @@ def commit_and_lose(who: Hosted, change: Callable[[], object]) -> None:
     who.loop.run(who.host.save())
     change()
     killed_after_commit(who)
-    who.loop.run(who.host.put_back())
+    who.loop.run(who.host.restore_backup())
 
 
 @pytest.mark.parametrize("name", ["x", "new"])
@@ -106,7 +106,7 @@ def test_acknowledged_changes_that_the_server_lost_are_uploaded_again(
     a.write(name, "after")
     a.delete("gone")
     a.sync()
-    loop.run(host.put_back())
+    loop.run(host.restore_backup())
     sync(b, a, b)
     assert a.texts == b.texts == {"old": "old", name: "after"}
 
@@ -121,7 +121,7 @@ def test_local_changes_that_an_old_server_lost_are_not_discarded(
     loop.run(host.save())
     a.write(name, "after")
     a.sync()
-    loop.run(host.put_back())
+    loop.run(host.restore_backup())
     with pytest.raises(MassDeletionError):
         a.sync()
     assert a.texts == {"old": "old", name: "after"}
@@ -136,7 +136,7 @@ def test_the_recommended_release_command_accepts_a_rolled_back_server(
     a.write("x", "new")
     a.sync()
     b.sync(PULL)
-    loop.run(host.put_back())
+    loop.run(host.restore_backup())
     with pytest.raises(MassDeletionError) as asked:
         b.sync(PULL)
     assert holds.release_command(b.path, Side.LOCAL) in asked.value.message
@@ -158,7 +158,7 @@ def test_a_pull_only_client_asks_before_accepting_a_rolled_back_server(
     a.write("x", "new")
     a.sync()
     b.sync(PULL)
-    loop.run(host.put_back())
+    loop.run(host.restore_backup())
     with pytest.raises(MassDeletionError, match="1 replaced") as asked:
         b.sync(PULL)
     assert (b.texts, asked.value.paths) == ({"x": "new"}, {"x"})
@@ -187,7 +187,7 @@ def test_a_listing_restarts_if_the_server_is_restored_during_it(
     async def replaced(path: str, is_done: bool) -> None:  # noqa: FBT001 - as it is called
         if is_done and path == "/sync/diff" and not done:
             done.append(path)
-            await host.put_back()
+            await host.restore_backup()
 
     a.hook, a.options = replaced, replace(ANY, exclude=("*.tmp",))
     sync(a, a, c)

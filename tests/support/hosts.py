@@ -101,7 +101,7 @@ class Host:
         shutil.copytree(self.folder, self._copy)
         await self.start()
 
-    async def put_back(self) -> None:
+    async def restore_backup(self) -> None:
         """Restore the data folder from the last backup."""
         await self.stop()
         shutil.rmtree(self.folder)

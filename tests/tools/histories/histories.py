@@ -419,7 +419,7 @@ class World:
     async def _back(self, server: int) -> None:
         if server in self.saved:
             self.went_back = True
-            await self.hosts[server].put_back()
+            await self.hosts[server].restore_backup()
 
     async def exchange(self) -> None:
         """Let the servers meet, if they can."""

@@ -588,7 +588,7 @@ def server_of_yesterday(world: World, me: Person) -> Iterator[None]:
     world.servers.addresses.run(node.save())
     yield
     world.log.append("the node is put back from a backup")
-    world.servers.addresses.run(node.put_back())
+    world.servers.addresses.run(node.restore_backup())
     world.truth.may_return = True
     world.sync(me)
 
