@@ -97,19 +97,19 @@ class Host:
     async def save(self) -> None:
         """Back up the data folder while the node is stopped."""
         await self.stop()
-        shutil.rmtree(self._copy, ignore_errors=True)
-        shutil.copytree(self.folder, self._copy)
+        shutil.rmtree(self._backup_path, ignore_errors=True)
+        shutil.copytree(self.folder, self._backup_path)
         await self.start()
 
     async def restore_backup(self) -> None:
         """Restore the data folder from the last backup."""
         await self.stop()
         shutil.rmtree(self.folder)
-        shutil.copytree(self._copy, self.folder)
+        shutil.copytree(self._backup_path, self.folder)
         await self.start()
 
     @property
-    def _copy(self) -> Path:
+    def _backup_path(self) -> Path:
         return self.folder.with_name(f"{self.folder.name}.copy")
 
 
