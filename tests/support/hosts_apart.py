@@ -38,11 +38,11 @@ class HostsApart:
         # Automatic link-local addresses are unusable for a second or two.
         for host, local in ((self._server, SERVER_ON_WIRE), (self._client, "fe80::99:2")):
             ip("-n", host, "address", "add", f"{local}/64", "dev", "wire", "nodad")
-        self._go(0)
+        self._use_address(0)
 
     def move(self) -> None:
         """Switch the client to its other address, and drop packets to the old address."""
-        self._go(1 - self._address)
+        self._use_address(1 - self._address)
 
     def part(self) -> None:
         """Drop all packets to the client."""
@@ -54,7 +54,7 @@ class HostsApart:
             with suppress(OSError):
                 ip("netns", "delete", host)
 
-    def _go(self, address: int) -> None:
+    def _use_address(self, address: int) -> None:
         here, gone = CLIENT[address], CLIENT[1 - address]
         with suppress(OSError):
             ip("-n", self._server, "route", "delete", "blackhole", here)
