@@ -56,7 +56,7 @@ class MemoryStore:
         self._roots: dict[bytes, int] = {head.root: head.seq}
         self._conflicts: set[bytes] = set()
         self._notes: dict[str, dict[str, bytes]] = {}
-        self._answers: dict[bytes, bytes] = {}
+        self._responses: dict[bytes, bytes] = {}
 
     def head(self) -> Head:
         return self._head
@@ -195,13 +195,13 @@ class MemoryStore:
             for key, is_conflict in commit.conflicts.items():
                 (self._conflicts.add if is_conflict else self._conflicts.discard)(key)
             for name, answer in commit.responses.items():
-                self._answers.pop(name, None)
-                self._answers[name] = answer
+                self._responses.pop(name, None)
+                self._responses[name] = answer
             while (
-                sum(RESPONSE_OVERHEAD + len(one) for one in self._answers.values())
+                sum(RESPONSE_OVERHEAD + len(one) for one in self._responses.values())
                 > MAX_RESPONSE_BYTES
             ):
-                del self._answers[next(iter(self._answers))]
+                del self._responses[next(iter(self._responses))]
             if commit.after.incarnation != commit.before.incarnation:
                 self.own_incarnation = commit.after.incarnation
             self._head = commit.after
@@ -224,7 +224,7 @@ class MemoryStore:
         return sorted(key for key in self._conflicts if key > after)[:limit]
 
     def stored_responses(self, names: Collection[bytes]) -> dict[bytes, bytes]:
-        return {name: self._answers[name] for name in names if name in self._answers}
+        return {name: self._responses[name] for name in names if name in self._responses}
 
     def get_record(self, space: str, name: str) -> bytes | None:
         return self._notes.get(space, {}).get(name)
@@ -255,14 +255,14 @@ class MemoryStore:
             for name, one in self.list_records(space).items()
         }
         notes.pop(EPOCHS.key, None)
-        conflicts, answers = sorted(self._conflicts), dict(self._answers)
+        conflicts, answers = sorted(self._conflicts), dict(self._responses)
         return StoreMetadata(self._head, known_epochs(self), self._kept, conflicts, notes, answers)
 
     def replace_metadata(self, metadata: StoreMetadata) -> None:
         with self._lock:
             self._head, self._kept, self.own_incarnation = metadata.head, metadata.kept, None
             self._feed, self._roots = [], {metadata.head.root: metadata.head.seq}
-            self._conflicts, self._answers = set(metadata.conflicts), dict(metadata.responses)
+            self._conflicts, self._responses = set(metadata.conflicts), dict(metadata.responses)
             self._notes = {}
         for name, value in metadata.notes.items():
             self.set_record(*name, value)
