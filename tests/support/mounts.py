@@ -70,7 +70,7 @@ class Disk:
             case "ntfs":
                 run("ntfs-3g", self._source, self.path)
             case _:
-                self._serve()
+                self._mount_sshfs()
 
     def pull_out(self) -> None:
         """Unmount the disk, even if it is in use."""
@@ -97,7 +97,7 @@ class Disk:
         self._last = self._loop
         return self._loop
 
-    def _serve(self) -> None:
+    def _mount_sshfs(self) -> None:
         """Mount a folder through an SFTP server on a socket pair."""
         ours, theirs = socket.socketpair()
         with ours, theirs:
