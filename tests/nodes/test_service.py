@@ -112,7 +112,7 @@ def test_service_accepts_every_setting(tmp_path: Path) -> None:
             given = {f"AEORSYNC_{name.upper()}": value for name, value in settings.items()}
             with Service(tmp_path / place / "data.aeorsync", **given) as node:
                 assert node.key
-                wait_until(lambda: names.asked > 0)
+                wait_until(lambda: names.query_count > 0)
                 assert node.stop() == 0
 
 

@@ -25,7 +25,7 @@ class NameServer:
     def __init__(self, *records: str) -> None:
         self.records = list(records)
         self.fails = False
-        self.asked = 0
+        self.query_count = 0
         self._socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self._socket.bind(("127.0.0.1", 0))
         self._thread = Thread(target=self._serve, daemon=True)
@@ -49,7 +49,7 @@ class NameServer:
             question, caller = self._socket.recvfrom(4096)
             if not question:
                 return
-            self.asked += 1
+            self.query_count += 1
             asked = dns.message.from_wire(question)
             reply = dns.message.make_response(asked)
             reply.flags |= dns.flags.RA
