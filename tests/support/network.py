@@ -36,7 +36,7 @@ class Network:
     def cut(self, *ways: tuple[int, int]) -> None:
         """Silently drop the packets from each sender to its receiver."""
         for sender, receiver in ways:
-            self._lead(sender, receiver, _NOBODY)
+            self._set_neighbor_mac(sender, receiver, _NOBODY)
 
     def part(self, *group: int) -> None:
         """Drop all packets between a group of hosts and the other hosts."""
@@ -46,7 +46,7 @@ class Network:
     def heal(self) -> None:
         """Deliver all packets again."""
         for sender, receiver in itertools.permutations(range(len(self._hosts)), 2):
-            self._lead(sender, receiver, _mac(receiver))
+            self._set_neighbor_mac(sender, receiver, _mac(receiver))
 
     def remove(self) -> None:
         """Remove the hosts."""
@@ -60,7 +60,7 @@ class Network:
         with inside(self._hosts[number]):
             yield
 
-    def _lead(self, sender: int, receiver: int, to: str) -> None:
+    def _set_neighbor_mac(self, sender: int, receiver: int, to: str) -> None:
         place = address(receiver), "lladdr", to, "dev", "wire", "nud", "permanent"
         ip("-n", self._hosts[sender], "neighbour", "replace", *place)
 
