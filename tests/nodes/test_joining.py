@@ -47,7 +47,7 @@ def test_node_with_files_joins_another_cluster_only_with_merge(
         a.put("/ours")
         own, before = a.key, other.peers()
         a.stop()
-        a.flags = (*SOON, *other.joining)
+        a.flags = (*SOON, *other.join_flags)
         with pytest.raises(NodeFailedError) as caught:
             a.start()
         assert caught.value.code == Exit.WOULD_MERGE
@@ -59,19 +59,19 @@ def test_node_with_files_joins_another_cluster_only_with_merge(
         a.flags = SOON
         a.start()
         assert (a.paths(), a.peers()) == ({"/ours"}, [])
-        a.restart(*SOON, *other.joining, "--merge")
+        a.restart(*SOON, *other.join_flags, "--merge")
         wait_until(lambda: is_active(a) and a.paths() == other.paths() == {"/ours", "/theirs"})
         with other.client(own) as client:
             assert client.get("/files/ours").status_code == 200
             kept = [item["name"] for item in client.get("/versions/snapshots").json()["items"]]
         assert [name for name in kept if name.startswith("auto-pre-join ")]
         # From now on the same command line works without --merge.
-        a.restart(*SOON, *other.joining)
+        a.restart(*SOON, *other.join_flags)
 
 
 def test_empty_node_joins_without_confirmation(tmp_path: Path, other: NodeProcess) -> None:
     with NodeProcess(tmp_path / "a", *SOON) as a:
-        a.restart(*SOON, *other.joining)
+        a.restart(*SOON, *other.join_flags)
         settle(a, other)
 
 
@@ -79,7 +79,7 @@ def test_member_may_join_any_node_of_its_own_cluster_without_confirmation(tmp_pa
     with pair(tmp_path, *SOON) as (a, b), a.admit(tmp_path / "c", *SOON) as c:
         a.put("/x")
         wait_until(lambda: b.paths() == c.paths() == {"/x"})
-        c.restart(*SOON, *b.joining)
+        c.restart(*SOON, *b.join_flags)
         # The node also starts while the join target is down, since it has joined that node before.
         c.stop()
         b.stop()
@@ -95,7 +95,7 @@ def test_join_asks_for_confirmation_on_a_terminal(tmp_path: Path, other: NodePro
         for answer, code in ((b"n\n", Exit.FAILED), (b"y\n", Exit.OK)):
             leader, follower = pty.openpty()
             process = subprocess.Popen(
-                [*command, *SOON, *other.joining],
+                [*command, *SOON, *other.join_flags],
                 stdin=follower,
                 stderr=follower,
                 stdout=subprocess.PIPE,
@@ -287,7 +287,7 @@ def test_duplicate_node_name_is_refused_on_join_but_gets_a_suffix_on_restart(
     tmp_path: Path,
 ) -> None:
     with NodeProcess(tmp_path / "a", *SOON, "--name", "nas") as a:
-        joining = (*a.joining, *SOON, "--name")
+        joining = (*a.join_flags, *SOON, "--name")
         with pytest.raises(NodeFailedError, match="is called nas already") as refused:
             NodeProcess(tmp_path / "b", *joining, "nas")
         assert refused.value.code == Exit.JOIN_REFUSED

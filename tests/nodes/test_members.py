@@ -147,7 +147,7 @@ def test_a_removed_node_refuses_changes_and_comes_back_with_its_files(tmp_path: 
         b.flags = SOON
         b.start()
         b.put("/alone")
-        b.restart(*SOON, *a.joining, "--merge")
+        b.restart(*SOON, *a.join_flags, "--merge")
         assert b.node_id != old
         wait_until(lambda: a.paths() == b.paths() >= {"/docs/plan", "/alone"})
 
@@ -251,7 +251,7 @@ def test_node_that_leaves_continues_alone_with_all_its_files(tmp_path: Path) -> 
         assert (a.paths(), b.paths()) == ({"/x", "/y"}, {"/x"})
         # Rejoining counts as joining another cluster.
         b.stop()
-        b.flags = (*flags, *a.joining)
+        b.flags = (*flags, *a.join_flags)
         with pytest.raises(NodeFailedError) as caught:
             b.start()
         assert caught.value.code == Exit.WOULD_MERGE
@@ -280,7 +280,7 @@ def tidied_up(folder: Path) -> Iterator[Pair]:
         b.start()
         a.delete("/a-tidied")
         b.delete("/b-tidied")
-        b.restart(*SOON, *a.joining, "--merge")
+        b.restart(*SOON, *a.join_flags, "--merge")
         yield a, b
 
 
@@ -380,14 +380,14 @@ def test_a_node_that_left_brings_no_old_members_into_a_third_cluster(tmp_path: P
         b.stop()
         leave(b.data)
         a.told("DELETE", f"/sync/members/{b.node_id}")
-        b.restart(*SOON, *c.joining, "--merge")
+        b.restart(*SOON, *c.join_flags, "--merge")
         settle(b, c)
         assert c.members().keys() == b.members().keys() == {b.node_id, c.node_id}
         asked = partial(c.ask, "PUT", "/files/a", headers={"X-Consistency": "quorum"})
         wait_until(lambda: asked(content=b"x").is_success)
 
         # The old members count again when the clusters merge, and a removal still applies.
-        a.restart(*SOON, *c.joining, "--merge")
+        a.restart(*SOON, *c.join_flags, "--merge")
         everybody = {a.node_id, b.node_id, c.node_id}
 
         def present(node: NodeProcess) -> set[int]:

@@ -165,7 +165,7 @@ def test_node_given_a_folder_invitation_joins_by_the_recommended_commands(
 ) -> None:
     node.put("/shared/plan")
     code = told(run("invite", "/shared", "--json", *node.asking))["code"]
-    refused = refused_start(Exit.JOIN_REFUSED, tmp_path / "b", *node.joining[:3], code)
+    refused = refused_start(Exit.JOIN_REFUSED, tmp_path / "b", *node.join_flags[:3], code)
     invited = told(run(*command_in(refused, "invite"), "--json", *node.asking))
     second = start(command_in(invited["command"], "start"))
     wait_until(lambda: has_file(second.url, node.key, "/shared/plan"))

@@ -50,7 +50,7 @@ def reason_of(asker: NodeProcess, address: str) -> str:
 def test_two_nodes_form_a_cluster_and_sync_over_https(
     first: NodeProcess, ours: Authority, tmp_path: Path
 ) -> None:
-    joining = first.joining
+    joining = first.join_flags
     # The certificate must cover the node's own address, because the first node connects back.
     with believing(tmp_path / "b", ours, *ours.issue("localhost"), *joining) as second:
         second.key = first.key
@@ -68,7 +68,7 @@ def test_two_nodes_form_a_cluster_and_sync_over_https(
 def test_join_rejects_an_untrusted_certificate_and_leaves_no_folder(
     first: NodeProcess, tmp_path: Path
 ) -> None:
-    flags = ("--cluster-ca", str(Authority(tmp_path, "others").file), *first.joining)
+    flags = ("--cluster-ca", str(Authority(tmp_path, "others").file), *first.join_flags)
     assert "untrusted certificate authority" in refused_start(Exit.TLS, tmp_path / "b", *flags)
     assert not (tmp_path / "b").exists()
 
@@ -118,7 +118,7 @@ def test_cluster_with_automatic_tls_revokes_and_readmits_a_node(
     tmp_path: Path,
 ) -> None:
     with NodeProcess(tmp_path / "a", *AUTO) as a:
-        joining = (*AUTO, *a.joining)
+        joining = (*AUTO, *a.join_flags)
         for wrong, words in ((), "pass it: --fingerprint"), (("--fingerprint", "0" * 64), "not 0"):
             assert words in refused_start(Exit.TLS, tmp_path / "b", *joining, *wrong)
             assert not (tmp_path / "b").exists()

@@ -125,7 +125,7 @@ class NodeProcess:
         self.start()
 
     @property
-    def joining(self) -> tuple[str, ...]:
+    def join_flags(self) -> tuple[str, ...]:
         """The flags with which another node joins this node."""
         return "--join", self.url, "--join-token", self.key or ""
 
@@ -136,7 +136,7 @@ class NodeProcess:
 
     def admit(self, data: Path, *flags: str, port: int = 0, **environment: str) -> "NodeProcess":
         """Start a node that joins this node and uses the same root key."""
-        other = NodeProcess(data, *self.joining, *flags, port=port, **environment)
+        other = NodeProcess(data, *self.join_flags, *flags, port=port, **environment)
         other.key = self.key
         return other
 
