@@ -52,7 +52,7 @@ def test_running_node_joins_or_is_added_to_a_cluster(
     with NodeProcess(tmp_path / "a") as a, NodeProcess(tmp_path / "c") as c:
         monkeypatch.setenv("AEORSYNC_URL", a.url)
         monkeypatch.setenv("AEORSYNC_KEY", a.key or "")
-        here = c.asking
+        here = c.client_flags
         run("cluster", "join", a.url, *here, code=3, AEORSYNC_JOIN_TOKEN="")
         run("cluster", "join", a.url, *here, "--join-token", "wrong", code=1)
         run("cluster", "push", "config", c.url.partition("://")[2], "--join-token", c.key or "")
@@ -72,12 +72,12 @@ def test_running_node_joins_or_is_added_to_a_cluster(
 def test_running_node_joins_a_cluster_with_automatic_tls(run: Run, tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a", "--tls", "auto") as a, NodeProcess(tmp_path / "b") as b:
         join = ("cluster", "join", a.url, "--join-token", a.key or "")
-        here = b.asking
+        here = b.client_flags
         refused = run(*join, *here, code=10).stderr.decode()
         assert f"--fingerprint {a.fingerprint}" in refused
         assert "nothing was changed" in refused
         run(*join, *here, "--fingerprint", a.fingerprint or "")
-        assert b"2 nodes" in run("cluster", "status", *b.asking).stdout
+        assert b"2 nodes" in run("cluster", "status", *b.client_flags).stdout
         assert b"cannot join itself" in run("cluster", "join", b.url, *here, code=2).stderr
 
 

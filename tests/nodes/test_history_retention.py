@@ -25,8 +25,8 @@ def write_history(node: NodeProcess) -> None:
 
 def check_history(node: NodeProcess, run: Run) -> None:
     (kept,) = node.get("/versions/history/docs/edited")["kept"]
-    run("restore", "/docs/edited", "--version", kept["version"], *node.asking)
-    run("restore", "/docs/deleted", *node.asking)
+    run("restore", "/docs/edited", "--version", kept["version"], *node.client_flags)
+    run("restore", "/docs/deleted", *node.client_flags)
     assert (node.read("/docs/edited"), node.read("/docs/deleted")) == (OLD, DELETED)
 
 
@@ -38,17 +38,17 @@ def test_cluster_leave_hands_over_trash_history_and_snapshots(
         if policy:
             old.told("PUT", "/sync/policies", json={"path": policy, "copies": 1})
         old.put("/docs/saved", b"in a snapshot")
-        run("snapshots", "create", "monday", *old.asking)
+        run("snapshots", "create", "monday", *old.client_flags)
         old.put("/docs/saved", b"later")
         write_history(old)
         with old.admit(tmp_path / "new", *SOON) as new:
             await_links(old, new)
-            left = run("cluster", "leave", "--remove", "--yes", *old.asking)
+            left = run("cluster", "leave", "--remove", "--yes", *old.client_flags)
             assert b"other nodes have everything" in left.stdout
             old.kill()
             new.told("POST", "/system/gc")
             check_history(new, run)
-            run("snapshots", "restore", "monday", "--path", "docs/saved", *new.asking)
+            run("snapshots", "restore", "monday", "--path", "docs/saved", *new.client_flags)
             assert new.read("/docs/saved") == b"in a snapshot"
 
 
@@ -64,14 +64,14 @@ def test_cluster_leave_fails_while_the_other_node_has_no_space_for_the_history(
             (disk / "slack").write_bytes(bytes(2_500_000))
             fill(disk / "other")
             empty(disk / "slack")
-            leave = ("cluster", "leave", "--remove", "--yes", *old.asking)
+            leave = ("cluster", "leave", "--remove", "--yes", *old.client_flags)
             failed = run(*leave, code=1)
             assert b"everything" not in failed.stdout
             assert b"not enough space on the disk" in b" ".join(failed.stdout.split())
             assert not old.get("/sync/leaving")["removed"]
             if gives_up:
                 advice = failed.stderr.decode().split()[-3:]
-                run(*advice, "--yes", *new.asking)
+                run(*advice, "--yes", *new.client_flags)
                 assert new.members()[old.node_id]["removed_at"]
                 return
             empty(disk / "other")
@@ -91,7 +91,7 @@ def test_a_full_node_refuses_a_flood_until_an_administrator_frees_space(
         assert replies[-1].status_code == 507
         assert "last good versions" in replies[-1].json()["error"]
         wait_until(lambda: node.ask("POST", "/system/gc").is_success)
-        assert b"last good version of" in b" ".join(run("status", *node.asking).stdout.split())
+        assert b"last good version of" in b" ".join(run("status", *node.client_flags).stdout.split())
 
         node.stop()
         run("gc", "-D", str(node.data), "--deleted")
@@ -120,11 +120,11 @@ def test_node_filled_by_backups_still_allows_restore_delete_and_the_advised_poli
         assert "--keep-versions 0" in node.get("/sync/status")["old_versions"]
 
         (kept,) = node.get(f"/versions/history{paths[0]}")["kept"]
-        run("restore", paths[0], "--version", kept["version"], *node.asking)
+        run("restore", paths[0], "--version", kept["version"], *node.client_flags)
         assert node.read(paths[0]) == first
         node.delete(paths[1])
 
-        run("policies", "set", "/backups", "--keep-versions", "0", *node.asking)
+        run("policies", "set", "/backups", "--keep-versions", "0", *node.client_flags)
 
 
 def test_every_acknowledged_version_is_kept_on_every_route_and_node(tmp_path: Path) -> None:

@@ -192,7 +192,7 @@ def test_removing_the_last_writer_warns_and_local_changes_are_not_stranded(
         a.told("PUT", "/sync/policies", json=policy)
         writer.put("/photos/a")
         wait_until(lambda: "/photos/a" in c.paths())
-        here = a.asking
+        here = a.client_flags
         name = str(writer.node_id)
         asked = run("cluster", "remove", name, *here, code=2).stderr.decode()
         assert "last node that may change /photos/**" in asked
@@ -326,7 +326,7 @@ def test_leaving_node_hands_over_its_only_copies_before_it_may_be_switched_off(
         assert (refused.status_code, refused.json()["code"]) == (403, "READ_ONLY")
         leaver.kill()
         leaver.start()
-        done = told(run("cluster", "leave", "--remove", "--yes", "--json", *leaver.asking))
+        done = told(run("cluster", "leave", "--remove", "--yes", "--json", *leaver.client_flags))
         assert (done["done"], done["files"], done["removed"]) == (True, 0, True)
         for path, body in FILES.items():
             assert leaver.ask("GET", path).content == body, "nothing is dropped there"
@@ -342,7 +342,7 @@ def test_leave_is_cancelled_by_stay_and_refused_without_enough_other_nodes(
     tmp_path: Path, run: Run
 ) -> None:
     with mesh(tmp_path, size=2) as (first, second):
-        here = second.asking
+        here = second.client_flags
         assert b"may be switched off" in run("cluster", "leave", *here).stdout
         run("cluster", "leave", "--stay", "--remove", *here, code=2)
         assert second.get(_LEAVING)["done"]
@@ -367,7 +367,7 @@ def test_star_topology_reconnects_when_its_hub_leaves(tmp_path: Path, run: Run) 
         await_links(hub, a, b)
         a.put("/before")
         settle(a, b)
-        run("cluster", "leave", "--remove", "--yes", *hub.asking)
+        run("cluster", "leave", "--remove", "--yes", *hub.client_flags)
         hub.stop()
         a.put("/a")
         b.put("/b")

@@ -91,13 +91,13 @@ def test_status_explains_files_that_a_new_node_lacks_because_their_writer_is_gon
         say(nas, "/photos", writers=[nas.node_id])
         wait_until(lambda: old.read("/photos/one") and knows(old, "/photos/**"))
         nas.stop()
-        here = old.asking
+        here = old.client_flags
         run("cluster", "remove", "nas", "--yes", *here)
         with old.admit(tmp_path / "new", "--name", "new") as new:
             old.put("/notes")
             wait_until(lambda: new.read("/notes"))
             assert not new.read("/photos/one")
-            there = new.asking
+            there = new.client_flags
             text = run("cluster", "status", *there).stdout.decode()
             assert "in sync" not in text
             assert "/photos/**: nodes that joined later lack files that were last on nas" in text

@@ -296,4 +296,4 @@ def test_single_node_lists_the_files_that_were_in_its_missing_packs(tmp_path: Pa
         wait_until(lambda: "delete them" in client.get("/sync/status").json()["lost_packs"])
         assert "lost.txt" not in client.get("/system/ready").text
         for words in (["status"], ["cluster", "status"]):
-            assert "/lost.txt" in aeorsync(*words, *node.asking).stdout
+            assert "/lost.txt" in aeorsync(*words, *node.client_flags).stdout

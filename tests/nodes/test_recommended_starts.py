@@ -94,7 +94,7 @@ def test_the_overview_of_a_single_node_shows_how_to_add_a_second_one(
 ) -> None:
     with NodeProcess(tmp_path / "single") as node:
         node.put("/plan")
-        overview = run("cluster", "status", *node.asking)
+        overview = run("cluster", "status", *node.client_flags)
         run(*advice(overview, "login", URL=node.url), give=f"{node.key}\n".encode())
         second = start(advice(overview, "start", URL=node.url))
         wait_until(lambda: has_file(second.url, node.key, "/plan"))
@@ -104,7 +104,7 @@ def test_node_invitation_misused_for_login_still_joins_by_the_recommended_comman
     run: Run, start: Start, node: NodeProcess
 ) -> None:
     node.put("/plan")
-    code = told(run("invite", "--node", "--json", *node.asking))["code"]
+    code = told(run("invite", "--node", "--json", *node.client_flags))["code"]
     refused = run("login", node.url, "--key", code, code=Exit.FAILED)
     second = start(advice(refused, "start", ADDRESS=node.url, CODE=code))
     wait_until(lambda: has_file(second.url, node.key, "/plan"))
@@ -164,8 +164,8 @@ def test_node_given_a_folder_invitation_joins_by_the_recommended_commands(
     run: Run, start: Start, node: NodeProcess, tmp_path: Path
 ) -> None:
     node.put("/shared/plan")
-    code = told(run("invite", "/shared", "--json", *node.asking))["code"]
+    code = told(run("invite", "/shared", "--json", *node.client_flags))["code"]
     refused = refused_start(Exit.JOIN_REFUSED, tmp_path / "b", *node.join_flags[:3], code)
-    invited = told(run(*command_in(refused, "invite"), "--json", *node.asking))
+    invited = told(run(*command_in(refused, "invite"), "--json", *node.client_flags))
     second = start(command_in(invited["command"], "start"))
     wait_until(lambda: has_file(second.url, node.key, "/shared/plan"))

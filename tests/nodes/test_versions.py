@@ -120,7 +120,7 @@ def test_write_to_a_fork_that_is_promoted_on_another_node_is_not_lost(
 
 def said(node: NodeProcess, *words: str) -> str:
     """Return the output of a command on a terminal with 80 columns."""
-    return aeorsync(*words, *node.asking, COLUMNS="80", NO_COLOR="1").stdout
+    return aeorsync(*words, *node.client_flags, COLUMNS="80", NO_COLOR="1").stdout
 
 
 def test_discarded_conflict_version_is_restored_on_a_node_that_was_offline(tmp_path: Path) -> None:

@@ -130,7 +130,7 @@ class NodeProcess:
         return "--join", self.url, "--join-token", self.key or ""
 
     @property
-    def asking(self) -> tuple[str, ...]:
+    def client_flags(self) -> tuple[str, ...]:
         """The flags with which a command connects to this node."""
         return "--url", self.url, "--key", self.key or ""
 
