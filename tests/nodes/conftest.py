@@ -54,7 +54,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
 def hidden_pair(folder: Path) -> Iterator[Pair]:
     """Start two nodes, the second as if behind a firewall: only it can reach the first."""
     nowhere = ("--advertise-url", f"http://127.0.0.1:{free_port()}")
-    with NodeProcess(folder / "a") as a, a.admit(folder / "b", *nowhere) as b:
+    with NodeProcess(folder / "a") as a, a.start_peer(folder / "b", *nowhere) as b:
         await_links(b)
         yield a, b
 

@@ -41,7 +41,7 @@ def test_cluster_leave_hands_over_trash_history_and_snapshots(
         run("snapshots", "create", "monday", *old.client_flags)
         old.put("/docs/saved", b"later")
         write_history(old)
-        with old.admit(tmp_path / "new", *SOON) as new:
+        with old.start_peer(tmp_path / "new", *SOON) as new:
             await_links(old, new)
             left = run("cluster", "leave", "--remove", "--yes", *old.client_flags)
             assert b"other nodes have everything" in left.stdout
@@ -58,7 +58,7 @@ def test_cluster_leave_fails_while_the_other_node_has_no_space_for_the_history(
 ) -> None:
     with tmpfs(tmp_path / "disk", "48m") as disk, NodeProcess(tmp_path / "old", *SOON) as old:
         write_history(old)
-        with old.admit(disk / "new", *SOON) as new:
+        with old.start_peer(disk / "new", *SOON) as new:
             await_links(old, new)
             settle(old, new)
             (disk / "slack").write_bytes(bytes(2_500_000))

@@ -76,7 +76,7 @@ def test_empty_node_joins_without_confirmation(tmp_path: Path, other: NodeProces
 
 
 def test_member_may_join_any_node_of_its_own_cluster_without_confirmation(tmp_path: Path) -> None:
-    with pair(tmp_path, *SOON) as (a, b), a.admit(tmp_path / "c", *SOON) as c:
+    with pair(tmp_path, *SOON) as (a, b), a.start_peer(tmp_path / "c", *SOON) as c:
         a.put("/x")
         wait_until(lambda: b.paths() == c.paths() == {"/x"})
         c.restart(*SOON, *b.join_flags)
@@ -272,12 +272,12 @@ def test_all_nodes_know_all_names_including_those_of_offline_nodes(tmp_path: Pat
         return peer["name"], peer["label"]
 
     with NodeProcess(tmp_path / "a", *SOON, "--name", "alpha") as a:
-        with a.admit(tmp_path / "b", *SOON, "--name", "beta") as b:
+        with a.start_peer(tmp_path / "b", *SOON, "--name", "beta") as b:
             a.change(b, label="mum's")
             wait_until(lambda: names(a) == names(b) == {a.node_id: "alpha", b.node_id: "beta"})
             assert (link(a), link(b)) == (("beta", "mum's"), ("alpha", None))
         assert names(a)[b.node_id] == "beta"
-        with a.admit(tmp_path / "c", *SOON, AEORSYNC_NAME="gamma") as c:
+        with a.start_peer(tmp_path / "c", *SOON, AEORSYNC_NAME="gamma") as c:
             wait_until(lambda: names(c).get(b.node_id) == "beta")
         with NodeProcess(tmp_path / "b", *SOON, "--name", "bravo"):
             wait_until(lambda: names(a)[b.node_id] == "bravo")

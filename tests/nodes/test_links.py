@@ -98,8 +98,8 @@ def test_a_change_goes_through_a_chain_and_no_chunk_comes_back(tmp_path: Path) -
         wire = stack.enter_context(Relay(port))
         a = stack.enter_context(NodeProcess(tmp_path / "a", *CHAIN))
         flags = (*CHAIN, "--advertise-url", wire.url)
-        b = stack.enter_context(a.admit(tmp_path / "b", *flags, port=port))
-        c = stack.enter_context(b.admit(tmp_path / "c", *CHAIN))
+        b = stack.enter_context(a.start_peer(tmp_path / "b", *flags, port=port))
+        c = stack.enter_context(b.start_peer(tmp_path / "c", *CHAIN))
         everybody = (a, b, c)
         await_links(*everybody)
         assert [len(node.peers()) for node in everybody] == [1, 2, 1]
@@ -139,7 +139,7 @@ def test_edge_node_connected_with_a_filter_never_receives_excluded_files(
     # The edge node has not started yet, so its node id is unknown.
     terms = {"address": f"http://127.0.0.1:{port}", "label": "CDN Edge", "sync_paths": PUBLIC}
     origin.told("POST", "/sync/peers", json=terms)
-    with origin.admit(tmp_path / "edge", port=port) as edge:
+    with origin.start_peer(tmp_path / "edge", port=port) as edge:
         await_links(origin, edge)
         wait_until(lambda: edge.read("/public/a"))
         origin.put("/private/b")
@@ -157,7 +157,7 @@ def test_edge_node_connected_with_a_filter_never_receives_excluded_files(
 def test_filter_can_be_set_widened_and_narrowed_on_a_connected_edge_node(
     origin: NodeProcess, tmp_path: Path
 ) -> None:
-    with origin.admit(tmp_path / "edge") as edge:
+    with origin.start_peer(tmp_path / "edge") as edge:
         await_links(origin, edge)
         wait_until(lambda: edge.read("/private/a"))
         origin.change(edge, sync_paths=PUBLIC)
@@ -182,7 +182,7 @@ def test_filter_can_be_set_widened_and_narrowed_on_a_connected_edge_node(
 def test_folder_switching_between_origin_and_edge_keeps_filtered_files_and_edits(
     origin: NodeProcess, tmp_path: Path
 ) -> None:
-    with origin.admit(tmp_path / "edge") as edge:
+    with origin.start_peer(tmp_path / "edge") as edge:
         await_links(origin, edge)
         origin.change(edge, sync_paths=PUBLIC)
         origin.put("/private/b")
@@ -206,7 +206,7 @@ def test_folder_switching_between_origin_and_edge_keeps_filtered_files_and_edits
 def test_peer_connection_inherits_node_settings_until_they_are_overridden(tmp_path: Path) -> None:
     config = tmp_path / "aeorsync.toml"
     config.write_text('[cluster]\ncompression = "gzip"\nbandwidth_limit = 300\n')
-    with NodeProcess(tmp_path / "a") as a, a.admit(tmp_path / "b", "--config", str(config)) as b:
+    with NodeProcess(tmp_path / "a") as a, a.start_peer(tmp_path / "b", "--config", str(config)) as b:
 
         def shown_terms() -> tuple[str, int, list[str]]:
             link = b.link(a)

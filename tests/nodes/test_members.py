@@ -160,7 +160,7 @@ def test_joining_a_node_that_left_does_not_count_its_former_cluster_members(
         b.stop()
         leave(b.data)
         b.restart(*SOON)
-        with b.admit(tmp_path / "new", *SOON) as new:
+        with b.start_peer(tmp_path / "new", *SOON) as new:
             wait_until(lambda: root_of(b) == root_of(new))
             assert new.members().keys() == {b.node_id, new.node_id}
             for node in (b, new):
@@ -176,7 +176,7 @@ def test_copy_of_a_data_folder_becomes_a_separate_node_beside_the_original(
         wait_until(lambda: a.paths() == b.paths() != set())
         copy = backup(b)
         leave(copy)
-        with a.admit(copy, *SOON, "--merge") as clone:
+        with a.start_peer(copy, *SOON, "--merge") as clone:
             b.put("/original")
             assert clone.node_id != b.node_id
             clone.put("/from-the-clone")
@@ -363,7 +363,7 @@ def test_leave_is_cancelled_by_stay_and_refused_without_enough_other_nodes(
 
 def test_star_topology_reconnects_when_its_hub_leaves(tmp_path: Path, run: Run) -> None:
     flags = ("--topology", "explicit", *SOON)
-    with pair(tmp_path, *flags) as (hub, a), hub.admit(tmp_path / "c", *flags) as b:
+    with pair(tmp_path, *flags) as (hub, a), hub.start_peer(tmp_path / "c", *flags) as b:
         await_links(hub, a, b)
         a.put("/before")
         settle(a, b)

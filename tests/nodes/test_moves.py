@@ -33,15 +33,15 @@ def test_nodes_that_joined_in_a_chain_keep_syncing_when_the_first_is_killed(
 ) -> None:
     with ExitStack() as stack:
         a = stack.enter_context(NodeProcess(tmp_path / "a", *SOON))
-        b = stack.enter_context(a.admit(tmp_path / "b", *SOON))
-        c = stack.enter_context(b.admit(tmp_path / "c", *SOON))
+        b = stack.enter_context(a.start_peer(tmp_path / "b", *SOON))
+        c = stack.enter_context(b.start_peer(tmp_path / "c", *SOON))
         wait_until(lambda: is_linked(a, b, c))
         a.kill()
         b.put("/after", b"1")
         wait_until(lambda: c.read("/after") == b"1")
         # A node that joins later learns of the dead node too, and of those it did not join
         # directly.
-        d = stack.enter_context(c.admit(tmp_path / "d", *SOON))
+        d = stack.enter_context(c.start_peer(tmp_path / "d", *SOON))
         wait_until(lambda: is_active(d) and d.node_id in {one["node_id"] for one in b.peers()})
         a.start()
         wait_until(lambda: is_linked(a, b, c, d))
@@ -87,9 +87,9 @@ def test_srv_record_does_not_bypass_a_filter(tmp_path: Path) -> None:
         hub = stack.enter_context(NodeProcess(tmp_path / "hub", *SOON))
         port = free_port()
         hub.post("/sync/peers", address=f"http://127.0.0.1:{port}", sync_paths=["/public/**"])
-        edge = stack.enter_context(hub.admit(tmp_path / "edge", *SOON, port=port))
+        edge = stack.enter_context(hub.start_peer(tmp_path / "edge", *SOON, port=port))
         flags = ("--peers-srv", server.service, "--peers-srv-interval", "1")
-        b = stack.enter_context(hub.admit(tmp_path / "b", *SOON, *flags))
+        b = stack.enter_context(hub.start_peer(tmp_path / "b", *SOON, *flags))
         wait_until(lambda: b.members().get(edge.node_id, {}).get("name"))
         server.records = [f"0 0 {edge.port} 127.0.0.1."]
         wait_until(lambda: srv(b)["addresses"] and not srv(b)["silent"])
@@ -122,7 +122,7 @@ Nodes = list[NodeProcess]
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
     folder = tmp_path_factory.mktemp("moves")
-    with pair(folder) as (a, b), a.admit(folder / "c") as c:
+    with pair(folder) as (a, b), a.start_peer(folder / "c") as c:
         b.post("/sync/peers", address=c.url)
         c.post("/sync/peers", address=b.url)
         wait_until(lambda: is_linked(a, b, c))

@@ -85,7 +85,7 @@ def test_status_explains_files_that_a_new_node_lacks_because_their_writer_is_gon
 ) -> None:
     with (
         NodeProcess(tmp_path / "nas", "--name", "nas") as nas,
-        nas.admit(tmp_path / "old", "--name", "old") as old,
+        nas.start_peer(tmp_path / "old", "--name", "old") as old,
     ):
         nas.put("/photos/one")
         say(nas, "/photos", writers=[nas.node_id])
@@ -93,7 +93,7 @@ def test_status_explains_files_that_a_new_node_lacks_because_their_writer_is_gon
         nas.stop()
         here = old.client_flags
         run("cluster", "remove", "nas", "--yes", *here)
-        with old.admit(tmp_path / "new", "--name", "new") as new:
+        with old.start_peer(tmp_path / "new", "--name", "new") as new:
             old.put("/notes")
             wait_until(lambda: new.read("/notes"))
             assert not new.read("/photos/one")
@@ -133,7 +133,7 @@ def test_policies_are_set_listed_and_removed_by_commands(run: Run, node: NodePro
 
 def test_role_given_at_startup_cannot_be_overridden_and_is_known_to_peers(tmp_path: Path) -> None:
     closed = ("--reject-local-writes", "on")
-    with NodeProcess(tmp_path / "a") as a, a.admit(tmp_path / "b", *closed) as b:
+    with NodeProcess(tmp_path / "a") as a, a.start_peer(tmp_path / "b", *closed) as b:
         wait_until(lambda: a.members().get(b.node_id, {}).get("reject_local_writes"))
         assert not a.members()[a.node_id]["reject_local_writes"]
         url = f"/sync/members/{b.node_id}"

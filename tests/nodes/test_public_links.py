@@ -15,7 +15,7 @@ def curl(*words: str, data: bytes = b"") -> bytes:
 
 
 def test_public_link_works_on_every_node(tmp_path: Path, node: NodeProcess, run: Run) -> None:
-    with node.admit(tmp_path / "b") as other, node.client() as client:
+    with node.start_peer(tmp_path / "b") as other, node.client() as client:
         await_links(other)
         client.put("/files/docs/plan.txt", content=b"Monday").raise_for_status()
         client.post("/files/mkdir", json={"path": "/inbox"}).raise_for_status()
@@ -52,7 +52,7 @@ def test_download_counts_replicate_and_survive_a_restart(
 
     node.put("/a", b"1")
     url = node.ask("POST", "/auth/keys", json={"public_link": {"path": "/a"}}).json()["url"]
-    with node.admit(tmp_path / "b") as other:
+    with node.start_peer(tmp_path / "b") as other:
         url = url.replace(node.url, other.url)
         wait_until(lambda: curl("-H", "Accept: application/json", url).count(b'"size":1') == 1)
         assert curl(url, url, url) == b"111"

@@ -109,7 +109,7 @@ def test_new_node_need_not_wait_for_a_node_that_was_isolated_for_long(tmp_path: 
         time.sleep(3)
         a.start()
         a.post("/sync/absence", files="keep")  # the other node is gone permanently
-        with a.admit(tmp_path / "new", *SHORT) as new:
+        with a.start_peer(tmp_path / "new", *SHORT) as new:
             assert "alone for a long time" not in new.log
             wait_until(lambda: new.read("/kept"))
 

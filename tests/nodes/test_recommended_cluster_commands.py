@@ -172,7 +172,7 @@ def test_copy_of_a_running_node_becomes_a_separate_node_as_recommended(
     (tmp_path / "sitecustomize.py").write_text(patch)
     with (
         NodeProcess(tmp_path / "a", *SOON, PYTHONPATH=str(tmp_path)) as a,
-        a.admit(tmp_path / "b", *SOON) as b,
+        a.start_peer(tmp_path / "b", *SOON) as b,
     ):
         b.put("/before")
         settle(a, b)

@@ -219,7 +219,7 @@ def test_a_second_profile_with_the_key_is_removed_by_the_recommended_command(
 def test_removed_peer_is_added_again_on_the_node_that_had_it(
     run: Run, node: NodeProcess, there: tuple[str, str], tmp_path: Path
 ) -> None:
-    with node.admit(tmp_path / "peer") as peer:
+    with node.start_peer(tmp_path / "peer") as peer:
         await_links(node, peer)
         run(*advice(run("peers", "remove", str(node.peers()[0]["node_id"]), *there), "peers add"))
         assert [one["node_id"] for one in node.peers()] == [peer.get("/sync/status")["node_id"]]

@@ -19,7 +19,7 @@ __all__ = ["quick_stretch"]
 
 @pytest.fixture(scope="module")
 def peer(node: NodeProcess, tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
-    with node.admit(tmp_path_factory.mktemp("peer") / "data", "--name", "attic") as made:
+    with node.start_peer(tmp_path_factory.mktemp("peer") / "data", "--name", "attic") as made:
         await_links(node, made)
         yield made
 

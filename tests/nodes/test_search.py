@@ -46,7 +46,7 @@ def test_cluster_search_returns_only_files_that_the_caller_may_read(nodes: Pair)
 def test_node_with_search_disabled_is_reported_as_unanswered(tmp_path: Path) -> None:
     with (
         NodeProcess(tmp_path / "a", "--name", "a") as a,
-        a.admit(tmp_path / "b", "--name", "b", "--search", "off") as b,
+        a.start_peer(tmp_path / "b", "--name", "b", "--search", "off") as b,
     ):
         await_links(a, b)
         a.put("/a.txt", b"word")

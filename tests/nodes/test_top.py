@@ -22,7 +22,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
     folder = tmp_path_factory.mktemp("top")
     with (
         NodeProcess(folder / "a", *SOON, "--name", "[red]nas") as a,
-        a.admit(folder / "b", *SOON) as b,
+        a.start_peer(folder / "b", *SOON) as b,
     ):
         await_links(a, b)
         yield a, b

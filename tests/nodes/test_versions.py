@@ -146,7 +146,7 @@ def test_discarded_conflict_version_is_restored_on_a_node_that_was_offline(tmp_p
         assert a.get("/sync/conflicts")["items"] == b.get("/sync/conflicts")["items"] == []
 
         # A node that joined later never had the data, and fetches it from its peers.
-        with a.admit(tmp_path / "c") as c:
+        with a.start_peer(tmp_path / "c") as c:
             await_links(c)
             settle(a, c)
             replaced = c.get(f"/versions/history{path}")["kept"]

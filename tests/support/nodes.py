@@ -134,7 +134,7 @@ class NodeProcess:
         """The flags with which a command connects to this node."""
         return "--url", self.url, "--key", self.key or ""
 
-    def admit(self, data: Path, *flags: str, port: int = 0, **environment: str) -> "NodeProcess":
+    def start_peer(self, data: Path, *flags: str, port: int = 0, **environment: str) -> "NodeProcess":
         """Start a node that joins this node and uses the same root key."""
         other = NodeProcess(data, *self.join_flags, *flags, port=port, **environment)
         other.key = self.key
@@ -245,7 +245,7 @@ def pair(folder: Path, *flags: str, **environment: str) -> Iterator[Pair]:
     """Yield two nodes of one cluster with an active peer connection."""
     with (
         NodeProcess(folder / "a", *flags, **environment) as a,
-        a.admit(folder / "b", *flags, **environment) as b,
+        a.start_peer(folder / "b", *flags, **environment) as b,
     ):
         await_links(a, b)
         yield a, b
@@ -257,7 +257,7 @@ def mesh(folder: Path, *flags: str, size: int = 3) -> Iterator[list[NodeProcess]
     with ExitStack() as stack:
         nodes = [stack.enter_context(NodeProcess(folder / "0", *flags))]
         for name in range(1, size):
-            nodes.append(stack.enter_context(nodes[0].admit(folder / str(name), *flags)))
+            nodes.append(stack.enter_context(nodes[0].start_peer(folder / str(name), *flags)))
         await_links(*nodes)
         wait_until(lambda: all(_topologies(node) == ["mesh"] * size for node in nodes))
         yield nodes

@@ -40,7 +40,7 @@ def demo_cluster(folder: Path) -> Iterator[NodeProcess]:
     """Run two nodes on which Ada and Bob edited the same files, and yield the first node."""
     with (
         NodeProcess(folder / "home", "--name", "home") as home,
-        home.admit(folder / "office", "--name", "office") as office,
+        home.start_peer(folder / "office", "--name", "office") as office,
     ):
         await_links(home, office)
         ada, bob = create_key(home, "Ada"), create_key(home, "Bob")

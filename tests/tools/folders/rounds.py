@@ -133,7 +133,7 @@ class World:
         first = self._stack.enter_context(NodeProcess(self._work / "server-a"))
         servers = [first]
         for name in "bcd"[: self._size.servers - 1]:
-            server = self._stack.enter_context(first.admit(self._work / f"server-{name}"))
+            server = self._stack.enter_context(first.start_peer(self._work / f"server-{name}"))
             servers.append(server)
             await_links(server)
         return servers

@@ -77,7 +77,7 @@ class Site:
         first = stack.enter_context(NodeProcess(base / "node0"))
         self.nodes = [first]
         if "peer" in features:
-            self.nodes.append(stack.enter_context(first.admit(base / "node1")))
+            self.nodes.append(stack.enter_context(first.start_peer(base / "node1")))
             nodes.await_links(*self.nodes)
         self.is_cut = False
         self._trees: dict[tuple[int, str], Seen] = {}
@@ -96,7 +96,7 @@ class Site:
 
     def add_node(self) -> list[NodeProcess]:
         """Let a new node join; return all nodes, with the new one last."""
-        new = self.enter(self.nodes[0].admit(self.base / "new-node"))
+        new = self.enter(self.nodes[0].start_peer(self.base / "new-node"))
         self.nodes.append(new)
         self._observers.append(self.http(new, self.nodes[0].key))
         self._libraries.append(self._library(new))
