@@ -29,7 +29,7 @@ from starlette.routing import Route
 
 from tests.support.nodes import NO_TLS
 
-CUT = 262_144
+CHUNK_SIZE = 262_144
 MAX_HASHES = 10_000
 MAX_BODY = 1 << 20
 MAX_PROJECTED = 512 << 20
@@ -156,8 +156,8 @@ class AeorDB:
 
     def _store_chunks(self, data: bytes) -> list[str]:
         names = []
-        for at in range(0, len(data), CUT):
-            piece = data[at : at + CUT]
+        for at in range(0, len(data), CHUNK_SIZE):
+            piece = data[at : at + CHUNK_SIZE]
             names.append(chunk_hash(piece))
             self.chunks.setdefault(names[-1], piece)
         return names
