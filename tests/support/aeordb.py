@@ -45,7 +45,7 @@ def chunk_hash(data: bytes) -> str:
     return blake3(b"chunk:" + data).hexdigest()
 
 
-def absolute(target: str) -> str:
+def absolute_target(target: str) -> str:
     names: list[str] = []
     for name in target.strip().split("/"):
         if name == "..":
@@ -104,7 +104,7 @@ class AeorDB:
 
     def link(self, path: str, target: str) -> None:
         with self.lock:
-            self.tree[path] = ("link", absolute(target))
+            self.tree[path] = ("link", absolute_target(target))
             self._commit()
 
     def delete(self, path: str) -> None:
