@@ -335,7 +335,7 @@ class AeorDB:
         self.requests.append(("diff", payload))
         is_peer = claims["sub"] == ROOT_USER and claims.get("scope") == "sync"
         response = self.diff(payload.get("since_root_hash"), is_peer=is_peer)
-        return JSONResponse(_only(response, payload.get("paths")))
+        return JSONResponse(_filter_by_paths(response, payload.get("paths")))
 
     async def _serve_chunks(self, request: Request) -> Response:
         body = await request.body()
@@ -428,7 +428,7 @@ class AeorDB:
 _HOW = ("added", "modified", "deleted")
 
 
-def _only(response: dict[str, Any], paths: list[str] | None) -> dict[str, Any]:
+def _filter_by_paths(response: dict[str, Any], paths: list[str] | None) -> dict[str, Any]:
     """Filter a diff response by paths. Only globs without wildcards are supported."""
     if paths is None:
         return response
