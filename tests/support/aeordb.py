@@ -214,7 +214,7 @@ class AeorDB:
         with httpx.Client(timeout=None, trust_env=False, verify=NO_TLS, headers=headers) as client:  # noqa: S113
             response = client.post(f"{peer.address}/sync/diff", json=body).raise_for_status().json()
             changes = response.get("changes", {})
-            names = (f"{kind}_{how}" for kind in ("files", "symlinks") for how in _HOW)
+            names = (f"{kind}_{how}" for kind in ("files", "symlinks") for how in _CHANGE_TYPES)
             reported = {name: changes.get(name) or [] for name in names}
             count = sum(map(len, reported.values()))
             if count and response.get("chunk_hashes_needed"):
@@ -262,7 +262,7 @@ class AeorDB:
             old: Tree = self.roots.get(since or "", {})
             new = self.tree
             changes: dict[str, list[dict[str, Any]]] = {
-                f"{kind}_{how}": [] for kind in ("files", "symlinks") for how in _HOW
+                f"{kind}_{how}": [] for kind in ("files", "symlinks") for how in _CHANGE_TYPES
             }
             for path in sorted(old.keys() | new.keys()):
                 self._compare(changes, path, old.get(path), new.get(path))
@@ -425,7 +425,7 @@ class AeorDB:
         )
 
 
-_HOW = ("added", "modified", "deleted")
+_CHANGE_TYPES = ("added", "modified", "deleted")
 
 
 def _filter_by_paths(response: dict[str, Any], paths: list[str] | None) -> dict[str, Any]:
