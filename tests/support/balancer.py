@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Self
 
-_HOPS = {"connection", "transfer-encoding", "keep-alive", "content-length", "date", "server"}
+_HOP_HEADERS = {"connection", "transfer-encoding", "keep-alive", "content-length", "date", "server"}
 
 
 class Balancer:
@@ -61,7 +61,7 @@ class Balancer:
         with self._lock:
             port = next(self._ports)
             self.requests.append((request.command, request.path, port))
-        fields = {k: v for k, v in request.headers.items() if k.lower() not in _HOPS}
+        fields = {k: v for k, v in request.headers.items() if k.lower() not in _HOP_HEADERS}
         try:
             connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
             connection.request(request.command, request.path, body, fields)
@@ -78,7 +78,7 @@ class Balancer:
             return
         request.send_response(response.status)
         for name, value in response.getheaders():
-            if name.lower() not in _HOPS:
+            if name.lower() not in _HOP_HEADERS:
                 request.send_header(name, value)
         size = response.getheader("Content-Length") if request.command == "HEAD" else len(response_body)
         request.send_header("Content-Length", str(size))
