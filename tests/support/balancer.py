@@ -57,7 +57,7 @@ class Balancer:
         self._server.server_close()
 
     def _forward(self, request: BaseHTTPRequestHandler) -> None:
-        body = _body(request)
+        body = _read_body(request)
         with self._lock:
             port = next(self._ports)
             self.requests.append((request.command, request.path, port))
@@ -87,7 +87,7 @@ class Balancer:
             request.wfile.write(response_body)
 
 
-def _body(request: BaseHTTPRequestHandler) -> bytes:
+def _read_body(request: BaseHTTPRequestHandler) -> bytes:
     if request.headers.get("Transfer-Encoding", "").lower() != "chunked":
         return request.rfile.read(int(request.headers.get("Content-Length", 0)))
     pieces = []
