@@ -15,7 +15,7 @@ from playwright.sync_api import Browser, Page, Request, ViewportSize, expect, sy
 
 from tests.support.nodes import NodeProcess
 
-SHOTS: Final = "CONSOLE_SHOTS"
+SCREENSHOTS_VARIABLE: Final = "CONSOLE_SHOTS"
 """The environment variable with the folder for screenshots. If it is unset, none are saved."""
 
 DESK: Final[ViewportSize] = {"width": 1440, "height": 900}
@@ -239,9 +239,9 @@ def look(page: Page, name: str) -> None:
         page.set_viewport_size(size)
         wide = page.evaluate("document.documentElement.scrollWidth")
         assert wide <= size["width"], f"{name} is {wide} wide at {size['width']}"
-        for scheme in _RULES if SHOTS in os.environ else ():
+        for scheme in _RULES if SCREENSHOTS_VARIABLE in os.environ else ():
             page.emulate_media(color_scheme=scheme)
-            path = Path(os.environ[SHOTS]) / f"{name}-{place}-{scheme}.png"
+            path = Path(os.environ[SCREENSHOTS_VARIABLE]) / f"{name}-{place}-{scheme}.png"
             page.screenshot(path=path, full_page=place == "phone", animations="disabled")
     page.set_viewport_size(before)
 
