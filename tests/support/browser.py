@@ -18,7 +18,7 @@ from tests.support.nodes import NodeProcess
 SCREENSHOTS_VARIABLE: Final = "CONSOLE_SHOTS"
 """The environment variable with the folder for screenshots. If it is unset, none are saved."""
 
-DESK: Final[ViewportSize] = {"width": 1440, "height": 900}
+DESKTOP: Final[ViewportSize] = {"width": 1440, "height": 900}
 PHONE: Final[ViewportSize] = {"width": 360, "height": 780}
 
 PATIENCE_MS: Final = 30_000
@@ -136,7 +136,7 @@ class Window:
     def __init__(self, browser: Browser, node: NodeProcess, locale: str = "en-GB") -> None:
         self.node = node
         self.context = browser.new_context(
-            viewport=DESK, locale=locale, timezone_id="UTC", reduced_motion="reduce"
+            viewport=DESKTOP, locale=locale, timezone_id="UTC", reduced_motion="reduce"
         )
         self.context.set_default_timeout(PATIENCE_MS)
         self.context.add_init_script(_COUNT_REQUESTS)
@@ -170,8 +170,8 @@ class Window:
         for other in self.context.pages[1:]:
             other.close()
         self.page.unroute_all(behavior="ignoreErrors")
-        if self.page.viewport_size != DESK:
-            self.page.set_viewport_size(DESK)
+        if self.page.viewport_size != DESKTOP:
+            self.page.set_viewport_size(DESKTOP)
 
     def _clear_storage(self) -> None:
         # A page of the same origin reaches the storage, and keeps the process of the browser.
@@ -234,8 +234,8 @@ def altered(page: Page, script: str) -> Iterator[None]:
 
 def look(page: Page, name: str) -> None:
     """Check that a page fits desktop and phone widths, and save screenshots if enabled."""
-    before = page.viewport_size or DESK
-    for place, size in {"desk": DESK, "phone": PHONE}.items():
+    before = page.viewport_size or DESKTOP
+    for place, size in {"desk": DESKTOP, "phone": PHONE}.items():
         page.set_viewport_size(size)
         wide = page.evaluate("document.documentElement.scrollWidth")
         assert wide <= size["width"], f"{name} is {wide} wide at {size['width']}"
