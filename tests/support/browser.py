@@ -21,7 +21,7 @@ SCREENSHOTS_VARIABLE: Final = "CONSOLE_SHOTS"
 DESKTOP: Final[ViewportSize] = {"width": 1440, "height": 900}
 PHONE: Final[ViewportSize] = {"width": 360, "height": 780}
 
-PATIENCE_MS: Final = 30_000
+TIMEOUT_MS: Final = 30_000
 """The timeout is long because other tests run concurrently."""
 
 _RULES: Final[dict[Any, dict[str, object]]] = {
@@ -73,7 +73,7 @@ def running() -> Iterator[Browser]:
     if program is None:
         text = "no Chromium on PATH: ./scripts/install --test could not get it by apt"
         (pytest.fail if "CI" in os.environ else pytest.skip)(text)
-    expect.set_options(timeout=PATIENCE_MS)
+    expect.set_options(timeout=TIMEOUT_MS)
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=program)
         try:
@@ -138,7 +138,7 @@ class Window:
         self.context = browser.new_context(
             viewport=DESKTOP, locale=locale, timezone_id="UTC", reduced_motion="reduce"
         )
-        self.context.set_default_timeout(PATIENCE_MS)
+        self.context.set_default_timeout(TIMEOUT_MS)
         self.context.add_init_script(_COUNT_REQUESTS)
         self.page = self.context.new_page()
         self.troubles = Troubles()
