@@ -30,7 +30,7 @@ _RULES: Final[dict[Any, dict[str, object]]] = {
 }
 """The axe-core options for each theme. The dark theme differs only in its colors."""
 
-_BARRIERS: Final = """async (rules) => {
+_FIND_VIOLATIONS: Final = """async (rules) => {
     const options = { ...rules, resultTypes: ["violations"], preload: { assets: ["media"] } };
     return (await axe.run(options)).violations.flatMap(({ id, help, nodes }) =>
         nodes.map(({ html, any }) => [id, help, html.slice(0, 200), any[0]?.message].join(": ")));
@@ -254,5 +254,5 @@ def audit(page: Page, name: str) -> None:
     found = {}
     for scheme, rules in _RULES.items():
         page.emulate_media(color_scheme=scheme)
-        found[scheme] = page.evaluate(_BARRIERS, rules)
+        found[scheme] = page.evaluate(_FIND_VIOLATIONS, rules)
     assert found == {"dark": [], "light": []}, found
