@@ -42,7 +42,7 @@ _COUNT_REQUESTS: Final = """{
     window.fetch = (...given) => (unanswered++, ask(...given).finally(() => unanswered--));
 }"""
 
-_TIDY: Final = """async () => {
+_RESET_PAGE: Final = """async () => {
     const all = (selector) => [...document.querySelectorAll(selector)];
     const rest = () => new Promise((go) => setTimeout(go, 40));
     for (const dialog of all("dialog")) dialog.close();
@@ -155,7 +155,7 @@ class Window:
             expect(self.page.get_by_role("heading", level=1)).to_be_visible()
         yield self.page
         self._restore()
-        if not self.page.evaluate(_TIDY):
+        if not self.page.evaluate(_RESET_PAGE):
             self._clear_storage()
         self._assert_no_errors()
 
