@@ -14,7 +14,7 @@ import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
 from tests.support import browser as browsers
-from tests.support.browser import Troubles, Window
+from tests.support.browser import PageErrors, Window
 from tests.support.nodes import NodeProcess
 
 FILES = {
@@ -72,7 +72,7 @@ def signed_out(other_window: Window) -> Iterator[Page]:
 
 
 @pytest.fixture
-def browser_errors(request: pytest.FixtureRequest) -> Troubles:
+def browser_errors(request: pytest.FixtureRequest) -> PageErrors:
     """The collector with which a test declares the browser errors that it expects."""
     name = "other_window" if "signed_out" in request.fixturenames else "window"
     return request.getfixturevalue(name).troubles

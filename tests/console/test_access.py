@@ -13,7 +13,7 @@ from tests.console.conftest import (
     press,
 )
 from tests.support.browser import (
-    Troubles,
+    PageErrors,
     altered,
     audit,
     go,
@@ -181,7 +181,7 @@ def test_device_is_added_with_an_invitation_code(
 
 
 def test_invitation_code_is_accepted_in_the_sign_in_key_field(
-    signed_out: Page, node: NodeProcess, client: httpx.Client, browser_errors: Troubles
+    signed_out: Page, node: NodeProcess, client: httpx.Client, browser_errors: PageErrors
 ) -> None:
     browser_errors.expect("40[01]")
     code = client.post("/invitations", json={"path": "/notes"}).json()["code"]

@@ -24,7 +24,7 @@ from tests.console.conftest import (
     read,
 )
 from tests.support.browser import (
-    Troubles,
+    PageErrors,
     Window,
     audit,
     go,
@@ -328,7 +328,7 @@ def test_folder_policy_is_validated_created_and_removed(
     node: NodeProcess,
     second: NodeProcess,
     client: httpx.Client,
-    browser_errors: Troubles,
+    browser_errors: PageErrors,
 ) -> None:
     browser_errors.expect("400")
     go(page, "cluster")

@@ -18,7 +18,7 @@ from tests.console.conftest import (
     put,
     read,
 )
-from tests.support.browser import PHONE, Troubles, audit, go, look
+from tests.support.browser import PHONE, PageErrors, audit, go, look
 from tests.support.nodes import NodeProcess
 
 pytestmark = pytest.mark.usefixtures("no_conflicts")
@@ -263,7 +263,7 @@ def test_version_heading_is_wide_enough_in_a_medium_window(
 
 
 def test_bulk_resolve_skips_a_conflict_that_gained_an_unseen_version(
-    page: Page, client: httpx.Client, folder: str, browser_errors: Troubles
+    page: Page, client: httpx.Client, folder: str, browser_errors: PageErrors
 ) -> None:
     browser_errors.expect("412")
     for name in ("a.txt", "b.txt"):

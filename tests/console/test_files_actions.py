@@ -18,7 +18,7 @@ from tests.console.conftest import (
     put,
 )
 from tests.support.browser import (
-    Troubles,
+    PageErrors,
     audit,
     go,
     look,
@@ -47,7 +47,7 @@ def test_renamed_file_keeps_the_focus(folder_page: Page) -> None:
 
 
 def test_rename_rejects_an_existing_name_and_can_be_undone(
-    folder_page: Page, client: httpx.Client, folder: str, browser_errors: Troubles
+    folder_page: Page, client: httpx.Client, folder: str, browser_errors: PageErrors
 ) -> None:
     browser_errors.expect("409")
     choose_row_action(folder_page, "a.txt", "Rename")
@@ -238,7 +238,7 @@ def test_holding_the_delete_key_deletes_only_one_file(
 
 
 def test_rename_error_is_shown_even_after_its_dialog_was_closed(
-    folder_page: Page, browser_errors: Troubles
+    folder_page: Page, browser_errors: PageErrors
 ) -> None:
     browser_errors.expect("409")
     held: list[Route] = []

@@ -8,7 +8,7 @@ from blake3 import blake3
 from playwright.sync_api import Page, Route, expect
 
 from tests.console.conftest import choose_row_action, delete, expect_text, file_sizes, press, put
-from tests.support.browser import Troubles, audit, go, look, requests
+from tests.support.browser import PageErrors, audit, go, look, requests
 from tests.support.nodes import NodeProcess
 
 ROW_HEIGHT = 44
@@ -344,7 +344,7 @@ def test_menus_and_dialogs_close_on_navigation(page: Page) -> None:
 
 @pytest.mark.parametrize("count", [3, 510], ids=["short", "long"])
 def test_folder_deleted_while_open_offers_its_parent_and_the_trash(
-    page: Page, client: httpx.Client, folder: str, browser_errors: Troubles, count: int
+    page: Page, client: httpx.Client, folder: str, browser_errors: PageErrors, count: int
 ) -> None:
     browser_errors.expect("404")
     inner = f"{folder}/outer/inner"
@@ -362,7 +362,7 @@ def test_folder_deleted_while_open_offers_its_parent_and_the_trash(
 
 
 def test_missing_folder_shows_not_found_and_links_to_its_parent(
-    page: Page, browser_errors: Troubles
+    page: Page, browser_errors: PageErrors
 ) -> None:
     browser_errors.expect("404")
     go(page, "files/notes/gone")

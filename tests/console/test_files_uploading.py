@@ -15,7 +15,7 @@ from tests.console.conftest import (
     put,
     read,
 )
-from tests.support.browser import Troubles, altered, go, look, requests
+from tests.support.browser import PageErrors, altered, go, look, requests
 from tests.support.nodes import wait_until
 
 MIB = 1024 * 1024
@@ -241,7 +241,7 @@ def test_paused_upload_resumes_and_cancelled_upload_stores_nothing(
 
 
 def test_upload_resumes_after_a_connection_failure(
-    folder_page: Page, client: httpx.Client, folder: str, tmp_path: Path, browser_errors: Troubles
+    folder_page: Page, client: httpx.Client, folder: str, tmp_path: Path, browser_errors: PageErrors
 ) -> None:
     browser_errors.expect("ERR_INTERNET_DISCONNECTED|ERR_FAILED")
     broken = [True]
@@ -290,7 +290,7 @@ def test_rejected_file_does_not_block_other_uploads(
     client: httpx.Client,
     folder: str,
     local_folder: Path,
-    browser_errors: Troubles,
+    browser_errors: PageErrors,
 ) -> None:
     browser_errors.expect("status of 40")
     (local_folder / "day 1" / "tab\there.txt").write_bytes(b"x")
@@ -355,7 +355,7 @@ def test_device_sleep_does_not_inflate_the_estimated_time_left(
 
 
 def test_file_modified_while_queued_is_reported_instead_of_retried_forever(
-    folder_page: Page, local_file: Path, browser_errors: Troubles
+    folder_page: Page, local_file: Path, browser_errors: PageErrors
 ) -> None:
     browser_errors.expect("ERR_UPLOAD_FILE_CHANGED")
 
@@ -370,7 +370,7 @@ def test_file_modified_while_queued_is_reported_instead_of_retried_forever(
 
 
 def test_upload_can_be_retried_after_its_worker_failed_to_load(
-    folder_page: Page, local_file: Path, browser_errors: Troubles
+    folder_page: Page, local_file: Path, browser_errors: PageErrors
 ) -> None:
     browser_errors.expect("ERR_FAILED")
     folder_page.reload()

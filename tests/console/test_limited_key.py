@@ -17,7 +17,7 @@ from tests.console.conftest import (
     press,
     put,
 )
-from tests.support.browser import Troubles, Window, go, look
+from tests.support.browser import PageErrors, Window, go, look
 from tests.support.nodes import NodeProcess
 
 RULES = (
@@ -99,7 +99,7 @@ def test_limited_key_sees_and_resolves_only_permitted_conflicts(
 
 
 def test_limited_key_sees_history_only_of_readable_files(
-    page: Page, client: httpx.Client, ada: httpx.Client, folder: str, browser_errors: Troubles
+    page: Page, client: httpx.Client, ada: httpx.Client, folder: str, browser_errors: PageErrors
 ) -> None:
     browser_errors.expect("404")
     for path in ("/guest/plan.md", f"{folder}/plan.md"):

@@ -18,7 +18,7 @@ from tests.console.conftest import (
     put,
 )
 from tests.console.test_files_uploading import choose_uploads
-from tests.support.browser import Troubles, audit, go, look
+from tests.support.browser import PageErrors, audit, go, look
 from tests.support.nodes import NodeProcess, wait_until
 
 HEADING = "Private folder: 2 files, 3.0 kB"
@@ -80,7 +80,7 @@ def test_encrypted_store_offers_no_changes_and_no_search(page: Page, folder: str
 
 
 def test_folder_url_of_the_marker_file_shows_the_private_folder(
-    page: Page, folder: str, browser_errors: Troubles
+    page: Page, folder: str, browser_errors: PageErrors
 ) -> None:
     browser_errors.expect("40[04]")
     go(page, f"files{folder}/diary")
@@ -122,7 +122,7 @@ def test_store_cannot_be_renamed_or_used_as_a_move_destination(
 
 
 def test_marker_file_and_store_are_deleted_and_restored_together(
-    folder_page: Page, client: httpx.Client, folder: str, browser_errors: Troubles
+    folder_page: Page, client: httpx.Client, folder: str, browser_errors: PageErrors
 ) -> None:
     browser_errors.expect("404.*kdf.json")
     menu_item_labels(folder_page, "diary")

@@ -11,7 +11,7 @@ import pytest
 from playwright.sync_api import Page, Route, expect
 
 from tests.console.conftest import expect_text, file_sizes, press, put
-from tests.support.browser import Troubles, audit, go
+from tests.support.browser import PageErrors, audit, go
 
 
 @pytest.fixture
@@ -83,7 +83,7 @@ def test_first_page_of_a_large_folder_is_shown_while_the_rest_loads(
 
 
 def test_password_unlocks_the_page_and_is_remembered_after_a_reload(
-    signed_out: Page, browser_errors: Troubles, share: Callable[..., str]
+    signed_out: Page, browser_errors: PageErrors, share: Callable[..., str]
 ) -> None:
     browser_errors.expect("401")
     signed_out.goto(share("/notes", title="Our notes", password="süß"))
@@ -152,7 +152,7 @@ def test_link_is_created_copied_and_revoked(page: Page, client: httpx.Client) ->
 
 
 def test_rejected_file_is_reported_as_not_uploaded(
-    signed_out: Page, folder: str, share: Callable[..., str], browser_errors: Troubles
+    signed_out: Page, folder: str, share: Callable[..., str], browser_errors: PageErrors
 ) -> None:
     browser_errors.expect("status of [45]")
     signed_out.goto(share(folder, hand_in=True, space=10))

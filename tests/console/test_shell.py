@@ -9,7 +9,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.console.conftest import expect_text, press, put
-from tests.support.browser import PHONE, Troubles, audit, go, sign_in
+from tests.support.browser import PHONE, PageErrors, audit, go, sign_in
 from tests.support.nodes import NodeProcess, wait_until
 
 PAGES = [
@@ -36,7 +36,7 @@ def expect_heading(page: Page, text: str) -> None:
 
 
 def test_user_signs_in_with_a_key_and_signs_out(
-    signed_out: Page, node: NodeProcess, browser_errors: Troubles
+    signed_out: Page, node: NodeProcess, browser_errors: PageErrors
 ) -> None:
     browser_errors.expect("401")
     signed_out.goto(node.url)
@@ -56,7 +56,7 @@ def test_user_signs_in_with_a_key_and_signs_out(
 
 
 def test_sign_in_link_works_once_and_is_removed_from_the_url(
-    signed_out: Page, node: NodeProcess, client: httpx.Client, browser_errors: Troubles
+    signed_out: Page, node: NodeProcess, client: httpx.Client, browser_errors: PageErrors
 ) -> None:
     browser_errors.expect("401")
     link = client.post("/console/links").raise_for_status().json()["url"]
@@ -123,7 +123,7 @@ def test_on_a_phone_the_other_pages_are_under_more(page: Page) -> None:
 
 
 def test_node_restart_loads_the_pending_page_and_keeps_form_input(
-    signed_out: Page, killable_node: NodeProcess, browser_errors: Troubles
+    signed_out: Page, killable_node: NodeProcess, browser_errors: PageErrors
 ) -> None:
     browser_errors.expect("ERR_|503|502")
     sign_in(signed_out, killable_node)
@@ -151,7 +151,7 @@ def test_node_restart_loads_the_pending_page_and_keeps_form_input(
 
 
 def test_revoked_key_prompts_for_sign_in_and_keeps_form_input(
-    signed_out: Page, node: NodeProcess, client: httpx.Client, browser_errors: Troubles
+    signed_out: Page, node: NodeProcess, client: httpx.Client, browser_errors: PageErrors
 ) -> None:
     browser_errors.expect("401")
     made = client.post("/auth/keys/admin", json={"label": "Short"}).raise_for_status().json()
@@ -171,7 +171,7 @@ def test_revoked_key_prompts_for_sign_in_and_keeps_form_input(
 
 
 def test_signing_in_again_applies_to_all_windows(
-    signed_out: Page, node: NodeProcess, browser_errors: Troubles
+    signed_out: Page, node: NodeProcess, browser_errors: PageErrors
 ) -> None:
     browser_errors.expect("401")
     sign_in(signed_out, node)
@@ -209,7 +209,7 @@ def test_background_tab_closes_its_event_stream(page: Page, node: NodeProcess) -
     wait_until(lambda: tab.evaluate("window.isClosed"))
 
 
-def test_failed_sign_out_on_a_phone_is_reported(page: Page, browser_errors: Troubles) -> None:
+def test_failed_sign_out_on_a_phone_is_reported(page: Page, browser_errors: PageErrors) -> None:
     browser_errors.expect("ERR_FAILED")
     page.set_viewport_size(PHONE)
     page.route("**/console/session", lambda route: route.abort())

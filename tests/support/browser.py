@@ -83,7 +83,7 @@ def running() -> Iterator[Browser]:
 
 
 @dataclass
-class Troubles:
+class PageErrors:
     """The errors of a page: exceptions, failed requests and policy violations.
 
     Attributes:
@@ -141,7 +141,7 @@ class Window:
         self.context.set_default_timeout(TIMEOUT_MS)
         self.context.add_init_script(_COUNT_REQUESTS)
         self.page = self.context.new_page()
-        self.troubles = Troubles()
+        self.troubles = PageErrors()
         self.troubles.watch(self.page)
 
     def close(self) -> None:
