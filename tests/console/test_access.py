@@ -17,7 +17,7 @@ from tests.support.browser import (
     altered,
     audit,
     go,
-    look,
+    check_layout,
 )
 from tests.support.nodes import NodeProcess, wait_until
 
@@ -113,7 +113,7 @@ def test_user_is_added_with_a_key_and_suspended(page: Page, node: NodeProcess) -
     key = page.get_by_label("New API key").inner_text()
     press(page, "I have saved the key")
     expect_text(page, "Same permissions as priya: read and add to Photos")
-    look(page, "access-people")
+    check_layout(page, "access-people")
     page.get_by_role("button", name="More actions for priya", exact=True).click()
     page.get_by_role("menuitem", name="Suspend").click()
     expect_text(page, "suspended")
@@ -204,7 +204,7 @@ def test_custom_rules_are_preserved_when_permissions_are_saved_unchanged(
     go(page, "access")
     choose_row_action(page, "omar", "Edit permissions")
     expect_text(page.get_by_role("dialog"), "Current permissions: read notes/*.md.")
-    look(page, "access-other-rules")
+    check_layout(page, "access-other-rules")
     press(page, "Save")
     expect(page.get_by_role("dialog")).to_be_hidden()
     users = client.get("/system/users").json()["items"]

@@ -28,7 +28,7 @@ from tests.support.browser import (
     Window,
     audit,
     go,
-    look,
+    check_layout,
 )
 from tests.support.nodes import NodeProcess, is_active, pair, wait_until
 from tests.support.ports import free_port
@@ -156,7 +156,7 @@ def test_join_command_adds_a_node_that_can_then_be_removed_permanently(
     page.get_by_role("link", name="Add node").click()
     dialog = page.get_by_role("dialog", name="Add node")
     expect_text(dialog, "This address works only on this machine.")
-    look(page, "join-address")
+    check_layout(page, "join-address")
     press(dialog, "Show command")
     command = dialog.get_by_label("Command to run").inner_text()
     audit(page, "join-command")
@@ -196,7 +196,7 @@ def test_clock_mismatch_is_shown_with_advice(page: Page) -> None:
     open_with_modified_status(page, change)
     advice = re.compile("Its clock is 3 min ahead. Set the time on both machines")
     expect(page.get_by_text(advice).first).to_be_visible()
-    look(page, "cluster-clocks")
+    check_layout(page, "cluster-clocks")
     page.get_by_role("link", name="Overview").click()
     expect(page.get_by_role("heading", level=1)).to_contain_text("Workshop has a clock mismatch")
 
@@ -250,7 +250,7 @@ def test_running_sync_shows_its_progress(page: Page) -> None:
     bar = page.get_by_role("progressbar", name="Receiving")
     expect(bar).to_have_attribute("value", "0.25")
     expect_text(page, "1,200 of 5,000 files")
-    look(page, "cluster-progress")
+    check_layout(page, "cluster-progress")
 
 
 def test_running_sync_can_be_stopped_and_paused(
@@ -263,7 +263,7 @@ def test_running_sync_can_be_stopped_and_paused(
         press(cluster, "Stop syncing with Workshop")
         expect_text(cluster, "Stopped. Syncing will resume automatically")
         expect_text(cluster, "Sync stopped")
-        look(cluster, "cluster-stopped")
+        check_layout(cluster, "cluster-stopped")
         press(cluster, "Pause syncing")
         expect(cluster.get_by_role("button", name="Resume Workshop")).to_be_visible()
         delete(other, "/film.mp4")
@@ -313,7 +313,7 @@ def test_file_and_folder_with_the_same_name_can_both_be_kept(
         other.patch(pause, json={"enabled": True}).raise_for_status()
     go(page, "conflicts")
     expect_text(page, "A file and a folder have the same name")
-    look(page, "conflict-file-and-folder")
+    check_layout(page, "conflict-file-and-folder")
     press(page, "Keep both")
     expect(page.get_by_role("heading", name="No conflicts")).to_be_visible()
     assert read(client, "/contact/inside.txt") == b"in a folder"
@@ -384,7 +384,7 @@ def test_node_role_can_be_set_to_reject_local_writes(
     dialog = page.get_by_role("dialog", name="Node roles")
     boxes = dialog.get_by_role("checkbox", name="Rejects local writes")
     expect(boxes).to_have_count(2)
-    look(page, "cluster-roles")
+    check_layout(page, "cluster-roles")
     boxes.first.check()
     press(dialog, "Save")
     expect(dialog).to_be_hidden()

@@ -18,7 +18,7 @@ from tests.console.conftest import (
     put,
     read,
 )
-from tests.support.browser import PHONE, PageErrors, audit, go, look
+from tests.support.browser import PHONE, PageErrors, audit, go, check_layout
 from tests.support.nodes import NodeProcess
 
 pytestmark = pytest.mark.usefixtures("no_conflicts")
@@ -150,7 +150,7 @@ def test_three_versions_can_be_merged(page: Page, client: httpx.Client, folder: 
     )
     open_conflicts(page)
     expect(page.get_by_role("region", name="Version:")).to_have_count(3)
-    look(page, "conflict-three")
+    check_layout(page, "conflict-three")
     press(page, "Merge all 3")
     expect_no_conflicts(page)
     everything = ADAS_VERSION.replace(b"water", b"water twice").replace(b"rest", b"harvest")
@@ -166,7 +166,7 @@ def test_conflict_between_deletion_and_edit_can_be_resolved_by_deleting(
     open_conflicts(page)
     expect_text(page, "deleted in one place and modified")
     expect(page.locator("mark", has_text="deep")).to_be_visible()
-    look(page, "conflict-deletion")
+    check_layout(page, "conflict-deletion")
     press(page, "Delete file")
     expect_no_conflicts(page)
     assert client.head(f"/files{folder}/gone.txt").status_code == 404
@@ -199,7 +199,7 @@ def test_conflicts_in_one_folder_are_resolved_and_undone_in_bulk(
     page.get_by_role("combobox", name="Folder").select_option(f"{folder}/many")
     expect(page.get_by_role("checkbox", name="Select c.txt")).to_have_count(0)
     page.get_by_role("checkbox", name="Select all").check()
-    look(page, "conflict-many")
+    check_layout(page, "conflict-many")
     press(page, "Resolve…")
     page.get_by_role("menuitem", name="Keep the current versions").click()
     expect(page.get_by_text("2 conflicts resolved.").first).to_be_visible()

@@ -21,7 +21,7 @@ from tests.support.browser import (
     PageErrors,
     audit,
     go,
-    look,
+    check_layout,
     requests,
 )
 from tests.support.nodes import NodeProcess, wait_until
@@ -105,7 +105,7 @@ def test_deleted_folder_is_restored_completely_by_undo_or_from_the_trash(
     press(folder_page, "Trash and versions")
     folder_page.get_by_role("menuitem", name="Trash").click()
     expect_text(folder_page, "folder with 2 files")
-    look(folder_page, "files-deleted")
+    check_layout(folder_page, "files-deleted")
     press(folder_page, "Restore inner")
     expect_text(folder_page, "No deleted files in this folder.")
     assert file_sizes(client, folder).keys() == set(TREE)
@@ -185,7 +185,7 @@ def test_folder_is_restored_from_a_snapshot(
     delete(client, f"{folder}/inner")
     go(folder_page, f"files{folder}?at={made.json()['id']}")
     expect_text(folder_page, "Viewing snapshot")
-    look(folder_page, "files-snapshot")
+    check_layout(folder_page, "files-snapshot")
     choose_row_action(folder_page, "inner", "Restore")
     expect_text(folder_page, "Restored inner from the snapshot.")
     assert file_sizes(client, folder).keys() == set(TREE)

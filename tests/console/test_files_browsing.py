@@ -8,7 +8,7 @@ from blake3 import blake3
 from playwright.sync_api import Page, Route, expect
 
 from tests.console.conftest import choose_row_action, delete, expect_text, file_sizes, press, put
-from tests.support.browser import PageErrors, audit, go, look, requests
+from tests.support.browser import PageErrors, audit, go, check_layout, requests
 from tests.support.nodes import NodeProcess
 
 ROW_HEIGHT = 44
@@ -235,7 +235,7 @@ def test_range_selection_includes_rows_that_were_never_rendered(
     scroll_to_row(large_folder, 1299)
     large_folder.get_by_label("Select scan-1299.txt").click(modifiers=["Shift"])
     expect_text(large_folder, "1,300 selected")
-    look(large_folder, "files-chosen")
+    check_layout(large_folder, "files-chosen")
     assert downloaded_archive_names(large_folder) == names[:1300]
 
 
@@ -355,7 +355,7 @@ def test_folder_deleted_while_open_offers_its_parent_and_the_trash(
     expect(gone).to_be_visible()
     expect(page.get_by_role("row")).to_have_count(0)
     expect(page.get_by_role("link", name="Up to outer")).to_be_visible()
-    look(page, "files-gone")
+    check_layout(page, "files-gone")
     press(page, "Trash")
     press(page, "Restore inner")
     expect_text(page, f"{count} items")

@@ -17,7 +17,7 @@ from tests.console.conftest import (
 from tests.support.browser import (
     audit,
     go,
-    look,
+    check_layout,
     requests,
     sign_in,
 )
@@ -181,7 +181,7 @@ def test_thumbnails_are_small_cached_and_deleted_on_sign_out(
     sign_in(signed_out, node, place=f"files{folder}")
     expect(thumbnails(signed_out)).to_have_count(len(NAMES))
     expect(thumbnails(signed_out).first).to_have_js_property("naturalWidth", 168)
-    look(signed_out, "files-pictures")
+    check_layout(signed_out, "files-pictures")
     with requests(signed_out) as requested:
         signed_out.reload()
         expect(thumbnails(signed_out)).to_have_count(len(NAMES))

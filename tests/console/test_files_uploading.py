@@ -15,7 +15,7 @@ from tests.console.conftest import (
     put,
     read,
 )
-from tests.support.browser import PageErrors, altered, go, look, requests
+from tests.support.browser import PageErrors, altered, go, check_layout, requests
 from tests.support.nodes import wait_until
 
 MIB = 1024 * 1024
@@ -88,7 +88,7 @@ def test_upload_preserves_content_and_modification_time(
     choose_uploads(folder_page, "Files", film, empty)
     expect(uploaded_heading(folder_page, 2)).to_be_visible()
     expect(folder_page.get_by_role("link", name="film.bin")).to_be_visible()
-    look(folder_page, "files-uploaded")
+    check_layout(folder_page, "files-uploaded")
     reply = client.get(f"/files{folder}/film.bin")
     assert reply.content == film.read_bytes()
     assert reply.headers["X-AeorSync-Mtime"] == str(MTIME_MS)
@@ -269,7 +269,7 @@ def test_after_a_reload_only_the_rest_is_sent(
     folder_page.reload()
     folder_page.unroute(UPLOAD_ROUTES)
     expect_text(panel, "film.bin did not finish uploading")
-    look(folder_page, "files-unfinished")
+    check_layout(folder_page, "files-unfinished")
     with requests(folder_page) as requested:
         with folder_page.expect_file_chooser() as chooser:
             press(panel, "Select again")

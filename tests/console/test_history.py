@@ -16,7 +16,7 @@ from tests.console.conftest import (
     put,
     read,
 )
-from tests.support.browser import audit, go, look
+from tests.support.browser import audit, go, check_layout
 from tests.support.nodes import wait_until
 from tests.support.pictures import blank_png
 
@@ -52,7 +52,7 @@ def test_previous_version_is_compared_restored_and_the_restore_undone(
     versions(page).last.get_by_role("link").click()
     expect(page).to_have_url(re.compile("version="))
     expect(versions(page).last.get_by_role("link")).to_be_focused()
-    look(page, "history-version")
+    check_layout(page, "history-version")
     with page.expect_download() as saved:
         page.get_by_role("link", name="Download").first.click()
     assert saved.value.path().read_bytes() == b"Hedge, 14 m\nRoses\n"
@@ -86,7 +86,7 @@ def test_image_versions_are_shown_side_by_side(
         put(writer, f"{folder}/flag.svg", picture.encode())
     go(page, f"history{folder}/flag.svg")
     expect(page.get_by_role("img", name="flag.svg")).to_have_count(2)
-    look(page, "history-pictures")
+    check_layout(page, "history-pictures")
 
 
 def test_a_comparison_asks_before_it_decodes_too_many_pixels(

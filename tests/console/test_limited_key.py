@@ -17,7 +17,7 @@ from tests.console.conftest import (
     press,
     put,
 )
-from tests.support.browser import PageErrors, Window, go, look
+from tests.support.browser import PageErrors, Window, go, check_layout
 from tests.support.nodes import NodeProcess
 
 RULES = (
@@ -51,7 +51,7 @@ def test_limited_key_sees_only_permitted_pages(page: Page) -> None:
     links = page.get_by_role("navigation", name="Pages").get_by_role("link")
     expect(links).to_have_text(["Files", "History", re.compile("Conflicts"), "Access"])
     expect_text(page, "Ada's laptop")
-    look(page, "limited")
+    check_layout(page, "limited")
 
 
 def test_limited_key_sees_only_itself_on_the_access_page(page: Page) -> None:
@@ -73,7 +73,7 @@ def test_limited_key_can_modify_and_find_only_permitted_files(
     expect(page.get_by_role("menuitem", name="Download")).to_be_visible()
     expect(page.get_by_role("menuitem", name="Delete")).to_be_hidden()
     page.keyboard.press("Escape")
-    look(page, "files-limited")
+    check_layout(page, "files-limited")
     page.get_by_role("link", name="mine").click()
     expect(page.get_by_role("button", name="Upload", exact=True)).to_be_visible()
     choose_row_action(page, "c.txt", "Delete")
@@ -108,7 +108,7 @@ def test_limited_key_sees_history_only_of_readable_files(
     go(page, "history?name=plan")
     expect(page.get_by_role("link", name="plan.md", exact=True)).to_have_count(1)
     expect(page.get_by_role("button", name="Restore plan.md")).to_have_count(0)
-    look(page, "history-limited")
+    check_layout(page, "history-limited")
     page.get_by_role("link", name="plan.md", exact=True).click()
     press(page, "Restore")
     expect(page.get_by_role("alert")).to_contain_text(

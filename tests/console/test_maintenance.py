@@ -4,7 +4,7 @@ import httpx
 from playwright.sync_api import Browser, Page, expect
 
 from tests.console.conftest import expect_text, open_and_wait_for_focus, press
-from tests.support.browser import audit, look, sign_in
+from tests.support.browser import audit, check_layout, sign_in
 from tests.support.nodes import NodeProcess
 
 
@@ -24,7 +24,7 @@ def test_freeing_space_shows_an_estimate_first(page: Page) -> None:
     expect(dialog.get_by_role("status")).not_to_be_empty()
     expect(dialog.get_by_role("button", name="Free up now")).to_be_disabled()
     expect(dialog.get_by_role("checkbox", name="previous versions")).not_to_be_checked()
-    look(page, "upkeep-free")
+    check_layout(page, "upkeep-free")
     press(dialog, "Cancel")
 
 
@@ -46,7 +46,7 @@ def test_schedule_and_snapshot_retention_can_be_changed_by_keyboard(
     people = page.get_by_role("combobox", name="Manual snapshots")
     people.press("ArrowDown")  # an accidental key press would reduce retention to one month
     dialog = page.get_by_role("dialog", name="Keep snapshots for 1 month?")
-    look(page, "upkeep-shorter")
+    check_layout(page, "upkeep-shorter")
     press(dialog, "Cancel")
     expect(people).to_have_value("0")
     page.get_by_role("combobox", name="Automatic snapshots").select_option("3")

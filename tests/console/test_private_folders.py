@@ -18,7 +18,7 @@ from tests.console.conftest import (
     put,
 )
 from tests.console.test_files_uploading import choose_uploads
-from tests.support.browser import PageErrors, audit, go, look
+from tests.support.browser import PageErrors, audit, go, check_layout
 from tests.support.nodes import NodeProcess, wait_until
 
 HEADING = "Private folder: 2 files, 3.0 kB"
@@ -57,7 +57,7 @@ def menu_item_labels(page: Page, name: str) -> list[str]:
 def test_marker_file_explains_the_private_folder_and_how_to_open_it(
     folder_page: Page, node: NodeProcess, folder: str
 ) -> None:
-    look(folder_page, "private-row")
+    check_layout(folder_page, "private-row")
     assert menu_item_labels(folder_page, "diary") == ["Open", "Download", "Copy link", "Delete"]
     folder_page.get_by_role("menuitem", name="Open").click()
     expect(folder_page.get_by_role("heading", name=HEADING)).to_be_visible()
@@ -167,4 +167,4 @@ def test_conflict_in_a_private_folder_must_be_resolved_with_the_client(
     page.get_by_role("checkbox", name="Select all").check()
     expect_text(page, "1 selected")  # the unencrypted file
     expect(page.get_by_role("checkbox", name="Select DDD")).not_to_be_checked()
-    look(page, "private-conflict")
+    check_layout(page, "private-conflict")

@@ -232,7 +232,7 @@ def altered(page: Page, script: str) -> Iterator[None]:
         undo.evaluate("undo => void undo()")
 
 
-def look(page: Page, name: str) -> None:
+def check_layout(page: Page, name: str) -> None:
     """Check that a page fits desktop and phone widths, and save screenshots if enabled."""
     before = page.viewport_size or DESKTOP
     for place, size in {"desk": DESKTOP, "phone": PHONE}.items():
@@ -247,8 +247,8 @@ def look(page: Page, name: str) -> None:
 
 
 def audit(page: Page, name: str) -> None:
-    """Run `look`, then check accessibility with axe-core: WCAG 2.2 AA and best practices."""
-    look(page, name)
+    """Run `check_layout`, then check accessibility with axe-core: WCAG 2.2 AA and best practices."""
+    check_layout(page, name)
     if not page.evaluate("'axe' in window"):
         page.evaluate(f"() => {{ {Axe().axe_script}\n }}")
     found = {}
