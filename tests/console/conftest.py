@@ -35,7 +35,7 @@ _NUMBERS = count()
 
 @pytest.fixture(scope="package")
 def browser() -> Iterator[Browser]:
-    with browsers.running() as browser:
+    with browsers.running_browser() as browser:
         yield browser
 
 

@@ -66,7 +66,7 @@ needed."""
 
 
 @contextmanager
-def running() -> Iterator[Browser]:
+def running_browser() -> Iterator[Browser]:
     """Run a browser. If none is installed, the test is skipped, or fails in CI."""
     # The headless shell needs less than half the time.
     program = shutil.which("chromium-headless-shell") or shutil.which("chromium")

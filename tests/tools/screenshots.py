@@ -81,7 +81,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="scripts/screenshots", description=__doc__)
     parser.add_argument("--output", type=Path, default=IMAGES, help="default: docs/images")
     output = parser.parse_args().output
-    with browsers.running() as browser:
+    with browsers.running_browser() as browser:
         write_screenshots(browser, output)
     print(f"Saved the screenshots in {output}")  # noqa: T201
 
