@@ -14,7 +14,7 @@ from tests.console.conftest import (
 )
 from tests.support.browser import (
     PageErrors,
-    altered,
+    patched_browser,
     audit,
     go,
     check_layout,
@@ -148,7 +148,7 @@ def test_key_can_be_copied_without_the_clipboard_api(page: Page) -> None:
         Object.defineProperty(navigator, "clipboard", { value: undefined, configurable: true });
         return () => delete navigator.clipboard;
     }"""
-    with altered(page, no_clipboard):
+    with patched_browser(page, no_clipboard):
         press(page, "Create key")
         ready = page.get_by_role("dialog", name="The key “Copied” is ready")
         ready.get_by_role("button", name="Copy").first.click()
@@ -233,7 +233,7 @@ def test_double_click_creates_one_invitation_and_closed_dialog_does_not_poll(
         window.setInterval = () => timers++;
         return () => Object.assign(window, { setInterval });
     }"""
-    with altered(page, count_timers):
+    with patched_browser(page, count_timers):
         held[0].continue_()
         at_rest = "new Promise((go) => setTimeout(go, 200)).then(() => !unanswered)"
         wait_until(lambda: page.evaluate(at_rest) or len(held) > 1)

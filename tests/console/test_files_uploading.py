@@ -15,7 +15,7 @@ from tests.console.conftest import (
     put,
     read,
 )
-from tests.support.browser import PageErrors, altered, go, check_layout, requests
+from tests.support.browser import PageErrors, patched_browser, go, check_layout, requests
 from tests.support.nodes import wait_until
 
 MIB = 1024 * 1024
@@ -324,7 +324,7 @@ def test_unreadable_folder_is_reported_and_does_not_block_other_uploads(
             Object.assign(kind, { createReader });
         };
     }"""
-    with altered(folder_page, one_is_locked):
+    with patched_browser(folder_page, one_is_locked):
         drop(folder_page, local_folder)
         expect(uploaded_heading(folder_page, 15)).to_be_visible()
     expect(upload_panel(folder_page).get_by_role("alert")).to_contain_text("Not uploaded")
@@ -347,7 +347,7 @@ def test_device_sleep_does_not_inflate_the_estimated_time_left(
         Date.now = () => now() + 8 * 3_600_000;
         return () => (Date.now = now);
     }"""
-    with altered(folder_page, eight_hours_later):
+    with patched_browser(folder_page, eight_hours_later):
         held[0].continue_()
         expect(panel.get_by_text(FIRST_STRETCH_PROGRESS)).not_to_have_count(0)
         assert panel.get_by_text("minutes left").count() == 0

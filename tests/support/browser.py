@@ -223,7 +223,7 @@ def requests(page: Page) -> Iterator[list[Request]]:
 
 
 @contextmanager
-def altered(page: Page, script: str) -> Iterator[None]:
+def patched_browser(page: Page, script: str) -> Iterator[None]:
     """Modify the browser during the block, with a script that returns its undo function."""
     undo = page.evaluate_handle(script)
     try:
