@@ -16,7 +16,7 @@ from typing import BinaryIO, Final, Literal, Self
 from urllib.parse import parse_qs, unquote, urlsplit
 from xml.sax.saxutils import escape
 
-Trouble = Literal["none", "slow", "refuses", "hides", "cuts", "lies", "deaf", "hangs"]
+Fault = Literal["none", "slow", "refuses", "hides", "cuts", "lies", "deaf", "hangs"]
 """The fault that affects a fraction of the responses:
 
     slow       the response takes seconds
@@ -26,7 +26,7 @@ Trouble = Literal["none", "slow", "refuses", "hides", "cuts", "lies", "deaf", "h
     lies       one byte is wrong
     deaf       the request is processed, but there is no response
     hangs      nothing happens until the fault is cleared"""
-TROUBLES: Final[tuple[Trouble, ...]] = ("slow", "refuses", "hides", "cuts", "lies", "deaf")
+TROUBLES: Final[tuple[Fault, ...]] = ("slow", "refuses", "hides", "cuts", "lies", "deaf")
 _UNSERVED: Final = {"refuses", "hides"}
 
 
@@ -42,7 +42,7 @@ class S3Server:
     """
 
     def __init__(self, folder: Path, tls: ssl.SSLContext | None = None) -> None:
-        self.trouble: Trouble = "none"
+        self.trouble: Fault = "none"
         self.part = 1.0
         self.troubled = 0
         self.refusal: tuple[int, str] | None = None
@@ -80,7 +80,7 @@ class S3Server:
         names = (path.name.replace("%", "/") for path in self._folder.iterdir())
         return sorted(name for name in names if name.startswith(prefix) and "." not in name)
 
-    def draw(self) -> Trouble:
+    def draw(self) -> Fault:
         """Choose the fault for the next response."""
         trouble = self.trouble if random.random() < self.part else "none"
         self.troubled += trouble != "none"
@@ -125,7 +125,7 @@ class _Handler(BaseHTTPRequestHandler):
         except FileNotFoundError:
             self._respond(404, b"<Error><Code>NoSuchKey</Code></Error>")
 
-    def _send(self, file: BinaryIO, trouble: Trouble) -> None:
+    def _send(self, file: BinaryIO, trouble: Fault) -> None:
         asked = re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))
         if asked is None:
             self._respond(200, file.read(), trouble)
@@ -179,7 +179,7 @@ class _Handler(BaseHTTPRequestHandler):
     def _body(self) -> bytes:
         return self.rfile.read(int(self.headers.get("Content-Length", 0)))
 
-    def _inject_fault(self) -> Trouble:
+    def _inject_fault(self) -> Fault:
         if self.server_of.refusal is not None:
             status, code = self.server_of.refusal
             self._respond(status, f"<Error><Code>{code}</Code></Error>".encode())
@@ -196,7 +196,7 @@ class _Handler(BaseHTTPRequestHandler):
         return trouble
 
     def _respond(
-        self, status: int, data: bytes = b"", trouble: Trouble = "none", **fields: str
+        self, status: int, data: bytes = b"", trouble: Fault = "none", **fields: str
     ) -> None:
         if trouble == "deaf":
             time.sleep(random.uniform(0, 1))
