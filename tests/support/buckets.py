@@ -26,7 +26,7 @@ Fault = Literal["none", "slow", "refuses", "hides", "cuts", "lies", "deaf", "han
     lies       one byte is wrong
     deaf       the request is processed, but there is no response
     hangs      nothing happens until the fault is cleared"""
-TROUBLES: Final[tuple[Fault, ...]] = ("slow", "refuses", "hides", "cuts", "lies", "deaf")
+FAULTS: Final[tuple[Fault, ...]] = ("slow", "refuses", "hides", "cuts", "lies", "deaf")
 _UNSERVED: Final = {"refuses", "hides"}
 
 

@@ -21,7 +21,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from tests.support.buckets import TROUBLES
+from tests.support.buckets import FAULTS
 from tests.support.nodes import wait_until
 from tests.tools.kills.oracle import Findings, Names
 from tests.tools.shared.clients import Carrier, Client, Ear, Locksmith, Writer
@@ -219,7 +219,7 @@ class Shared:
     def _bucket(self) -> None:
         bucket = self._site.bucket
         bucket.part = self._random.choice([0.5, 1.0])
-        bucket.trouble = self._random.choice(TROUBLES)
+        bucket.trouble = self._random.choice(FAULTS)
         self._say(f"  it {bucket.trouble}, {bucket.part:.0%}")
         self._await_writes(10)
         time.sleep(self._random.uniform(0.5, 4))
