@@ -12,7 +12,7 @@ import httpx
 
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import aeorsync, start_command
-from tests.support.certificates import Authority
+from tests.support.certificates import CertificateAuthority
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import free_port
 
@@ -60,7 +60,7 @@ def test_event_stream_ends_on_sign_out(node: NodeProcess) -> None:
 
 
 def test_cookie_is_secure_over_tls_and_behind_a_trusted_proxy(tmp_path: Path) -> None:
-    flags = Authority(tmp_path, "ours").issue("127.0.0.1")
+    flags = CertificateAuthority(tmp_path, "ours").issue("127.0.0.1")
     with NodeProcess(tmp_path / "a", *flags) as node:
         node.trust.check_hostname = False
         with httpx.Client(base_url=node.url, verify=False, trust_env=False) as client:  # noqa: S501

@@ -10,7 +10,7 @@ import pytest
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import COMMAND
 from tests.nodes.test_devices import CRONTAB, SYSTEMCTL, Machine, Make, invited, machine, nas
-from tests.support.certificates import Authority
+from tests.support.certificates import CertificateAuthority
 from tests.support.forwarding import ForwardProxy
 from tests.support.nodes import NodeProcess, wait_until
 
@@ -78,7 +78,7 @@ def test_service_inherits_proxy_and_ca_variables_and_keeps_the_password_secret(
     machine: Make, tmp_path: Path, manager: str
 ) -> None:
     laptop = machine("laptop", **MANAGERS[manager])
-    company = Authority(laptop.home, "company")
+    company = CertificateAuthority(laptop.home, "company")
     flags, authority = company.issue("nas.invalid"), company.file
     with (
         NodeProcess(tmp_path / "node", *flags) as node,
@@ -113,7 +113,7 @@ def test_accept_reports_the_reason_of_a_service_that_cannot_sync(
 ) -> None:
     broken = SYSTEMCTL.replace("command=", 'export AEORSYNC_CLUSTER_CA="$HOME/ca.pem"\ncommand=')
     laptop = machine("laptop", systemctl=broken)
-    Authority(laptop.home, "ca")
+    CertificateAuthority(laptop.home, "ca")
     said = flat(laptop.run("accept", nas.url, invited(nas), code=Exit.NODE_UNREACHABLE))
     assert re.search("the service is installed, but has not synced .*impersonating it", said)
     assert "stays in sync" not in said
@@ -123,7 +123,7 @@ def test_invite_adds_the_missing_proxy_to_a_service_that_cannot_reach_its_server
     machine: Make, tmp_path: Path
 ) -> None:
     laptop = machine("laptop", systemctl=SYSTEMCTL)
-    company = Authority(laptop.home, "company")
+    company = CertificateAuthority(laptop.home, "company")
     with (
         NodeProcess(tmp_path / "node", *company.issue("nas.invalid")) as node,
         ForwardProxy({"nas.invalid": "127.0.0.1"}) as proxy,

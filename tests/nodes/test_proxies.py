@@ -18,7 +18,7 @@ import pytest
 from aeorsync import Client
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import aeorsync
-from tests.support.certificates import Authority
+from tests.support.certificates import CertificateAuthority
 from tests.support.forwarding import ForwardProxy
 from tests.support.nodes import NodeProcess, await_links, wait_until
 from tests.support.proxies import KINDS, example, standing
@@ -60,7 +60,7 @@ class Place:
 
     node: NodeProcess
     url: str
-    authority: Authority
+    authority: CertificateAuthority
 
     @property
     def trust(self) -> ssl.SSLContext:
@@ -96,7 +96,7 @@ def place(request: pytest.FixtureRequest, folder: Path, node: NodeProcess) -> It
     kind = request.param
     site = example(kind)
     assert COMPRESSING[kind][0] in site
-    authority = Authority(folder, f"{kind}-ca")
+    authority = CertificateAuthority(folder, f"{kind}-ca")
     site = site.replace(*COMPRESSING[kind])
     with standing(kind, site, folder / kind, node.port, authority) as url:
         yield Place(node, url, authority)
@@ -211,7 +211,7 @@ def test_proxy_hides_a_starting_process_while_another_one_is_ready(
     site = text.partition("```nginx\n")[2].partition("```")[0]
     certificate = "ssl_certificate /etc/ssl/files.example.crt;"
     certificate += "ssl_certificate_key /etc/ssl/files.example.key;"
-    authority = Authority(folder, "several-ca")
+    authority = CertificateAuthority(folder, "several-ca")
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), _Starting) as starting:
         threading.Thread(target=starting.serve_forever, daemon=True).start()
         for old, new in (
@@ -233,7 +233,7 @@ def test_proxy_hides_a_starting_process_while_another_one_is_ready(
 def test_error_pages_and_redirects_from_a_proxy_are_explained_in_plain_text(
     node: NodeProcess, folder: Path, tmp_path: Path
 ) -> None:
-    authority = Authority(folder, "bare-ca")
+    authority = CertificateAuthority(folder, "bare-ca")
     (tmp_path / "large").write_bytes(os.urandom(2_000_000))
     with standing("nginx", AS_IT_COMES, folder / "bare", node.port, authority) as url:
         place = Place(node, url, authority)
@@ -249,7 +249,7 @@ def test_error_pages_and_redirects_from_a_proxy_are_explained_in_plain_text(
 def test_caching_proxy_never_serves_an_authenticated_response_to_another_client(
     node: NodeProcess, folder: Path
 ) -> None:
-    authority = Authority(folder, "keeping-ca")
+    authority = CertificateAuthority(folder, "keeping-ca")
     keeping = "proxy_cache all; proxy_cache_valid any 1h; proxy_http_version"
     site = f"proxy_cache_path {folder / 'keeping/kept'} keys_zone=all:1m;\n"
     site += example("nginx").replace("proxy_http_version", keeping)
@@ -304,7 +304,7 @@ def test_watched_folder_receives_changes_through_a_forward_proxy(
 def test_nodes_tunnel_tls_through_a_proxy_only_if_there_is_no_direct_route(
     tmp_path: Path, host: str
 ) -> None:
-    ours = Authority(tmp_path, "ours")
+    ours = CertificateAuthority(tmp_path, "ours")
     flags = ("--cluster-ca", str(ours.file))
     with (
         NodeProcess(tmp_path / "a", *ours.issue(host), *flags) as a,
@@ -321,7 +321,7 @@ def test_nodes_tunnel_tls_through_a_proxy_only_if_there_is_no_direct_route(
 def test_webdav_moves_and_copies_work_behind_a_proxy_that_rewrites_the_host(
     node: NodeProcess, tmp_path: Path, version: str
 ) -> None:
-    authority = Authority(tmp_path, "ca")
+    authority = CertificateAuthority(tmp_path, "ca")
     site = AS_IT_COMES.replace("proxy_pass", f"proxy_http_version {version}; proxy_pass")
     node.put(f"/dav-{version}/a", b"text")
     with (

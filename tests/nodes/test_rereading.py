@@ -14,7 +14,7 @@ import pytest
 
 from aeorsync.remote.trust import load_trust
 from tests.nodes.conftest import start_command
-from tests.support.certificates import Authority
+from tests.support.certificates import CertificateAuthority
 from tests.support.nodes import NO_TLS, NodeProcess, wait_until
 from tests.support.ports import free_port
 
@@ -149,7 +149,7 @@ def test_closed_terminal_does_not_stop_a_node(tmp_path: Path, closed: str) -> No
 def test_renewed_certificate_is_served_without_rejecting_any_connection(
     tmp_path: Path,
 ) -> None:
-    authority = Authority(tmp_path, "ours")
+    authority = CertificateAuthority(tmp_path, "ours")
     trust = load_trust(authority.file)
     refused: list[Exception] = []
     done = threading.Event()

@@ -11,7 +11,7 @@ import pytest
 from aeorsync.config.settings import SETTINGS
 from tests.support import unit_rules
 from tests.support.buckets import S3Server
-from tests.support.certificates import Authority
+from tests.support.certificates import CertificateAuthority
 from tests.support.name_server import NameServer
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import NOBODY, free_port
@@ -79,7 +79,7 @@ def test_a_service_has_https_search_and_peers(node: Service, tmp_path: Path) -> 
 
 
 def test_service_accepts_every_setting(tmp_path: Path) -> None:
-    authority = Authority(tmp_path, "authority")
+    authority = CertificateAuthority(tmp_path, "authority")
     cert, key = authority.issue("127.0.0.1")[1::2]
     (tmp_path / "bucket.json").write_text(
         '{"access_key_id": "test", "secret_access_key": "secret"}'

@@ -16,7 +16,7 @@ import pytest
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import aeorsync, refused_start
 from tests.support.buckets import S3Server
-from tests.support.certificates import Authority
+from tests.support.certificates import CertificateAuthority
 from tests.support.nodes import NodeFailedError, NodeProcess, settle
 from tests.support.ports import free_port
 from tests.support.postgres import Server, serving
@@ -172,8 +172,8 @@ def test_second_machine_needs_the_identity_file_and_key_import_needs_a_stopped_n
 def test_database_and_bucket_use_tls_with_certificate_verification(
     tmp_path: Path,
 ) -> None:
-    authority = Authority(tmp_path, "ca")
-    ca, stranger = authority.file, Authority(tmp_path, "stranger").file
+    authority = CertificateAuthority(tmp_path, "ca")
+    ca, stranger = authority.file, CertificateAuthority(tmp_path, "stranger").file
     _, cert, _, key = authority.issue("localhost")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(cert, key)

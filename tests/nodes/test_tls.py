@@ -12,25 +12,25 @@ import pytest
 from aeorsync.config.settings import Exit
 from aeorsync.remote.trust import load_trust
 from tests.nodes.conftest import peer_token, refused_start
-from tests.support.certificates import Authority
+from tests.support.certificates import CertificateAuthority
 from tests.support.nodes import NodeProcess, await_links, pair, settle, wait_until
 
 HERE = "127.0.0.1"
 
 
 @pytest.fixture(scope="module")
-def ours(tmp_path_factory: pytest.TempPathFactory) -> Authority:
-    return Authority(tmp_path_factory.mktemp("certificates"), "ours")
+def ours(tmp_path_factory: pytest.TempPathFactory) -> CertificateAuthority:
+    return CertificateAuthority(tmp_path_factory.mktemp("certificates"), "ours")
 
 
-def believing(data: Path, believed: Authority, *flags: str) -> NodeProcess:
+def believing(data: Path, believed: CertificateAuthority, *flags: str) -> NodeProcess:
     made = NodeProcess(data, *flags, "--cluster-ca", str(believed.file))
     made.trust = load_trust(believed.file)
     return made
 
 
 @pytest.fixture(scope="module")
-def first(ours: Authority, tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
+def first(ours: CertificateAuthority, tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
     with believing(tmp_path_factory.mktemp("tls") / "a", ours, *ours.issue(HERE)) as made:
         yield made
 
@@ -48,7 +48,7 @@ def reason_of(asker: NodeProcess, address: str) -> str:
 
 
 def test_two_nodes_form_a_cluster_and_sync_over_https(
-    first: NodeProcess, ours: Authority, tmp_path: Path
+    first: NodeProcess, ours: CertificateAuthority, tmp_path: Path
 ) -> None:
     joining = first.join_flags
     # The certificate must cover the node's own address, because the first node connects back.
@@ -68,7 +68,7 @@ def test_two_nodes_form_a_cluster_and_sync_over_https(
 def test_join_rejects_an_untrusted_certificate_and_leaves_no_folder(
     first: NodeProcess, tmp_path: Path
 ) -> None:
-    flags = ("--cluster-ca", str(Authority(tmp_path, "others").file), *first.join_flags)
+    flags = ("--cluster-ca", str(CertificateAuthority(tmp_path, "others").file), *first.join_flags)
     assert "untrusted certificate authority" in refused_start(Exit.TLS, tmp_path / "b", *flags)
     assert not (tmp_path / "b").exists()
 
@@ -85,12 +85,12 @@ def test_ca_file_without_certificates_is_refused_at_start(
 
 
 def test_peer_connection_reports_why_a_certificate_is_invalid(
-    ours: Authority, tmp_path: Path
+    ours: CertificateAuthority, tmp_path: Path
 ) -> None:
     faults = {
         "has expired": ours.issue(HERE, timedelta(-1)),
         "for another host": ours.issue("elsewhere.example"),
-        "untrusted certificate authority": Authority(tmp_path, "others").issue(HERE),
+        "untrusted certificate authority": CertificateAuthority(tmp_path, "others").issue(HERE),
     }
     with believing(tmp_path / "asker", ours) as asker:
         for words, flags in faults.items():

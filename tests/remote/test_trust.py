@@ -67,7 +67,7 @@ def test_cluster_ca_passes_strict_verification(tmp_path: Path, name: str) -> Non
 def test_ca_without_key_usage_is_still_accepted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    ours = certificates.Authority(tmp_path, "ours")
+    ours = certificates.CertificateAuthority(tmp_path, "ours")
     _, cert, _, key = ours.issue("a.example")
     with pytest.raises(ssl.SSLCertVerificationError):
         shake_hands(server_context(cert, key), strict_context(ours.file), "a.example")
@@ -81,7 +81,7 @@ def test_ca_without_key_usage_is_still_accepted(
 def test_a_file_with_only_the_certificate_of_a_server_trusts_it_by_its_name(
     tmp_path: Path,
 ) -> None:
-    _, cert, _, _ = certificates.Authority(tmp_path, "ours").issue("a.example")
+    _, cert, _, _ = certificates.CertificateAuthority(tmp_path, "ours").issue("a.example")
     assert load_trust(Path(cert)).check_hostname
 
 
@@ -122,7 +122,7 @@ async def test_a_member_is_trusted_until_its_certificate_is_revoked_also_on_an_o
 async def test_certificates_of_others_are_trusted_by_their_authority_and_name(
     tmp_path: Path,
 ) -> None:
-    other = certificates.Authority(tmp_path, "other")
+    other = certificates.CertificateAuthority(tmp_path, "other")
     trust = MemberTrust(OURS.certificate, load_trust(other.file), lambda _: None)
 
     async def ask(shown: ssl.SSLContext) -> None:

@@ -23,7 +23,7 @@ from aeorsync.server.web_server import listen
 from aeorsync.wire import limits
 from aeorsync.wire.limits import MIB
 from tests.server.site import GET, Site, serving, statuses
-from tests.support.certificates import Authority
+from tests.support.certificates import CertificateAuthority
 from tests.support.loops import until
 
 V4 = socket.AF_INET, "127.0.0.1"
@@ -91,7 +91,7 @@ def test_invalid_host_name_is_reported() -> None:
 
 
 async def test_shutdown_waits_for_tls_responses_but_not_for_idle_clients(tmp_path: Path) -> None:
-    authority = Authority(tmp_path, "ours")
+    authority = CertificateAuthority(tmp_path, "ours")
     _, cert, _, key = authority.issue("127.0.0.1")
     trust = load_trust(authority.file)
 
@@ -143,7 +143,7 @@ async def test_request_that_outlasts_shutdown_is_cancelled_without_a_response(
 
 
 async def test_slow_tls_reader_gets_the_end_of_the_final_response(tmp_path: Path) -> None:
-    authority = Authority(tmp_path, "ours")
+    authority = CertificateAuthority(tmp_path, "ours")
     _, cert, _, key = authority.issue("127.0.0.1")
 
     def read_late(port: int) -> bytes:
@@ -163,7 +163,7 @@ async def test_slow_tls_reader_gets_the_end_of_the_final_response(tmp_path: Path
 async def test_stalled_handshakes_count_as_connections_and_do_not_block_clients(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    authority = Authority(tmp_path, "ours")
+    authority = CertificateAuthority(tmp_path, "ours")
     _, cert, _, key = authority.issue("127.0.0.1")
     monkeypatch.setattr(limits, "MAX_CONNECTIONS", 40)
     async with serving(Response(b"short"), ssl_certfile=cert, ssl_keyfile=key) as site:

@@ -17,7 +17,7 @@ def _name(text: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text)])
 
 
-class Authority:
+class CertificateAuthority:
     """A certificate authority. ``file`` is its PEM certificate, for clients to trust."""
 
     def __init__(self, folder: Path, name: str) -> None:

@@ -16,7 +16,7 @@ from typing import Final
 
 import pytest
 
-from tests.support.certificates import Authority
+from tests.support.certificates import CertificateAuthority
 from tests.support.ports import free_port
 
 _ROOT: Final = Path(__file__).parents[2]
@@ -66,7 +66,7 @@ KINDS: Final = tuple(_KINDS)
 
 @contextmanager
 def standing(
-    kind: str, site: str, folder: Path, target: int, authority: Authority
+    kind: str, site: str, folder: Path, target: int, authority: CertificateAuthority
 ) -> Iterator[str]:
     """Run a proxy; gives its URL.
 

@@ -15,7 +15,7 @@ from aeorsync.config.settings import Exit, resolve_target
 from aeorsync.core.paths import ROOT
 from aeorsync.errors import UnauthorizedError
 from tests.cli.conftest import Call
-from tests.support.certificates import Authority
+from tests.support.certificates import CertificateAuthority
 
 A, B = "http://a.example:1", "http://b.example:1"
 
@@ -56,7 +56,7 @@ def test_a_login_to_another_server_keeps_the_first_key_for_its_folders(
 def test_login_trusts_the_same_certificate_authorities_as_other_commands(
     aeorsync: Call, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    file = Authority(tmp_path, "ours").file
+    file = CertificateAuthority(tmp_path, "ours").file
     monkeypatch.setenv("AEORSYNC_CLUSTER_CA", file.name)
     monkeypatch.setattr(trust, "_fetch_ca_certificate", AsyncMock(return_value=None))
     aeorsync("login", "https://b.example:1", give=b"second")
