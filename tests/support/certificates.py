@@ -27,7 +27,7 @@ class CertificateAuthority:
         self.file = folder / f"{name}.pem"
         constraint = x509.BasicConstraints(ca=True, path_length=None)
         certificate = (
-            _draft(self._name, DAY).public_key(self._key.public_key()).issuer_name(self._name)
+            _certificate_builder(self._name, DAY).public_key(self._key.public_key()).issuer_name(self._name)
         ).add_extension(constraint, critical=True)
         signed = certificate.sign(self._key, hashes.SHA256())
         self.file.write_bytes(signed.public_bytes(Encoding.PEM))
@@ -40,7 +40,7 @@ class CertificateAuthority:
         except ValueError:
             name = x509.DNSName(host)
         certificate = (
-            _draft(_name(host), lasts).public_key(key.public_key()).issuer_name(self._name)
+            _certificate_builder(_name(host), lasts).public_key(key.public_key()).issuer_name(self._name)
         ).add_extension(x509.SubjectAlternativeName([name]), critical=False)
         signed = certificate.sign(self._key, hashes.SHA256())
         stem = f"{self.file.stem}-{signed.serial_number:x}"
@@ -52,7 +52,7 @@ class CertificateAuthority:
         return "--tls-cert", str(cert), "--tls-key", str(private)
 
 
-def _draft(subject: x509.Name, lasts: timedelta) -> x509.CertificateBuilder:
+def _certificate_builder(subject: x509.Name, lasts: timedelta) -> x509.CertificateBuilder:
     now = datetime.now(UTC)
     return (
         x509.CertificateBuilder()
