@@ -30,7 +30,7 @@ class FakeClock:
         return self.now_ms() / 1000
 
 
-class SetClock(FakeClock):
+class AdjustableClock(FakeClock):
     """A fake clock whose wall time can be changed while a node runs."""
 
     ahead = 0

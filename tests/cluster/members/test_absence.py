@@ -21,7 +21,7 @@ from aeorsync.core.paths import SYSTEM, join, parse, to_key
 from aeorsync.errors import AwayError, ConflictError, UnavailableError
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.records.members import Members
-from tests.support.clock import SetClock
+from tests.support.clock import AdjustableClock
 from tests.support.nodes import wait_until
 from tests.support.repositories import entry_at, files, memory_repository, put
 
@@ -33,7 +33,7 @@ class ReturningNode:
     """Node 7, which has two other members and the file /x."""
 
     def __init__(self) -> None:
-        self.clock = SetClock()
+        self.clock = AdjustableClock()
         self.repository = memory_repository(7, self.clock)
         self.answers: list[MissedDeletions] = []
         Members(self.repository).add_missing([7, 8, 9])

@@ -41,7 +41,7 @@ from tests.storage.shortcuts import (
     winner,
 )
 from tests.storage.stores import lose
-from tests.support.clock import FakeClock, SetClock
+from tests.support.clock import FakeClock, AdjustableClock
 from tests.support.cycles import noise, put_large, remove
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import (
@@ -435,7 +435,7 @@ def test_nothing_is_swept_while_an_old_view_is_open(node: Repository, clock: Fak
 
 
 def test_clock_set_back_does_not_collect_an_upload_in_progress() -> None:
-    clock = SetClock()
+    clock = AdjustableClock()
     node = memory_repository(wall=clock)
     running = GarbageCollector(node, clock)
     clock.now += DAY_MS
