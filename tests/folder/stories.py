@@ -19,7 +19,7 @@ from aeorsync.folder.model.events import Outcome, PassEnded, Problem, ProblemRea
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.session import FolderSync
-from tests.support.clock import PassingClock
+from tests.support.clock import FastForwardClock
 from tests.support.hosts import Hook, Host, Wire
 from tests.support.loops import until
 from tests.support.people import Synced, tree
@@ -106,7 +106,7 @@ class Hosted(Person):
             async with self.opened() as folder:
                 return await folder.run_once()
 
-        if isinstance(self.host.wall, PassingClock):
+        if isinstance(self.host.wall, FastForwardClock):
             self.host.wall.advance_s(2)
         with patch.object(self, "options", options or self.options):
             return self.loop.run(once())

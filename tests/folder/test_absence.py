@@ -20,14 +20,14 @@ from aeorsync.folder.scan import listing
 from aeorsync.runtime.disk import birth_time, mounts
 from aeorsync.storage.maintenance.collector import GarbageCollector
 from tests.folder.stories import PULL, PUSH, Make, Person, share, sync
-from tests.support.clock import PassingClock
+from tests.support.clock import FastForwardClock
 from tests.support.hosts import Host
 
 
 @pytest.fixture
 def host(hosts: Callable[..., Host]) -> Host:
     """A node that keeps every version, because its clock advances 2 s before each pass."""
-    return hosts(1, wall=PassingClock())
+    return hosts(1, wall=FastForwardClock())
 
 
 @pytest.fixture

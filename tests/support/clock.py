@@ -42,7 +42,7 @@ class AdjustableClock(FakeClock):
         return (self.now_ms() - self.ahead) / 1000
 
 
-class PassingClock(SystemClock):
+class FastForwardClock(SystemClock):
     """The system clock, with a way to advance it without waiting.
 
     Nodes keep only versions that last for a second, or that another writer replaces.

@@ -25,7 +25,7 @@ from aeorsync.core.write_permissions import EVERYTHING
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.peer import PeerClient
 from aeorsync.storage.repository import Repository
-from tests.support.clock import PassingClock
+from tests.support.clock import FastForwardClock
 from tests.support.hosts import Host, Wire
 from tests.tools.histories.histories import Link
 from tests.tools.worlds.truth import Place, file_text, link_text
@@ -133,7 +133,7 @@ class Servers:
         self._base = base
         self.is_cut = False
         self.closed: set[int] = set()
-        self.clock = PassingClock()
+        self.clock = FastForwardClock()
         self.hosts = [
             Host(base / f"node{number}", number + 1, self.clock, member=Member(self, number))
             for number in range(CLUSTER)
