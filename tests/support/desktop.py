@@ -47,7 +47,7 @@ SSE_KINDS = "entries_created,entries_deleted"
 
 
 @dataclass
-class Seen:
+class ClientActivity:
     """A record of the events, failures and requests of a client."""
 
     events: list[dict[str, Any]] = field(default_factory=list)
@@ -65,7 +65,7 @@ class Desktop:
         self.folder, self.url, self.key = folder, url, key
         self.cursor: str | None = None
         self.known: dict[str, str] = {}
-        self.seen = Seen()
+        self.seen = ClientActivity()
         self._http = httpx.Client(base_url=url, timeout=TOTAL_S, trust_env=False, verify=NO_TLS)
         self._bearer: str | None = None
         self._pass = threading.Lock()
