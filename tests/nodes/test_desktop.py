@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.desktop import Desktop
+from tests.support.desktop import DesktopClient
 from tests.support.nodes import NodeProcess, wait_until
 
 NAMES = ("a.txt", "deep/er/b.bin", "é ü.txt", "100%.txt", "no-content")
@@ -41,7 +41,7 @@ def tree(folder: Path) -> dict[str, bytes | str]:
     return found
 
 
-Make = Callable[..., Desktop]
+Make = Callable[..., DesktopClient]
 
 
 @pytest.fixture
@@ -49,8 +49,8 @@ def desktop(node: NodeProcess, tmp_path: Path) -> Iterator[Make]:
     """A factory for desktop clients of the node, each with its own folder."""
     with ExitStack() as stack:
 
-        def make(name: str, key: str | None = None) -> Desktop:
-            made = Desktop(tmp_path / name, node.url, key or node.key or "")
+        def make(name: str, key: str | None = None) -> DesktopClient:
+            made = DesktopClient(tmp_path / name, node.url, key or node.key or "")
             stack.callback(made.close)
             return made
 

@@ -57,7 +57,7 @@ class ClientActivity:
     pulls: int = 0
 
 
-class Desktop:
+class DesktopClient:
     """Syncs one folder with one server."""
 
     def __init__(self, folder: Path, url: str, key: str) -> None:
