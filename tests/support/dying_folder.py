@@ -16,7 +16,7 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.runtime.disk import rename
 
 
-class Steps:
+class CrashInjector:
     """Counts calls, and kills this process at a given call."""
 
     def __init__(self, last: int, saves: Path | None) -> None:
@@ -43,7 +43,7 @@ def main(path: Path, verb: str, last: int, *, saves: bool, swaps: bool) -> None:
     """Run the operation until the process is killed."""
     if not swaps:
         rename._renameat2 = None
-    steps = Steps(last, path if saves else None)
+    steps = CrashInjector(last, path if saves else None)
     with SafeRoot(path, "0123abcd").open_directory() as folder:
         seen = folder.fingerprint("file")
         assert seen is not None
