@@ -16,14 +16,14 @@ from aeorsync.folder.scan.ignore import Ignore
 from aeorsync.folder.scan.scan import Scan
 from aeorsync.runtime.clock import SystemClock
 
-LATER = 60_000_000_000
+AHEAD_NS = 60_000_000_000
 
 
 class Later(SystemClock):
     """A clock ahead of the disk, so that no file is too recent to trust its timestamp."""
 
     def now_ns(self) -> int:
-        return super().now_ns() + LATER
+        return super().now_ns() + AHEAD_NS
 
 
 class World:
