@@ -19,7 +19,7 @@ from aeorsync.runtime.clock import SystemClock
 AHEAD_NS = 60_000_000_000
 
 
-class Later(SystemClock):
+class AheadClock(SystemClock):
     """A clock ahead of the disk, so that no file is too recent to trust its timestamp."""
 
     def now_ns(self) -> int:
@@ -35,7 +35,7 @@ class World:
         self.root = SafeRoot(self.path, "0123abcd")
         self.ledger = Ledger(base / "ledger.sqlite3")
         self.troubles: list[Problem] = []
-        self.clock: SystemClock = Later()
+        self.clock: SystemClock = AheadClock()
         self.rules = Ignore.parse(on_problem=self.troubles.append)
 
     def ignore(self, exclude: Sequence[str] = (), include: Sequence[str] = ()) -> None:

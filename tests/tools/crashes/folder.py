@@ -42,7 +42,7 @@ from aeorsync.storage.repository import Repository
 from tests.api.conftest import running
 from tests.support.clock import FakeClock
 from tests.support.cycles import noise
-from tests.support.folders import Later
+from tests.support.folders import AheadClock
 from tests.support.loops import run
 from tests.support.memory_store import MemoryStore
 from tests.support.people import Tree, _shape, tree
@@ -154,7 +154,7 @@ class Server:
             async with AsyncClient("http://node", connection=connection) as client:
                 folder, ledger = base / "folder", base / "ledger.sqlite3"
                 async with FolderSync(
-                    folder, client, "/", _OPTIONS, ledger, clock=Later()
+                    folder, client, "/", _OPTIONS, ledger, clock=AheadClock()
                 ) as sync:
                     return await sync.run_once()
 
