@@ -15,15 +15,15 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.options import Options
 from aeorsync.wire.limits import KIB
 from tests.folder.stories import ANY, Hosted, Make, Person
-from tests.support.folders import World
+from tests.support.folders import ScannedFolder
 from tests.support.hosts import Host
 from tests.support.nodes import NodeProcess
 
 
 @pytest.fixture
-def world(tmp_path: Path) -> Iterator[World]:
+def world(tmp_path: Path) -> Iterator[ScannedFolder]:
     """A folder and its ledger, without a server."""
-    world = World(tmp_path)
+    world = ScannedFolder(tmp_path)
     yield world
     world.close()
 

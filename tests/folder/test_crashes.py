@@ -17,7 +17,7 @@ from aeorsync.folder.ledger.ledger import Ledger, PartialDownload
 from aeorsync.runtime.clock import SystemClock
 from tests.folder.stories import Person, are_equal
 from tests.support.cycles import noise
-from tests.support.folders import World
+from tests.support.folders import ScannedFolder
 
 
 def started(who: Person, *stop: str) -> subprocess.Popen[bytes]:
@@ -78,7 +78,7 @@ def test_a_crash_at_any_step_leaves_a_complete_file_and_keeps_user_edits(
         steps += 1
         base = tmp_path / str(steps)
         base.mkdir()
-        world = World(base)
+        world = ScannedFolder(base)
         (world.path / "file").write_text("agreed")
         world.record_synced(world.scan())
         args = [str(world.path), verb, str(steps), str(saves), str(swaps)]
@@ -96,7 +96,7 @@ def test_a_crash_at_any_step_leaves_a_complete_file_and_keeps_user_edits(
     assert steps > 3
 
 
-def restart(world: World) -> dict[str, str]:
+def restart(world: ScannedFolder) -> dict[str, str]:
     """Clean up temporary files as the next run would, and return the folder's contents."""
     scan = world.look()
     list(scan.all_changes())
@@ -106,7 +106,7 @@ def restart(world: World) -> dict[str, str]:
     return texts
 
 
-def test_cleanup_deletes_staged_files_except_resumable_and_foreign_ones(world: World) -> None:
+def test_cleanup_deletes_staged_files_except_resumable_and_foreign_ones(world: ScannedFolder) -> None:
     kept = ".aeorsync-tmp-0123abcd-s-0000000000000001"
     foreign = ".aeorsync-tmp-ffffffff-s-0000000000000002"
     odd = ".aeorsync-tmp-of-somebody"
@@ -127,7 +127,7 @@ def test_an_undeletable_staged_file_does_not_block_the_sync(a: Person) -> None:
         assert a.sync().uploaded == 1
 
 
-def test_a_displaced_file_of_unknown_name_gets_a_visible_name(world: World) -> None:
+def test_a_displaced_file_of_unknown_name_gets_a_visible_name(world: ScannedFolder) -> None:
     (world.path / ".aeorsync-tmp-0123abcd-d-0000000000000001").write_text("mine")
     scan = world.look()
     list(scan.all_changes())
@@ -136,7 +136,7 @@ def test_a_displaced_file_of_unknown_name_gets_a_visible_name(world: World) -> N
     assert list(world.scan()) == [trouble.path]
 
 
-def test_an_obsolete_partial_download_is_deleted_by_the_next_pass(world: World) -> None:
+def test_an_obsolete_partial_download_is_deleted_by_the_next_pass(world: ScannedFolder) -> None:
     names = {
         path: temp_names.staged_name(world.root.tag) for path in ("needless", "awaited", "moving")
     }

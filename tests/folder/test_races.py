@@ -22,7 +22,7 @@ from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.listing import Listing
 from aeorsync.runtime.disk import rename
 from tests.folder.stories import Person, share, sync
-from tests.support.folders import World, change, put, texts
+from tests.support.folders import ScannedFolder, change, put, texts
 
 ROUNDS = 30
 
@@ -111,7 +111,7 @@ def test_nothing_outside_is_touched_while_folders_are_swapped_for_links(
 
 
 def test_a_scan_reads_nothing_outside_when_directories_become_symlinks(
-    world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    world: ScannedFolder, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     outside, digest = tmp_path / "outside", listing.digest
     outside.mkdir()
@@ -210,7 +210,7 @@ def test_a_write_while_the_modification_time_is_being_set_is_detected(
     assert a.texts == b.texts == {"x": "!", "z": "!"}
 
 
-def test_a_file_that_grows_while_it_is_read_is_left_for_the_next_scan(world: World) -> None:
+def test_a_file_that_grows_while_it_is_read_is_left_for_the_next_scan(world: ScannedFolder) -> None:
     world.make("file")
     world.record_synced(world.scan())
     world.make("file")  # only its content can tell whether it has changed, so the scan reads it
@@ -228,7 +228,7 @@ def test_a_file_that_grows_while_it_is_read_is_left_for_the_next_scan(world: Wor
     assert list(world.scan()) == ["file"]
 
 
-def test_a_tree_deleted_during_a_scan_does_not_abort_the_scan(world: World) -> None:
+def test_a_tree_deleted_during_a_scan_does_not_abort_the_scan(world: ScannedFolder) -> None:
     chance = random.Random(1)
 
     def churn() -> None:

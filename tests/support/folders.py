@@ -26,7 +26,7 @@ class AheadClock(SystemClock):
         return super().now_ns() + AHEAD_NS
 
 
-class World:
+class ScannedFolder:
     """A folder, its ledger and its ignore rules."""
 
     def __init__(self, base: Path) -> None:

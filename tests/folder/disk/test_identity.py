@@ -13,7 +13,7 @@ from aeorsync.folder.disk.identity import ID_FILE, RootId
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.runtime.disk import mounts
-from tests.support.folders import World
+from tests.support.folders import ScannedFolder
 
 
 @pytest.fixture
@@ -116,7 +116,7 @@ def test_a_copy_of_the_folder_is_refused_although_it_has_the_same_id(
 
 
 @pytest.mark.usefixtures("stick")
-def test_the_id_file_is_not_synced(world: World) -> None:
+def test_the_id_file_is_not_synced(world: ScannedFolder) -> None:
     world.root.ensure_id()
     assert (world.path / ID_FILE).exists()
     (world.path / "sub").mkdir()

@@ -7,15 +7,15 @@ import pytest
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME, MAX_FILE_SIZE, Ignore, PathFilter
 from aeorsync.folder.scan.patterns import MAX_PATTERNS, parse
-from tests.support.folders import World
+from tests.support.folders import ScannedFolder
 
 
 @pytest.fixture(autouse=True)
-def tree(world: World) -> None:
+def tree(world: ScannedFolder) -> None:
     world.make("a/b/x.log", "a/b/keep.log", "a/x.txt", "build/out", "top.log")
 
 
-def test_patterns_apply_recursively_and_deeper_ignore_files_win(world: World) -> None:
+def test_patterns_apply_recursively_and_deeper_ignore_files_win(world: ScannedFolder) -> None:
     (world.path / IGNORE_FILE_NAME).write_text("*.log\n/build/\n")
     (world.path / "a/b" / IGNORE_FILE_NAME).write_text("!keep.log\n")
     assert set(world.scan()) == {
@@ -28,20 +28,20 @@ def test_patterns_apply_recursively_and_deeper_ignore_files_win(world: World) ->
     }
 
 
-def test_command_line_excludes_override_ignore_files(world: World) -> None:
+def test_command_line_excludes_override_ignore_files(world: ScannedFolder) -> None:
     (world.path / IGNORE_FILE_NAME).write_text("!*.log\n")
     world.ignore(exclude=["*.log"])
     assert not [path for path in world.scan() if path.endswith(".log")]
 
 
-def test_include_patterns_limit_the_scan_to_matches_and_their_contents(world: World) -> None:
+def test_include_patterns_limit_the_scan_to_matches_and_their_contents(world: ScannedFolder) -> None:
     world.ignore(include=["a/b", "*.txt"])
     assert set(world.scan()) == {"a/b", "a/b/keep.log", "a/b/x.log", "a/x.txt"}
     world.record_synced(world.scan())
     assert world.scan() == {}
 
 
-def test_newly_ignored_paths_leave_the_ledger_without_counting_as_deleted(world: World) -> None:
+def test_newly_ignored_paths_leave_the_ledger_without_counting_as_deleted(world: ScannedFolder) -> None:
     world.record_synced(world.scan())
     (world.path / IGNORE_FILE_NAME).write_text("a/\n")
     assert set(world.scan()) == {IGNORE_FILE_NAME}
@@ -53,7 +53,7 @@ def test_newly_ignored_paths_leave_the_ledger_without_counting_as_deleted(world:
     assert found["a/b/x.log"].synced is None
 
 
-def test_remote_paths_are_filtered_like_local_ones(world: World) -> None:
+def test_remote_paths_are_filtered_like_local_ones(world: ScannedFolder) -> None:
     (world.path / IGNORE_FILE_NAME).write_text("*.log\n/build/\n")
     selection = PathFilter(world.root, Ignore.parse())
     assert selection.includes("new/file.txt", is_folder=False)
@@ -68,7 +68,7 @@ def test_remote_paths_are_filtered_like_local_ones(world: World) -> None:
 
 @pytest.mark.parametrize("line", ["[a", "[[:nonsense:]]", "[" * 500, "a\\", "!", "/"])
 def test_an_invalid_pattern_is_reported_and_the_other_patterns_apply(
-    world: World, line: str
+    world: ScannedFolder, line: str
 ) -> None:
     (world.path / IGNORE_FILE_NAME).write_text(f"*.log\n{line}\n")
     assert "top.log" not in world.scan()
@@ -82,7 +82,7 @@ PATTERNS = "build/\r\n*.log\r\ncaf\u00e9.txt\r\n"
 @pytest.mark.parametrize(
     "encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "utf-32", "utf-32-be"]
 )
-def test_ignore_files_work_in_utf_8_utf_16_and_utf_32(world: World, encoding: str) -> None:
+def test_ignore_files_work_in_utf_8_utf_16_and_utf_32(world: ScannedFolder, encoding: str) -> None:
     mark = "\ufeff" if encoding.endswith("-be") else ""
     (world.path / IGNORE_FILE_NAME).write_bytes((mark + PATTERNS).encode(encoding))
     (world.path / "caf\u00e9.txt").touch()
@@ -105,7 +105,7 @@ UNCLEAR = {
 
 @pytest.mark.parametrize("data", UNCLEAR.values(), ids=UNCLEAR)
 def test_an_invalid_ignore_file_blocks_its_directory_until_it_is_removed(
-    world: World, data: bytes
+    world: ScannedFolder, data: bytes
 ) -> None:
     world.record_synced(world.scan())
     before = dict(world.ledger.synced_below())
@@ -120,14 +120,14 @@ def test_an_invalid_ignore_file_blocks_its_directory_until_it_is_removed(
     assert set(world.scan()) == {"a/b/passwords", "a/b/x.log"}
 
 
-def test_an_ignore_file_must_be_a_regular_file(world: World) -> None:
+def test_an_ignore_file_must_be_a_regular_file(world: ScannedFolder) -> None:
     (world.path / "a" / IGNORE_FILE_NAME).symlink_to(world.path / "top.log")
     (world.path / "build" / IGNORE_FILE_NAME).mkdir()
     assert set(world.scan()) == {"a", f"a/{IGNORE_FILE_NAME}", "build", "top.log"}
     assert {one.path for one in world.troubles} == {"a", "build"}
 
 
-def test_the_scan_waits_for_an_ignore_file_that_is_being_written(world: World) -> None:
+def test_the_scan_waits_for_an_ignore_file_that_is_being_written(world: ScannedFolder) -> None:
     with (world.path / IGNORE_FILE_NAME).open("w") as file:
         assert not world.scan()
         assert ProblemReason.CHANGING in {one.why for one in world.troubles}

@@ -24,16 +24,16 @@ from aeorsync.folder.model.local import ConflictCopy, LocalChange
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.listing import Listing
 from tests.folder.stories import counted
-from tests.support.folders import World
+from tests.support.folders import ScannedFolder
 
 
-def is_still(world: World) -> bool:
+def is_still(world: ScannedFolder) -> bool:
     """Record all local changes as synced, and return whether a second scan finds none."""
     world.record_synced(world.scan())
     return world.scan() == {}
 
 
-def test_an_edit_is_found_though_size_and_mtime_stay(world: World) -> None:
+def test_an_edit_is_found_though_size_and_mtime_stay(world: ScannedFolder) -> None:
     world.make("one")
     assert is_still(world)
     before = (world.path / "one").stat()
@@ -46,7 +46,7 @@ def test_an_edit_is_found_though_size_and_mtime_stay(world: World) -> None:
     )
 
 
-def test_a_deleted_directory_is_reported_with_all_its_contents(world: World) -> None:
+def test_a_deleted_directory_is_reported_with_all_its_contents(world: ScannedFolder) -> None:
     world.make("a/b/c")
     world.record_synced(world.scan())
     shutil.rmtree(world.path / "a")
@@ -55,7 +55,7 @@ def test_a_deleted_directory_is_reported_with_all_its_contents(world: World) -> 
     assert all(one.fingerprint is None and one.synced is not None for one in found.values())
 
 
-def test_special_files_and_invalid_names_are_reported_and_skipped(world: World) -> None:
+def test_special_files_and_invalid_names_are_reported_and_skipped(world: ScannedFolder) -> None:
     os.mkfifo(world.path / "pipe")
     world.make("bad\nname", "good")
     (world.path / "\udcff").touch()
@@ -68,7 +68,7 @@ def test_special_files_and_invalid_names_are_reported_and_skipped(world: World) 
     }
 
 
-def test_a_file_with_a_racy_timestamp_is_read_again(world: World) -> None:
+def test_a_file_with_a_racy_timestamp_is_read_again(world: ScannedFolder) -> None:
     world.make("file")
     made = (world.path / "file").stat().st_ctime_ns
     world.clock.now_ns = lambda: made
@@ -82,7 +82,7 @@ def test_a_file_with_a_racy_timestamp_is_read_again(world: World) -> None:
 
 
 def test_an_edit_in_the_very_same_tick_is_found(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: ScannedFolder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Simulate a file system whose clock stands still, so that fingerprints never change."""
     frozen = time.time_ns()
@@ -105,7 +105,7 @@ def test_an_edit_in_the_very_same_tick_is_found(
 
 
 @pytest.mark.parametrize("year", [1950, 2100, 2300])
-def test_timestamps_far_in_the_past_or_future_are_handled(world: World, year: int) -> None:
+def test_timestamps_far_in_the_past_or_future_are_handled(world: ScannedFolder, year: int) -> None:
     world.make("file")
     second = (year - 1970) * 31_557_600
     os.utime(world.path / "file", (second, second))
@@ -116,7 +116,7 @@ def test_timestamps_far_in_the_past_or_future_are_handled(world: World, year: in
 
 
 def test_a_folder_of_very_many_entries_is_compared_in_slices(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: ScannedFolder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(listing, "STAT_BATCH_SIZE", 3)
     world.make(*(f"file{number}" for number in range(10)))
@@ -134,7 +134,7 @@ def test_a_folder_of_very_many_entries_is_compared_in_slices(
     assert is_still(world)
 
 
-def test_an_unreadable_directory_is_reported_and_not_treated_as_deleted(world: World) -> None:
+def test_an_unreadable_directory_is_reported_and_not_treated_as_deleted(world: ScannedFolder) -> None:
     world.make("a/b/file", "a/c")
     world.record_synced(world.scan())
     real = listing.read
@@ -152,7 +152,7 @@ def test_an_unreadable_directory_is_reported_and_not_treated_as_deleted(world: W
     assert is_still(world)
 
 
-def test_an_inaccessible_path_is_reported_and_the_others_are_scanned(world: World) -> None:
+def test_an_inaccessible_path_is_reported_and_the_others_are_scanned(world: ScannedFolder) -> None:
     world.make("a/file", "b/other")
     world.record_synced(world.scan())
     real = listing.read_named
@@ -168,7 +168,7 @@ def test_an_inaccessible_path_is_reported_and_the_others_are_scanned(world: Worl
     assert [(one.path, one.why) for one in world.troubles] == [("a", ProblemReason.UNREADABLE)]
 
 
-def test_a_conflict_copy_is_reported_as_a_copy_when_edited_or_deleted(world: World) -> None:
+def test_a_conflict_copy_is_reported_as_a_copy_when_edited_or_deleted(world: ScannedFolder) -> None:
     world.make("file")
     world.record_synced(world.scan())
     shown = world.path / "file (conflict x)"
@@ -193,7 +193,7 @@ def test_a_conflict_copy_is_reported_as_a_copy_when_edited_or_deleted(world: Wor
     assert [trouble.why for trouble in world.troubles] == [ProblemReason.SPECIAL]
 
 
-def test_a_folder_that_vanished_is_an_error_and_not_a_deletion(world: World) -> None:
+def test_a_folder_that_vanished_is_an_error_and_not_a_deletion(world: ScannedFolder) -> None:
     (world.path / "file").write_text("x")
     world.record_synced(world.scan())
     world.path.rename(world.path.parent / "away")
@@ -203,7 +203,7 @@ def test_a_folder_that_vanished_is_an_error_and_not_a_deletion(world: World) -> 
 
 
 def test_deep_trees_are_scanned_and_their_deletion_needs_linear_lookups(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: ScannedFolder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     paths = ["/".join(["d"] * depth) for depth in range(1, 151)]
     world.make(file := f"{paths[-1]}/file")
@@ -273,7 +273,7 @@ STEPS: st.SearchStrategy[Step] = st.one_of(
 State = tuple[Kind, bytes, bool]
 
 
-def take(world: World, step: Step) -> set[str]:
+def take(world: ScannedFolder, step: Step) -> set[str]:
     """Perform one user action, and return the paths that a watcher would report."""
     act, path, value = step
     paths = {path, value} if act is move else {path}
@@ -293,7 +293,7 @@ def spots(root: Path, paths: set[str]) -> set[str]:
     return paths | {str(place.relative_to(root)) for place in real if root in place.parents}
 
 
-def on_disk(world: World) -> dict[str, State]:
+def on_disk(world: ScannedFolder) -> dict[str, State]:
     found: dict[str, State] = {}
     for place in world.path.rglob("*"):
         path = str(place.relative_to(world.path))
@@ -307,7 +307,7 @@ def on_disk(world: World) -> dict[str, State]:
     return found
 
 
-def agreed(world: World) -> dict[str, State]:
+def agreed(world: ScannedFolder) -> dict[str, State]:
     return {
         path: (entry.kind, entry.content, entry.fingerprint.executable)
         for path, entry in world.ledger.synced_below()
@@ -326,8 +326,8 @@ def told(found: dict[str, LocalChange]) -> dict[str, State | None]:
 
 
 @contextmanager
-def new_world() -> Iterator[World]:
-    with tempfile.TemporaryDirectory() as base, closing(World(Path(base))) as world:
+def new_world() -> Iterator[ScannedFolder]:
+    with tempfile.TemporaryDirectory() as base, closing(ScannedFolder(Path(base))) as world:
         yield world
 
 
@@ -360,7 +360,7 @@ def test_changes_not_recorded_as_synced_are_reported_again(
             assert world.scan().keys() == left
 
 
-def check(world: World, named: set[str]) -> None:
+def check(world: ScannedFolder, named: set[str]) -> None:
     before, now = agreed(world), on_disk(world)
     found = world.scan(*named)
     differing = {path for path in before.keys() | now.keys() if before.get(path) != now.get(path)}
