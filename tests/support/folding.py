@@ -16,7 +16,7 @@ def fold_case(monkeypatch: pytest.MonkeyPatch) -> None:
     _fold(monkeypatch, str.lower, str)
 
 
-def cut_ends(monkeypatch: pytest.MonkeyPatch) -> None:
+def strip_trailing_dots(monkeypatch: pytest.MonkeyPatch) -> None:
     """Simulate a file system that strips trailing dots from names."""
     _fold(monkeypatch, _cut, _cut)
 

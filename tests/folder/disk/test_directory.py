@@ -22,7 +22,7 @@ from aeorsync.folder.disk.root import (
 from aeorsync.runtime.disk import rename
 from aeorsync.runtime.disk.open_files import list_entries
 from tests.support.folders import change, put, texts
-from tests.support.folding import cut_ends, fold_case
+from tests.support.folding import strip_trailing_dots, fold_case
 
 
 @pytest.fixture
@@ -187,7 +187,7 @@ def test_a_name_that_is_too_long_or_whose_end_the_disk_cuts_off_is_refused(
     root: SafeRoot, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Otherwise FAT would rename ``Inc.`` to ``Inc`` on all machines."""
-    cut_ends(monkeypatch)
+    strip_trailing_dots(monkeypatch)
     with root.open_directory() as folder:
         for name in ("x" * 300, "Inc."):
             with pytest.raises(BadNameError), translate_disk_errors(name):
