@@ -18,10 +18,10 @@ def fold_case(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def strip_trailing_dots(monkeypatch: pytest.MonkeyPatch) -> None:
     """Simulate a file system that strips trailing dots from names."""
-    _fold(monkeypatch, _cut, _cut)
+    _fold(monkeypatch, _strip_dots, _strip_dots)
 
 
-def _cut(name: str) -> str:
+def _strip_dots(name: str) -> str:
     return name.rstrip(".")
 
 
