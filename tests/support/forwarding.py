@@ -61,9 +61,9 @@ class ForwardProxy:
                     client.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
                 else:
                     server.sendall(_plain(head, place))
-                back = threading.Thread(target=_pass, args=(server, client, b""), daemon=True)
+                back = threading.Thread(target=_forward, args=(server, client, b""), daemon=True)
                 back.start()
-                _pass(client, server, place)
+                _forward(client, server, place)
                 back.join()
 
 
@@ -72,7 +72,7 @@ def _plain(data: bytes, place: bytes) -> bytes:
     return data.replace(b" http://" + place, b" ", 1) if place else data
 
 
-def _pass(source: socket.socket, sink: socket.socket, place: bytes) -> None:
+def _forward(source: socket.socket, sink: socket.socket, place: bytes) -> None:
     with suppress(OSError):
         while piece := source.recv(_PIECE):
             sink.sendall(_plain(piece, place))
