@@ -60,14 +60,14 @@ class ForwardProxy:
                 if method == b"CONNECT":
                     client.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
                 else:
-                    server.sendall(_plain(head, place))
+                    server.sendall(_to_origin_form(head, place))
                 back = threading.Thread(target=_forward, args=(server, client, b""), daemon=True)
                 back.start()
                 _forward(client, server, place)
                 back.join()
 
 
-def _plain(data: bytes, place: bytes) -> bytes:
+def _to_origin_form(data: bytes, place: bytes) -> bytes:
     """Rewrite a proxy request into the form that a server receives."""
     return data.replace(b" http://" + place, b" ", 1) if place else data
 
@@ -75,6 +75,6 @@ def _plain(data: bytes, place: bytes) -> bytes:
 def _forward(source: socket.socket, sink: socket.socket, place: bytes) -> None:
     with suppress(OSError):
         while piece := source.recv(_PIECE):
-            sink.sendall(_plain(piece, place))
+            sink.sendall(_to_origin_form(piece, place))
     with suppress(OSError):
         sink.shutdown(socket.SHUT_WR)
