@@ -65,7 +65,7 @@ from tests.api.asking import fill, link, snapshot, unchanged
 from tests.api.streams import Served, served
 from tests.support import repositories
 from tests.support.clock import FakeClock
-from tests.support.guarantees import guarantees_alone
+from tests.support.guarantees import standalone_guarantees
 from tests.support.postgres import Server, serving
 from tests.support.repositories import open_repository
 from tests.support.shared_stores import SharedStores
@@ -262,7 +262,7 @@ async def running(
         member.roster = Roster(repository)
         member.versionless = versionless_peers(repository, clock)
     usual = NoMember()
-    usual.guarantees = guarantees_alone(repository, clock)
+    usual.guarantees = standalone_guarantees(repository, clock)
     for name in ("guarantees", "write_refusal", "write_refusal_at"):
         if not hasattr(member, name):
             setattr(member, name, getattr(usual, name))

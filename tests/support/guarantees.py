@@ -17,7 +17,7 @@ from aeorsync.storage.repository import Repository
 from tests.support.peer import FakePeer
 
 
-def guarantees_alone(
+def standalone_guarantees(
     repository: Repository,
     wall: WallClock,
     links: Mapping[int, PeerConnection] | None = None,

@@ -21,7 +21,7 @@ from aeorsync.storage.records.node_metadata import NodeMetadata, NodeMetadataSto
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import Standing, Taken
 from tests.support.clock import FakeClock
-from tests.support.guarantees import guarantees_alone
+from tests.support.guarantees import standalone_guarantees
 from tests.support.peer import FakePeer
 from tests.support.repositories import memory_repository, pull, put
 
@@ -39,7 +39,7 @@ class Cluster:
         """Create ``size`` members, of which those in ``met`` are connected and in sync."""
         self.members = range(1, size + 1)
         Members(self.repository).add_missing(self.members)
-        self.guarantees = guarantees_alone(self.repository, FakeClock())
+        self.guarantees = standalone_guarantees(self.repository, FakeClock())
         for node in met:
             self._stack.enter_context(self.guarantees.positions.track_listener(node))
             await self.tell(node)
@@ -302,7 +302,7 @@ async def test_lag_is_measured_from_the_missing_change_or_from_startup(
     ours: Repository,
 ) -> None:
     put(ours, "/before", b"1")
-    guarantees = guarantees_alone(ours, clock := FakeClock())
+    guarantees = standalone_guarantees(ours, clock := FakeClock())
     clock.now += 60_000
     guarantees.positions.record_acknowledgement(2, 1, Taken(None), "")
     lags = [guarantees.peer_lag(2).lag_ms]
