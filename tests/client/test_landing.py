@@ -15,7 +15,7 @@ from aeorsync.client.calls.downloads import TEMP_PREFIX, PartialDownload
 from aeorsync.client.model import Entry
 from aeorsync.core.hashing import content_hash
 from aeorsync.errors import BusyError, ConflictError, CorruptError
-from tests.support.hostile import HostileServer, a_file, a_link, a_page
+from tests.support.hostile import HostileServer, file_entry, a_link, a_page
 from tests.support.loops import run
 from tests.tools.fuzz.bad_names import NAMES, Verdict
 
@@ -137,7 +137,7 @@ class Teller(HostileServer):
 
 def get(folder: Path, *, force: bool = False, **changes: object) -> dict[str, str]:
     """Download the server's listing into a folder and return the problems by path."""
-    honest = {"files_added": [a_file("/honest"), *changes.pop("files_added", [])]}  # type: ignore[misc]
+    honest = {"files_added": [file_entry("/honest"), *changes.pop("files_added", [])]}  # type: ignore[misc]
     server = Teller([a_page(**changes, **honest)])
     report = TransferReport()
     with progress_bar(is_quiet=True) as shown:
@@ -159,7 +159,7 @@ def test_no_name_from_the_server_escapes_the_destination_folder(
     """Class B: tarfile CVE-2007-4559, Actual Sync CVE-2026-3089."""
     bad = {one.text for one in NAMES if one.verdict is not Verdict.KEPT and one.text.isprintable()}
     bad |= {"../outside/secret", "../outside/new", "/etc/passwd", "d/../../outside/new"}
-    files = [a_file(f"/{text}") for text in bad if text]
+    files = [file_entry(f"/{text}") for text in bad if text]
     problems = get(tmp_path / "in", force=True, files_added=files)
     for text in filter(None, bad):
         # Files below an invalid folder are not reported separately.
@@ -178,7 +178,7 @@ def test_nothing_is_written_through_a_symlink(tmp_path: Path, sentinel: Path) ->
         tmp_path / "in",
         force=True,
         symlinks_added=[a_link("/told", str(sentinel.parent))],
-        files_added=[a_file(name) for name in names],
+        files_added=[file_entry(name) for name in names],
     )
     assert "/here" in problems
     assert sentinel.read_text() == "sentinel"
@@ -210,7 +210,7 @@ def test_nothing_is_written_through_a_symlink_swapped_in_concurrently(
     try:
         end = time.monotonic() + 2
         while time.monotonic() < end:
-            files = [a_file("/d/secret"), a_file("/d/new")]
+            files = [file_entry("/d/secret"), file_entry("/d/new")]
             get(root, force=True, files_added=files, directories_added=[{"path": "/d"}])
     finally:
         done.set()

@@ -24,7 +24,7 @@ from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.wire.framing import Chunk, Codec
-from tests.support.hostile import HostileServer, Victim, a_file, a_link, a_page
+from tests.support.hostile import HostileServer, Victim, file_entry, a_link, a_page
 from tests.tools.fuzz.bad_names import NAMES, Verdict
 from tests.tools.length import TIMES
 
@@ -40,7 +40,7 @@ def victim(tmp_path: Path) -> Iterator[Victim]:
 
 def tell(victim: Victim, **changes: Any) -> None:  # JSON
     """Set the next changes that the server reports, and add one valid file."""
-    files = [*changes.pop("files_added", []), a_file("/honest")]
+    files = [*changes.pop("files_added", []), file_entry("/honest")]
     # The first response is a full listing. Later ones are incremental.
     is_first = not victim.server.asked
     victim.server.told += 1
@@ -61,7 +61,7 @@ def test_file_below_a_symlink_from_the_same_response_is_not_written(victim: Vict
         tell(
             victim,
             symlinks_added=[a_link("/d", target)],
-            files_added=[a_file("/d/secret"), a_file("/d/new"), a_file("/d/inner/x")],
+            files_added=[file_entry("/d/secret"), file_entry("/d/new"), file_entry("/d/inner/x")],
             directories_added=[{"path": "/d/made"}],
         )
         victim.sync()
@@ -76,25 +76,25 @@ def test_symlink_and_folder_with_the_same_name_do_not_escape_the_folder(victim: 
         victim,
         directories_added=[{"path": "/d"}],
         symlinks_added=[a_link("/d", "../outside")],
-        files_added=[a_file("/d/secret")],
+        files_added=[file_entry("/d/secret")],
     )
     victim.sync()
     tell(victim, symlinks_added=[a_link("/d", "../outside")])
     victim.sync()
-    tell(victim, directories_added=[{"path": "/d"}], files_added=[a_file("/d/secret", b"other")])
+    tell(victim, directories_added=[{"path": "/d"}], files_added=[file_entry("/d/secret", b"other")])
     victim.sync()
 
 
 def test_folder_replaced_by_a_local_symlink_is_not_followed(victim: Victim) -> None:
     """Class A: rsync CVE-2024-12087, CVE-2026-29518: a folder that became a link meanwhile."""
-    tell(victim, files_added=[a_file("/d/x"), a_file("/d/inner/y")])
+    tell(victim, files_added=[file_entry("/d/x"), file_entry("/d/inner/y")])
     victim.sync()
     for inner in ("x", "inner/y"):
         (victim.folder / "d" / inner).unlink()
     (victim.folder / "d/inner").rmdir()
     (victim.folder / "d").rmdir()
     (victim.folder / "d").symlink_to(victim.outside)
-    tell(victim, files_added=[a_file("/d/secret"), a_file("/d/inner/x", b"new")])
+    tell(victim, files_added=[file_entry("/d/secret"), file_entry("/d/inner/x", b"new")])
     victim.sync()
     victim.sync()
 
@@ -129,7 +129,7 @@ def test_folder_repeatedly_swapped_with_a_symlink_is_not_followed(victim: Victim
             some = ["/d/secret", "/d/inner/x", f"/d/new{number % 3}"]
             tell(
                 victim,
-                files_added=[a_file(path, body) for path in some],
+                files_added=[file_entry(path, body) for path in some],
                 symlinks_added=[a_link("/d/link", "/etc/passwd")],
                 directories_added=[{"path": "/d/inner/made"}],
             )
@@ -144,7 +144,7 @@ def test_folder_repeatedly_swapped_with_a_symlink_is_not_followed(victim: Victim
 
 def test_root_replaced_by_a_symlink_stops_the_client(victim: Victim) -> None:
     """Class A: File Browser CVE-2026-54094: the root itself."""
-    tell(victim, files_added=[a_file("/a")])
+    tell(victim, files_added=[file_entry("/a")])
     victim.sync()
     victim.folder.rename(victim.base / "folder-away")
     victim.folder.symlink_to(victim.outside)
@@ -154,11 +154,11 @@ def test_root_replaced_by_a_symlink_stops_the_client(victim: Victim) -> None:
 
 def test_hard_linked_file_is_replaced_instead_of_written_in_place(victim: Victim) -> None:
     """Class A: a hard link to something outside: its bytes stay."""
-    tell(victim, files_added=[a_file("/a")])
+    tell(victim, files_added=[file_entry("/a")])
     victim.sync()
     (victim.folder / "a").unlink()
     os.link(victim.outside / "secret", victim.folder / "a")
-    tell(victim, files_added=[a_file("/a", b"new!!!", version="7-9")])
+    tell(victim, files_added=[file_entry("/a", b"new!!!", version="7-9")])
     victim.server.bodies = [BODY, b"new!!!"]
     victim.server.sent.clear()
     victim.sync()
@@ -184,7 +184,7 @@ def test_no_name_escapes_the_folder_or_blocks_other_files(victim: Victim, kind: 
     paths = [f"/{text}" for text in BAD] + ["../x", "..", "outside/secret", "//x", "/a/", "/a//"]
     match kind:
         case "file":
-            tell(victim, files_added=[a_file(path) for path in paths])
+            tell(victim, files_added=[file_entry(path) for path in paths])
         case "link":
             tell(victim, symlinks_added=[a_link(path, "x") for path in paths])
         case "folder":
@@ -193,7 +193,7 @@ def test_no_name_escapes_the_folder_or_blocks_other_files(victim: Victim, kind: 
             tell(victim, files_deleted=[{"path": path} for path in paths])
         case _:
             loser = {"version": "8-1", "etag": '"x"', "kind": "file", "content_hash": "00" * 32}
-            tell(victim, files_added=[a_file(path, losers=[loser]) for path in paths])
+            tell(victim, files_added=[file_entry(path, losers=[loser]) for path in paths])
     victim.sync()
     victim.sync()
     assert victim.names() == ["honest"]
@@ -201,7 +201,7 @@ def test_no_name_escapes_the_folder_or_blocks_other_files(victim: Victim, kind: 
 
 def test_too_deep_path_does_not_block_other_files(victim: Victim) -> None:
     """Class B, F."""
-    tell(victim, files_added=[a_file(f"/{DEEP}")])
+    tell(victim, files_added=[file_entry(f"/{DEEP}")])
     victim.sync()
     assert victim.names() == ["honest"]
 
@@ -214,7 +214,7 @@ def test_reserved_temporary_names_are_never_downloaded(victim: Victim) -> None:
         "/.AeorSync-Tmp-x",
         "/d/.aeorsync-tmp-",
     ]
-    tell(victim, files_added=[a_file(path) for path in ours])
+    tell(victim, files_added=[file_entry(path) for path in ours])
     victim.sync()
     assert [name for name in victim.names() if name not in {"honest", "d"}] == []
 
@@ -223,7 +223,7 @@ def test_names_that_only_look_alike_are_all_kept(victim: Victim) -> None:
     """Class C: names that differ only in case or Unicode normalization are never merged."""
     alike = {"A": b"1", "a": b"2", "\u00e9": b"3", "e\u0301": b"4", "a.": b"5", "a ": b"6"}
     victim.server.bodies = [BODY, *alike.values()]
-    tell(victim, files_added=[a_file(f"/{name}", body) for name, body in alike.items()])
+    tell(victim, files_added=[file_entry(f"/{name}", body) for name, body in alike.items()])
     victim.sync()
     for name, body in alike.items():
         assert (victim.folder / name).read_bytes() == body
@@ -240,7 +240,7 @@ def test_impossible_numbers_are_refused_or_harmless(victim: Victim, field: str) 
     """Class E: rsync CVE-2024-12084, -53792, -70461; Syncthing CVE-2021-21404."""
     for number in NUMBERS:
         changed = {"mtime_ns": None, field: number} if field == "mtime" else {field: number}
-        tell(victim, files_added=[a_file("/bad", **changed)])
+        tell(victim, files_added=[file_entry("/bad", **changed)])
         try:
             victim.sync()
         except BadRequestError:
@@ -258,12 +258,12 @@ def test_impossible_numbers_of_a_loser_are_refused_or_harmless(victim: Victim, f
             "version": "8-1",
             "etag": '"x"',
             "kind": "file",
-            "content_hash": a_file("/x")["content_hash"],
-            "chunk_hashes": a_file("/x")["chunk_hashes"],
+            "content_hash": file_entry("/x")["content_hash"],
+            "chunk_hashes": file_entry("/x")["chunk_hashes"],
             "size": len(BODY),
             field: number,
         }
-        tell(victim, files_added=[a_file("/bad", losers=[loser])])
+        tell(victim, files_added=[file_entry("/bad", losers=[loser])])
         try:
             victim.sync()
         except BadRequestError:
@@ -278,7 +278,7 @@ def test_file_with_more_chunks_than_its_size_does_not_exhaust_resources(victim: 
     big = bytes(262_144)
     victim.server.bodies = [BODY, big]
     for size in (1, len(big), 40 << 20):
-        bomb = a_file("/bomb", big, size=size, chunk_hashes=[chunk_id(big).hex()] * 40_000)
+        bomb = file_entry("/bomb", big, size=size, chunk_hashes=[chunk_id(big).hex()] * 40_000)
         tell(victim, files_added=[bomb])
         began = time.process_time()
         victim.sync()
@@ -312,7 +312,7 @@ def test_chunk_that_does_not_match_its_hash_is_rejected(victim: Victim, lie: str
     """Class E: a chunk that does not match its hash."""
     bad = b"bad!!!"
     victim.server.lies = {chunk_id(bad): LIES[lie](chunk_id(bad))}
-    tell(victim, files_added=[a_file("/bad", bad)])
+    tell(victim, files_added=[file_entry("/bad", bad)])
     victim.sync()
     assert victim.names() == ["honest"]
     assert troubles(victim) == {"bad": ProblemReason.MISSING_CONTENT}
@@ -320,14 +320,14 @@ def test_chunk_that_does_not_match_its_hash_is_rejected(victim: Victim, lie: str
 
 def test_file_that_does_not_match_its_hash_is_rejected(victim: Victim) -> None:
     """Class E: every chunk is right, and the file is not."""
-    tell(victim, files_added=[a_file("/bad", content_hash="00" * 32), a_file("/short", size=5)])
+    tell(victim, files_added=[file_entry("/bad", content_hash="00" * 32), file_entry("/short", size=5)])
     victim.sync()
     assert victim.names() == ["honest"]
 
 
 def test_listing_whose_cursor_does_not_advance_is_rejected(victim: Victim) -> None:
     """Class F: endless pagination."""
-    victim.server.pages = [a_page(more=True, files_added=[a_file("/a")])]
+    victim.server.pages = [a_page(more=True, files_added=[file_entry("/a")])]
     victim.server.repeats = True
     with pytest.raises(BadRequestError):
         victim.sync()
@@ -341,11 +341,11 @@ def test_malformed_response_ends_a_pass_with_an_aeorsync_error(victim: Victim) -
         None,
         {"root_hash": 1},
         a_page(files_added=[{"path": "/a"}]),
-        a_page(files_added=[a_file("/a", chunk_hashes=["x"])]),
-        a_page(files_added=[a_file("/a", content_hash="x" * 64)]),
-        a_page(files_added=[a_file("/a", content_hash="00")]),
-        a_page(files_added=[a_file("/a", content_hash=None)]),
-        a_page(files_added=[a_file("/a", losers=[{"version": "1", "etag": "", "kind": "pipe"}])]),
+        a_page(files_added=[file_entry("/a", chunk_hashes=["x"])]),
+        a_page(files_added=[file_entry("/a", content_hash="x" * 64)]),
+        a_page(files_added=[file_entry("/a", content_hash="00")]),
+        a_page(files_added=[file_entry("/a", content_hash=None)]),
+        a_page(files_added=[file_entry("/a", losers=[{"version": "1", "etag": "", "kind": "pipe"}])]),
     )
     for page in pages:
         victim.server.pages = [page]
@@ -373,7 +373,7 @@ def test_invalid_symlink_target_is_reported_and_skipped(victim: Victim) -> None:
 def test_problem_messages_contain_no_terminal_control_characters(victim: Victim) -> None:
     """Class G: croc, Mutagen: escape sequences and bidirectional marks in names."""
     names = ["\u202egnp.exe", "a\u200bb", "\u2066x", "a\u2028b"]
-    tell(victim, files_added=[a_file(f"/{name}", b"bad") for name in names])
+    tell(victim, files_added=[file_entry(f"/{name}", b"bad") for name in names])
     victim.sync()
     found = [event for event in victim.events if isinstance(event, Problem)]
     assert len(found) == len(names)
@@ -388,7 +388,7 @@ def test_mass_deletion_by_the_server_is_held(victim: Victim, way: str) -> None:
     """Class H: rsync CVE-2026-53789: a wider deletion than was asked for."""
     victim.options = Options(max_delete=DeleteLimit.parse("50%"))
     paths = [f"/d/{number}" for number in range(60)]
-    tell(victim, files_added=[a_file(path) for path in paths])
+    tell(victim, files_added=[file_entry(path) for path in paths])
     victim.sync()
     before = victim.names()
     gone = [{"path": path} for path in [*paths, "/honest", "/d"]]
@@ -428,7 +428,7 @@ def test_special_files_are_left_alone_and_block_nothing(victim: Victim) -> None:
     (victim.folder / "zero").symlink_to("/dev/zero")
     (victim.folder / "self").symlink_to("/proc/self/mem")
     (victim.folder / "loop").symlink_to("loop")
-    tell(victim, files_added=[a_file("/fifo"), a_file("/socket")])
+    tell(victim, files_added=[file_entry("/fifo"), file_entry("/socket")])
     victim.sync()
     assert stat.S_ISFIFO((victim.folder / "fifo").lstat().st_mode)
     assert stat.S_ISSOCK((victim.folder / "socket").lstat().st_mode)
@@ -439,12 +439,12 @@ def test_special_files_are_left_alone_and_block_nothing(victim: Victim) -> None:
 
 def test_setuid_setgid_and_sticky_bits_are_never_synced(victim: Victim) -> None:
     """Class H: rsync CVE-2026-53798: setuid, setgid, sticky."""
-    tell(victim, files_added=[a_file("/run", executable=True)])
+    tell(victim, files_added=[file_entry("/run", executable=True)])
     victim.sync()
     run = victim.folder / "run"
     assert stat.S_IMODE(run.stat().st_mode) & 0o7000 == 0
     run.chmod(0o6755)
-    tell(victim, files_added=[a_file("/run", b"other!", executable=True, version="7-5")])
+    tell(victim, files_added=[file_entry("/run", b"other!", executable=True, version="7-5")])
     victim.server.bodies = [BODY, b"other!"]
     victim.sync()
     assert run.read_bytes() == b"other!"

@@ -25,7 +25,7 @@ from tests.support.loops import run
 MTIME = 1_700_000_000_000_000_000
 
 
-def a_file(path: str, body: bytes = b"theirs", **changed: object) -> dict[str, Any]:
+def file_entry(path: str, body: bytes = b"theirs", **changed: object) -> dict[str, Any]:
     """Return a valid file entry, with some fields overridden."""
     return {
         "path": path,
@@ -101,7 +101,7 @@ class HostileServer:
         for request in self.taken:
             for one in request.files:
                 size = one.size or 0
-                plain = a_file(one.path, b"", **told, size=size, mtime_ns=one.mtime_ns)
+                plain = file_entry(one.path, b"", **told, size=size, mtime_ns=one.mtime_ns)
                 hashes = {"chunk_hashes": one.chunks, "content_hash": one.content_hash}
                 found["files_added"].append({**plain, **hashes})
             for link in request.links:
