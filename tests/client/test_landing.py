@@ -15,7 +15,7 @@ from aeorsync.client.calls.downloads import TEMP_PREFIX, PartialDownload
 from aeorsync.client.model import Entry
 from aeorsync.core.hashing import content_hash
 from aeorsync.errors import BusyError, ConflictError, CorruptError
-from tests.support.hostile import HostileServer, file_entry, a_link, a_page
+from tests.support.hostile import HostileServer, file_entry, link_entry, a_page
 from tests.support.loops import run
 from tests.tools.fuzz.bad_names import NAMES, Verdict
 
@@ -150,7 +150,7 @@ def get(folder: Path, *, force: bool = False, **changes: object) -> dict[str, st
 @pytest.mark.parametrize("target", ["", "a\0b", "x" * 5000])
 def test_an_invalid_symlink_target_is_reported(tmp_path: Path, target: str) -> None:
     """Class G: symlink targets."""
-    assert [*get(tmp_path / "in", symlinks_added=[a_link("/l", target)])] == ["/l"]
+    assert [*get(tmp_path / "in", symlinks_added=[link_entry("/l", target)])] == ["/l"]
 
 
 def test_no_name_from_the_server_escapes_the_destination_folder(
@@ -177,7 +177,7 @@ def test_nothing_is_written_through_a_symlink(tmp_path: Path, sentinel: Path) ->
     problems = get(
         tmp_path / "in",
         force=True,
-        symlinks_added=[a_link("/told", str(sentinel.parent))],
+        symlinks_added=[link_entry("/told", str(sentinel.parent))],
         files_added=[file_entry(name) for name in names],
     )
     assert "/here" in problems

@@ -24,7 +24,7 @@ from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.wire.framing import Chunk, Codec
-from tests.support.hostile import HostileServer, Victim, file_entry, a_link, a_page
+from tests.support.hostile import HostileServer, Victim, file_entry, link_entry, a_page
 from tests.tools.fuzz.bad_names import NAMES, Verdict
 from tests.tools.length import TIMES
 
@@ -60,7 +60,7 @@ def test_file_below_a_symlink_from_the_same_response_is_not_written(victim: Vict
     for target in ("../outside", str(victim.outside)):
         tell(
             victim,
-            symlinks_added=[a_link("/d", target)],
+            symlinks_added=[link_entry("/d", target)],
             files_added=[file_entry("/d/secret"), file_entry("/d/new"), file_entry("/d/inner/x")],
             directories_added=[{"path": "/d/made"}],
         )
@@ -75,11 +75,11 @@ def test_symlink_and_folder_with_the_same_name_do_not_escape_the_folder(victim: 
     tell(
         victim,
         directories_added=[{"path": "/d"}],
-        symlinks_added=[a_link("/d", "../outside")],
+        symlinks_added=[link_entry("/d", "../outside")],
         files_added=[file_entry("/d/secret")],
     )
     victim.sync()
-    tell(victim, symlinks_added=[a_link("/d", "../outside")])
+    tell(victim, symlinks_added=[link_entry("/d", "../outside")])
     victim.sync()
     tell(victim, directories_added=[{"path": "/d"}], files_added=[file_entry("/d/secret", b"other")])
     victim.sync()
@@ -130,7 +130,7 @@ def test_folder_repeatedly_swapped_with_a_symlink_is_not_followed(victim: Victim
             tell(
                 victim,
                 files_added=[file_entry(path, body) for path in some],
-                symlinks_added=[a_link("/d/link", "/etc/passwd")],
+                symlinks_added=[link_entry("/d/link", "/etc/passwd")],
                 directories_added=[{"path": "/d/inner/made"}],
             )
             try:
@@ -186,7 +186,7 @@ def test_no_name_escapes_the_folder_or_blocks_other_files(victim: Victim, kind: 
         case "file":
             tell(victim, files_added=[file_entry(path) for path in paths])
         case "link":
-            tell(victim, symlinks_added=[a_link(path, "x") for path in paths])
+            tell(victim, symlinks_added=[link_entry(path, "x") for path in paths])
         case "folder":
             tell(victim, directories_added=[{"path": path} for path in paths])
         case "deleted":
@@ -364,7 +364,7 @@ def test_malformed_response_ends_a_pass_with_an_aeorsync_error(victim: Victim) -
 def test_invalid_symlink_target_is_reported_and_skipped(victim: Victim) -> None:
     """Class G: a target with a NUL, with escapes, too long, or none."""
     bad = ["a\0b", "", "x" * 5000, "\0"]
-    tell(victim, symlinks_added=[a_link(f"/l{at}", text) for at, text in enumerate(bad)])
+    tell(victim, symlinks_added=[link_entry(f"/l{at}", text) for at, text in enumerate(bad)])
     victim.sync()
     assert victim.names() == ["honest"]
     assert set(troubles(victim)) == {"l0", "l1", "l2", "l3"}

@@ -41,7 +41,7 @@ def file_entry(path: str, body: bytes = b"theirs", **changed: object) -> dict[st
     }
 
 
-def a_link(path: str, target: str, **changed: object) -> dict[str, Any]:
+def link_entry(path: str, target: str, **changed: object) -> dict[str, Any]:
     """Return a valid symlink entry, with some fields overridden."""
     plain = {"path": path, "hash": "", "target": target, "mtime_ns": MTIME, "version": "7-2"}
     return {**plain, **changed}
@@ -105,7 +105,7 @@ class HostileServer:
                 hashes = {"chunk_hashes": one.chunks, "content_hash": one.content_hash}
                 found["files_added"].append({**plain, **hashes})
             for link in request.links:
-                stated = a_link(link.path, link.target, **told, mtime_ns=link.mtime_ns)
+                stated = link_entry(link.path, link.target, **told, mtime_ns=link.mtime_ns)
                 found["symlinks_added"].append(stated)
             found["directories_added"] += [{"path": one.path} for one in request.folders]
         return found
