@@ -15,7 +15,7 @@ from aeorsync.client.calls.downloads import TEMP_PREFIX, PartialDownload
 from aeorsync.client.model import Entry
 from aeorsync.core.hashing import content_hash
 from aeorsync.errors import BusyError, ConflictError, CorruptError
-from tests.support.hostile import HostileServer, file_entry, link_entry, a_page
+from tests.support.hostile import HostileServer, file_entry, link_entry, diff_page
 from tests.support.loops import run
 from tests.tools.fuzz.bad_names import NAMES, Verdict
 
@@ -138,7 +138,7 @@ class Teller(HostileServer):
 def get(folder: Path, *, force: bool = False, **changes: object) -> dict[str, str]:
     """Download the server's listing into a folder and return the problems by path."""
     honest = {"files_added": [file_entry("/honest"), *changes.pop("files_added", [])]}  # type: ignore[misc]
-    server = Teller([a_page(**changes, **honest)])
+    server = Teller([diff_page(**changes, **honest)])
     report = TransferReport()
     with progress_bar(is_quiet=True) as shown:
         fetching = _Downloader(ReadSource(), report, shown, force=force)

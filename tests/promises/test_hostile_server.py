@@ -24,7 +24,7 @@ from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.wire.framing import Chunk, Codec
-from tests.support.hostile import HostileServer, Victim, file_entry, link_entry, a_page
+from tests.support.hostile import HostileServer, Victim, file_entry, link_entry, diff_page
 from tests.tools.fuzz.bad_names import NAMES, Verdict
 from tests.tools.length import TIMES
 
@@ -45,7 +45,7 @@ def tell(victim: Victim, **changes: Any) -> None:  # JSON
     is_first = not victim.server.asked
     victim.server.told += 1
     root = f"c{victim.server.told}"
-    victim.server.pages = [a_page(full=is_first, root=root, files_added=files, **changes)]
+    victim.server.pages = [diff_page(full=is_first, root=root, files_added=files, **changes)]
 
 
 def troubles(victim: Victim) -> dict[str, ProblemReason]:
@@ -327,7 +327,7 @@ def test_file_that_does_not_match_its_hash_is_rejected(victim: Victim) -> None:
 
 def test_listing_whose_cursor_does_not_advance_is_rejected(victim: Victim) -> None:
     """Class F: endless pagination."""
-    victim.server.pages = [a_page(more=True, files_added=[file_entry("/a")])]
+    victim.server.pages = [diff_page(more=True, files_added=[file_entry("/a")])]
     victim.server.repeats = True
     with pytest.raises(BadRequestError):
         victim.sync()
@@ -340,12 +340,12 @@ def test_malformed_response_ends_a_pass_with_an_aeorsync_error(victim: Victim) -
         [],
         None,
         {"root_hash": 1},
-        a_page(files_added=[{"path": "/a"}]),
-        a_page(files_added=[file_entry("/a", chunk_hashes=["x"])]),
-        a_page(files_added=[file_entry("/a", content_hash="x" * 64)]),
-        a_page(files_added=[file_entry("/a", content_hash="00")]),
-        a_page(files_added=[file_entry("/a", content_hash=None)]),
-        a_page(files_added=[file_entry("/a", losers=[{"version": "1", "etag": "", "kind": "pipe"}])]),
+        diff_page(files_added=[{"path": "/a"}]),
+        diff_page(files_added=[file_entry("/a", chunk_hashes=["x"])]),
+        diff_page(files_added=[file_entry("/a", content_hash="x" * 64)]),
+        diff_page(files_added=[file_entry("/a", content_hash="00")]),
+        diff_page(files_added=[file_entry("/a", content_hash=None)]),
+        diff_page(files_added=[file_entry("/a", losers=[{"version": "1", "etag": "", "kind": "pipe"}])]),
     )
     for page in pages:
         victim.server.pages = [page]
@@ -393,9 +393,9 @@ def test_mass_deletion_by_the_server_is_held(victim: Victim, way: str) -> None:
     before = victim.names()
     gone = [{"path": path} for path in [*paths, "/honest", "/d"]]
     page = (
-        a_page(root="c2")
+        diff_page(root="c2")
         if way == "a listing of nothing"
-        else a_page(root="c2", full=False, files_deleted=gone)
+        else diff_page(root="c2", full=False, files_deleted=gone)
     )
     victim.server.pages = [page]
     with pytest.raises(MassDeletionError):

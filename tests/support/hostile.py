@@ -47,7 +47,7 @@ def link_entry(path: str, target: str, **changed: object) -> dict[str, Any]:
     return {**plain, **changed}
 
 
-def a_page(*, full: bool = True, more: bool = False, root: str = "c1", **changes: object) -> Any:
+def diff_page(*, full: bool = True, more: bool = False, root: str = "c1", **changes: object) -> Any:
     """A page of changes, as JSON."""
     return {"root_hash": root, "changes": changes, "full": full, "more": more}
 
@@ -64,7 +64,7 @@ class HostileServer:
         taken: The commits that the server received.
     """
 
-    pages: list[Any] = field(default_factory=lambda: [a_page()])
+    pages: list[Any] = field(default_factory=lambda: [diff_page()])
     bodies: list[bytes] = field(default_factory=lambda: [b"theirs"])
     lies: dict[bytes, Chunk] = field(default_factory=dict)
     taken: list[CommitRequest] = field(default_factory=list)
@@ -88,7 +88,7 @@ class HostileServer:
         if not self.repeats and len(self.pages) == 1:
             self.pages = [page, None]
         elif not self.repeats:
-            page = a_page(full=False, root=f"d{self.asked}", **self.echo())
+            page = diff_page(full=False, root=f"d{self.asked}", **self.echo())
         try:
             return msgspec.json.decode(json.dumps(page).encode(), type=DiffReply)
         except (ValueError, RecursionError) as error:
