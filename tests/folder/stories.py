@@ -20,7 +20,7 @@ from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.session import FolderSync
 from tests.support.clock import FastForwardClock
-from tests.support.hosts import Hook, Host, Wire
+from tests.support.hosts import Hook, Host, HookedTransport
 from tests.support.loops import until
 from tests.support.people import Synced, tree
 
@@ -97,7 +97,7 @@ class Hosted(Person):
         self.hook: Hook | None = None
 
     def client(self) -> AsyncClient:
-        wire = Wire(self.host)
+        wire = HookedTransport(self.host)
         wire.hook = self.hook
         return self.host.client(wire, self.token)
 

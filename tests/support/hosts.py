@@ -1,6 +1,6 @@
 """In-process servers with the complete API, which start much faster than node processes.
 
-A host is a node with its data folder. Clients call it through `Wire`, whose hook can fail at any
+A host is a node with its data folder. Clients call it through `HookedTransport`, whose hook can fail at any
 request. Two hosts sync with the same cycle as real peer connections. The data folder can be backed
 up and restored.
 """
@@ -32,7 +32,7 @@ class KilledError(BaseException):
     """Simulates ``kill -9`` of the client. The product must never catch this exception."""
 
 
-class Wire(httpx.AsyncBaseTransport):
+class HookedTransport(httpx.AsyncBaseTransport):
     """Connects one client to one host without a socket."""
 
     def __init__(self, host: "Host") -> None:
@@ -88,10 +88,10 @@ class Host:
     async def __aexit__(self, *_: object) -> None:
         await self.stop()
 
-    def client(self, wire: Wire | None = None, token: str | None = None) -> AsyncClient:
+    def client(self, wire: HookedTransport | None = None, token: str | None = None) -> AsyncClient:
         """Return a client without retries, which uses the root token by default."""
         bearer = token or self.here.token
-        connection = Connection("http://node", lambda: bearer, wire or Wire(self))
+        connection = Connection("http://node", lambda: bearer, wire or HookedTransport(self))
         return AsyncClient("", connection=connection, patience_s=0)
 
     async def save(self) -> None:

@@ -51,7 +51,7 @@ from aeorsync.storage.commit.replaced_versions import MIN_LIFETIME_MS, past_vers
 from aeorsync.storage.commit.resolved_conflicts import PastVersion
 from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from tests.api.conftest import NoMember
-from tests.support.hosts import Host, KilledError, Wire, pull
+from tests.support.hosts import Host, KilledError, HookedTransport, pull
 from tests.tools.folders.trees import Seen, digest, exchange, leaf_at, look, move_new, original_of
 from tests.tools.histories.steps import FOLDERS, SERVERS, Step
 
@@ -255,7 +255,7 @@ class Folder:
 
     async def sync(self, hook: Callable[[int, bool], None] | None = None) -> Outcome | None:
         """One pass; None when it broke off."""
-        wire, world = Wire(self.host), self.world
+        wire, world = HookedTransport(self.host), self.world
         anywhere = set().union(*map(_stated_again, world.hosts))
         world.truth.contested |= anywhere - _stated_again(self.host)
         before = _shown(self.host)
