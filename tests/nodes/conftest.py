@@ -19,7 +19,7 @@ import pytest
 from aeorsync.cli.entry import main
 from aeorsync.core.auth.tokens import ROOT, SYNC_SCOPE, mint
 from aeorsync.storage.data_folder import DataFolder
-from tests.support.hosts_apart import HostsApart
+from tests.support.hosts_apart import NamespacePair
 from tests.support.nodes import NodeFailedError, NodeProcess, Pair, await_links, pair, wait_until
 from tests.support.ports import free_port
 
@@ -188,9 +188,9 @@ def told(done: Done) -> Any:  # any JSON
 
 
 @pytest.fixture
-def hosts() -> Iterator[HostsApart]:
+def hosts() -> Iterator[NamespacePair]:
     """A server and a client on a network of their own."""
-    hosts = HostsApart()
+    hosts = NamespacePair()
     try:
         hosts.make()
         yield hosts

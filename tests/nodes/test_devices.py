@@ -20,7 +20,7 @@ import pytest
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import COMMAND
-from tests.support.hosts_apart import HostsApart
+from tests.support.hosts_apart import NamespacePair
 from tests.support.nodes import NodeProcess, await_links, wait_until
 from tests.support.ports import free_port
 from tests.support.terminal import Terminal
@@ -380,7 +380,7 @@ def test_piped_invite_prints_the_code_while_it_is_still_valid(
 
 
 def test_printed_accept_command_works_unchanged_on_another_machine(
-    machine: Make, hosts: HostsApart
+    machine: Make, hosts: NamespacePair
 ) -> None:
     programs = {"systemctl": SYSTEMCTL, "loginctl": "#!/bin/bash\n"}
     first, second = machine("nas", **programs), machine("laptop", **programs)

@@ -9,14 +9,14 @@ import uvloop
 
 from aeorsync import AsyncClient
 from tests.nodes.conftest import seconds_until
-from tests.support.hosts_apart import SERVER, SERVER_ON_WIRE, HostsApart
+from tests.support.hosts_apart import SERVER, SERVER_ON_WIRE, NamespacePair
 from tests.support.nodes import NodeProcess, await_links, is_active, wait_until
 from tests.support.relay import Relay
 from tests.tools.folders.clients import FolderProcess
 
 
 def test_a_link_local_address_keeps_its_scope_in_every_event_loop(
-    tmp_path: Path, hosts: HostsApart
+    tmp_path: Path, hosts: NamespacePair
 ) -> None:
     with hosts.at_server():
         node = NodeProcess(tmp_path / "n", "--host", "::")
@@ -31,7 +31,7 @@ def test_a_link_local_address_keeps_its_scope_in_every_event_loop(
             assert run(ask()) == node.node_id
 
 
-def test_node_is_found_at_the_new_address_of_its_host(tmp_path: Path, hosts: HostsApart) -> None:
+def test_node_is_found_at_the_new_address_of_its_host(tmp_path: Path, hosts: NamespacePair) -> None:
     with hosts.at_server():
         a = NodeProcess(tmp_path / "a", "--host", "0.0.0.0")  # noqa: S104
     joining = ("--join", f"http://{SERVER}:{a.port}", "--join-token", a.key or "")
@@ -57,7 +57,7 @@ longer in every attempt, while a busy machine delays only some: one quick attemp
 
 
 def test_uploads_and_downloads_resume_within_seconds_after_a_network_change(
-    tmp_path: Path, hosts: HostsApart
+    tmp_path: Path, hosts: NamespacePair
 ) -> None:
     with hosts.at_server():
         node = NodeProcess(tmp_path / "n", "--host", SERVER)

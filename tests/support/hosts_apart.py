@@ -17,7 +17,7 @@ _NEW_NET = 0x40000000
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-class HostsApart:
+class NamespacePair:
     """A server at `SERVER`, and a client that has one of the addresses of `CLIENT` at a time."""
 
     def __init__(self) -> None:
