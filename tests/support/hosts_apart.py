@@ -65,18 +65,18 @@ class NamespacePair:
     @contextmanager
     def at_server(self) -> Iterator[None]:
         """Create the block's processes and sockets in the server's namespace."""
-        with inside(self._server):
+        with in_namespace(self._server):
             yield
 
     @contextmanager
     def at_client(self) -> Iterator[None]:
         """Create the block's processes and sockets in the client's namespace."""
-        with inside(self._client):
+        with in_namespace(self._client):
             yield
 
 
 @contextmanager
-def inside(host: str) -> Iterator[None]:
+def in_namespace(host: str) -> Iterator[None]:
     with NETWORK.open() as home, Path("/run/netns", host).open() as there:
         enter(there.fileno())
         try:

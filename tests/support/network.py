@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
-from tests.support.hosts_apart import inside, ip
+from tests.support.hosts_apart import in_namespace, ip
 
 _NOBODY: Final = "02:00:00:00:ff:ff"
 
@@ -57,7 +57,7 @@ class Network:
     @contextmanager
     def at(self, number: int) -> Iterator[None]:
         """Create the block's processes and sockets on a host."""
-        with inside(self._hosts[number]):
+        with in_namespace(self._hosts[number]):
             yield
 
     def _set_neighbor_mac(self, sender: int, receiver: int, to: str) -> None:
