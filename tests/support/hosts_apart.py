@@ -78,14 +78,14 @@ class NamespacePair:
 @contextmanager
 def in_namespace(host: str) -> Iterator[None]:
     with NETWORK.open() as home, Path("/run/netns", host).open() as there:
-        enter(there.fileno())
+        enter_namespace(there.fileno())
         try:
             yield
         finally:
-            enter(home.fileno())
+            enter_namespace(home.fileno())
 
 
-def enter(namespace: int) -> None:
+def enter_namespace(namespace: int) -> None:
     if _libc.setns(namespace, _NEW_NET):
         raise OSError(ctypes.get_errno(), "cannot enter a network namespace")
 

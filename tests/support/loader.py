@@ -27,7 +27,7 @@ from typing import Any, Final
 
 import aeorsync
 from aeorsync.remote.trust import system_trust
-from tests.support.hosts_apart import NETWORK, enter
+from tests.support.hosts_apart import NETWORK, enter_namespace
 
 _REQUEST_BYTES: Final = 1 << 20
 _LATE: Final = (
@@ -95,7 +95,7 @@ def next_request(asked: socket.socket) -> dict[str, Any]:
         asked.close()
         network = files.pop()
         if not os.path.samestat(os.fstat(network), NETWORK.stat()):
-            enter(network)
+            enter_namespace(network)
         os.close(network)
         for number, file in enumerate(files):
             os.dup2(file, number)
