@@ -20,7 +20,7 @@ from aeorsync.storage.store.base import LOST_CHUNKS
 from aeorsync.wire.framing import Chunk, Codec, encode_chunk
 from tests.storage.stores import lose
 from tests.support.clock import FakeClock
-from tests.support.keeping import Keeps
+from tests.support.keeping import FakePlacement
 from tests.support.loops import beside, run, until
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, memory_repository, open_repository, put
@@ -152,7 +152,7 @@ class Lender:
 @asynccontextmanager
 async def borrowing(ours: Repository, lenders: list[Lender]) -> AsyncIterator[ContentFetcher]:
     """Yield a fetcher for a node that stores only some of the files."""
-    ours.placement = Keeps()
+    ours.placement = FakePlacement()
     borrower = ContentFetcher(ours, lambda: lenders)
     yield borrower
     await borrower.close()

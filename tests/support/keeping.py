@@ -6,7 +6,7 @@ from aeorsync.core.paths import TreePath
 
 
 @dataclass
-class Keeps:
+class FakePlacement:
     """Content belongs here unless its path begins with one of ``elsewhere``."""
 
     elsewhere: tuple[bytes, ...] = (b"away",)

@@ -26,7 +26,7 @@ from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from tests.api.blob_calls import commit_framed, file, frames_of, in_frames, in_json, names
 from tests.api.conftest import Browser
 from tests.support.clock import FakeClock
-from tests.support.keeping import Keeps
+from tests.support.keeping import FakePlacement
 from tests.support.loops import run
 from tests.support.repositories import entry_at, put
 
@@ -173,7 +173,7 @@ def test_chunks_of_the_system_are_for_peers_only(call: Browser, *, is_deleted: b
 
 def test_file_on_unreachable_nodes_is_unavailable_not_corrupt(call: Browser) -> None:
     repository = call.repository
-    repository.placement = Keeps()
+    repository.placement = FakePlacement()
     assert call("PUT", "/files/away/film", content=b"film" * 5000).is_success
     key = to_key(parse("/away/film"))
     with repository.view() as view:

@@ -17,7 +17,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
 from tests.cluster.pairs import put_each
 from tests.support.cycles import remove
-from tests.support.keeping import Keeps
+from tests.support.keeping import FakePlacement
 from tests.support.repositories import put
 
 
@@ -47,7 +47,7 @@ class Holders:
 @pytest.fixture(autouse=True)
 def _we_are_leaving(ours: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(departure, "RETRY_S", 0)
-    ours.placement = Keeps(is_leaving=True)
+    ours.placement = FakePlacement(is_leaving=True)
     put_each(ours, {name: name.encode() * 100 for name in ("/away/1", "/away/2", "/here")})
 
 
@@ -68,7 +68,7 @@ async def test_handover_retries_until_each_file_is_confirmed_and_then_scans_agai
     holders.asked.clear()
     assert await handover.wait_until_confirmed("one")
     assert holders.asked == [], "what is confirmed is not read again"
-    ours.placement = handover._placement = Keeps(digest="two", is_leaving=True)
+    ours.placement = handover._placement = FakePlacement(digest="two", is_leaving=True)
     await handover.wait_until_confirmed("two")
     assert len(holders.asked) == 2, "unless the placement has changed"
 

@@ -11,13 +11,13 @@ from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import winner
 from tests.support.clock import FakeClock
-from tests.support.keeping import Keeps
+from tests.support.keeping import FakePlacement
 from tests.support.repositories import do, get, memory_repository, put
 
 
 @pytest.fixture(autouse=True)
 def _keeps_some_files_and_has_collected_garbage(node: Repository, clock: FakeClock) -> None:
-    node.placement = Keeps()
+    node.placement = FakePlacement()
     put(node, "/away/text", b"old")
     clock.now += 48 * HOUR_MS
     GarbageCollector(node, clock).run()

@@ -9,14 +9,14 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import LOST_CHUNKS, StoredChunk
 from tests.storage.shortcuts import held
 from tests.support.cycles import noise
-from tests.support.keeping import Keeps
+from tests.support.keeping import FakePlacement
 from tests.support.repositories import memory_repository, put
 
 
 def test_read_reports_the_chunks_it_needs_and_borrowed_ones_are_not_stored(
     node: Repository, other: Repository
 ) -> None:
-    node.placement, body = Keeps(), noise(3 << 20)
+    node.placement, body = FakePlacement(), noise(3 << 20)
     content = put(other, "/away/film", body).content
     with pytest.raises(LostChunkError) as lost:
         next(node.read(content))
@@ -41,7 +41,7 @@ def test_read_chunks_are_evicted_before_unread_ones(monkeypatch: pytest.MonkeyPa
 
 def test_quarantine_drops_only_damaged_borrowed_chunks() -> None:
     reader = memory_repository()
-    reader.placement = Keeps()
+    reader.placement = FakePlacement()
     sound = StoredChunk(chunk_id(b"sound"), 0, 5, b"sound")
     damaged = StoredChunk(chunk_id(b"whole"), 0, 5, b"wrong")
     reader.chunk_source.cache_chunks([sound, damaged])

@@ -10,7 +10,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import EVICTION_PERMIT
 from tests.storage.shortcuts import held, sides
 from tests.support.clock import FakeClock
-from tests.support.keeping import Keeps
+from tests.support.keeping import FakePlacement
 from tests.support.repositories import do, get, put
 
 AWAY = "/away/film"
@@ -18,7 +18,7 @@ AWAY = "/away/film"
 
 @pytest.fixture(autouse=True)
 def _has_a_file_that_belongs_elsewhere(node: Repository) -> None:
-    node.placement = Keeps()
+    node.placement = FakePlacement()
     put(node, AWAY, b"film" * 5000)
 
 
@@ -63,7 +63,7 @@ def test_invalidated_release_drops_nothing(node: Repository, clock: FakeClock, h
     said = released(node, permit=b"this one")
     EVICTION_PERMIT.write(node, b"this one" if how == "the placement changes" else b"another")
     if how == "the placement changes":
-        node.placement = Keeps(digest="two")
+        node.placement = FakePlacement(digest="two")
     found = GarbageCollector(node, clock).run(released=said)
     assert found.chunks == 0
     assert found.held_back

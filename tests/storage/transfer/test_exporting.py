@@ -33,7 +33,7 @@ from tests.storage.shortcuts import conflict, conflicts, held, put_with_manifest
 from tests.storage.stores import lose
 from tests.support.clock import FakeClock
 from tests.support.cycles import noise, remove
-from tests.support.keeping import Keeps
+from tests.support.keeping import FakePlacement
 from tests.support.repositories import (
     entry_at,
     exchange,
@@ -278,7 +278,7 @@ def test_export_borrows_remote_chunks_and_retries_damaged_ones(
     node: Repository, other: Repository, tmp_path: Path
 ) -> None:
     put(other, "/away/film", film := bytes(range(256)) * 20_000)
-    node.placement, asked = Keeps(), list[Collection[bytes]]()
+    node.placement, asked = FakePlacement(), list[Collection[bytes]]()
     node.merge_peer_entries([(b"away\0film", entry_at(other, "/away/film"))], 8).result(10)
     with pytest.raises(
         UnavailableError, match="/away/film cannot be exported: only other nodes store it"
@@ -305,7 +305,7 @@ def test_export_borrows_a_remote_manifest_or_reports_it_as_remote(
         node.chunk_source.cache_chunks(other.stored_chunks([*names]))
 
     put_with_manifest(other, "/away/film", BIG)
-    node.placement = Keeps()
+    node.placement = FakePlacement()
     node.merge_peer_entries([(b"away\0film", entry_at(other, "/away/film"))], 8).result(10)
     with pytest.raises(UnavailableError, match="only other nodes store it"):
         write(node, tmp_path)
