@@ -30,7 +30,7 @@ from aeorsync.remote.trust import system_trust
 from tests.support.hosts_apart import NETWORK, enter_namespace
 
 _REQUEST_BYTES: Final = 1 << 20
-_LATE: Final = (
+_LAZY_IMPORTS: Final = (
     "anyio._backends._asyncio",
     "encodings.ascii",
     "encodings.idna",
@@ -52,7 +52,7 @@ def load() -> None:
     for module in pkgutil.walk_packages(aeorsync.__path__, "aeorsync."):
         if not module.name.endswith("__main__"):
             importlib.import_module(module.name)
-    for name in _LATE:
+    for name in _LAZY_IMPORTS:
         importlib.import_module(name)
     system_trust()  # takes a third of a node's startup time
     gc.collect()
