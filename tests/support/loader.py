@@ -57,10 +57,10 @@ def load() -> None:
     system_trust()  # takes a third of a node's startup time
     gc.collect()
     gc.freeze()
-    gather_pages()
+    request_huge_pages()
 
 
-def gather_pages() -> None:
+def request_huge_pages() -> None:
     """Request huge pages if available, because a fork copies one entry per page."""
     advise = ctypes.CDLL(None).madvise
     for line in Path("/proc/self/maps").read_text().splitlines():
