@@ -104,7 +104,7 @@ def next_request(asked: socket.socket) -> dict[str, Any]:
         return request
 
 
-def become(request: dict[str, Any]) -> None:
+def apply_request(request: dict[str, Any]) -> None:
     """Apply the request's working directory, environment, streams and arguments."""
     os.chdir(request["folder"])
     if any(os.environ.get(name) != request["environment"].get(name) for name in _AUTHORITIES):
@@ -139,7 +139,7 @@ def main() -> None:
     load()
     request = next_request(asked)
     signal.signal(signal.SIGINT, on_interrupt)
-    become(request)
+    apply_request(request)
     try:
         if request["module"]:
             runpy.run_module(request["module"], run_name="__main__", alter_sys=True)
