@@ -121,7 +121,7 @@ def apply_request(request: dict[str, Any]) -> None:
     sys.argv = [request["script"], *request["words"]]
 
 
-def end(code: int) -> None:
+def exit_quickly(code: int) -> None:
     """Exit like the interpreter, but skip the slow teardown of all modules."""
     threading._shutdown()
     atexit._run_exitfuncs()
@@ -147,9 +147,9 @@ def main() -> None:
             runpy.run_path(request["script"], run_name="__main__")
     except SystemExit as stop:
         if isinstance(stop.code, int | None):
-            end(stop.code or 0)
+            exit_quickly(stop.code or 0)
         raise
-    end(0)
+    exit_quickly(0)
 
 
 if __name__ == "__main__":
