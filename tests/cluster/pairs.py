@@ -34,7 +34,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import PeerSettings
 from tests.support.clock import FakeClock
 from tests.support.cycles import context
-from tests.support.loops import beside, until
+from tests.support.loops import in_background, until
 from tests.support.peer import ADDRESS, FakePeer
 from tests.support.repositories import entry_at, get
 from tests.support.versionless import versionless_peers
@@ -69,7 +69,7 @@ async def linked(
     record = PeerConnectionRecord(id=1, address=ADDRESS, **terms)
     PeerConnectionStore(ours).save(record)
     link = PeerConnection(site, record, claim)
-    async with beside(keep_connected(link, nowhere, versionless_peers(ours))):
+    async with in_background(keep_connected(link, nowhere, versionless_peers(ours))):
         yield link
 
 

@@ -21,7 +21,7 @@ from aeorsync.wire.framing import Chunk, Codec, encode_chunk
 from tests.storage.stores import lose
 from tests.support.clock import FakeClock
 from tests.support.keeping import FakePlacement
-from tests.support.loops import beside, run, until
+from tests.support.loops import in_background, run, until
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, memory_repository, open_repository, put
 
@@ -87,7 +87,7 @@ async def test_damaged_chunk_is_refetched_in_the_background_after_a_restart(
     damaged(open_repository(tmp_path)).close()
     with closing(open_repository(tmp_path)) as ours:
         assert ours.lost_chunks.list_to_fetch(10) == [NAME]
-        async with beside(source(ours, peer).run()):
+        async with in_background(source(ours, peer).run()):
             await until(lambda: not ours.missing_chunks([NAME]))
         assert (ours.lost_chunks.list_to_fetch(10), LOST_CHUNKS.all(ours)) == ([], {})
     with closing(open_repository(tmp_path)) as ours:
@@ -106,7 +106,7 @@ async def test_background_repair_works_over_a_connection_too_slow_for_reads(
         await take([Chunk(NAME, Codec.RAW, 8, b"precious")])
 
     slow = SimpleNamespace(address="http://slow", fetch_chunks=slowly)
-    async with beside(ContentFetcher(damaged(ours), lambda: [slow]).run()):
+    async with in_background(ContentFetcher(damaged(ours), lambda: [slow]).run()):
         await until(lambda: not ours.missing_chunks([NAME]))
     assert files(ours) == {"/a": b"precious"}
 
@@ -117,7 +117,7 @@ async def test_unavailable_chunk_is_retried_with_backoff_and_then_forgotten(
     monkeypatch.setattr(source_module, "RESTORE_PAUSE_S", 0.01)
     clock, began = FakeClock(), time.monotonic()
     with closing(damaged(memory_repository(node=1, wall=clock))) as ours:
-        async with beside(source(ours, peer).run()):
+        async with in_background(source(ours, peer).run()):
             await until(lambda: peer.count("/sync/chunks") >= 5)
         assert time.monotonic() - began > 0.14  # at least 10, 20, 40 and 80 ms
         clock.now += 8 * 24 * 3_600_000

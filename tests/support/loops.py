@@ -29,7 +29,7 @@ async def until(condition: Callable[[], object]) -> None:
 
 
 @asynccontextmanager
-async def beside(work: Coroutine[Any, Any, object]) -> AsyncIterator[None]:
+async def in_background(work: Coroutine[Any, Any, object]) -> AsyncIterator[None]:
     """Run a coroutine during the block, from the first ``await``. Its failure fails the test."""
     task = asyncio.create_task(work)
     try:

@@ -21,7 +21,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import Taken
 from tests.cluster.pairs import arrived, linked, settled, status
 from tests.support.cycles import context
-from tests.support.loops import beside, until
+from tests.support.loops import in_background, until
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, put
 
@@ -272,7 +272,7 @@ async def test_unsuccessful_repairs_back_off(
                 await repairs.run(lambda: context(ours, peer))
 
     repairs.request_by_peer()
-    async with beside(connections()):
+    async with in_background(connections()):
         while peer.count("/sync/nodes") < 5:
             if not fails:
                 repairs.report_mismatch()
@@ -287,7 +287,7 @@ async def test_routine_repairs_do_not_delay_a_repair_after_a_mismatch(
     monkeypatch.setattr(loops, "ROUTINE_REPAIR_INTERVAL_S", 0.001)
     monkeypatch.setattr(loops, "MISMATCH_PAUSE_S", 0.001)
     repairs = RepairLoop(lambda _: None)
-    async with beside(repairs.run(lambda: context(ours, peer))):
+    async with in_background(repairs.run(lambda: context(ours, peer))):
         await until(lambda: peer.count("/sync/nodes") > 25)
         monkeypatch.setattr(loops, "ROUTINE_REPAIR_INTERVAL_S", 3600)
         await repairs.wait_for_repair()
@@ -303,10 +303,10 @@ async def test_repair_runs_periodically_but_only_on_request_with_a_filter(
     put(peer.repository, "/in/a", b"one")
     put(peer.repository, "/out/b", b"two")
     repairs = RepairLoop(lambda _: None)
-    async with beside(repairs.run(lambda: context(ours, peer, sync_paths=("/in/**",)))):
+    async with in_background(repairs.run(lambda: context(ours, peer, sync_paths=("/in/**",)))):
         await asyncio.sleep(0.05)
         assert peer.asked("/sync/nodes") == []
         await repairs.wait_for_repair()
         assert files(ours) == {"/in/a": b"one"}
-    async with beside(RepairLoop(lambda _: None).run(lambda: context(ours, peer))):
+    async with in_background(RepairLoop(lambda _: None).run(lambda: context(ours, peer))):
         await arrived(ours, "/out/b")
