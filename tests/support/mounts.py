@@ -17,7 +17,7 @@ PROGRAMS = {
     "ntfs": ("mkfs.ntfs", "ntfs-3g"),
     "sshfs": ("sshfs", "/usr/lib/openssh/sftp-server"),
 }
-MAKING = {"xfs": ("-q",), "exfat": (), "ntfs": ("-q", "-F", "-Q")}
+MKFS_FLAGS = {"xfs": ("-q",), "exfat": (), "ntfs": ("-q", "-F", "-Q")}
 SIZES = {"xfs": 300 << 20, "exfat": 16 << 20, "ntfs": 16 << 20}
 
 
@@ -52,7 +52,7 @@ class Disk:
             return
         with self._source.open("wb") as image:
             image.truncate(SIZES[kind])
-        run(f"mkfs.{kind}", *MAKING[kind], self._source)
+        run(f"mkfs.{kind}", *MKFS_FLAGS[kind], self._source)
 
     def plug_in(self) -> None:
         """Mount the disk.
