@@ -8,7 +8,7 @@ from typing import Final
 
 from tests.support.hosts_apart import in_namespace, ip
 
-_NOBODY: Final = "02:00:00:00:ff:ff"
+_UNUSED_MAC: Final = "02:00:00:00:ff:ff"
 
 
 class Network:
@@ -36,7 +36,7 @@ class Network:
     def cut(self, *ways: tuple[int, int]) -> None:
         """Silently drop the packets from each sender to its receiver."""
         for sender, receiver in ways:
-            self._set_neighbor_mac(sender, receiver, _NOBODY)
+            self._set_neighbor_mac(sender, receiver, _UNUSED_MAC)
 
     def part(self, *group: int) -> None:
         """Drop all packets between a group of hosts and the other hosts."""
