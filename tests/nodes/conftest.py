@@ -20,7 +20,7 @@ from aeorsync.cli.entry import main
 from aeorsync.core.auth.tokens import ROOT, SYNC_SCOPE, mint
 from aeorsync.storage.data_folder import DataFolder
 from tests.support.hosts_apart import NamespacePair
-from tests.support.nodes import NodeFailedError, NodeProcess, Pair, await_links, pair, wait_until
+from tests.support.nodes import NodeFailedError, NodeProcess, Pair, await_peer_connections, pair, wait_until
 from tests.support.ports import free_port
 
 COMMAND = [str(Path(sys.executable).with_name("aeorsync"))]
@@ -55,7 +55,7 @@ def hidden_pair(folder: Path) -> Iterator[Pair]:
     """Start two nodes, the second as if behind a firewall: only it can reach the first."""
     nowhere = ("--advertise-url", f"http://127.0.0.1:{free_port()}")
     with NodeProcess(folder / "a") as a, a.start_peer(folder / "b", *nowhere) as b:
-        await_links(b)
+        await_peer_connections(b)
         yield a, b
 
 

@@ -7,14 +7,14 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import Run, told
-from tests.support.nodes import NodeProcess, Pair, await_links
+from tests.support.nodes import NodeProcess, Pair, await_peer_connections
 from tests.support.ports import free_port
 
 
 @pytest.fixture
 def node(nodes: Pair) -> NodeProcess:
     """The node that the commands connect to."""
-    await_links(*nodes)
+    await_peer_connections(*nodes)
     return nodes[0]
 
 

@@ -21,7 +21,7 @@ from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import COMMAND
 from tests.support.hosts_apart import NamespacePair
-from tests.support.nodes import NodeProcess, await_links, wait_until
+from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
 from tests.support.ports import free_port
 from tests.support.terminal import Terminal
 
@@ -338,7 +338,7 @@ def test_a_code_logs_in_and_lets_a_node_join(
     joining = ("--join", nas.url, "--join-token", invited(nas, is_for_node=True))
     with NodeProcess(tmp_path / "b", "--tls", "auto", *joining) as b:
         b.key = nas.key
-        await_links(b)
+        await_peer_connections(b)
         b.restart()  # the code is used up, and no longer needed
 
 

@@ -9,7 +9,7 @@ import pytest
 from aeorsync.core.hashing import content_hash
 from tests.nodes.conftest import SOON, Run, told
 from tests.support.clock import skewed
-from tests.support.nodes import NodeProcess, await_links, pair, settle, wait_until
+from tests.support.nodes import NodeProcess, await_peer_connections, pair, settle, wait_until
 from tests.support.small_disk import empty, fill, tmpfs
 
 OLD = os.urandom(3_000_000)
@@ -42,7 +42,7 @@ def test_cluster_leave_hands_over_trash_history_and_snapshots(
         old.put("/docs/saved", b"later")
         write_history(old)
         with old.start_peer(tmp_path / "new", *SOON) as new:
-            await_links(old, new)
+            await_peer_connections(old, new)
             left = run("cluster", "leave", "--remove", "--yes", *old.client_flags)
             assert b"other nodes have everything" in left.stdout
             old.kill()
@@ -59,7 +59,7 @@ def test_cluster_leave_fails_while_the_other_node_has_no_space_for_the_history(
     with tmpfs(tmp_path / "disk", "48m") as disk, NodeProcess(tmp_path / "old", *SOON) as old:
         write_history(old)
         with old.start_peer(disk / "new", *SOON) as new:
-            await_links(old, new)
+            await_peer_connections(old, new)
             settle(old, new)
             (disk / "slack").write_bytes(bytes(2_500_000))
             fill(disk / "other")

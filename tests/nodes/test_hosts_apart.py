@@ -10,7 +10,7 @@ import uvloop
 from aeorsync import AsyncClient
 from tests.nodes.conftest import seconds_until
 from tests.support.hosts_apart import SERVER, SERVER_ON_WIRE, NamespacePair
-from tests.support.nodes import NodeProcess, await_links, is_active, wait_until
+from tests.support.nodes import NodeProcess, await_peer_connections, is_active, wait_until
 from tests.support.relay import Relay
 from tests.tools.folders.clients import FolderProcess
 
@@ -109,7 +109,7 @@ def test_peer_behind_a_dead_connection_is_inactive_and_syncs_after_recovery(
             paths = (f"/{number}" for number in count())
 
             def is_pulled_soon() -> bool:
-                await_links(b)
+                await_peer_connections(b)
                 relay.forget()
                 a.put(path := next(paths))
                 return seconds_until(lambda: b.read(path)) < SOON_S

@@ -10,7 +10,7 @@ import pytest
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.registry import FolderRegistry, StatusRecord
 from tests.nodes.conftest import Run, aeorsync, refused_start, told
-from tests.support.nodes import NO_TLS, NodeProcess, await_links, pair, service, settle, wait_until
+from tests.support.nodes import NO_TLS, NodeProcess, await_peer_connections, pair, service, settle, wait_until
 
 
 def refused(data: Path, *flags: str) -> str:
@@ -90,7 +90,7 @@ def test_node_with_an_imported_key_does_not_fetch_the_old_key_by_joining(tmp_pat
         import_key(new_key(tmp_path), a.data)
         a.start()
         b.start()
-        await_links(a, b)
+        await_peer_connections(a, b)
 
 
 # A lost root key
@@ -121,7 +121,7 @@ def test_the_old_keys_are_refused_and_the_new_one_works_on_every_node(tmp_path: 
             assert works(node, new["root_key"])
             assert not works(node, old)
             assert not works(node, token)
-        await_links(a, b)
+        await_peer_connections(a, b)
         assert new["root_key"] not in a.log + b.log + done.stderr
 
 

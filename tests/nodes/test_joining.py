@@ -21,7 +21,7 @@ from tests.support.aeordb import AeorDB, serving
 from tests.support.nodes import (
     NodeFailedError,
     NodeProcess,
-    await_links,
+    await_peer_connections,
     is_active,
     pair,
     root_of,
@@ -154,13 +154,13 @@ def test_joining_again_is_optional_and_adds_no_duplicate_peer_at_a_new_address(
         b.restart()
         b.flags = ()
         b.restart()
-        await_links(a, b)
+        await_peer_connections(a, b)
         assert len(a.peers()) == len(b.peers()) == 1
 
         other = a.url.replace("127.0.0.1", "localhost")
         b.port, b.flags = free_port(), ("--join", other, "--join-token", a.key or "")
         b.restart()
-        await_links(a, b)
+        await_peer_connections(a, b)
         assert [one["address"] for one in a.peers()] == [f"http://localhost:{b.port}"]
         assert [one["address"] for one in b.peers()] == [other]
 
@@ -191,7 +191,7 @@ def test_running_node_joins_or_is_left_unchanged(tmp_path: Path) -> None:
         # The response means that the join is durable: the node is a member after any crash.
         b.kill()
         b.start()
-        await_links(a, b)
+        await_peer_connections(a, b)
         wait_until(lambda: a.paths() == b.paths() == {"/ours", "/theirs"})
         for node, key in product((a, b), (a.key, b.key)):
             assert node.ask("GET", "/files/ours", key).text == "/ours"
@@ -206,12 +206,12 @@ def test_the_node_without_peers_adopts_the_signing_key_of_the_cluster(tmp_path: 
         # A node that is restarting may not respond at all.
         with suppress(httpx.TransportError):
             assert not b.ask("GET", "/system/ready").is_success
-        await_links(a, b)
+        await_peer_connections(a, b)
         with NodeProcess(tmp_path / "c", *SOON) as c:
             a.put("/x")
             reply = join(a, c).json()
             assert (reply["node_id"], reply["is_restarting"]) == (c.node_id, False)
-            await_links(c)
+            await_peer_connections(c)
             wait_until(lambda: c.paths() == {"/x"} and root_of(a) == root_of(b) == root_of(c))
 
 
@@ -243,7 +243,7 @@ def test_join_keeps_its_filter_even_if_the_response_is_lost(
         wire.heard = bytearray()
         assert join(a, other, address=wire.url, merge=True, **only).status_code == 503
         assert a.link(other)["sync_paths"] == ["/public/**"]
-        await_links(other)
+        await_peer_connections(other)
         wait_until(lambda: other.read("/public/x"))
         assert other.read("/secret") is None
 

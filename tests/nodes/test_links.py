@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.nodes.conftest import SOON, pull_twice, seconds_until
-from tests.support.nodes import NodeProcess, Pair, await_links, pair, settle, wait_until
+from tests.support.nodes import NodeProcess, Pair, await_peer_connections, pair, settle, wait_until
 from tests.support.ports import free_port
 from tests.support.relay import Relay
 from tests.tools.folders.clients import FolderProcess
@@ -101,7 +101,7 @@ def test_a_change_goes_through_a_chain_and_no_chunk_comes_back(tmp_path: Path) -
         b = stack.enter_context(a.start_peer(tmp_path / "b", *flags, port=port))
         c = stack.enter_context(b.start_peer(tmp_path / "c", *CHAIN))
         everybody = (a, b, c)
-        await_links(*everybody)
+        await_peer_connections(*everybody)
         assert [len(node.peers()) for node in everybody] == [1, 2, 1]
         settle(*everybody)
         before = wire.returned
@@ -140,7 +140,7 @@ def test_edge_node_connected_with_a_filter_never_receives_excluded_files(
     terms = {"address": f"http://127.0.0.1:{port}", "label": "CDN Edge", "sync_paths": PUBLIC}
     origin.told("POST", "/sync/peers", json=terms)
     with origin.start_peer(tmp_path / "edge", port=port) as edge:
-        await_links(origin, edge)
+        await_peer_connections(origin, edge)
         wait_until(lambda: edge.read("/public/a"))
         origin.put("/private/b")
         origin.put("/public/b")
@@ -158,7 +158,7 @@ def test_filter_can_be_set_widened_and_narrowed_on_a_connected_edge_node(
     origin: NodeProcess, tmp_path: Path
 ) -> None:
     with origin.start_peer(tmp_path / "edge") as edge:
-        await_links(origin, edge)
+        await_peer_connections(origin, edge)
         wait_until(lambda: edge.read("/private/a"))
         origin.change(edge, sync_paths=PUBLIC)
         origin.put("/private/late")
@@ -183,7 +183,7 @@ def test_folder_switching_between_origin_and_edge_keeps_filtered_files_and_edits
     origin: NodeProcess, tmp_path: Path
 ) -> None:
     with origin.start_peer(tmp_path / "edge") as edge:
-        await_links(origin, edge)
+        await_peer_connections(origin, edge)
         origin.change(edge, sync_paths=PUBLIC)
         origin.put("/private/b")
         wait_until(lambda: edge.link(origin)["keeps_back"])
@@ -212,7 +212,7 @@ def test_peer_connection_inherits_node_settings_until_they_are_overridden(tmp_pa
             link = b.link(a)
             return link["compression"], link["bandwidth_limit"], link["inherited"]
 
-        await_links(b)
+        await_peer_connections(b)
         assert shown_terms() == ("gzip", 300, ["compression", "bandwidth_limit"])
         shown = b.get(f"{CONSOLE}/status")
         assert (shown["compression"], shown["bandwidth_limit"]) == ("gzip", 300)
@@ -225,7 +225,7 @@ def test_peer_connection_inherits_node_settings_until_they_are_overridden(tmp_pa
         b.change(a, compression=None, bandwidth_limit=None)
         assert shown_terms() == ("none", 200, ["compression", "bandwidth_limit"])
 
-        await_links(b)
+        await_peer_connections(b)
         began = time.monotonic()
         a.put("/slow", bytes(400_000))
         wait_until(lambda: b.read("/slow") == bytes(400_000))

@@ -18,7 +18,7 @@ from tests.support.nodes import (
     NodeFailedError,
     NodeProcess,
     Pair,
-    await_links,
+    await_peer_connections,
     is_active,
     mesh,
     pair,
@@ -364,7 +364,7 @@ def test_leave_is_cancelled_by_stay_and_refused_without_enough_other_nodes(
 def test_star_topology_reconnects_when_its_hub_leaves(tmp_path: Path, run: Run) -> None:
     flags = ("--topology", "explicit", *SOON)
     with pair(tmp_path, *flags) as (hub, a), hub.start_peer(tmp_path / "c", *flags) as b:
-        await_links(hub, a, b)
+        await_peer_connections(hub, a, b)
         a.put("/before")
         settle(a, b)
         run("cluster", "leave", "--remove", "--yes", *hub.client_flags)

@@ -12,7 +12,7 @@ import pytest
 
 from tests.nodes.conftest import SOON
 from tests.support.name_server import NAME, NameServer
-from tests.support.nodes import NodeProcess, await_links, is_active, pair, settle, wait_until
+from tests.support.nodes import NodeProcess, await_peer_connections, is_active, pair, settle, wait_until
 from tests.support.ports import NOBODY, free_port
 
 
@@ -62,7 +62,7 @@ def test_srv_records_connect_nodes_and_a_dns_failure_changes_nothing(tmp_path: P
         flags = ("--config", str(config), "--peers-srv-interval", "1")
         c = stack.enter_context(NodeProcess(tmp_path / "c", *auth, *flags))
         c.key = a.key
-        await_links(c)
+        await_peer_connections(c)
         assert srv(c) == {
             "name": NAME,
             "addresses": sorted([NOBODY, a.url]),

@@ -7,7 +7,7 @@ from typing import Any
 import httpx
 
 from tests.nodes.conftest import SOON
-from tests.support.nodes import NodeProcess, Pair, await_links, pair, wait_until
+from tests.support.nodes import NodeProcess, Pair, await_peer_connections, pair, wait_until
 
 CLUSTER = "/api/console/cluster"
 
@@ -153,7 +153,7 @@ def test_cluster_is_built_and_dismantled_with_harper_operations(tmp_path: Path) 
 
         reply = done(a, "add_node", **let_in(b))
         assert reply == {"message": f"Successfully added '{host(b)}' to cluster"}
-        await_links(a, b)
+        await_peer_connections(a, b)
         wait_until(lambda: a.paths() == b.paths() == {"/a", "/b"})
         shown = done(a, "cluster_status")
         [connection] = shown["connections"]
@@ -168,7 +168,7 @@ def test_cluster_is_built_and_dismantled_with_harper_operations(tmp_path: Path) 
         connections = [let_in(b), let_in(c)]
         reply = done(a, "configure_cluster", connections=connections)
         assert reply == {"message": "Cluster successfully configured."}
-        await_links(c)
+        await_peer_connections(c)
         wait_until(lambda: c.paths() == {"/a", "/b"})
         # By now a node may have learned the host name that its peer advertises, so compare ports.
         routes = done(a, "cluster_get_routes")

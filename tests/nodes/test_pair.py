@@ -6,7 +6,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from tests.support.nodes import NodeProcess, Pair, await_links, pair, settle, wait_until
+from tests.support.nodes import NodeProcess, Pair, await_peer_connections, pair, settle, wait_until
 from tests.support.relay import Relay
 
 
@@ -119,7 +119,7 @@ def test_scattered_edits_of_a_large_file_transfer_only_small_deltas(tmp_path: Pa
         joining = ("--join", relay.url, "--join-token", a.key or "")
         with NodeProcess(tmp_path / "b", *joining) as b:
             b.key = a.key
-            await_links(b)
+            await_peer_connections(b)
             a.put("/f", old)
             settle(a, b)
             before = relay.passed + relay.returned

@@ -20,7 +20,7 @@ from aeorsync.config.settings import Exit
 from tests.nodes.conftest import aeorsync
 from tests.support.certificates import CertificateAuthority
 from tests.support.forwarding import ForwardProxy
-from tests.support.nodes import NodeProcess, await_links, wait_until
+from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
 from tests.support.proxies import KINDS, example, standing
 from tests.tools.folders.clients import FolderProcess
 
@@ -179,7 +179,7 @@ def test_nodes_are_peers_through_a_proxy(place: Place, tmp_path: Path) -> None:
     a, name = place.node, f"/{tmp_path.name}"
     with NodeProcess(tmp_path / "b", *joining, *trusting) as b:
         b.key = a.key
-        await_links(b)
+        await_peer_connections(b)
         a.put("/there", b"there" * 100_000)
         b.put(name, b"here" * 100_000)
         wait_until(lambda: b.read("/there") == b"there" * 100_000 and a.read(name))
@@ -313,7 +313,7 @@ def test_nodes_tunnel_tls_through_a_proxy_only_if_there_is_no_direct_route(
         joining = ("--join", f"https://{host}:{a.port}", "--join-token", a.key or "")
         with NodeProcess(tmp_path / "b", *joining, *flags, HTTPS_PROXY=proxy.address) as b:
             b.key = a.key
-            await_links(b)
+            await_peer_connections(b)
         assert set(proxy.requests) == ({f"CONNECT {host}:{a.port}"} if host == BEHIND else set())
 
 

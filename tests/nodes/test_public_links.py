@@ -5,7 +5,7 @@ from pathlib import Path
 
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import Run, told
-from tests.support.nodes import NodeProcess, await_links, wait_until
+from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
 
 
 def curl(*words: str, data: bytes = b"") -> bytes:
@@ -16,7 +16,7 @@ def curl(*words: str, data: bytes = b"") -> bytes:
 
 def test_public_link_works_on_every_node(tmp_path: Path, node: NodeProcess, run: Run) -> None:
     with node.start_peer(tmp_path / "b") as other, node.client() as client:
-        await_links(other)
+        await_peer_connections(other)
         client.put("/files/docs/plan.txt", content=b"Monday").raise_for_status()
         client.post("/files/mkdir", json={"path": "/inbox"}).raise_for_status()
 

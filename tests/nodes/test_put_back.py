@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.nodes.conftest import SOON, absence, aeorsync, backup, put_back
-from tests.support.nodes import NodeProcess, Pair, await_links, is_active, pair, settle, wait_until
+from tests.support.nodes import NodeProcess, Pair, await_peer_connections, is_active, pair, settle, wait_until
 
 
 def test_restored_node_catches_up_and_replicates_its_new_writes(tmp_path: Path) -> None:
@@ -22,12 +22,12 @@ def test_restored_node_catches_up_and_replicates_its_new_writes(tmp_path: Path) 
         a.delete("/gone")
         a.put("/old", b"2")
         a.put("/since", b"s")
-        await_links(a, b)
+        await_peer_connections(a, b)
         settle(a, b)
         put_back(a, copy)
         # Write immediately, with counters that the node may already have used before the restore.
         a.put("/again", b"a")
-        await_links(a, b)
+        await_peer_connections(a, b)
         settle(a, b)
         for node in (a, b):
             assert [node.read(path) for path in ("/old", "/since", "/again")] == [b"2", b"s", b"a"]
@@ -51,7 +51,7 @@ def put_back_late(folder: Path) -> Iterator[Pair]:
             a.put(path)
         settle(a, b)
         copy = backup(b)
-        await_links(a, b)
+        await_peer_connections(a, b)
         for path in ("/gone", "/docs/gone"):
             a.delete(path)
         wait_until(lambda: b.paths() == {"/kept"} and b.get("/files/deleted")["items"])
@@ -174,7 +174,7 @@ def test_cluster_that_was_entirely_offline_for_long_resumes_automatically(tmp_pa
         a.start()
         assert absence(a)["files"] is None
         b.start()
-        await_links(a, b)
+        await_peer_connections(a, b)
         b.put("/y")
         wait_until(lambda: a.paths() == {"/x", "/y"})
 
@@ -211,7 +211,7 @@ def is_ready(node: NodeProcess) -> bool:
 def write_files(a: NodeProcess, b: NodeProcess) -> None:
     for path, body in FILES.items():
         a.put(path, body)
-    await_links(b)
+    await_peer_connections(b)
     settle(a, b)
 
 
@@ -221,7 +221,7 @@ def has_files(node: NodeProcess) -> bool:
 
 def leave(node: NodeProcess) -> None:
     """Make a node hand over all its data, then kill it."""
-    await_links(node)
+    await_peer_connections(node)
     node.told("PUT", "/sync/leaving")
     wait_until(lambda: node.get("/sync/leaving")["done"])
     node.kill()

@@ -15,7 +15,7 @@ from aeorsync.storage.data_folder import DataFolder, open_repository
 from tests.nodes.conftest import SOON, Run, absence, told
 from tests.nodes.test_recommended_commands import advice, make_conflict
 from tests.support.advice import command_in
-from tests.support.nodes import NodeProcess, Pair, await_links, pair, settle, wait_until
+from tests.support.nodes import NodeProcess, Pair, await_peer_connections, pair, settle, wait_until
 from tests.support.ports import NOBODY
 
 
@@ -55,7 +55,7 @@ def test_recommended_command_connects_a_node_without_peers(run: Run, two: Pair) 
         run("peers", "remove", str(b.node_id), "--url", a.url)
         hint = run(*words, "--url", a.url, code=code)
         run(*advice(hint, "peers add", **{"http://host:6830": b.url}))
-        await_links(a)
+        await_peer_connections(a)
         a.put(f"/{words[-1]}")
         settle(a, b)
     assert b.paths() == {"/status", "/list", "/push"}
@@ -179,7 +179,7 @@ def test_copy_of_a_running_node_becomes_a_separate_node_as_recommended(
         b.stop()
         shutil.copytree(b.data, tmp_path / "my copy")
         b.start()
-        await_links(a, b)
+        await_peer_connections(a, b)
         with NodeProcess(tmp_path / "my copy", *SOON) as copy:
             copy.key = a.key
             refused, reason = write_refusal(copy), copy.link(a)["reason"]
@@ -188,7 +188,7 @@ def test_copy_of_a_running_node_becomes_a_separate_node_as_recommended(
             copy.stop()
             run(*leave, "--yes")
             join_as_recommended(reason, copy, a)
-            await_links(copy)
+            await_peer_connections(copy)
             copy.put("/from the copy")
             b.put("/from the original")
             expected = {"/before", "/from the copy", "/from the original"}

@@ -12,7 +12,7 @@ from aeorsync.config.settings import Exit
 from tests.nodes.conftest import Done, Run, absence, told
 from tests.nodes.test_put_back import put_back_late
 from tests.support.advice import command_in
-from tests.support.nodes import NodeProcess, await_links, wait_until
+from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
 from tests.support.ports import NOBODY
 from tests.support.stretching import quick_stretch
 
@@ -220,7 +220,7 @@ def test_removed_peer_is_added_again_on_the_node_that_had_it(
     run: Run, node: NodeProcess, there: tuple[str, str], tmp_path: Path
 ) -> None:
     with node.start_peer(tmp_path / "peer") as peer:
-        await_links(node, peer)
+        await_peer_connections(node, peer)
         run(*advice(run("peers", "remove", str(node.peers()[0]["node_id"]), *there), "peers add"))
         assert [one["node_id"] for one in node.peers()] == [peer.get("/sync/status")["node_id"]]
 

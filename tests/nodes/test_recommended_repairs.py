@@ -16,7 +16,7 @@ from tests.nodes.conftest import Run, told
 from tests.nodes.test_recommended_commands import advice, diary, there
 from tests.support.advice import command_in
 from tests.support.mounts import mounted
-from tests.support.nodes import NodeFailedError, NodeProcess, await_links, wait_until
+from tests.support.nodes import NodeFailedError, NodeProcess, await_peer_connections, wait_until
 from tests.support.stretching import quick_stretch
 
 __all__ = ["diary", "quick_stretch", "there"]
@@ -207,7 +207,7 @@ def test_recommended_leave_commands_target_the_named_node_not_the_default_server
         join = advice(run("cluster", "info"), "cluster join")
         run(*join, *peer.client_flags, AEORSYNC_JOIN_TOKEN=node.key or "")
         peer.key = node.key
-        await_links(node, peer)
+        await_peer_connections(node, peer)
         asked = run("cluster", "remove", str(peer.node_id), code=Exit.USAGE)
         leave = advice(asked, "cluster leave", ITS_URL=peer.url)
         run(*leave)

@@ -17,7 +17,7 @@ from tests.nodes.conftest import SOON
 from tests.support.nodes import (
     NodeProcess,
     Pair,
-    await_links,
+    await_peer_connections,
     is_active,
     pair,
     root_of,
@@ -38,7 +38,7 @@ def both(nodes: Pair) -> None:
     for node in nodes:
         if node.process.poll() is not None:
             node.start()
-    await_links(nodes[0], nodes[1])
+    await_peer_connections(nodes[0], nodes[1])
     settle(*nodes)
 
 
@@ -81,7 +81,7 @@ def test_repair_restores_entries_lost_on_both_nodes(nodes: Pair) -> None:
     lose(a, "/r/file090")
     a.start()
     b.start()
-    await_links(a, b)
+    await_peer_connections(a, b)
     result = repair(b, f"?peer={a.node_id}")
     assert result["ok"], result
     assert result["node_id"] == a.node_id
@@ -114,7 +114,7 @@ def test_a_damaged_chunk_is_read_from_the_peer_and_healed(nodes: Pair) -> None:
     for spot in (1_000, 1_500_000, 2_900_000):
         damage(a, body[spot : spot + 500])
     a.start()
-    await_links(a)
+    await_peer_connections(a)
     assert a.read("/large") == body
     part = a.ask("GET", "/files/large", headers={"Range": "bytes=1400000-1600000"})
     assert part.content == body[1_400_000:1_600_001]
@@ -148,7 +148,7 @@ def test_repair_fetches_damaged_chunks_from_a_peer(nodes: Pair) -> None:
     a.stop()
     damage(a, body[1_000:1_500])
     a.start()
-    await_links(a)
+    await_peer_connections(a)
 
     found = a.post("/system/repair")
     assert found["damaged_chunks"] == found["recovered_chunks"]

@@ -11,7 +11,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.errors import UnavailableError
 from tests.nodes.conftest import Run, told
 from tests.nodes.test_recommended_commands import make_conflict
-from tests.support.nodes import NodeProcess, await_links, pair, pause, settle
+from tests.support.nodes import NodeProcess, await_peer_connections, pair, pause, settle
 from tests.support.stretching import quick_stretch
 
 __all__ = ["quick_stretch"]
@@ -20,7 +20,7 @@ __all__ = ["quick_stretch"]
 @pytest.fixture(scope="module")
 def peer(node: NodeProcess, tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
     with node.start_peer(tmp_path_factory.mktemp("peer") / "data", "--name", "attic") as made:
-        await_links(node, made)
+        await_peer_connections(node, made)
         yield made
 
 
@@ -29,7 +29,7 @@ def linked(node: NodeProcess, peer: NodeProcess) -> Iterator[NodeProcess]:
     """The other node. Its peer connections are resumed after the test."""
     yield peer
     pause(node, peer, is_paused=False)
-    await_links(node, peer)
+    await_peer_connections(node, peer)
 
 
 def test_a_move_that_fails_halfway_names_what_was_moved(run: Run, node: NodeProcess) -> None:

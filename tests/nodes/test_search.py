@@ -14,7 +14,7 @@ from aeorsync.client import Client
 from aeorsync.client.model import Change
 from aeorsync.errors import AeorError
 from tests.search import samples
-from tests.support.nodes import NodeProcess, Pair, await_links, mesh, wait_until
+from tests.support.nodes import NodeProcess, Pair, await_peer_connections, mesh, wait_until
 from tests.support.relay import Relay
 
 
@@ -48,7 +48,7 @@ def test_node_with_search_disabled_is_reported_as_unanswered(tmp_path: Path) -> 
         NodeProcess(tmp_path / "a", "--name", "a") as a,
         a.start_peer(tmp_path / "b", "--name", "b", "--search", "off") as b,
     ):
-        await_links(a, b)
+        await_peer_connections(a, b)
         a.put("/a.txt", b"word")
         wait_until(lambda: find(a, "word", nodes="all")["unanswered"][0]["name"] == "b")
         [silent] = find(a, "word", nodes="all")["unanswered"]

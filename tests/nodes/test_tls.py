@@ -13,7 +13,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.remote.trust import load_trust
 from tests.nodes.conftest import peer_token, refused_start
 from tests.support.certificates import CertificateAuthority
-from tests.support.nodes import NodeProcess, await_links, pair, settle, wait_until
+from tests.support.nodes import NodeProcess, await_peer_connections, pair, settle, wait_until
 
 HERE = "127.0.0.1"
 
@@ -56,7 +56,7 @@ def test_two_nodes_form_a_cluster_and_sync_over_https(
         second.key = first.key
         second.trust = load_trust(ours.file)
         second.trust.check_hostname = False
-        await_links(first, second)
+        await_peer_connections(first, second)
         first.put("/from-a", b"a" * 300_000)
         second.put("/from-b", b"b")
         settle(first, second)
@@ -125,7 +125,7 @@ def test_cluster_with_automatic_tls_revokes_and_readmits_a_node(
         with NodeProcess(tmp_path / "b", *joining, "--fingerprint", a.fingerprint or "") as b:
             b.key = a.key
             assert b.fingerprint == a.fingerprint
-            await_links(a, b)
+            await_peer_connections(a, b)
             a.put("/x")
             settle(a, b)
             listed = {item["node_id"]: item for item in a.get("/sync/certificates")["items"]}
@@ -153,7 +153,7 @@ def test_cluster_with_automatic_tls_revokes_and_readmits_a_node(
             (b.data / "node.pem").unlink()
             time.sleep(1)  # keys are ordered by their creation time in whole seconds
             b.start()
-            await_links(a, b)
+            await_peer_connections(a, b)
             settle(a, b)
 
 
@@ -164,7 +164,7 @@ def test_peer_connections_follow_when_all_nodes_switch_to_https_together(tmp_pat
             node.flags = AUTO
         for node in (a, b):
             node.start()
-        await_links(a, b)
+        await_peer_connections(a, b)
         (peer,) = a.peers()
         assert peer["address"] in {b.url, f"https://localhost:{b.port}"}
         with pytest.raises(httpx.RemoteProtocolError):

@@ -9,7 +9,7 @@ import pytest
 from aeorsync.core.hashing import chunk_id, content_hash
 from tests.nodes.conftest import Run, aeorsync
 from tests.support.cycles import noise
-from tests.support.nodes import NodeProcess, Pair, await_links, pair, settle, wait_until
+from tests.support.nodes import NodeProcess, Pair, await_peer_connections, pair, settle, wait_until
 
 
 def test_a_snapshot_and_a_fork_survive_a_kill(tmp_path: Path) -> None:
@@ -147,7 +147,7 @@ def test_discarded_conflict_version_is_restored_on_a_node_that_was_offline(tmp_p
 
         # A node that joined later never had the data, and fetches it from its peers.
         with a.start_peer(tmp_path / "c") as c:
-            await_links(c)
+            await_peer_connections(c)
             settle(a, c)
             replaced = c.get(f"/versions/history{path}")["kept"]
             [shown] = [one["version"] for one in replaced if one["size"] == len(b"shown")]

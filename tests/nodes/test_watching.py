@@ -13,7 +13,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.nodes.conftest import hidden_pair
-from tests.support.nodes import NodeProcess, Pair, await_links, is_active, pair, settle, wait_until
+from tests.support.nodes import NodeProcess, Pair, await_peer_connections, is_active, pair, settle, wait_until
 
 """Cycles that the node ran itself. Cycles run by its peer are reported slightly later."""
 
@@ -137,7 +137,7 @@ def test_health_and_metrics_report_a_peer_that_dies_and_returns(nodes: Pair) -> 
 
 def test_cycle_interrupted_by_kill_9_is_marked_failed_at_the_next_start(nodes: Pair) -> None:
     a, b = nodes
-    await_links(b)
+    await_peer_connections(b)
     rest(nodes)
     # Freeze the peer, so that a cycle with it cannot finish.
     a.process.send_signal(signal.SIGSTOP)

@@ -247,7 +247,7 @@ def pair(folder: Path, *flags: str, **environment: str) -> Iterator[Pair]:
         NodeProcess(folder / "a", *flags, **environment) as a,
         a.start_peer(folder / "b", *flags, **environment) as b,
     ):
-        await_links(a, b)
+        await_peer_connections(a, b)
         yield a, b
 
 
@@ -258,7 +258,7 @@ def mesh(folder: Path, *flags: str, size: int = 3) -> Iterator[list[NodeProcess]
         nodes = [stack.enter_context(NodeProcess(folder / "0", *flags))]
         for name in range(1, size):
             nodes.append(stack.enter_context(nodes[0].start_peer(folder / str(name), *flags)))
-        await_links(*nodes)
+        await_peer_connections(*nodes)
         wait_until(lambda: all(_topologies(node) == ["mesh"] * size for node in nodes))
         yield nodes
 
@@ -281,7 +281,7 @@ def root_of(node: NodeProcess) -> str:
     return str(node.get("/sync/status")["root_hash"])
 
 
-def await_links(*nodes: NodeProcess) -> None:
+def await_peer_connections(*nodes: NodeProcess) -> None:
     """Wait until all peer connections of these nodes are active."""
     wait_until(lambda: all(map(is_active, nodes)))
 

@@ -11,7 +11,7 @@ import pytest
 from playwright.sync_api import Browser, ViewportSize, expect
 
 from tests.support import browser as browsers
-from tests.support.nodes import NodeProcess, await_links, pause, settle
+from tests.support.nodes import NodeProcess, await_peer_connections, pause, settle
 
 IMAGES = Path(__file__).parents[2] / "docs/images"
 
@@ -42,7 +42,7 @@ def demo_cluster(folder: Path) -> Iterator[NodeProcess]:
         NodeProcess(folder / "home", "--name", "home") as home,
         home.start_peer(folder / "office", "--name", "office") as office,
     ):
-        await_links(home, office)
+        await_peer_connections(home, office)
         ada, bob = create_key(home, "Ada"), create_key(home, "Bob")
         for path, (original, _, _) in CONFLICTS.items():
             upload(home, ada, path, original)

@@ -11,7 +11,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.errors import ConflictError
 from tests.client.private.conftest import contents
 from tests.nodes.conftest import pull_twice, told
-from tests.support.nodes import await_links, pair
+from tests.support.nodes import await_peer_connections, pair
 from tests.tools.folders.trees import look
 
 
@@ -145,7 +145,7 @@ def test_files_written_on_an_offline_node_are_encrypted_by_the_next_run(run, roo
         words = "private", "convert", "docs", f"{a.url}/docs", "--yes", "--key", a.key
         assert b"same command again" in run(*words, code=Exit.PROBLEMS).stdout
         b.start()
-        await_links(a, b)
+        await_peer_connections(a, b)
         pull_twice(a, b)
         run(*words)
         private = client.private("/docs", passphrase="sesame")

@@ -25,7 +25,7 @@ from typing import Final
 
 import httpx
 
-from tests.support.nodes import NodeProcess, await_links
+from tests.support.nodes import NodeProcess, await_peer_connections
 from tests.tools.folders import actors
 from tests.tools.folders.actors import Editor
 from tests.tools.folders.clients import FolderProcess
@@ -135,7 +135,7 @@ class World:
         for name in "bcd"[: self._size.servers - 1]:
             server = self._stack.enter_context(first.start_peer(self._work / f"server-{name}"))
             servers.append(server)
-            await_links(server)
+            await_peer_connections(server)
         return servers
 
     def _start_clients(self) -> list[FolderProcess]:

@@ -78,7 +78,7 @@ class Site:
         self.nodes = [first]
         if "peer" in features:
             self.nodes.append(stack.enter_context(first.start_peer(base / "node1")))
-            nodes.await_links(*self.nodes)
+            nodes.await_peer_connections(*self.nodes)
         self.is_cut = False
         self._trees: dict[tuple[int, str], Seen] = {}
         self._observers = [self.http(node, first.key) for node in self.nodes]
@@ -100,7 +100,7 @@ class Site:
         self.nodes.append(new)
         self._observers.append(self.http(new, self.nodes[0].key))
         self._libraries.append(self._library(new))
-        nodes.await_links(*self.nodes)
+        nodes.await_peer_connections(*self.nodes)
         return self.nodes
 
     def account(self, name: str, node: int, *, is_limited: bool) -> Account:
@@ -178,13 +178,13 @@ class Site:
             nodes.pause(*self.nodes, is_paused=is_cut)
             self.is_cut = is_cut
             if not is_cut:
-                nodes.await_links(*self.nodes)
+                nodes.await_peer_connections(*self.nodes)
 
     def restart(self, node: NodeProcess) -> None:
         node.flags = ()  # it has joined already
         node.restart()
         if len(self.nodes) > 1 and not self.is_cut:
-            nodes.await_links(*self.nodes)
+            nodes.await_peer_connections(*self.nodes)
 
     def stored_bytes(self) -> bytes:
         """Return the contents of all files in the nodes' data folders, and of their logs."""
