@@ -15,7 +15,7 @@ from aeorsync.client.calls.downloads import TEMP_PREFIX, PartialDownload
 from aeorsync.client.model import Entry
 from aeorsync.core.hashing import content_hash
 from aeorsync.errors import BusyError, ConflictError, CorruptError
-from tests.support.hostile import HostileServer, file_entry, link_entry, diff_page
+from tests.support.hostile import HostileServer, diff_page, file_entry, link_entry
 from tests.support.loops import run
 from tests.tools.fuzz.bad_names import NAMES, Verdict
 

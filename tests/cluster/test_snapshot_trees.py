@@ -154,7 +154,9 @@ async def test_trees_are_fetched_in_the_background_once_a_peer_has_them(
     # If there was no peer to ask, the retry delay does not apply.
     monkeypatch.setattr(snapshot_trees, "RETRY_S", 0.005 if is_linked else 600)
     remotes, peer.down = [peer.remote()] if is_linked else [], True
-    async with in_background(SnapshotTreeFetcher(ours, ContentFetcher(ours, lambda: remotes)).run()):
+    async with in_background(
+        SnapshotTreeFetcher(ours, ContentFetcher(ours, lambda: remotes)).run()
+    ):
         await asyncio.sleep(0.05)
         remotes, peer.down = [peer.remote()], False
         await until(lambda: ours.list_records("past trees"))

@@ -14,10 +14,10 @@ from tests.console.conftest import (
 )
 from tests.support.browser import (
     PageErrors,
-    patched_browser,
     audit,
-    go,
     check_layout,
+    go,
+    patched_browser,
 )
 from tests.support.nodes import NodeProcess, wait_until
 

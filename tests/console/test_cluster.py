@@ -27,8 +27,8 @@ from tests.support.browser import (
     PageErrors,
     Window,
     audit,
-    go,
     check_layout,
+    go,
 )
 from tests.support.nodes import NodeProcess, is_active, pair, wait_until
 from tests.support.ports import free_port

@@ -18,7 +18,7 @@ from tests.console.conftest import (
     put,
     read,
 )
-from tests.support.browser import PHONE, PageErrors, audit, go, check_layout
+from tests.support.browser import PHONE, PageErrors, audit, check_layout, go
 from tests.support.nodes import NodeProcess
 
 pytestmark = pytest.mark.usefixtures("no_conflicts")

@@ -20,8 +20,8 @@ from tests.console.conftest import (
 from tests.support.browser import (
     PageErrors,
     audit,
-    go,
     check_layout,
+    go,
     requests,
 )
 from tests.support.nodes import NodeProcess, wait_until

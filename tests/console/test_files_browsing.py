@@ -8,7 +8,7 @@ from blake3 import blake3
 from playwright.sync_api import Page, Route, expect
 
 from tests.console.conftest import choose_row_action, delete, expect_text, file_sizes, press, put
-from tests.support.browser import PageErrors, audit, go, check_layout, requests
+from tests.support.browser import PageErrors, audit, check_layout, go, requests
 from tests.support.nodes import NodeProcess
 
 ROW_HEIGHT = 44

@@ -16,8 +16,8 @@ from tests.console.conftest import (
 )
 from tests.support.browser import (
     audit,
-    go,
     check_layout,
+    go,
     requests,
     sign_in,
 )

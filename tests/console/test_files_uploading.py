@@ -15,7 +15,7 @@ from tests.console.conftest import (
     put,
     read,
 )
-from tests.support.browser import PageErrors, patched_browser, go, check_layout, requests
+from tests.support.browser import PageErrors, check_layout, go, patched_browser, requests
 from tests.support.nodes import wait_until
 
 MIB = 1024 * 1024
@@ -241,7 +241,11 @@ def test_paused_upload_resumes_and_cancelled_upload_stores_nothing(
 
 
 def test_upload_resumes_after_a_connection_failure(
-    folder_page: Page, client: httpx.Client, folder: str, tmp_path: Path, browser_errors: PageErrors
+    folder_page: Page,
+    client: httpx.Client,
+    folder: str,
+    tmp_path: Path,
+    browser_errors: PageErrors,
 ) -> None:
     browser_errors.expect("ERR_INTERNET_DISCONNECTED|ERR_FAILED")
     broken = [True]

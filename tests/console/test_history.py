@@ -16,7 +16,7 @@ from tests.console.conftest import (
     put,
     read,
 )
-from tests.support.browser import audit, go, check_layout
+from tests.support.browser import audit, check_layout, go
 from tests.support.nodes import wait_until
 from tests.support.pictures import blank_png
 

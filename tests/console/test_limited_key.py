@@ -17,7 +17,7 @@ from tests.console.conftest import (
     press,
     put,
 )
-from tests.support.browser import PageErrors, Window, go, check_layout
+from tests.support.browser import PageErrors, Window, check_layout, go
 from tests.support.nodes import NodeProcess
 
 RULES = (

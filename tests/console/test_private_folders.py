@@ -18,7 +18,7 @@ from tests.console.conftest import (
     put,
 )
 from tests.console.test_files_uploading import choose_uploads
-from tests.support.browser import PageErrors, audit, go, check_layout
+from tests.support.browser import PageErrors, audit, check_layout, go
 from tests.support.nodes import NodeProcess, wait_until
 
 HEADING = "Private folder: 2 files, 3.0 kB"

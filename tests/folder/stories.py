@@ -20,7 +20,7 @@ from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.session import FolderSync
 from tests.support.clock import FastForwardClock
-from tests.support.hosts import Hook, Host, HookedTransport
+from tests.support.hosts import Hook, HookedTransport, Host
 from tests.support.loops import until
 from tests.support.people import Synced, tree
 

@@ -106,7 +106,9 @@ def restart(world: ScannedFolder) -> dict[str, str]:
     return texts
 
 
-def test_cleanup_deletes_staged_files_except_resumable_and_foreign_ones(world: ScannedFolder) -> None:
+def test_cleanup_deletes_staged_files_except_resumable_and_foreign_ones(
+    world: ScannedFolder,
+) -> None:
     kept = ".aeorsync-tmp-0123abcd-s-0000000000000001"
     foreign = ".aeorsync-tmp-ffffffff-s-0000000000000002"
     odd = ".aeorsync-tmp-of-somebody"

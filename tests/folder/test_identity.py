@@ -15,7 +15,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.upload import push
 from tests.api.public_links.conftest import CURL
 from tests.folder.stories import ANY, Person, share, sync
-from tests.support.nodes import pair, pause, settle
+from tests.support.nodes import await_same_tree, pair, pause
 
 Visit = Callable[..., str | None]
 
@@ -266,7 +266,7 @@ def test_a_link_serves_no_new_files_written_through_a_node_unaware_of_it(
         writer = Person(tmp_path / "writer", there, "/docs", ANY)
         writer.make("delivery/photo", "offer", "one", "two")
         writer.sync()
-        settle(here, there)
+        await_same_tree(here, there)
         pause(here, there, is_paused=True)
         owner = Person(tmp_path / "owner", here, "/docs", ANY)
         whole, photo, offer, one = (
@@ -278,7 +278,7 @@ def test_a_link_serves_no_new_files_written_through_a_node_unaware_of_it(
         writer.write("offer", "for Jones")
         writer.sync()
         pause(here, there, is_paused=False)
-        settle(here, there)
+        await_same_tree(here, there)
         assert here.read("/docs/offer") == b"for Jones"
         assert (whole("photo"), photo(), offer(), one()) == (None, None, None, None)
         history = here.get("/versions/history/docs/done/photo")

@@ -210,7 +210,9 @@ def test_a_write_while_the_modification_time_is_being_set_is_detected(
     assert a.texts == b.texts == {"x": "!", "z": "!"}
 
 
-def test_a_file_that_grows_while_it_is_read_is_left_for_the_next_scan(world: ScannedFolder) -> None:
+def test_a_file_that_grows_while_it_is_read_is_left_for_the_next_scan(
+    world: ScannedFolder,
+) -> None:
     world.make("file")
     world.record_synced(world.scan())
     world.make("file")  # only its content can tell whether it has changed, so the scan reads it

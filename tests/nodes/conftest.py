@@ -20,7 +20,14 @@ from aeorsync.cli.entry import main
 from aeorsync.core.auth.tokens import ROOT, SYNC_SCOPE, mint
 from aeorsync.storage.data_folder import DataFolder
 from tests.support.hosts_apart import NamespacePair
-from tests.support.nodes import NodeFailedError, NodeProcess, Pair, await_peer_connections, pair, wait_until
+from tests.support.nodes import (
+    NodeFailedError,
+    NodeProcess,
+    Pair,
+    await_peer_connections,
+    pair,
+    wait_until,
+)
 from tests.support.ports import free_port
 
 COMMAND = [str(Path(sys.executable).with_name("aeorsync"))]

@@ -10,7 +10,7 @@ import pytest
 
 from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.folder.model.options import Options
-from tests.support.nodes import Pair, pair, settle, wait_until
+from tests.support.nodes import Pair, await_same_tree, pair, wait_until
 from tests.support.people import Synced
 from tests.support.ports import free_port
 from tests.tools.folders.clients import FolderProcess
@@ -53,7 +53,7 @@ def test_alternating_between_two_nodes_causes_no_conflict_with_own_edits(
         (folder.root / "deleted").unlink(missing_ok=True)
         next(folder.root.glob("moved*")).rename(folder.root / f"moved {turn}")
     sync(folder, nodes[0].url)
-    settle(*nodes)
+    await_same_tree(*nodes)
     assert sync(folder, nodes[1].url).startswith("nothing to do")
     assert {path.name for path in folder.root.iterdir()} == {"edited", "moved 4"}
     status = json.loads(folder.aeorsync("sync", "status", "--json").stdout)
@@ -66,7 +66,7 @@ def test_sync_waits_for_a_lagging_node(tmp_path: Path) -> None:
         (folder.root / "edited").write_text("1")
         (folder.root / "deleted").write_text("1")
         sync(folder, a.url)
-        settle(a, b)
+        await_same_tree(a, b)
         b.stop()
         (folder.root / "edited").write_text("2")
         (folder.root / "deleted").unlink()
@@ -78,7 +78,7 @@ def test_sync_waits_for_a_lagging_node(tmp_path: Path) -> None:
         (folder.root / "edited").write_text("3")
         sync(folder, b.url, 31)
         a.start()
-        settle(a, b)
+        await_same_tree(a, b)
         for node in (a, b):
             sync(folder, node.url)
             assert look(folder.root).tree.keys() == {"edited"}
@@ -145,13 +145,13 @@ def test_deleting_file_and_conflict_copy_on_partitioned_nodes_keeps_both_version
         ada = Synced(tmp_path / "ada", a, "/notes", Options())
         bob = Synced(tmp_path / "bob", b, "/notes", Options())
         a.put("/notes/f.txt", b"old")
-        settle(a, b)
+        await_same_tree(a, b)
         for who in (ada, bob):
             who.sync()
             who.write("f.txt", f"by {who.path.parent.name}")
         for who in (ada, bob, ada, bob):
             who.sync()
-            settle(a, b)
+            await_same_tree(a, b)
         assert ada.names == bob.names
         assert len(ada.copies) == 1
         shown, beside = ada.read("f.txt"), ada.read(ada.copies[0])
@@ -165,7 +165,7 @@ def test_deleting_file_and_conflict_copy_on_partitioned_nodes_keeps_both_version
         bob.sync()
         assert [bob.read(name) for name in bob.names] == [beside]
         a.start()
-        settle(a, b)
+        await_same_tree(a, b)
         for who in (ada, bob, ada, bob):
             who.sync()
         for who in (ada, bob):

@@ -9,7 +9,13 @@ import pytest
 from aeorsync.core.hashing import content_hash
 from tests.nodes.conftest import SOON, Run, told
 from tests.support.clock import skewed
-from tests.support.nodes import NodeProcess, await_peer_connections, pair, settle, wait_until
+from tests.support.nodes import (
+    NodeProcess,
+    await_peer_connections,
+    await_same_tree,
+    pair,
+    wait_until,
+)
 from tests.support.small_disk import empty, fill, tmpfs
 
 OLD = os.urandom(3_000_000)
@@ -60,7 +66,7 @@ def test_cluster_leave_fails_while_the_other_node_has_no_space_for_the_history(
         write_history(old)
         with old.start_peer(disk / "new", *SOON) as new:
             await_peer_connections(old, new)
-            settle(old, new)
+            await_same_tree(old, new)
             (disk / "slack").write_bytes(bytes(2_500_000))
             fill(disk / "other")
             empty(disk / "slack")
@@ -91,7 +97,9 @@ def test_a_full_node_refuses_a_flood_until_an_administrator_frees_space(
         assert replies[-1].status_code == 507
         assert "last good versions" in replies[-1].json()["error"]
         wait_until(lambda: node.ask("POST", "/system/gc").is_success)
-        assert b"last good version of" in b" ".join(run("status", *node.client_flags).stdout.split())
+        assert b"last good version of" in b" ".join(
+            run("status", *node.client_flags).stdout.split()
+        )
 
         node.stop()
         run("gc", "-D", str(node.data), "--deleted")
@@ -139,7 +147,7 @@ def test_every_acknowledged_version_is_kept_on_every_route_and_node(tmp_path: Pa
             assert dav(method, f"/dav/{method}").is_success
         a.delete("/f")
         a.put("/f", bodies[5])
-        settle(a, b)
+        await_same_tree(a, b)
         b.put("/f", bodies[6])
         b.put("/f", b"last")
         hashes = {content_hash(body).hex() for body in bodies}

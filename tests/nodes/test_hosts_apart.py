@@ -31,7 +31,9 @@ def test_a_link_local_address_keeps_its_scope_in_every_event_loop(
             assert run(ask()) == node.node_id
 
 
-def test_node_is_found_at_the_new_address_of_its_host(tmp_path: Path, hosts: NamespacePair) -> None:
+def test_node_is_found_at_the_new_address_of_its_host(
+    tmp_path: Path, hosts: NamespacePair
+) -> None:
     with hosts.at_server():
         a = NodeProcess(tmp_path / "a", "--host", "0.0.0.0")  # noqa: S104
     joining = ("--join", f"http://{SERVER}:{a.port}", "--join-token", a.key or "")

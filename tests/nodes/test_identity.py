@@ -10,7 +10,15 @@ import pytest
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.registry import FolderRegistry, StatusRecord
 from tests.nodes.conftest import Run, aeorsync, refused_start, told
-from tests.support.nodes import NO_TLS, NodeProcess, await_peer_connections, pair, service, settle, wait_until
+from tests.support.nodes import (
+    NO_TLS,
+    NodeProcess,
+    await_peer_connections,
+    await_same_tree,
+    pair,
+    service,
+    wait_until,
+)
 
 
 def refused(data: Path, *flags: str) -> str:
@@ -107,7 +115,7 @@ def works(node: NodeProcess, key: str) -> bool:
 def test_the_old_keys_are_refused_and_the_new_one_works_on_every_node(tmp_path: Path) -> None:
     with pair(tmp_path) as (a, b):
         old = a.key or ""
-        settle(a, b)
+        await_same_tree(a, b)
         token = a.ask("POST", "/auth/token", json={"api_key": old}).json()["token"]
         reset(a.data, "--yes", code=Exit.DATA_LOCKED)
         a.stop()

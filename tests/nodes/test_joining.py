@@ -22,10 +22,10 @@ from tests.support.nodes import (
     NodeFailedError,
     NodeProcess,
     await_peer_connections,
+    await_same_tree,
     is_active,
     pair,
     root_of,
-    settle,
     wait_until,
 )
 from tests.support.ports import free_port
@@ -72,7 +72,7 @@ def test_node_with_files_joins_another_cluster_only_with_merge(
 def test_empty_node_joins_without_confirmation(tmp_path: Path, other: NodeProcess) -> None:
     with NodeProcess(tmp_path / "a", *SOON) as a:
         a.restart(*SOON, *other.join_flags)
-        settle(a, other)
+        await_same_tree(a, other)
 
 
 def test_member_may_join_any_node_of_its_own_cluster_without_confirmation(tmp_path: Path) -> None:

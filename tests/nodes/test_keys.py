@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import Run, aeorsync, told
-from tests.support.nodes import NodeProcess, Pair, settle, wait_until
+from tests.support.nodes import NodeProcess, Pair, await_same_tree, wait_until
 
 READ = [{"/docs/**": "-r--l---"}]
 
@@ -18,7 +18,7 @@ READ = [{"/docs/**": "-r--l---"}]
 def nodes(nodes: Pair) -> Pair:
     nodes[0].put("/docs/a.txt")
     nodes[0].put("/b.txt")
-    settle(*nodes)
+    await_same_tree(*nodes)
     return nodes
 
 
@@ -60,15 +60,15 @@ def test_refresh_token_works_on_any_node_and_reuse_revokes_its_chain_on_all(node
     a, b = nodes
     made = a.post("/auth/keys", rules=READ)
     first = a.post("/auth/token", api_key=made["key"], include_refresh=True)["refresh_token"]
-    settle(a, b)
+    await_same_tree(a, b)
     second = refresh(b, first).json()
     assert status(b, second["token"]) == 200
     assert status(b, second["token"], "/files/b.txt") == 404
     third = refresh(b, second["refresh_token"]).json()["refresh_token"]
     # Send an old token to the other node once that node has received the new ones.
-    settle(a, b)
+    await_same_tree(a, b)
     assert refresh(a, first).status_code == 401
-    settle(a, b)
+    await_same_tree(a, b)
     assert refresh(b, third).status_code == 401
     assert refresh(a, third).status_code == 401
     assert status(b, made["key"]) == 200

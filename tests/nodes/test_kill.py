@@ -19,7 +19,7 @@ from aeorsync.wire.blobs import CommitRequest
 from tests.api.blob_calls import FRAMES, file, framed
 from tests.nodes.conftest import aeorsync
 from tests.support.balancer import Balancer
-from tests.support.nodes import NodeProcess, Pair, pair, settle, wait_until
+from tests.support.nodes import NodeProcess, Pair, await_same_tree, pair, wait_until
 
 KILLS = 6
 WRITERS = 4
@@ -72,7 +72,7 @@ def test_no_acknowledged_write_is_lost_to_kills(tmp_path: Path) -> None:
             writer.is_over.set()
         for writer in writers:
             writer.join()
-        settle(*nodes)
+        await_same_tree(*nodes)
         acknowledged = {path: body for w in writers for path, body in w.acknowledged.items()}
         assert len(acknowledged) > 20
         for node in nodes:
@@ -165,14 +165,14 @@ def test_retry_at_another_node_does_not_repeat_the_change(nodes: Pair) -> None:
     a, b = nodes
     with Balancer([a.port, b.port]) as line, Client(line.url, a.key) as client:
         client.put("/file", b"x")
-        settle(a, b)
+        await_same_tree(a, b)
         lose = line.drops_response = Loser()
         lock = client.put("/lock", b"mine", base="", on_conflict="refuse")
         assert not lock.conflict
-        settle(a, b)
+        await_same_tree(a, b)
         lose.is_on = True
         client.move("/file", "/moved")
-        settle(a, b)
+        await_same_tree(a, b)
         first, second = (port for _, path, port in line.requests if path.startswith("/files/lock"))
         assert first != second
         for node in (a, b):
@@ -200,7 +200,7 @@ def test_large_files_and_folders_upload_through_a_round_robin_balancer(
         client.put("/bytes", large[1:])
         aeorsync("put", tmp_path / "source", "/folder", "--url", line.url, "--key", a.key)
 
-    settle(a, b)
+    await_same_tree(a, b)
     for node in nodes:
         assert node.read("/from-disk") == large
         assert node.read("/bytes") == large[1:]

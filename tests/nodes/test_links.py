@@ -10,7 +10,14 @@ from pathlib import Path
 import pytest
 
 from tests.nodes.conftest import SOON, pull_twice, seconds_until
-from tests.support.nodes import NodeProcess, Pair, await_peer_connections, pair, settle, wait_until
+from tests.support.nodes import (
+    NodeProcess,
+    Pair,
+    await_peer_connections,
+    await_same_tree,
+    pair,
+    wait_until,
+)
 from tests.support.ports import free_port
 from tests.support.relay import Relay
 from tests.tools.folders.clients import FolderProcess
@@ -82,7 +89,7 @@ def test_removing_a_peer_removes_the_connection_on_both_nodes(tmp_path: Path) ->
         assert b.read("/after") is None
         a.post("/sync/peers", address=b.url)
         b.post("/sync/peers", address=a.url)
-        settle(a, b)
+        await_same_tree(a, b)
         b.kill()
         answer = a.told("DELETE", f"/sync/peers/{b.node_id}")
         assert (answer["removed"], answer["peer_told"]) == (True, False)
@@ -103,11 +110,11 @@ def test_a_change_goes_through_a_chain_and_no_chunk_comes_back(tmp_path: Path) -
         everybody = (a, b, c)
         await_peer_connections(*everybody)
         assert [len(node.peers()) for node in everybody] == [1, 2, 1]
-        settle(*everybody)
+        await_same_tree(*everybody)
         before = wire.returned
         a.put("/chain", body)
         wait_until(lambda: c.read("/chain") == body)
-        settle(*everybody)
+        await_same_tree(*everybody)
         time.sleep(0.5)
         assert wire.returned - before < 20_000
         seq = a.get("/sync/status")["seq"]
@@ -206,7 +213,10 @@ def test_folder_switching_between_origin_and_edge_keeps_filtered_files_and_edits
 def test_peer_connection_inherits_node_settings_until_they_are_overridden(tmp_path: Path) -> None:
     config = tmp_path / "aeorsync.toml"
     config.write_text('[cluster]\ncompression = "gzip"\nbandwidth_limit = 300\n')
-    with NodeProcess(tmp_path / "a") as a, a.start_peer(tmp_path / "b", "--config", str(config)) as b:
+    with (
+        NodeProcess(tmp_path / "a") as a,
+        a.start_peer(tmp_path / "b", "--config", str(config)) as b,
+    ):
 
         def shown_terms() -> tuple[str, int, list[str]]:
             link = b.link(a)

@@ -19,11 +19,11 @@ from tests.support.nodes import (
     NodeProcess,
     Pair,
     await_peer_connections,
+    await_same_tree,
     is_active,
     mesh,
     pair,
     root_of,
-    settle,
     wait_until,
 )
 
@@ -56,7 +56,7 @@ def test_tombstone_expires_everywhere_once_all_members_have_acknowledged_it(
     wait_until(lambda: all(trash(node) == [] for node in trio))
     assert [node.read("/gone") for node in trio] == [None] * 3
     assert all(item["acknowledged_at"] for item in a.members().values())
-    settle(*trio)
+    await_same_tree(*trio)
     c.restart()
     wait_until(lambda: is_active(c) and root_of(a) == root_of(b) == root_of(c))
     assert [node.read("/gone") for node in trio] == [None] * 3
@@ -272,7 +272,7 @@ def tidied_up(folder: Path) -> Iterator[Pair]:
     with pair(folder, *SOON) as (a, b):
         for name in ("both", "a-tidied", "b-tidied"):
             a.put(f"/{name}", name.encode())
-        settle(a, b)
+        await_same_tree(a, b)
         b.stop()
         leave(b.data)
         a.told("DELETE", f"/sync/members/{b.node_id}")
@@ -366,7 +366,7 @@ def test_star_topology_reconnects_when_its_hub_leaves(tmp_path: Path, run: Run) 
     with pair(tmp_path, *flags) as (hub, a), hub.start_peer(tmp_path / "c", *flags) as b:
         await_peer_connections(hub, a, b)
         a.put("/before")
-        settle(a, b)
+        await_same_tree(a, b)
         run("cluster", "leave", "--remove", "--yes", *hub.client_flags)
         hub.stop()
         a.put("/a")
@@ -381,7 +381,7 @@ def test_a_node_that_left_brings_no_old_members_into_a_third_cluster(tmp_path: P
         leave(b.data)
         a.told("DELETE", f"/sync/members/{b.node_id}")
         b.restart(*SOON, *c.join_flags, "--merge")
-        settle(b, c)
+        await_same_tree(b, c)
         assert c.members().keys() == b.members().keys() == {b.node_id, c.node_id}
         asked = partial(c.ask, "PUT", "/files/a", headers={"X-Consistency": "quorum"})
         wait_until(lambda: asked(content=b"x").is_success)
@@ -394,5 +394,5 @@ def test_a_node_that_left_brings_no_old_members_into_a_third_cluster(tmp_path: P
             return {number for number, one in node.members().items() if not one["removed_at"]}
 
         wait_until(lambda: all(present(node) == everybody for node in (a, b, c)))
-        settle(a, b, c)
+        await_same_tree(a, b, c)
         assert c.get("/sync/conflicts")["items"] == []

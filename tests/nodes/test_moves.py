@@ -12,7 +12,14 @@ import pytest
 
 from tests.nodes.conftest import SOON
 from tests.support.name_server import NAME, NameServer
-from tests.support.nodes import NodeProcess, await_peer_connections, is_active, pair, settle, wait_until
+from tests.support.nodes import (
+    NodeProcess,
+    await_peer_connections,
+    await_same_tree,
+    is_active,
+    pair,
+    wait_until,
+)
 from tests.support.ports import NOBODY, free_port
 
 
@@ -160,7 +167,7 @@ def test_two_nodes_that_swap_addresses_reconnect_to_each_other_and_to_a_third(
     a.port, b.port = b.port, a.port
     start(a, b)
     wait_until(lambda: is_linked(*nodes), SOON_S)
-    settle(*nodes)
+    await_same_tree(*nodes)
 
 
 def test_two_nodes_that_both_move_find_each_other_through_a_third(nodes: Nodes) -> None:
@@ -181,7 +188,7 @@ def test_nodes_that_all_move_together_find_each_other_through_their_settings(nod
         node.flags = ("--peers", ",".join(other.url for other in nodes))
     start(*nodes)
     wait_until(lambda: is_linked(*nodes), SOON_S)
-    settle(*nodes)
+    await_same_tree(*nodes)
 
 
 @contextmanager

@@ -6,7 +6,14 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from tests.support.nodes import NodeProcess, Pair, await_peer_connections, pair, settle, wait_until
+from tests.support.nodes import (
+    NodeProcess,
+    Pair,
+    await_peer_connections,
+    await_same_tree,
+    pair,
+    wait_until,
+)
 from tests.support.relay import Relay
 
 
@@ -33,17 +40,17 @@ def test_folders_symlinks_renames_and_deletes_replicate(nodes: Pair) -> None:
     a.post("/files/mkdir", path="/empty/folder")
     a.told("PUT", "/links/shortcut", json={"target": "old/name.txt"})
     a.put("/old/name.txt", b"content")
-    settle(a, b)
+    await_same_tree(a, b)
     assert b.get("/links/shortcut")["target"] == "old/name.txt"
     assert b.read("/shortcut") == b"content"
     assert [item["name"] for item in b.get("/files/empty/")["items"]] == ["folder"]
 
     b.told("PATCH", "/files/old", json={"to": "/new"})
-    settle(a, b)
+    await_same_tree(a, b)
     assert (a.read("/new/name.txt"), a.read("/old/name.txt")) == (b"content", None)
 
     a.delete("/new/name.txt")
-    settle(a, b)
+    await_same_tree(a, b)
     assert b.read("/new/name.txt") is None
 
 
@@ -64,7 +71,7 @@ def test_conflicts_from_a_partition_appear_on_both_nodes_and_resolve_on_either(
     with pair(tmp_path) as (a, b):
         for name in ("both", "delete-a", "delete-b", "same", "renamed", "kind"):
             a.put(f"/{name}", b"base")
-        settle(a, b)
+        await_same_tree(a, b)
         b.stop()
         for name in ("both", "delete-b", "created", "kind"):
             a.put(f"/{name}", b"by a")
@@ -79,7 +86,7 @@ def test_conflicts_from_a_partition_appear_on_both_nodes_and_resolve_on_either(
         b.delete("/delete-b")
         b.told("PUT", "/links/kind", json={"target": "elsewhere"})
         a.start()
-        settle(a, b)
+        await_same_tree(a, b)
 
         expected = {
             "/both": "ConcurrentModify",
@@ -100,7 +107,7 @@ def test_conflicts_from_a_partition_appear_on_both_nodes_and_resolve_on_either(
         b.post("/sync/conflicts/both", pick="loser")
         for path in expected.keys() - {"/both"}:
             b.post(f"/sync/resolve{path}", pick="winner")
-        settle(a, b)
+        await_same_tree(a, b)
         assert a.read("/both") == b.read("/both") == b"by a"
         assert conflict_types(a) == conflict_types(b) == {}
 
@@ -121,10 +128,10 @@ def test_scattered_edits_of_a_large_file_transfer_only_small_deltas(tmp_path: Pa
             b.key = a.key
             await_peer_connections(b)
             a.put("/f", old)
-            settle(a, b)
+            await_same_tree(a, b)
             before = relay.passed + relay.returned
             a.put("/f", bytes(new))
-            settle(a, b)
+            await_same_tree(a, b)
             assert relay.passed + relay.returned - before < 25_000
             assert b.read("/f") == new
 

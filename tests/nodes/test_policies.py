@@ -11,7 +11,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.options import Options
 from tests.nodes.conftest import SOON, Run, backup, pull_twice, put_back, told
-from tests.support.nodes import NodeProcess, mesh, pair, settle, wait_until
+from tests.support.nodes import NodeProcess, await_same_tree, mesh, pair, wait_until
 from tests.support.people import Synced
 
 
@@ -171,7 +171,7 @@ def spread(nodes: Nodes, copies: int, bodies: dict[str, bytes]) -> None:
     wait_until(lambda: all(knows(node, "/data/**") for node in nodes))
     for path, body in bodies.items():
         nodes[0].put(path, body)
-    settle(*nodes)
+    await_same_tree(*nodes)
 
 
 def some_files(count: int) -> dict[str, bytes]:

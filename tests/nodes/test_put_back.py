@@ -10,25 +10,33 @@ from pathlib import Path
 import pytest
 
 from tests.nodes.conftest import SOON, absence, aeorsync, backup, put_back
-from tests.support.nodes import NodeProcess, Pair, await_peer_connections, is_active, pair, settle, wait_until
+from tests.support.nodes import (
+    NodeProcess,
+    Pair,
+    await_peer_connections,
+    await_same_tree,
+    is_active,
+    pair,
+    wait_until,
+)
 
 
 def test_restored_node_catches_up_and_replicates_its_new_writes(tmp_path: Path) -> None:
     with pair(tmp_path, "--sync-interval", "2") as (a, b):
         a.put("/old", b"1")
-        settle(a, b)
+        await_same_tree(a, b)
         a.put("/gone")
         copy = backup(a)
         a.delete("/gone")
         a.put("/old", b"2")
         a.put("/since", b"s")
         await_peer_connections(a, b)
-        settle(a, b)
+        await_same_tree(a, b)
         put_back(a, copy)
         # Write immediately, with counters that the node may already have used before the restore.
         a.put("/again", b"a")
         await_peer_connections(a, b)
-        settle(a, b)
+        await_same_tree(a, b)
         for node in (a, b):
             assert [node.read(path) for path in ("/old", "/since", "/again")] == [b"2", b"s", b"a"]
             assert node.read("/gone") is None
@@ -49,7 +57,7 @@ def put_back_late(folder: Path) -> Iterator[Pair]:
     with pair(folder, *SHORT) as (a, b):
         for path in ("/gone", "/docs/gone", "/kept"):
             a.put(path)
-        settle(a, b)
+        await_same_tree(a, b)
         copy = backup(b)
         await_peer_connections(a, b)
         for path in ("/gone", "/docs/gone"):
@@ -119,7 +127,7 @@ def test_restored_node_that_ran_alone_still_needs_a_decision_when_peers_return(
 ) -> None:
     with pair(tmp_path, *SHORT) as (a, b):
         a.put("/gone")
-        settle(a, b)
+        await_same_tree(a, b)
         copy = backup(b)
         a.delete("/gone")
         wait_until(lambda: not b.paths())
@@ -155,7 +163,7 @@ def test_node_that_was_switched_off_for_long_resumes_automatically(tmp_path: Pat
     with pair(tmp_path, *SHORT) as (a, b):
         for path in ("/gone", "/kept"):
             a.put(path)
-        settle(a, b)
+        await_same_tree(a, b)
         b.stop()
         a.delete("/gone")
         time.sleep(4)
@@ -167,7 +175,7 @@ def test_node_that_was_switched_off_for_long_resumes_automatically(tmp_path: Pat
 def test_cluster_that_was_entirely_offline_for_long_resumes_automatically(tmp_path: Path) -> None:
     with pair(tmp_path, *SHORT) as (a, b):
         a.put("/x")
-        settle(a, b)
+        await_same_tree(a, b)
         a.stop()
         b.stop()
         time.sleep(4)
@@ -212,7 +220,7 @@ def write_files(a: NodeProcess, b: NodeProcess) -> None:
     for path, body in FILES.items():
         a.put(path, body)
     await_peer_connections(b)
-    settle(a, b)
+    await_same_tree(a, b)
 
 
 def has_files(node: NodeProcess) -> bool:

@@ -15,7 +15,14 @@ from aeorsync.storage.data_folder import DataFolder, open_repository
 from tests.nodes.conftest import SOON, Run, absence, told
 from tests.nodes.test_recommended_commands import advice, make_conflict
 from tests.support.advice import command_in
-from tests.support.nodes import NodeProcess, Pair, await_peer_connections, pair, settle, wait_until
+from tests.support.nodes import (
+    NodeProcess,
+    Pair,
+    await_peer_connections,
+    await_same_tree,
+    pair,
+    wait_until,
+)
 from tests.support.ports import NOBODY
 
 
@@ -57,7 +64,7 @@ def test_recommended_command_connects_a_node_without_peers(run: Run, two: Pair) 
         run(*advice(hint, "peers add", **{"http://host:6830": b.url}))
         await_peer_connections(a)
         a.put(f"/{words[-1]}")
-        settle(a, b)
+        await_same_tree(a, b)
     assert b.paths() == {"/status", "/list", "/push"}
 
 
@@ -114,7 +121,7 @@ def test_node_with_the_only_copies_and_too_few_peers_leaves_as_recommended(
     paths = [f"/films/{number}" for number in range(30)]
     for path in paths:
         b.put(path, path.encode() * 1000)
-    settle(a, b)
+    await_same_tree(a, b)
     asked = run("cluster", "remove", str(b.node_id), "--url", a.url, code=Exit.USAGE)
     warning = asked.stderr.decode().partition(" alone (")[2]
     run(*command_in(warning, "cluster leave", ITS_URL=b.url))
@@ -175,7 +182,7 @@ def test_copy_of_a_running_node_becomes_a_separate_node_as_recommended(
         a.start_peer(tmp_path / "b", *SOON) as b,
     ):
         b.put("/before")
-        settle(a, b)
+        await_same_tree(a, b)
         b.stop()
         shutil.copytree(b.data, tmp_path / "my copy")
         b.start()

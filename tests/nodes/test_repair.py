@@ -18,10 +18,10 @@ from tests.support.nodes import (
     NodeProcess,
     Pair,
     await_peer_connections,
+    await_same_tree,
     is_active,
     pair,
     root_of,
-    settle,
     wait_until,
 )
 
@@ -39,7 +39,7 @@ def both(nodes: Pair) -> None:
         if node.process.poll() is not None:
             node.start()
     await_peer_connections(nodes[0], nodes[1])
-    settle(*nodes)
+    await_same_tree(*nodes)
 
 
 def repair(node: NodeProcess, query: str = "") -> dict[str, Any]:
@@ -74,7 +74,7 @@ def test_repair_restores_entries_lost_on_both_nodes(nodes: Pair) -> None:
     a, b = nodes
     for at in range(120):
         a.put(f"/r/file{at:03d}", b"text %d" % at)
-    settle(*nodes)
+    await_same_tree(*nodes)
     a.stop()
     b.stop()
     lose(b, "/r/file007", "/r/file070")
@@ -86,7 +86,7 @@ def test_repair_restores_entries_lost_on_both_nodes(nodes: Pair) -> None:
     assert result["ok"], result
     assert result["node_id"] == a.node_id
     assert result["round_trips"] <= 6
-    settle(*nodes)
+    await_same_tree(*nodes)
     assert b.read("/r/file070") == b"text 70"
     assert a.read("/r/file090") == b"text 90"
     again = repair(b)
@@ -97,11 +97,11 @@ def test_silently_lost_entries_are_restored_automatically(nodes: Pair) -> None:
     a, b = nodes
     for at in range(10):
         a.put(f"/s/file{at:03d}", b"text %d" % at)
-    settle(*nodes)
+    await_same_tree(*nodes)
     b.stop()
     lose(b, "/s/file002", "/s/file007")
     b.start()
-    settle(*nodes)
+    await_same_tree(*nodes)
     assert b.read("/s/file007") == b"text 7"
 
 
@@ -109,7 +109,7 @@ def test_a_damaged_chunk_is_read_from_the_peer_and_healed(nodes: Pair) -> None:
     a, b = nodes
     body = os.urandom(3_000_000)
     a.put("/large", body)
-    settle(*nodes)
+    await_same_tree(*nodes)
     a.stop()
     for spot in (1_000, 1_500_000, 2_900_000):
         damage(a, body[spot : spot + 500])
@@ -144,7 +144,7 @@ def test_repair_fetches_damaged_chunks_from_a_peer(nodes: Pair) -> None:
     a, b = nodes
     body = os.urandom(60_000)
     a.put("/precious", body)
-    settle(a, b)
+    await_same_tree(a, b)
     a.stop()
     damage(a, body[1_000:1_500])
     a.start()

@@ -11,7 +11,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.errors import UnavailableError
 from tests.nodes.conftest import Run, told
 from tests.nodes.test_recommended_commands import make_conflict
-from tests.support.nodes import NodeProcess, await_peer_connections, pair, pause, settle
+from tests.support.nodes import NodeProcess, await_peer_connections, await_same_tree, pair, pause
 from tests.support.stretching import quick_stretch
 
 __all__ = ["quick_stretch"]
@@ -97,7 +97,7 @@ def test_withdrawing_access_names_the_nodes_that_still_grant_it(
     first, second = f"{tmp_path.name}-1", f"{tmp_path.name}-2"
     for name in (first, second):
         added = told(run("users", "add", name, "--read", "/", "--with-key", name, "--json"))
-    settle(node, linked)
+    await_same_tree(node, linked)
     assert run(*withdrawal.format(first).split()).stderr == b""
     pause(node, linked, is_paused=True)
     done = run(*withdrawal.format(second).split())

@@ -17,7 +17,7 @@ from aeorsync.config.settings import Exit
 from tests.nodes.conftest import aeorsync, refused_start
 from tests.support.buckets import S3Server
 from tests.support.certificates import CertificateAuthority
-from tests.support.nodes import NodeFailedError, NodeProcess, settle
+from tests.support.nodes import NodeFailedError, NodeProcess, await_same_tree
 from tests.support.ports import free_port
 from tests.support.postgres import Server, serving
 
@@ -255,7 +255,7 @@ def test_two_processes_keep_their_files_in_a_real_bucket(
                 for path in list(bodies)[:10]:
                     reader.delete(path).raise_for_status()
                     del bodies[path]
-                settle(one, other)
+                await_same_tree(one, other)
                 writer.post("/system/gc?deleted=true", timeout=120).raise_for_status()
         one.restart()
         for path, body in bodies.items():

@@ -13,7 +13,13 @@ from aeorsync.config.settings import Exit
 from aeorsync.remote.trust import load_trust
 from tests.nodes.conftest import peer_token, refused_start
 from tests.support.certificates import CertificateAuthority
-from tests.support.nodes import NodeProcess, await_peer_connections, pair, settle, wait_until
+from tests.support.nodes import (
+    NodeProcess,
+    await_peer_connections,
+    await_same_tree,
+    pair,
+    wait_until,
+)
 
 HERE = "127.0.0.1"
 
@@ -30,7 +36,9 @@ def believing(data: Path, believed: CertificateAuthority, *flags: str) -> NodePr
 
 
 @pytest.fixture(scope="module")
-def first(ours: CertificateAuthority, tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
+def first(
+    ours: CertificateAuthority, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[NodeProcess]:
     with believing(tmp_path_factory.mktemp("tls") / "a", ours, *ours.issue(HERE)) as made:
         yield made
 
@@ -59,7 +67,7 @@ def test_two_nodes_form_a_cluster_and_sync_over_https(
         await_peer_connections(first, second)
         first.put("/from-a", b"a" * 300_000)
         second.put("/from-b", b"b")
-        settle(first, second)
+        await_same_tree(first, second)
         assert (second.read("/from-a"), first.read("/from-b")) == (b"a" * 300_000, b"b")
         assert [peer["address"][:5] for peer in first.peers()] == ["https"]
         first.told("DELETE", f"/sync/peers/{second.node_id}")
@@ -127,7 +135,7 @@ def test_cluster_with_automatic_tls_revokes_and_readmits_a_node(
             assert b.fingerprint == a.fingerprint
             await_peer_connections(a, b)
             a.put("/x")
-            settle(a, b)
+            await_same_tree(a, b)
             listed = {item["node_id"]: item for item in a.get("/sync/certificates")["items"]}
             assert [item["revoked_at"] for item in listed.values()] == [None, None]
             assert all(item["serial"] for item in listed.values())
@@ -154,7 +162,7 @@ def test_cluster_with_automatic_tls_revokes_and_readmits_a_node(
             time.sleep(1)  # keys are ordered by their creation time in whole seconds
             b.start()
             await_peer_connections(a, b)
-            settle(a, b)
+            await_same_tree(a, b)
 
 
 def test_peer_connections_follow_when_all_nodes_switch_to_https_together(tmp_path: Path) -> None:

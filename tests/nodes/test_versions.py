@@ -9,7 +9,14 @@ import pytest
 from aeorsync.core.hashing import chunk_id, content_hash
 from tests.nodes.conftest import Run, aeorsync
 from tests.support.cycles import noise
-from tests.support.nodes import NodeProcess, Pair, await_peer_connections, pair, settle, wait_until
+from tests.support.nodes import (
+    NodeProcess,
+    Pair,
+    await_peer_connections,
+    await_same_tree,
+    pair,
+    wait_until,
+)
 
 
 def test_a_snapshot_and_a_fork_survive_a_kill(tmp_path: Path) -> None:
@@ -46,14 +53,14 @@ def test_snapshot_replicates_and_can_be_restored_on_the_other_node(nodes: Pair) 
     a, b = nodes
     a.put("/x", b"1")
     a.put("/y", b"gone later")
-    settle(a, b)
+    await_same_tree(a, b)
     made = a.post("/versions/snapshots", name="s")
     wait_until(lambda: b.get("/versions/snapshots")["items"] == [made])
     b.put("/x", b"2")
     b.delete("/y")
     assert b.read("/x?snapshot=s") == b"1"
     assert b.read(f"/y?version={made['root_hash']}") == b"gone later"
-    settle(a, b)
+    await_same_tree(a, b)
     assert a.read("/x") == b"2"
     b.post("/versions/restore", name="s")
     wait_until(lambda: a.read("/y") == b"gone later")
@@ -61,22 +68,22 @@ def test_snapshot_replicates_and_can_be_restored_on_the_other_node(nodes: Pair) 
     assert a.get("/sync/conflicts")["items"] == []
     b.told("DELETE", "/versions/snapshots/s")
     wait_until(lambda: a.read("/x?snapshot=s") is None)
-    settle(a, b)
+    await_same_tree(a, b)
 
 
 def test_a_fork_is_written_on_two_nodes_and_promoted_with_a_conflict(nodes: Pair) -> None:
     a, b = nodes
     for name in ("x", "y", "z"):
         a.put(f"/{name}", b"before")
-    settle(a, b)
+    await_same_tree(a, b)
     a.post("/versions/forks", name="f")
     wait_until(lambda: b.get("/versions/forks")["items"])
-    settle(a, b)
+    await_same_tree(a, b)
     assert b.get("/versions/forks")["items"][0]["available"] is True
     a.put("/x?fork=f", b"by a")
     b.put("/y?fork=f", b"by b")
     b.delete("/z?fork=f")
-    settle(a, b)
+    await_same_tree(a, b)
     for node in (a, b):
         assert node.read("/x?fork=f") == b"by a"
         assert node.read("/y?fork=f") == b"by b"
@@ -86,7 +93,7 @@ def test_a_fork_is_written_on_two_nodes_and_promoted_with_a_conflict(nodes: Pair
     a.put("/y", b"meanwhile")
     promoted = a.post("/versions/forks/f/promote")
     assert (promoted["changed"], promoted["conflicts"]) == (3, 1)
-    settle(a, b)
+    await_same_tree(a, b)
     assert b.get("/versions/forks")["items"] == []
     assert b.read("/x") == b"by a"
     assert b.read("/z") is None
@@ -100,18 +107,18 @@ def test_write_to_a_fork_that_is_promoted_on_another_node_is_not_lost(
 ) -> None:
     a, b = nodes
     a.put("/x", b"before")
-    settle(a, b)
+    await_same_tree(a, b)
     a.post("/versions/forks", name="f")
     a.put("/x?fork=f", b"forked")
     wait_until(lambda: b.get("/versions/forks")["items"])
-    settle(a, b)
+    await_same_tree(a, b)
     a.kill()
     b.put("/late?fork=f", b"late")
     b.kill()
     a.start()
     a.post("/versions/forks/f/promote")
     b.start()
-    settle(a, b)
+    await_same_tree(a, b)
     for node in (a, b):
         assert node.read("/x") == b"forked"
         assert node.read("/late") is None
@@ -128,7 +135,7 @@ def test_discarded_conflict_version_is_restored_on_a_node_that_was_offline(tmp_p
     with pair(tmp_path) as (a, b):
         for text in (given, b"shown"):
             a.told("PUT", f"/files{path}", content=text, headers={"X-AeorSync-Base": '""'})
-        settle(a, b)
+        await_same_tree(a, b)
         b.stop()
         answer = said(a, "conflicts", "resolve", path, "--pick", "winner")
         assert "version 1 (5 bytes" in answer
@@ -137,7 +144,7 @@ def test_discarded_conflict_version_is_restored_on_a_node_that_was_offline(tmp_p
         aeorsync("gc", "-D", a.data)
         a.start()
         b.start()
-        settle(a, b)
+        await_same_tree(a, b)
 
         assert "given up" in said(b, "history", path)
         [named] = [line for line in answer.splitlines() if "aeorsync restore" in line]
@@ -148,7 +155,7 @@ def test_discarded_conflict_version_is_restored_on_a_node_that_was_offline(tmp_p
         # A node that joined later never had the data, and fetches it from its peers.
         with a.start_peer(tmp_path / "c") as c:
             await_peer_connections(c)
-            settle(a, c)
+            await_same_tree(a, c)
             replaced = c.get(f"/versions/history{path}")["kept"]
             [shown] = [one["version"] for one in replaced if one["size"] == len(b"shown")]
             said(c, "restore", path, "--version", shown)
@@ -182,7 +189,7 @@ def test_purge_leaves_no_trace_of_a_secret_on_any_node(nodes: Pair, run: Run) ->
         for body in (OLDER, SECRET):
             assert client.put("/files/docs/secret", content=body).status_code == 201
         assert client.post("/versions/snapshots", json={"name": "monday"}).status_code == 201
-    settle(a, b)
+    await_same_tree(a, b)
     b.stop()
     a.put("/docs/other", b"new")
     assert traces(a.data) != []

@@ -13,7 +13,15 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.nodes.conftest import hidden_pair
-from tests.support.nodes import NodeProcess, Pair, await_peer_connections, is_active, pair, settle, wait_until
+from tests.support.nodes import (
+    NodeProcess,
+    Pair,
+    await_peer_connections,
+    await_same_tree,
+    is_active,
+    pair,
+    wait_until,
+)
 
 """Cycles that the node ran itself. Cycles run by its peer are reported slightly later."""
 
@@ -48,7 +56,7 @@ def metric(node: NodeProcess, name: str, **labels: str) -> float:
 
 def rest(nodes: Pair) -> None:
     """Wait until both nodes are in sync and no cycle is running."""
-    settle(*nodes)
+    await_same_tree(*nodes)
     wait_until(lambda: not any(history(node, status="running") for node in nodes))
 
 

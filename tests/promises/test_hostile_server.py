@@ -24,7 +24,7 @@ from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.wire.framing import Chunk, Codec
-from tests.support.hostile import HostileServer, Victim, file_entry, link_entry, diff_page
+from tests.support.hostile import HostileServer, Victim, diff_page, file_entry, link_entry
 from tests.tools.fuzz.bad_names import NAMES, Verdict
 from tests.tools.length import TIMES
 
@@ -81,7 +81,9 @@ def test_symlink_and_folder_with_the_same_name_do_not_escape_the_folder(victim: 
     victim.sync()
     tell(victim, symlinks_added=[link_entry("/d", "../outside")])
     victim.sync()
-    tell(victim, directories_added=[{"path": "/d"}], files_added=[file_entry("/d/secret", b"other")])
+    tell(
+        victim, directories_added=[{"path": "/d"}], files_added=[file_entry("/d/secret", b"other")]
+    )
     victim.sync()
 
 
@@ -320,7 +322,10 @@ def test_chunk_that_does_not_match_its_hash_is_rejected(victim: Victim, lie: str
 
 def test_file_that_does_not_match_its_hash_is_rejected(victim: Victim) -> None:
     """Class E: every chunk is right, and the file is not."""
-    tell(victim, files_added=[file_entry("/bad", content_hash="00" * 32), file_entry("/short", size=5)])
+    tell(
+        victim,
+        files_added=[file_entry("/bad", content_hash="00" * 32), file_entry("/short", size=5)],
+    )
     victim.sync()
     assert victim.names() == ["honest"]
 
@@ -345,7 +350,9 @@ def test_malformed_response_ends_a_pass_with_an_aeorsync_error(victim: Victim) -
         diff_page(files_added=[file_entry("/a", content_hash="x" * 64)]),
         diff_page(files_added=[file_entry("/a", content_hash="00")]),
         diff_page(files_added=[file_entry("/a", content_hash=None)]),
-        diff_page(files_added=[file_entry("/a", losers=[{"version": "1", "etag": "", "kind": "pipe"}])]),
+        diff_page(
+            files_added=[file_entry("/a", losers=[{"version": "1", "etag": "", "kind": "pipe"}])]
+        ),
     )
     for page in pages:
         victim.server.pages = [page]

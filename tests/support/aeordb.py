@@ -212,7 +212,9 @@ class AeorDB:
         if peer.cursor is not None:
             body["since_root_hash"] = peer.cursor
         with httpx.Client(timeout=None, trust_env=False, verify=NO_TLS, headers=headers) as client:  # noqa: S113
-            response = client.post(f"{peer.address}/sync/diff", json=body).raise_for_status().json()
+            response = (
+                client.post(f"{peer.address}/sync/diff", json=body).raise_for_status().json()
+            )
             changes = response.get("changes", {})
             names = (f"{kind}_{how}" for kind in ("files", "symlinks") for how in _CHANGE_TYPES)
             reported = {name: changes.get(name) or [] for name in names}

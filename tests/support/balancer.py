@@ -11,7 +11,14 @@ from collections.abc import Callable, Sequence
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Self
 
-_HOP_HEADERS = {"connection", "transfer-encoding", "keep-alive", "content-length", "date", "server"}
+_HOP_HEADERS = {
+    "connection",
+    "transfer-encoding",
+    "keep-alive",
+    "content-length",
+    "date",
+    "server",
+}
 
 
 class Balancer:
@@ -80,7 +87,11 @@ class Balancer:
         for name, value in response.getheaders():
             if name.lower() not in _HOP_HEADERS:
                 request.send_header(name, value)
-        size = response.getheader("Content-Length") if request.command == "HEAD" else len(response_body)
+        size = (
+            response.getheader("Content-Length")
+            if request.command == "HEAD"
+            else len(response_body)
+        )
         request.send_header("Content-Length", str(size))
         request.end_headers()
         if request.command != "HEAD":

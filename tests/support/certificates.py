@@ -27,7 +27,9 @@ class CertificateAuthority:
         self.file = folder / f"{name}.pem"
         constraint = x509.BasicConstraints(ca=True, path_length=None)
         certificate = (
-            _certificate_builder(self._name, DAY).public_key(self._key.public_key()).issuer_name(self._name)
+            _certificate_builder(self._name, DAY)
+            .public_key(self._key.public_key())
+            .issuer_name(self._name)
         ).add_extension(constraint, critical=True)
         signed = certificate.sign(self._key, hashes.SHA256())
         self.file.write_bytes(signed.public_bytes(Encoding.PEM))
@@ -40,7 +42,9 @@ class CertificateAuthority:
         except ValueError:
             name = x509.DNSName(host)
         certificate = (
-            _certificate_builder(_name(host), lasts).public_key(key.public_key()).issuer_name(self._name)
+            _certificate_builder(_name(host), lasts)
+            .public_key(key.public_key())
+            .issuer_name(self._name)
         ).add_extension(x509.SubjectAlternativeName([name]), critical=False)
         signed = certificate.sign(self._key, hashes.SHA256())
         stem = f"{self.file.stem}-{signed.serial_number:x}"

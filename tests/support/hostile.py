@@ -47,7 +47,9 @@ def link_entry(path: str, target: str, **changed: object) -> dict[str, Any]:
     return {**plain, **changed}
 
 
-def diff_page(*, full: bool = True, more: bool = False, root: str = "c1", **changes: object) -> Any:
+def diff_page(
+    *, full: bool = True, more: bool = False, root: str = "c1", **changes: object
+) -> Any:
     """A page of changes, as JSON."""
     return {"root_hash": root, "changes": changes, "full": full, "more": more}
 

@@ -1,8 +1,8 @@
 """In-process servers with the complete API, which start much faster than node processes.
 
-A host is a node with its data folder. Clients call it through `HookedTransport`, whose hook can fail at any
-request. Two hosts sync with the same cycle as real peer connections. The data folder can be backed
-up and restored.
+A host is a node with its data folder. Clients call it through `HookedTransport`, whose hook can
+fail at any request. Two hosts sync with the same cycle as real peer connections. The data folder
+can be backed up and restored.
 """
 
 import shutil

@@ -134,7 +134,9 @@ class NodeProcess:
         """The flags with which a command connects to this node."""
         return "--url", self.url, "--key", self.key or ""
 
-    def start_peer(self, data: Path, *flags: str, port: int = 0, **environment: str) -> "NodeProcess":
+    def start_peer(
+        self, data: Path, *flags: str, port: int = 0, **environment: str
+    ) -> "NodeProcess":
         """Start a node that joins this node and uses the same root key."""
         other = NodeProcess(data, *self.join_flags, *flags, port=port, **environment)
         other.key = self.key
@@ -273,7 +275,9 @@ def is_active(node: NodeProcess) -> bool:
         response = node.ask("GET", "/sync/peers")
     except httpx.TransportError:
         return False  # a node restarts after joining
-    return response.is_success and {peer["state"] for peer in response.json()["items"]} == {"active"}
+    return response.is_success and {peer["state"] for peer in response.json()["items"]} == {
+        "active"
+    }
 
 
 def root_of(node: NodeProcess) -> str:
@@ -286,7 +290,7 @@ def await_peer_connections(*nodes: NodeProcess) -> None:
     wait_until(lambda: all(map(is_active, nodes)))
 
 
-def settle(*nodes: NodeProcess) -> None:
+def await_same_tree(*nodes: NodeProcess) -> None:
     """Wait until these nodes have the same tree."""
     wait_until(lambda: len(set(map(root_of, nodes))) == 1)
 

@@ -11,7 +11,7 @@ import pytest
 from playwright.sync_api import Browser, ViewportSize, expect
 
 from tests.support import browser as browsers
-from tests.support.nodes import NodeProcess, await_peer_connections, pause, settle
+from tests.support.nodes import NodeProcess, await_peer_connections, await_same_tree, pause
 
 IMAGES = Path(__file__).parents[2] / "docs/images"
 
@@ -46,13 +46,13 @@ def demo_cluster(folder: Path) -> Iterator[NodeProcess]:
         ada, bob = create_key(home, "Ada"), create_key(home, "Bob")
         for path, (original, _, _) in CONFLICTS.items():
             upload(home, ada, path, original)
-        settle(home, office)
+        await_same_tree(home, office)
         pause(home, office, is_paused=True)
         for path, (_, adas_edit, bobs_edit) in CONFLICTS.items():
             upload(home, ada, path, adas_edit)
             upload(office, bob, path, bobs_edit)
         pause(home, office, is_paused=False)
-        settle(home, office)
+        await_same_tree(home, office)
         yield home
 
 

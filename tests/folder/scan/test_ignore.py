@@ -34,14 +34,18 @@ def test_command_line_excludes_override_ignore_files(world: ScannedFolder) -> No
     assert not [path for path in world.scan() if path.endswith(".log")]
 
 
-def test_include_patterns_limit_the_scan_to_matches_and_their_contents(world: ScannedFolder) -> None:
+def test_include_patterns_limit_the_scan_to_matches_and_their_contents(
+    world: ScannedFolder,
+) -> None:
     world.ignore(include=["a/b", "*.txt"])
     assert set(world.scan()) == {"a/b", "a/b/keep.log", "a/b/x.log", "a/x.txt"}
     world.record_synced(world.scan())
     assert world.scan() == {}
 
 
-def test_newly_ignored_paths_leave_the_ledger_without_counting_as_deleted(world: ScannedFolder) -> None:
+def test_newly_ignored_paths_leave_the_ledger_without_counting_as_deleted(
+    world: ScannedFolder,
+) -> None:
     world.record_synced(world.scan())
     (world.path / IGNORE_FILE_NAME).write_text("a/\n")
     assert set(world.scan()) == {IGNORE_FILE_NAME}

@@ -134,7 +134,9 @@ def test_a_folder_of_very_many_entries_is_compared_in_slices(
     assert is_still(world)
 
 
-def test_an_unreadable_directory_is_reported_and_not_treated_as_deleted(world: ScannedFolder) -> None:
+def test_an_unreadable_directory_is_reported_and_not_treated_as_deleted(
+    world: ScannedFolder,
+) -> None:
     world.make("a/b/file", "a/c")
     world.record_synced(world.scan())
     real = listing.read
@@ -168,7 +170,9 @@ def test_an_inaccessible_path_is_reported_and_the_others_are_scanned(world: Scan
     assert [(one.path, one.why) for one in world.troubles] == [("a", ProblemReason.UNREADABLE)]
 
 
-def test_a_conflict_copy_is_reported_as_a_copy_when_edited_or_deleted(world: ScannedFolder) -> None:
+def test_a_conflict_copy_is_reported_as_a_copy_when_edited_or_deleted(
+    world: ScannedFolder,
+) -> None:
     world.make("file")
     world.record_synced(world.scan())
     shown = world.path / "file (conflict x)"

@@ -41,7 +41,7 @@ from tests.storage.shortcuts import (
     winner,
 )
 from tests.storage.stores import lose
-from tests.support.clock import FakeClock, AdjustableClock
+from tests.support.clock import AdjustableClock, FakeClock
 from tests.support.cycles import noise, put_large, remove
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import (

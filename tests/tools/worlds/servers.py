@@ -26,7 +26,7 @@ from aeorsync.remote.connection import Connection
 from aeorsync.remote.peer import PeerClient
 from aeorsync.storage.repository import Repository
 from tests.support.clock import FastForwardClock
-from tests.support.hosts import Host, HookedTransport
+from tests.support.hosts import HookedTransport, Host
 from tests.tools.histories.histories import Link
 from tests.tools.worlds.truth import Place, file_text, link_text
 
@@ -110,7 +110,11 @@ class Member(Link):
             one for one in self._servers.hosts if rights.writable_paths(one.number) != EVERYTHING
         ]
         return [
-            PeerClient(Connection("http://peer", lambda: here.mint(scope=SYNC_SCOPE), HookedTransport(host)))
+            PeerClient(
+                Connection(
+                    "http://peer", lambda: here.mint(scope=SYNC_SCOPE), HookedTransport(host)
+                )
+            )
             for host in hosts
             if host.number != self.node_id and (here := host.here)
         ]
