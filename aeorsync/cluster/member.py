@@ -4,16 +4,16 @@ A *link* is this node's configured connection to one peer, called a peer connect
 `Member` creates, starts and stops the replication components, and exposes the operations that
 users and peers request:
 
-    connections/   keeps each link connected, and schedules pulls, pushes and repairs
-    feed.py     reads this node's changes, page by page, for the peers that pull them
-    pull/       downloads and merges the changes that this node lacks
-    push.py     sends changes to a peer that cannot reach this node
-    repair.py   compares Merkle trees; snapshot_trees.py fetches those of snapshots
-    members/    tracks cluster membership, and decides when tombstones may be dropped
-    peers/      stores the settings and statistics of links
-    placement/  moves content to the nodes that should store it
+    connections/        keeps each link connected, and schedules pulls, pushes and repairs
+    feed.py             reads this node's changes, page by page, for the peers that pull them
+    pull/               downloads and merges the changes that this node lacks
+    push.py             sends changes to a peer that cannot reach this node
+    repair.py           compares Merkle trees; snapshot_trees.py fetches those of snapshots
+    members/            tracks cluster membership, and decides when tombstones may be dropped
+    peers/              stores the settings and statistics of links
+    placement/          moves content to the nodes that should store it
     acknowledgements/   tracks which peers have each write, and the clients that wait for them
-    content_fetcher.py   fetches missing content from the nearest node that has it
+    content_fetcher.py  fetches missing content from the nearest node that has it
 """
 
 import asyncio

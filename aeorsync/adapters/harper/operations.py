@@ -183,8 +183,8 @@ async def _check_shard(call: Call, operation: ClusterNodeTerms, node_id: int | N
     fact = None if node_id is None else facts.get(node_id)
     if fact is None or fact.zone != str(operation.shard):
         raise BadRequestError(
-            f"each node sets its own shard: start {_requested_node_name(operation):.80} with --zone "
-            f"{operation.shard!s:.80}; nothing was changed"
+            f"each node sets its own shard: start {_requested_node_name(operation):.80} with"
+            f" --zone {operation.shard!s:.80}; nothing was changed"
         )
 
 
@@ -489,9 +489,9 @@ def _glob_to_subscription(glob: str, subscribe: bool, publish: bool) -> Subscrip
     names = glob.removesuffix(_SUBTREE_GLOB).split("/")
     if (
         glob.endswith(_SUBTREE_GLOB)
-        and len(names) == 3
+        and len(names) == 3  # noqa: PLR2004
         and _GLOB_CHARACTERS.isdisjoint("".join(names))
-    ):  # noqa: PLR2004
+    ):
         _, database, table = names
         return Subscription(database=database, table=table, subscribe=subscribe, publish=publish)
     return Subscription(path=glob, subscribe=subscribe, publish=publish)

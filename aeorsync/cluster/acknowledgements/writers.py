@@ -237,9 +237,10 @@ class WaitingWriters:
     def _make_unconfirmed_error(self, writer: WaitingWriter, timeout_s: float) -> UnconfirmedError:
         holders, voters = self._holders(writer), self.voters.members
         error = UnconfirmedError(
-            f"written, but after {timeout_s:g} s only {len(holders)} of {_format_node_count(len(voters))} "
-            f"hold it, not {_format_level(writer.level)}; the write is kept and replicates "
-            "automatically: repeat the request to wait for the other nodes"
+            f"written, but after {timeout_s:g} s only {len(holders)} of "
+            f"{_format_node_count(len(voters))} hold it, not {_format_level(writer.level)}; the "
+            "write is kept and replicates automatically: repeat the request to wait for the other "
+            "nodes"
         )
         error.details |= {
             "acknowledged_by": sorted(holders),
