@@ -73,7 +73,7 @@ OWN = {
 # Folders and modules that read only what this node or this machine wrote.
 TRUSTED = {
     "api.operations.jobs", "api.cluster.chunks", "api.operations.tasks", "api.cluster.diff",
-    "api.request.revision", "storage.store.embedded", "adapters.aeordb.book",
+    "api.request.revision", "storage.store.embedded", "adapters.aeordb.state_store",
     "storage.transfer.exporting", "storage.data_folder", "storage.content.files",
     "storage.chunk_access", "storage.store.packs", "storage.store.compaction",
     "storage.records.members", "storage.snapshots.retention", "folder.ledger.registry",
