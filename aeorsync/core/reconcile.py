@@ -76,8 +76,8 @@ class Action(Enum):
     FORGET = "forget"
     DOWNLOAD = "download"
     UPLOAD = "upload"
-    DELETE_LOCAL = "delete here"
-    DELETE_REMOTE = "delete there"
+    DELETE_LOCAL = "delete local"
+    DELETE_REMOTE = "delete remote"
     KEEP = "keep"
 
 
@@ -92,9 +92,9 @@ class Base(Enum):
 class KeepReason(Enum):
     """The reason why both sides are left unchanged."""
 
-    NOT_SEEN = "not seen here, and nobody is known to have deleted it"
-    LOCAL_CHANGE = "changed here, and changes here do not travel"
-    REMOTE_CHANGE = "changed there, and changes there do not travel"
+    NOT_SEEN = "missing locally, but not known to be deleted"
+    LOCAL_CHANGE = "changed locally, but local changes are not synced"
+    REMOTE_CHANGE = "changed remotely, but remote changes are not synced"
     CLASH = "a folder on one side and something else on the other"
 
 

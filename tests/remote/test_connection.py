@@ -100,7 +100,7 @@ def test_a_redirect_is_not_followed_and_its_target_is_reported(location: str, sh
     assert shown in caught.value.message
 
 
-@pytest.mark.parametrize(("status", "words", "most"), [(400, "400", 1), (200, "too long", 64)])
+@pytest.mark.parametrize(("status", "words", "most"), [(400, "400", 1), (200, "too large", 64)])
 def test_endless_response_is_cut_off(status: int, words: str, most: int) -> None:
     pieces = iter([b"x" * (1 << 16)] * 16 * most)
     with pytest.raises(BadRequestError, match=words):

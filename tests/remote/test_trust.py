@@ -191,7 +191,7 @@ def test_each_certificate_error_has_its_own_message(code: int, words: str) -> No
     error = OSError("connection failed")
     error.__cause__ = verification_error(code)
     told = tls_error("https://peer", error)
-    with pytest.raises(UntrustedError, match=f"^https://peer shows .*{words}"):
+    with pytest.raises(UntrustedError, match=f"^https://peer presents .*{words}"):
         raise told
 
 

@@ -105,7 +105,7 @@ def data_references(
     for count, (offset, name, size) in enumerate(found, 1):
         first = offset if first is None else first
         if count > (offset + size - first) // MIN_AVERAGE_CHUNK + MAX_EXTRA_CHUNKS:
-            raise CorruptError("the file is split into too many chunks for its size")
+            raise CorruptError("the file has more chunks than any file needs")
         yield offset, name, size
 
 

@@ -43,14 +43,14 @@ class ConnectionState(Enum):
 class ConnectionEvent(Enum):
     """An event that may change the state of a peer connection."""
 
-    CONNECTED = "the peer answered"
+    CONNECTED = "the peer responded"
     CLOCK_SETTLED = "the clocks agree well enough"
     CLOCK_OFF = "the clocks do not agree"
-    PROBE_FAILED = "a clock probe got no answer"
+    PROBE_FAILED = "a clock probe got no response"
     LOST = "the connection broke, or could not be made"
-    FORCED = "a person wants data to flow, whatever the clocks say"
-    PAUSED = "a person wants no data to flow"
-    RESUMED = "a person takes that back"
+    FORCED = "an administrator forces syncing despite the clocks"
+    PAUSED = "an administrator pauses the connection"
+    RESUMED = "an administrator resumes the connection"
 
 
 _D, _H, _A, _P = ConnectionState
