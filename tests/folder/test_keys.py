@@ -147,7 +147,7 @@ def test_a_read_only_node_serves_downloads_and_uploads_are_reported(
         a.ask("PATCH", member, json={"reject_local_writes": None})
     assert b.read("coming") == "coming"
     assert told(failures) == [(name, ProblemReason.REFUSED) for name in ("large", "new", "old")]
-    assert any("takes no changes from clients" in one.message for one in failures)
+    assert any("rejects changes from clients" in one.message for one in failures)
     sync_well(b, a)
     assert are_equal(a, b)
 
