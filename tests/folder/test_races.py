@@ -180,7 +180,7 @@ def test_a_file_saved_during_a_replacement_race_is_kept(
 
         return call
 
-    for name in ("rename_new", "exchange"):
+    for name in ("rename_no_replace", "exchange"):
         monkeypatch.setattr(rename, name, around(getattr(rename, name)))
     with root.open_directory() as folder, suppress(EntryChangedError):
         change(folder, verb, "file", folder.fingerprint("file"))
