@@ -86,7 +86,7 @@ def test_an_executable_that_is_recreated_during_upload_stays_executable(
 
     unpack()
     a.write("other", "sent all the same")
-    with patch("aeorsync.folder.upload.push.modes_of", between):
+    with patch("aeorsync.folder.upload.push.read_modes", between):
         a.sync()
     sync(a, b)
     assert modes(b) == {"other": 0o644, "tool": 0o750}

@@ -338,7 +338,9 @@ def test_a_placeholder_uploaded_by_an_older_client_survives_remote_deletion(
     a: Person, b: Person
 ) -> None:
     a.write("report.txt.nextcloud", " ")
-    with patch("aeorsync.folder.local_checks.placeholders.program_files._ENDS", ()):
+    with patch(
+        "aeorsync.folder.local_checks.placeholders.program_files._PLACEHOLDER_SUFFIXES", ()
+    ):
         sync(a, b)
         b.delete("report.txt.nextcloud")
         b.sync()

@@ -211,7 +211,7 @@ def test_a_postponed_deletion_checks_again_that_the_file_is_restorable(a, b, los
 def test_an_interrupted_first_pass_does_not_undo_deletions(a: Person, b: Person) -> None:
     delete_and_rename(a, b)
     forget(b)
-    for step in ("client.calls.syncing.SyncCalls.deleted", "folder.sync_pass.pull"):
+    for step in ("client.calls.sync.SyncCalls.deleted", "folder.sync_pass.pull"):
         crash = patch(f"aeorsync.{step}", side_effect=KeyboardInterrupt)
         with crash, pytest.raises(KeyboardInterrupt):
             b.sync()

@@ -100,7 +100,7 @@ class _ChunkedDownload:
     """Downloads a file in pieces.
 
     Attributes:
-        done: Bytes that are written.
+        bytes_done: Bytes that are written.
         context: This transfer's own context, whose statistics count the bytes received.
     """
 

@@ -6,7 +6,7 @@
     another file system                      the scan                      the folder is forgotten
     a directory replaced by an outside link  the scan                      it is a directory again
     a private folder                         the scan (`private_folders`)  it is no longer private
-    aeorsync's own data and state            the scan (`core.internal_files`)   the folder is forgotten
+    aeorsync's own data and state            the scan (`internal_files`)   the folder is forgotten
     a file that contains a key               the scan, or the upload       the key is removed
 
 A disk may be unmounted later. Its mount point is then an empty directory, although nobody deleted

@@ -3,7 +3,8 @@
 ``cp -r``, ``tar`` and ``git clone`` write files in any order, so a secret may arrive before the
 ignore file that covers it. A directory is *new* if nothing in it was ever synced. It waits
 
-    while entries are added to it    until none was for `QUIET_PERIOD_S`, at most `MAX_WAIT_S` in all
+    while entries are added to it    until none was added for `QUIET_PERIOD_S`, and at most
+                                     `MAX_WAIT_S` in total
     while a file in it is written    at most `MAX_WRITING_S` after the last entry was added
 
 A renamed directory, or one with synced entries that were moved into it, is no copy and does not

@@ -49,7 +49,7 @@ class Listing(msgspec.Struct):
         temp_files: Names of temporary files, which are in no other list. The folder's ID file and
             the private marker are in no list.
         non_utf8_names: Names that are not UTF-8, which are in no other list.
-        stats: The stats of ``others``, or None if there are too many for one slice.
+        stats: The stats of ``non_folders``, or None if there are too many for one slice.
     """
 
     folders: list[str] = []

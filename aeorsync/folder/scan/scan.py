@@ -89,7 +89,7 @@ class Scan:
     """A scan of the whole folder or of some paths. Blocking. For one thread at a time.
 
     Attributes:
-        temps: Paths of the temporary files found.
+        temp_files: Paths of the temporary files found.
         exclusions: Paths to exclude automatically (`local_checks.exclusions`), each with its kind:
             `DISK_EXCLUSION`, `PRIVATE_EXCLUSION` or an `InternalFileKind`.
         ignore_texts: The ignore files found. See `Ignore.texts`.
@@ -366,7 +366,7 @@ class DirectoryComparison:
     Attributes:
         is_clean: Whether all entries are in sync and none is racy. If so, later scans may skip the
             directory while its listing stays the same.
-        closed: Names of subdirectories that must not be entered.
+        skipped_folders: Names of subdirectories that must not be entered.
     """
 
     def __init__(self, scan: Scan, folder: Directory, rules: Ignore, since_ns: int) -> None:

@@ -112,7 +112,7 @@ class LargeUpload:
 
     Attributes:
         step: The upload step. Its content is known once all chunks are transferred.
-        done: Bytes that were sent, or that the server already had.
+        bytes_done: Bytes that were sent, or that the server already had.
     """
 
     def __init__(self, context: PassContext, step: Upload, *, durable: bool = False) -> None:
@@ -278,7 +278,7 @@ class LargeUploadTracker:
 
     Attributes:
         completed: Uploads whose chunks are all on the server, by path.
-        untouched: The synced state of files with a new fingerprint but the same content.
+        unchanged: The synced state of files with a new fingerprint but the same content.
     """
 
     def __init__(self, context: PassContext, progress: ProgressCounter) -> None:

@@ -79,7 +79,7 @@ class PassTriggers:
 
     Attributes:
         wakeup: Set whenever there may be a new trigger.
-        urgency: Whether a new change has arrived since the last pass began.
+        urgent_changes: Whether a new change has arrived since the last pass began.
     """
 
     def __init__(self, wakeup: asyncio.Event | None = None) -> None:
