@@ -288,7 +288,10 @@ class DeletionGuard:
     def _exempt_routine_deletions(
         self, decision: _SideDecision, deleted: dict[str, bytes]
     ) -> set[str]:
-        """Return the moved and regenerable files. Set ``first_added_times`` and ``total`` of the decision."""
+        """Return the moved and regenerable files.
+
+        Also sets ``first_added_times`` and ``total`` of the decision.
+        """
         side = decision.side
         moves = self._planned_moves(side, deleted)
         decision.first_added_times = {

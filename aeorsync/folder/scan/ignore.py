@@ -159,7 +159,7 @@ class Ignore(msgspec.Struct, frozen=True):
         exclude: Sequence[str] = (),
         on_problem: Callable[[Problem], None] = lambda _: None,
     ) -> Self:
-        """Return the rules of the options; `with_ignore_file` adds the ignore file of the top folder."""
+        """Return the rules of the options. `with_ignore_file` adds the root's ignore file."""
         salt = content_hash(_RULES_VERSION + repr((tuple(include), tuple(exclude))).encode())
         return cls(
             salt=salt if include or exclude else b"",

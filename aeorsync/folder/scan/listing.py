@@ -59,7 +59,10 @@ class Listing(msgspec.Struct):
     stats: list[StatFields] | None = None
 
     def stat_batches(self, handle: int) -> Iterator[tuple[list[str], list[StatFields]]]:
-        """Yield the names of ``others`` with their stats, in slices; `MISSING_STAT` for a missing one."""
+        """Yield the non-directory names with their stats, in slices.
+
+        A missing entry has `MISSING_STAT`.
+        """
         if self.stats is not None:
             yield self.non_folders, self.stats
             return
@@ -141,7 +144,7 @@ def _restore_original_spellings(found: Listing, handle: int, known: Collection[s
 
 
 def _separate_non_utf8(found: Listing, some: list[str]) -> None:
-    """Move names that are not UTF-8 to ``non_utf8_names``: no database and no server can hold them."""
+    """Separate the names that are not UTF-8, which the ledger and server cannot store."""
     if not is_utf8("/".join(some)):
         found.non_utf8_names += [name for name in some if not is_utf8(name)]
         some[:] = [name for name in some if is_utf8(name)]

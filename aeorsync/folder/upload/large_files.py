@@ -116,7 +116,10 @@ class LargeUpload:
     """
 
     def __init__(self, context: PassContext, step: Upload, *, durable: bool = False) -> None:
-        """Prepare the upload without reading anything. For ``durable`` see `upload_missing_chunks`."""
+        """Prepare the upload without reading anything.
+
+        For ``durable`` see `upload_missing_chunks`.
+        """
         self.step = step
         self.bytes_done = 0
         self.context = context
