@@ -178,7 +178,10 @@ class DeletionGuard:
         """Stop the run. Deletions that the user has released are applied first."""
         message = f"{holds.describe_holds(self._context.root.path, summaries)} Then sync again"
         first = next(one for one in decisions if one.held)
-        question = f"{holds.format_summary(summaries[0])}\nDelete them {holds.SIDE_PHRASES[first.side]} too?"
+        question = (
+            f"{holds.format_summary(summaries[0])}\nDelete them "
+            f"{holds.SIDE_PHRASES[first.side]} too?"
+        )
         released = {
             path for one in decisions for path in one.confirmed if self._stored_holds.get(path)
         }
