@@ -115,7 +115,9 @@ class _UnreadableRulesError(Exception):
 
 
 class Ignore(msgspec.Struct, frozen=True):
-    """The ignore rules of one directory. `parse` creates the root's, `for_subdirectory` the others.
+    """The ignore rules of one directory.
+
+    `parse` creates the rules of the root, and `for_subdirectory` creates the others.
 
     Attributes:
         salt: A digest that changes whenever the rules do. Empty if there are none.
