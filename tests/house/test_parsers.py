@@ -49,7 +49,7 @@ OWN = {
     "runtime.disk.birth_time:birth_time_ns": "data from the kernel",
     "core.etags:_from_base64": "part of `read_etag`; its callers check the form first",
     "core.globs:_expand_braces": "part of `Glob.parse`",
-    "folder.chunks:unpack": "hands zstd to `expand`, and compares the hash",
+    "folder.chunks:verify_and_unpack": "hands zstd to `expand`, and compares the hash",
     "storage.content.files:FileReader._unpack": "hands zstd to `expand`, and compares the hash",
     "storage.records.json_records:_Record.from_json": "what records promise; each has its own",
     "wire.framing:Decoder._take": "part of `Decoder.feed`",
