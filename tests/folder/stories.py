@@ -49,8 +49,8 @@ class Person(Synced):
 
     def delete(self, *paths: str) -> None:
         """Delete files, links and whole folders."""
-        for place in (self.path / path for path in paths):
-            shutil.rmtree(place) if place.is_dir() and not place.is_symlink() else place.unlink()
+        for target in (self.path / path for path in paths):
+            shutil.rmtree(target) if target.is_dir() and not target.is_symlink() else target.unlink()
 
     def move(self, path: str, to: str) -> None:
         (self.path / path).replace(self.path / to)
@@ -167,7 +167,7 @@ def interrupt(who: Synced, owner: type, name: str, error: BaseException | None =
 
 def lose_answer(
     who: Synced,
-    look: ScanScope | None = None,
+    scan_scope: ScanScope | None = None,
     *,
     server: type = SyncCalls,
     error: type[Exception] = UnavailableError,
@@ -175,12 +175,12 @@ def lose_answer(
     """Run a sync pass whose commit succeeds on the server but whose response is lost."""
     commit = server.commit
 
-    async def unheard(*given: object) -> None:
-        await commit(*given)
+    async def unheard(*args: object) -> None:
+        await commit(*args)
         raise error("the answer was lost")
 
     with patch.object(server, "commit", unheard), pytest.raises(error):
-        who.look(look) if look else who.sync()
+        who.look(scan_scope) if scan_scope else who.sync()
 
 
 def counted(monkeypatch: pytest.MonkeyPatch, owner: type, name: str) -> list[Any]:
@@ -188,9 +188,9 @@ def counted(monkeypatch: pytest.MonkeyPatch, owner: type, name: str) -> list[Any
     calls: list[object] = []
     whole = getattr(owner, name)
 
-    def count(self: object, *given: object, **more: object) -> object:
-        calls.append(given[0] if given else None)
-        return whole(self, *given, **more)
+    def count(self: object, *args: object, **more: object) -> object:
+        calls.append(args[0] if args else None)
+        return whole(self, *args, **more)
 
     monkeypatch.setattr(owner, name, count)
     return calls
