@@ -228,43 +228,43 @@ PATHS = st.lists(NAMES, min_size=1, max_size=3).map("/".join)
 TEXTS = st.sampled_from(["", "x", "y", "longer"])
 
 
-def write(_root: Path, place: Path, text: str) -> None:
-    place.parent.mkdir(parents=True, exist_ok=True)
-    place.write_text(text)
+def write(_root: Path, path: Path, text: str) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(text)
 
 
-def save(root: Path, place: Path, text: str) -> None:
+def save(root: Path, path: Path, text: str) -> None:
     saved = root.parent / "saved"
     saved.write_text(text)
-    saved.replace(place)
+    saved.replace(path)
 
 
-def make(_root: Path, place: Path, _: str) -> None:
-    place.mkdir(parents=True)
+def make(_root: Path, path: Path, _: str) -> None:
+    path.mkdir(parents=True)
 
 
-def link(_root: Path, place: Path, target: str) -> None:
-    place.symlink_to(target)
+def link(_root: Path, path: Path, target: str) -> None:
+    path.symlink_to(target)
 
 
-def remove(_root: Path, place: Path, _: str) -> None:
-    if place.is_dir() and not place.is_symlink():
-        shutil.rmtree(place)
+def remove(_root: Path, path: Path, _: str) -> None:
+    if path.is_dir() and not path.is_symlink():
+        shutil.rmtree(path)
     else:
-        place.unlink()
+        path.unlink()
 
 
-def move(root: Path, place: Path, target: str) -> None:
-    place.rename(root / target)
+def move(root: Path, path: Path, target: str) -> None:
+    path.rename(root / target)
 
 
-def run(_root: Path, place: Path, _: str) -> None:
-    if place.is_file() and not place.is_symlink():
-        place.chmod(place.stat().st_mode ^ 0o100)
+def run(_root: Path, path: Path, _: str) -> None:
+    if path.is_file() and not path.is_symlink():
+        path.chmod(path.stat().st_mode ^ 0o100)
 
 
-def touch(_root: Path, place: Path, second: str) -> None:
-    os.utime(place, ns=(0, len(second) * 10**9 + 1))
+def touch(_root: Path, path: Path, second: str) -> None:
+    os.utime(path, ns=(0, len(second) * 10**9 + 1))
 
 
 Step = tuple[Callable[[Path, Path, str], None], str, str]
@@ -292,9 +292,9 @@ def take(world: ScannedFolder, step: Step) -> set[str]:
 def spots(root: Path, paths: set[str]) -> set[str]:
     """Add the real locations of paths that are written through a symlink."""
     places = {root / path for path in paths}
-    real = {Path(os.path.realpath(place.parent)) / place.name for place in places}
-    real |= {Path(os.path.realpath(place)) for place in places}
-    return paths | {str(place.relative_to(root)) for place in real if root in place.parents}
+    real = {Path(os.path.realpath(path.parent)) / path.name for path in places}
+    real |= {Path(os.path.realpath(path)) for path in places}
+    return paths | {str(path.relative_to(root)) for path in real if root in path.parents}
 
 
 def on_disk(world: ScannedFolder) -> dict[str, State]:
