@@ -61,7 +61,7 @@ class Person(Synced):
         return {name: self.read(name) for name in self.names if (self.path / name).is_file()}
 
     @property
-    def held(self) -> list[str]:
+    def all_contents(self) -> list[str]:
         """The sorted contents of all files and conflict copies, without their names."""
         return sorted(self.texts.values())
 

@@ -131,7 +131,7 @@ def test_a_push_only_client_also_uploads_outdated_content(a: Person, b: Person) 
     b.write("x", "1")
     b.sync(PUSH)
     a.sync()
-    assert a.held == ["1", "2"]
+    assert a.all_contents == ["1", "2"]
 
 
 @pytest.mark.parametrize("server", ["keeps no versions", "has only its name"])
@@ -146,7 +146,7 @@ def test_an_unknown_old_copy_is_kept_as_a_conflict_copy(
     b.write("x", "1")
     sync(b, a)
     assert a.texts == b.texts
-    assert a.held == ["1", "2"]
+    assert a.all_contents == ["1", "2"]
 
 
 # A disk that is carried between two computers
@@ -234,7 +234,7 @@ def test_a_copy_of_a_conflict_resolved_elsewhere_is_not_uploaded(
     a.write("x", "1")
     b.write("x", "2")
     sync(b, at_work, b)
-    assert a.held == b.held == ["1", "2"]
+    assert a.all_contents == b.all_contents == ["1", "2"]
     b.delete(*b.copies)
     b.write("x", "3")
     sync(b, a, b)  # the ledger of a does not list the copy that the other computer wrote
@@ -300,7 +300,7 @@ def test_a_path_hidden_twice_is_not_deleted_when_access_returns(
     a.sync(Options(exclude=("secret",)))
     a.delete("secret/x")
     sync(a, b)
-    assert a.held == b.held == ["secret/x", "secret/y"]
+    assert a.all_contents == b.all_contents == ["secret/x", "secret/y"]
 
 
 def test_a_hidden_file_is_not_uploaded_under_another_name(
@@ -333,7 +333,7 @@ def test_a_new_file_that_reuses_the_inode_of_a_hidden_one_is_uploaded(
     with patch.object(birth_time, "_statx", birth_time._statx if has_birth_times else None):
         assert [one.path for one in a.sync().failures] == ["renamed/y"]
     b.sync()
-    assert b.held == ["hr/x", "hr/y", "new", "open"]
+    assert b.all_contents == ["hr/x", "hr/y", "new", "open"]
 
 
 HOLDING = {
@@ -383,7 +383,7 @@ def test_deleting_a_conflict_copy_while_it_is_not_synced_discards_no_version(
     a.delete(copy)
     a.sync(before)
     sync(a, b)
-    assert a.held == b.held == ["by a", "by b"]
+    assert a.all_contents == b.all_contents == ["by a", "by b"]
 
 
 # Incomplete directory listings
@@ -407,7 +407,7 @@ def test_an_incomplete_directory_listing_deletes_nothing(
     share(a, b, "a", "b", "d/c")
     sync_seeing(a, listed)
     sync(b, a)
-    assert a.held == b.held == ["a", "b", "d/c"]
+    assert a.all_contents == b.all_contents == ["a", "b", "d/c"]
 
 
 def test_a_conflict_copy_missing_from_a_listing_is_not_treated_as_deleted(
@@ -419,4 +419,4 @@ def test_a_conflict_copy_missing_from_a_listing_is_not_treated_as_deleted(
     before = a.texts
     sync_seeing(a, {"a"})
     sync(b, a)
-    assert (a.texts, b.held) == (before, ["by a", "by b"])
+    assert (a.texts, b.all_contents) == (before, ["by a", "by b"])

@@ -85,7 +85,7 @@ def test_emptying_a_file_conflicts_with_an_edit_of_it(a: Person, b: Person) -> N
     a.write("note.md", "edited")
     b.write("note.md", "")
     sync(a, b, a)
-    assert a.held == b.held == ["", "edited"]
+    assert a.all_contents == b.all_contents == ["", "edited"]
 
 
 @pytest.mark.parametrize("is_bob_later", [False, True])

@@ -105,7 +105,7 @@ def test_concurrent_uploads_conflict_only_if_their_contents_differ(a: Person, b:
     assert [who.sync().conflicts for who in (a, b, a, b)] == [1, 1, 1, 1]
     for who in (a, b):
         assert who.sync().changes == 0
-        assert who.held == ["a runs it", "b runs it", "of a", "of b"]
+        assert who.all_contents == ["a runs it", "b runs it", "of a", "of b"]
         assert {path.stat().st_mode & 0o777 for path in who.path.glob("* runs it")} == {0o755}
 
 
@@ -127,7 +127,7 @@ def test_an_edit_just_before_identical_versions_are_merged_is_kept(
 
     monkeypatch.setattr(sync_pass, "update_conflict_copies", show)
     a.sync()
-    assert "unseen" in a.held
+    assert "unseen" in a.all_contents
 
 
 # One user acts on a conflict
@@ -189,7 +189,7 @@ def test_a_folder_with_a_conflict_can_be_renamed(a: Person, b: Person, c: Person
     sync(b, *(a, b, c) * 2)
     for who in (a, b, c):
         assert [name for name in who.names if name.startswith("d")] == []
-        assert set(who.held) == {"by a", "by b", "by c"}
+        assert set(who.all_contents) == {"by a", "by b", "by c"}
 
 
 def test_moving_one_of_several_conflict_copies_over_the_main_file_keeps_it(
@@ -208,8 +208,8 @@ def test_opposite_concurrent_resolutions_do_not_lose_both_versions(a: Person, b:
     a.delete(*a.copies)
     b.delete("f.txt")
     sync(a, b, a, b, a)
-    assert a.held == b.held
-    assert a.held in (["by a"], ["by b"])
+    assert a.all_contents == b.all_contents
+    assert a.all_contents in (["by a"], ["by b"])
 
 
 LATER: dict[str, Callable[[Person], object]] = {
@@ -248,7 +248,7 @@ def test_three_different_concurrent_resolutions_do_not_lose_all_versions(
     for number, who in enumerate((a, b, c)):
         who.delete(*who.names[:number], *who.names[number + 1 :])
     sync(*(a, b, c) * 3)
-    assert a.held == b.held == c.held != []
+    assert a.all_contents == b.all_contents == c.all_contents != []
 
 
 def test_each_of_three_versions_survives_if_some_user_kept_it(
@@ -260,7 +260,7 @@ def test_each_of_three_versions_survives_if_some_user_kept_it(
     sync(b, b)
     a.delete(copies[b.read("f.txt")])  # now the main file, rewritten when b kept it
     sync(*(a, b, c) * 2)
-    assert a.held == b.held == c.held == sorted(copies)
+    assert a.all_contents == b.all_contents == c.all_contents == sorted(copies)
 
 
 def test_a_copy_moved_over_a_concurrently_edited_file_is_kept(
@@ -292,7 +292,7 @@ def test_a_copy_edited_just_before_its_version_is_discarded_keeps_the_edit(
     b.write(b.copies[0], "by a, edited by b")
     b.look(NEWS)
     sync(b, a, b)
-    assert a.held == b.held == ["by a, edited by b", "by b"]
+    assert a.all_contents == b.all_contents == ["by a, edited by b", "by b"]
 
 
 # Conflicts that are resolved on the server
@@ -305,7 +305,7 @@ def test_a_copy_edited_while_the_conflict_is_resolved_elsewhere_keeps_the_edit(
     a.ask("POST", f"/sync/dismiss{a.remote}/f.txt")
     a.write(a.copies[0], "by a, too late")
     sync(a, b, a)
-    assert a.held == b.held == ["by a, too late", "by b"]
+    assert a.all_contents == b.all_contents == ["by a, too late", "by b"]
 
 
 @pytest.mark.parametrize("name", ["", "by a.txt"])
@@ -335,7 +335,7 @@ def test_a_copy_edited_concurrently_with_keep_both_becomes_a_third_version(
     with Client(a.node.url, a.key()) as client:
         client.keep_both(f"{a.remote}/f.txt")
     sync(a, b, a, b)
-    assert set(a.held) == set(b.held) == {"by a", "by b", "by a, edited by b"}
+    assert set(a.all_contents) == set(b.all_contents) == {"by a", "by b", "by a, edited by b"}
 
 
 def test_conflict_copies_follow_changes_of_the_conflict_policy(a: Person, b: Person) -> None:
@@ -406,8 +406,8 @@ def test_an_unrecorded_download_is_not_mistaken_for_the_replaced_version(
     a.write("f.txt", "by b, and then by a") if then == "edits" else a.delete("f.txt")
     sync(a, b, a)
     for who in (a, b):
-        assert "by a" in who.held  # no user who saw this version replaced it
-        assert then == "deletes" or "by b, and then by a" in who.held
+        assert "by a" in who.all_contents  # no user who saw this version replaced it
+        assert then == "deletes" or "by b, and then by a" in who.all_contents
 
 
 def test_an_upload_not_recorded_before_a_crash_is_not_duplicated_in_a_conflict(
@@ -437,4 +437,4 @@ def test_a_download_moved_away_immediately_deletes_no_replaced_version(
 
     monkeypatch.setattr(Directory, "_replace_entry", put_and_move)
     sync(a, b, a, b)
-    assert set(a.held) == set(b.held) == {"of a", "of b, which is newer"}
+    assert set(a.all_contents) == set(b.all_contents) == {"of a", "of b, which is newer"}

@@ -89,7 +89,7 @@ def test_each_side_is_held_reported_and_released_separately(a: Person) -> None:
     assert (stops(a), a.names) == ({Side.REMOTE: 30}, [])
     a.make(*PHOTOS)
     assert a.sync().deleted_remote == 0
-    assert (a.held, held(a)) == (sorted(PHOTOS), {})
+    assert (a.all_contents, held(a)) == (sorted(PHOTOS), {})
 
 
 def test_a_restore_revokes_the_release_of_the_files_that_it_restored(a: Person) -> None:
@@ -139,7 +139,7 @@ def test_rotating_backups_are_not_held(a: Person, b: Person) -> None:
         a.delete(*PHOTOS[start : start + 5])
         share(a, b, *PHOTOS[start + 15 : start + 20])
         let_an_hour_pass(a, b)
-    assert b.held == PHOTOS[15:]
+    assert b.all_contents == PHOTOS[15:]
 
 
 def test_emptying_an_inbox_over_hours_is_not_held(a: Person, b: Person) -> None:
@@ -150,7 +150,7 @@ def test_emptying_an_inbox_over_hours_is_not_held(a: Person, b: Person) -> None:
         b.delete(*PHOTOS[start : start + 10])
         sync(b, a)
         let_an_hour_pass(a, b)
-    assert a.held == ["README"]
+    assert a.all_contents == ["README"]
 
 
 @pytest.mark.parametrize("renames_first", [False, True])
@@ -206,7 +206,7 @@ def test_one_confirmation_is_enough_for_other_machines(a: Person, b: Person, how
         release(a, Side.REMOTE)
     a.sync({"terminal": Options(confirmed_paths=frozenset(PHOTOS)), "raised limit": ANY}.get(how))
     b.sync()
-    assert b.held == NOTES
+    assert b.all_contents == NOTES
 
 
 def test_a_confirmation_survives_an_interrupted_run(a: Person, b: Person) -> None:
@@ -216,7 +216,7 @@ def test_a_confirmation_survives_an_interrupted_run(a: Person, b: Person) -> Non
     interrupt(a, SyncCalls, "commit", UnavailableError("gone"))
     a.sync(Options())
     b.sync()
-    assert b.held == NOTES
+    assert b.all_contents == NOTES
 
 
 def test_a_client_with_the_guard_disabled_confirms_no_deletions_for_others(
@@ -234,7 +234,7 @@ def test_an_api_deletion_is_held_until_one_machine_releases_it(a: Person, b: Per
     assert stops(a) == stops(b) == {Side.LOCAL: 30}
     release(a, Side.LOCAL)
     sync(a, b)
-    assert a.held == b.held == NOTES
+    assert a.all_contents == b.all_contents == NOTES
 
 
 async def test_a_watcher_follows_a_later_confirmation_without_waiting_for_a_rescan(
@@ -246,7 +246,7 @@ async def test_a_watcher_follows_a_later_confirmation_without_waiting_for_a_resc
         await until(lambda: has_problems(b))
         await asyncio.to_thread(a.sync, Options(confirmed_paths=frozenset(PHOTOS)))
         await until(lambda: not has_problems(b))
-    assert b.held == NOTES
+    assert b.all_contents == NOTES
 
 
 async def test_a_watcher_follows_a_confirmation_of_some_files_and_holds_the_others(
@@ -263,7 +263,7 @@ async def test_a_watcher_follows_a_confirmation_of_some_files_and_holds_the_othe
         assert held(b) == {Side.LOCAL: 35}
         await asyncio.to_thread(a.sync, replace(a.options, confirmed_paths=frozenset(NOTES)))
         await until(lambda: not (b.path / "notes").exists())
-    assert (b.held, held(b)) == (sorted(PHOTOS), {Side.LOCAL: 30})
+    assert (b.all_contents, held(b)) == (sorted(PHOTOS), {Side.LOCAL: 30})
 
 
 async def test_a_watcher_ends_its_hold_when_another_machine_deletes_the_same_files(
@@ -275,7 +275,7 @@ async def test_a_watcher_ends_its_hold_when_another_machine_deletes_the_same_fil
         assert held(b) == {Side.REMOTE: 30}
         await asyncio.to_thread(delete_on_server, a, "photos", **{"X-AeorSync-Confirmed": "true"})
         await until(lambda: not (has_problems(b) or held(b)))
-    assert b.held == NOTES
+    assert b.all_contents == NOTES
 
 
 def test_a_key_that_may_not_delete_confirms_only_for_itself(a: Person, b: Person) -> None:
@@ -286,7 +286,7 @@ def test_a_key_that_may_not_delete_confirms_only_for_itself(a: Person, b: Person
     stops(a)
     release(a, Side.LOCAL)
     a.sync()
-    assert (a.held, stops(b)) == (NOTES, {Side.LOCAL: 30})
+    assert (a.all_contents, stops(b)) == (NOTES, {Side.LOCAL: 30})
 
 
 def test_a_confirmation_covers_no_other_file_and_no_later_deletion(a: Person, b: Person) -> None:
@@ -315,7 +315,7 @@ def test_the_deletions_of_a_restore_are_not_held(a: Person) -> None:
     a.sync()
     a.ask("POST", f"/versions/restore{a.remote}", json={"snapshot": a.remote[1:]})
     a.sync()
-    assert a.held == NOTES
+    assert a.all_contents == NOTES
 
 
 @pytest.mark.parametrize("confirming", [Side.REMOTE, Side.LOCAL])
@@ -464,7 +464,7 @@ def test_short_lived_files_do_not_add_up(a: Person, b: Person) -> None:
         share(a, b, *names)
         a.delete(*names)
         sync(a, b)
-    assert b.held == sorted(PHOTOS[:12])
+    assert b.all_contents == sorted(PHOTOS[:12])
 
 
 def test_a_rename_whose_new_half_was_synced_first_is_no_mass_deletion(a: Person) -> None:
@@ -498,7 +498,7 @@ async def test_a_hold_ends_when_the_files_are_back(a: Person, back: str) -> None
         else:
             outside.rename(a.path / ("photos" if back == "here" else "pictures"))
         await until(lambda: not (has_problems(a) or a.status().problems))
-    assert (held(a), (await a.synced()).changes, len(a.held)) == ({}, 0, 35)
+    assert (held(a), (await a.synced()).changes, len(a.all_contents)) == ({}, 0, 35)
 
 
 @pytest.mark.parametrize("directory", ["", "notes/"])

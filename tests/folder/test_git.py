@@ -105,7 +105,7 @@ def test_a_pull_only_folder_gets_no_conflict_copy_of_the_git_index(person: Make)
     a.write(".git/index", "2")
     b.write(".git/index", "3")
     sync(a, b)
-    assert b.held in (["2"], ["3"])
+    assert b.all_contents in (["2"], ["3"])
 
 
 def test_git_open_in_a_submodule_makes_no_conflict(a: Person, c: Person, person: Make) -> None:

@@ -170,7 +170,7 @@ def test_remote_changes_in_an_unreadable_directory_wait_while_others_sync(
 
     with patch.object(SafeRoot, "open_descriptor", refuse):
         b.sync()
-    assert b.held == ["closed/old", "open/new"]
+    assert b.all_contents == ["closed/old", "open/new"]
     assert not b.sync().problems
     assert are_equal(a, b)
 
@@ -183,7 +183,7 @@ def test_deleting_a_directory_keeps_its_excluded_files_on_other_clients(
     a.delete("photos")
     assert a.sync().problems == a.sync().problems == ()
     b.sync()
-    assert (a.names, b.held) == ([], ["photos/may/1.raw"])
+    assert (a.names, b.all_contents) == ([], ["photos/may/1.raw"])
     assert a.sync(Options(exclude=("*.raw",), dry_run=True)).changes == 0
     share(b, a, "photos/may/2.jpg")
     assert a.names == ["photos", "photos/may", "photos/may/2.jpg"]
@@ -200,7 +200,7 @@ def test_files_synced_before_being_ignored_survive_deletion_of_their_directory(
     a.delete("photos")
     assert a.sync().problems == a.sync().problems == ()
     b.sync()
-    assert (a.names, b.held) == ([], ["photos/cache/1", "photos/may/1.raw"])
+    assert (a.names, b.all_contents) == ([], ["photos/cache/1", "photos/may/1.raw"])
 
 
 def test_reincluded_files_are_deleted_with_their_directory(a: Person, b: Person) -> None:
@@ -218,7 +218,7 @@ def test_newly_ignored_files_are_not_deleted_with_their_directory(a: Person, b: 
     a.sync()
     a.delete("d")
     sync(a, b)
-    assert b.held == ["d/1.raw"]
+    assert b.all_contents == ["d/1.raw"]
 
 
 async def test_the_watcher_uploads_included_files_in_subdirectories_immediately(
@@ -247,7 +247,7 @@ def test_a_deleted_directory_is_removed_once_its_last_ignored_file_is_gone(
 def test_lock_files_and_temporary_files_are_ignored_by_default(a: Person, b: Person) -> None:
     a.make(".~lock.x.odt#", "~$x.docx", ".x.txt.swp", ".git/index.lock", ".git/refs/heads/x.lock")
     share(a, b, "x.lock", ".aeorsync-tmp-0123abcd-s-0123456789abcdef")
-    assert b.held == ["x.lock"]
+    assert b.all_contents == ["x.lock"]
     a.write(IGNORE_FILE_NAME, "!*.swp\n")
     sync(a, b)
     assert b.read(".x.txt.swp") == ".x.txt.swp"
@@ -308,9 +308,9 @@ def test_system_files_that_are_already_synced_stay_and_never_conflict(
     b.write("d/.DS_Store", "b")
     a.delete("d/Thumbs.db")
     sync(a, b, a)
-    assert (a.held, b.held) == (["a"], ["b", "d/Thumbs.db"])
+    assert (a.all_contents, b.all_contents) == (["a"], ["b", "d/Thumbs.db"])
     sync_as_older_client(older := person("older"))
-    assert older.held == ["d/.DS_Store", "d/Thumbs.db"]
+    assert older.all_contents == ["d/.DS_Store", "d/Thumbs.db"]
 
 
 @pytest.mark.parametrize("were_synced", [True, False])

@@ -49,7 +49,7 @@ def test_paths_a_key_may_not_write_are_reported_and_the_rest_is_uploaded(
     b.make("own")
     assert told(b.sync().failures) == [("public/x", ProblemReason.REFUSED)]
     a.sync()
-    assert a.held == ["own", "public/x"]
+    assert a.all_contents == ["own", "public/x"]
 
 
 def test_a_forbidden_move_leaves_the_remote_file_at_its_old_path(a: Person, b: Person) -> None:
@@ -100,7 +100,7 @@ def test_a_conflict_copy_that_a_key_may_not_discard_is_downloaded_again(
     b.sync()
     b.delete(*b.copies)
     sync_well(b)
-    assert b.held == ["by a", "by b"]
+    assert b.all_contents == ["by a", "by b"]
 
 
 def test_a_denied_deletion_is_undone_and_not_applied_once_it_is_allowed(
@@ -126,7 +126,7 @@ def test_paths_hidden_from_a_key_are_deleted_on_neither_side(
     limit(b, secret=NOTHING)
     for _ in range(2):
         assert told(b.sync().failures) == [("secret/x", ProblemReason.REFUSED)] * had_it
-        assert b.held == ["open/y"] + ["secret/x"] * had_it
+        assert b.all_contents == ["open/y"] + ["secret/x"] * had_it
     assert a.sync().changes == 0
 
 
@@ -162,7 +162,7 @@ def test_uploads_wait_and_downloads_continue_while_too_few_nodes_are_up(
     with pytest.raises(QuorumError, match="1 other node must hold this"):
         b.sync()
     a.sync()
-    assert (a.held, b.held) == (["coming"], ["coming", "new"])
+    assert (a.all_contents, b.all_contents) == (["coming"], ["coming", "new"])
     b.consistency = None
     sync(b, a)
     assert are_equal(a, b)

@@ -72,8 +72,8 @@ def test_unsynced_edits_survive_restoring_an_outdated_ledger(
     shutil.copy2(yesterday.ledger, a.ledger)
     sync(a, b, a)
     assert a.read("5") == b.read("5") == "newer 5"
-    assert "newer 1" in a.held
-    assert a.held == b.held
+    assert "newer 1" in a.all_contents
+    assert a.all_contents == b.all_contents
 
 
 def test_two_machines_that_are_copies_of_each_other_lose_nothing(
@@ -90,7 +90,7 @@ def test_two_machines_that_are_copies_of_each_other_lose_nothing(
     copy.make("of the copy")
     copy.delete("2")
     sync(a, copy, b, a)
-    assert a.held == copy.held == b.held == ["by a", "by the copy", "of a", "of the copy"]
+    assert a.all_contents == copy.all_contents == b.all_contents == ["by a", "by the copy", "of a", "of the copy"]
 
 
 def test_a_missing_folder_deletes_nothing_and_resumes_at_its_new_path(
@@ -106,7 +106,7 @@ def test_a_missing_folder_deletes_nothing_and_resumes_at_its_new_path(
     a.path = tmp_path / "moved"
     share(a, b, "made")
     assert a.sync().changes == 0
-    assert a.held == b.held == ["1", "made"]
+    assert a.all_contents == b.all_contents == ["1", "made"]
 
 
 def test_a_disk_error_is_detected_on_kernels_whose_syncfs_reports_none(

@@ -68,7 +68,7 @@ def test_nothing_is_written_onto_a_disk_that_is_mounted_in_the_folder(
         share(a, b, "media/films/two")
         assert b.names == ["media", "media/films", "media/song"]
     b.sync()
-    assert b.held == ["media/song"]
+    assert b.all_contents == ["media/song"]
     assert {"media/films/one", "media/films/two"} <= on_server(person)
 
 
@@ -107,7 +107,7 @@ def test_conflict_copies_on_an_unmounted_disk_are_kept(a: Person, b: Person) -> 
     (copy,) = b.copies
     b.delete("films/plan", copy)
     sync(b, a)
-    assert a.held == ["a", "b"]
+    assert a.all_contents == ["a", "b"]
 
 
 # Symlinks that replace directories
@@ -120,7 +120,7 @@ def test_a_directory_replaced_by_a_symlink_to_another_disk_is_kept_for_others(
     for _ in range(2):
         assert told(a.sync().problems) == [("films", ProblemReason.CLASH)]
     share(b, a, "films/two")
-    assert b.held == ["docs/x", "films/one", "films/two"]
+    assert b.all_contents == ["docs/x", "films/one", "films/two"]
     assert [path.name for path in (tmp_path / "large").iterdir()] == ["one"]
     # The directory is back. Both sides are merged, and nothing is deleted.
     a.delete("films")
@@ -199,7 +199,7 @@ def test_the_data_keys_and_ledgers_of_aeorsync_are_never_uploaded(
     assert {one.path for one in outcome.problems} == {"data.aeorsync", "kept.txt", state, profiles}
     assert not outcome.failures
     b.sync()
-    assert b.held == ["notes"]
+    assert b.all_contents == ["notes"]
     assert "data.aeorsync" not in b.names
 
 
@@ -215,7 +215,7 @@ def test_a_key_file_is_not_uploaded_over_a_synced_file_of_the_same_size(
     a.write(name, key)
     assert [one.path for one in a.sync().problems] == [name]
     b.sync()
-    assert key not in b.held
+    assert key not in b.all_contents
 
 
 def test_a_note_that_once_held_only_a_key_syncs_again(a: Person, b: Person) -> None:

@@ -86,7 +86,7 @@ def test_an_edit_that_the_server_lost_survives_changes_by_another_client(
     b.write("x", "by b") if another == "edits" else b.delete("x")
     sync(b, a, b)
     assert a.read("x") in {"after", "by b"}
-    assert a.held == b.held == (["after", "by b", "y"] if another == "edits" else ["after", "y"])
+    assert a.all_contents == b.all_contents == (["after", "by b", "y"] if another == "edits" else ["after", "y"])
 
 
 def test_folders_converge_after_the_server_lost_a_deletion(a: Person, b: Person) -> None:
@@ -214,7 +214,7 @@ def test_a_file_recreated_after_a_deletion_is_downloaded(a: Person, b: Person) -
     b.make("d/x")
     b.sync()
     a.sync(Options(exclude=("*.tmp",)))  # changed rules cause a new full listing
-    assert a.held == ["d/x"]
+    assert a.all_contents == ["d/x"]
 
 
 def test_a_write_only_key_uploads_nothing_twice(a: Person, host: Host) -> None:
@@ -315,10 +315,10 @@ def test_a_different_cluster_is_refused_until_the_ledger_is_deleted(
     for options in (Options(), ANY):
         with pytest.raises(OtherClusterError, match="another cluster"):
             a.sync(options)
-    assert (a.held, get(other.repository, "/y")) == (["of the first", "y"], None)
+    assert (a.all_contents, get(other.repository, "/y")) == (["of the first", "y"], None)
     a.ledger.unlink()
     sync(a, b)
-    assert a.held == b.held == ["of the first", "of the second", "y"]
+    assert a.all_contents == b.all_contents == ["of the first", "of the second", "y"]
 
 
 def test_a_cluster_with_a_new_signing_key_is_the_same_one(

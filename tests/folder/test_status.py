@@ -74,7 +74,7 @@ def test_a_directory_that_became_a_file_while_someone_added_to_it_is_a_clash(
     assert not late.sync().problems
     sync(early, late)
     assert are_equal(a, b)
-    assert a.held == ["kept", "plan", "plan/two"]
+    assert a.all_contents == ["kept", "plan", "plan/two"]
 
 
 @pytest.mark.parametrize("is_full", [True, False], ids=["full pass", "watching"])
@@ -172,12 +172,12 @@ def test_a_renamed_remote_folder_stops_the_sync_and_deletes_nothing(a: Person) -
     for _ in range(2):
         with pytest.raises(MassDeletionError, match="renamed, moved or deleted"):
             a.sync()
-    assert a.held == ["d/two", "one"]
+    assert a.all_contents == ["d/two", "one"]
     _rename_on_server(a, f"{a.remote}-renamed", a.remote)
     assert not a.sync().problems
     a.ask("DELETE", f"/files{a.remote}/one")
     a.sync()
-    assert a.held == ["d/two"]
+    assert a.all_contents == ["d/two"]
 
 
 def test_deleting_the_last_file_is_not_taken_for_a_renamed_remote_folder(
@@ -201,14 +201,14 @@ async def test_a_watcher_waits_while_its_remote_folder_is_gone(a: Person, then: 
     async with watched(a):
         _rename_on_server(a, a.remote, f"{a.remote}-renamed")
         await until(lambda: problems() == [("", ProblemReason.HELD)])
-        assert a.held == ["one"]
+        assert a.all_contents == ["one"]
         if then == "released":
             with Ledger(a.ledger) as ledger:
                 assert release_deletions(ledger, Side.LOCAL) == 1
         else:
             _rename_on_server(a, f"{a.remote}-renamed", a.remote)
         await until(lambda: problems() == [])
-    assert a.held == ([] if then == "released" else ["one"])
+    assert a.all_contents == ([] if then == "released" else ["one"])
 
 
 def test_a_directory_with_ignored_files_that_became_a_file_is_a_clash(

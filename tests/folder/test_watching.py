@@ -279,7 +279,7 @@ async def test_a_held_deletion_of_a_file_also_holds_that_of_its_conflict_copy(
     await asyncio.to_thread(contend, a, b)
     await hold(a, *a.names)
     await b.synced()
-    assert b.held == ["by a", "by b"]
+    assert b.all_contents == ["by a", "by b"]
     with Ledger(a.ledger) as ledger:
         release_deletions(ledger, Side.REMOTE)
     await asyncio.to_thread(sync, a, b)

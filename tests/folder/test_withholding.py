@@ -136,7 +136,7 @@ def test_an_edit_made_while_a_synced_file_was_ignored_is_withheld(a: Person, b: 
     a.sync()
     assert told(b.sync().failures) == [("config", ProblemReason.WITHHELD)]
     a.sync()
-    assert (a.held, b.read("config")) == (["", "config", "same"], "secret")
+    assert (a.all_contents, b.read("config")) == (["", "config", "same"], "secret")
 
 
 @pytest.mark.usefixtures("project")

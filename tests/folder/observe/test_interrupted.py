@@ -151,7 +151,7 @@ def test_a_kill_during_a_deletion_does_not_delete_recreated_files(a: Person, b: 
     assert b.names == []
     (a.path.parent / "d").rename(a.path / "d")  # with the same times
     sync(a, b, a)
-    assert a.held == b.held == ["d/x", "d/y"]
+    assert a.all_contents == b.all_contents == ["d/x", "d/y"]
 
 
 # Interrupted uploads
@@ -260,7 +260,7 @@ def test_an_edit_after_an_inconclusive_response_causes_no_self_conflict(
     a.write("f", "second")
     lose_answer(a, error=error)
     a.write("f", "the third")
-    assert (a.sync().conflicts, a.held) == (0, ["the third"])
+    assert (a.sync().conflicts, a.all_contents) == (0, ["the third"])
 
 
 def test_an_edit_after_a_lost_response_overwrites_no_version_of_others(
@@ -273,7 +273,7 @@ def test_an_edit_after_a_lost_response_overwrites_no_version_of_others(
     interrupt(a, PassContext, "record_commit")
     a.write("f", "ours, edited")
     sync(a, b, a)
-    assert a.held == b.held == ["ours, edited", "theirs"]
+    assert a.all_contents == b.all_contents == ["ours, edited", "theirs"]
 
 
 def test_commits_without_response_are_queried_in_order(
