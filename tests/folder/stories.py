@@ -82,7 +82,7 @@ class Person(Synced):
         ):
             yield folder
 
-    async def synced(self) -> Outcome:
+    async def sync_async(self) -> Outcome:
         """Run one sync pass from an async test."""
         return await asyncio.to_thread(self.sync)
 

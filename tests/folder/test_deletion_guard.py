@@ -484,7 +484,7 @@ def test_a_rename_whose_new_half_was_synced_first_is_no_mass_deletion(a: Person)
 @pytest.mark.parametrize("back", ["here", "on the server", "under another name"])
 async def test_a_hold_ends_when_the_files_are_back(a: Person, back: str) -> None:
     a.make(*PHOTOS, *NOTES)
-    await a.synced()
+    await a.sync_async()
     outside = a.path.parent / "outside"
     if back == "on the server":
         await asyncio.to_thread(delete_on_server, a, "photos")
@@ -498,7 +498,7 @@ async def test_a_hold_ends_when_the_files_are_back(a: Person, back: str) -> None
         else:
             outside.rename(a.path / ("photos" if back == "here" else "pictures"))
         await until(lambda: not (has_problems(a) or a.status().problems))
-    assert (held(a), (await a.synced()).changes, len(a.all_contents)) == ({}, 0, 35)
+    assert (held(a), (await a.sync_async()).changes, len(a.all_contents)) == ({}, 0, 35)
 
 
 @pytest.mark.parametrize("directory", ["", "notes/"])
@@ -558,4 +558,4 @@ async def test_a_watcher_runs_a_full_scan_before_it_reports_a_hold(a: Person) ->
         a.move("photos", "pictures")  # the event for the new name comes later
         await folder._run_until_done(ScanScope(paths=frozenset({"photos"})), a.events.append)
     assert not has(a, Problem)
-    assert (held(a), (await a.synced()).changes) == ({}, 0)
+    assert (held(a), (await a.sync_async()).changes) == ({}, 0)

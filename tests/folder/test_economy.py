@@ -334,7 +334,7 @@ def test_no_diff_is_requested_after_uploads_unless_others_changed_something(
         monkeypatch.setattr(SyncCalls, "commit", whole)
         b.make("of b")
         b.delete("3")
-        await b.synced()
+        await b.sync_async()
         return await whole(*given)
 
     b.sync()

@@ -85,7 +85,7 @@ def test_paths_ignored_by_any_version_of_an_ignore_file_are_not_uploaded(
 async def test_the_watcher_applies_changed_ignore_rules_immediately(a: Person, b: Person) -> None:
     a.write(IGNORE_FILE_NAME, "build/\n")
     a.make("build/deep/x", "docs/y")
-    await a.synced()
+    await a.sync_async()
     async with watched(a, b):
         a.write(IGNORE_FILE_NAME, "docs/\n")
         await arrives(b, "build/deep/x", "build/deep/x")

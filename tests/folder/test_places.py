@@ -161,7 +161,7 @@ async def test_a_directory_that_replaces_an_outside_link_is_synced_immediately(
     a: Person, b: Person, tmp_path: Path
 ) -> None:
     a.make("films/one")
-    await a.synced()
+    await a.sync_async()
     (a.path / "films").rename(tmp_path / "large")
     (a.path / "films").symlink_to(tmp_path / "large")
     async with watched(a, b):

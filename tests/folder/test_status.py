@@ -82,8 +82,8 @@ async def test_an_unlistable_directory_stays_a_problem_when_someone_deletes_it(
     a: Person, b: Person, *, is_full: bool
 ) -> None:
     a.make("sub/old", "sub/edited", "kept")
-    await a.synced()
-    await b.synced()
+    await a.sync_async()
+    await b.sync_async()
     a.make("sub/new")
     a.write("sub/edited", "not uploaded yet")
     inode, read = (a.path / "sub").stat().st_ino, listing.read
@@ -96,14 +96,14 @@ async def test_an_unlistable_directory_stays_a_problem_when_someone_deletes_it(
     b.delete("sub")
     with patch.object(listing, "read", fail):
         if is_full:
-            await b.synced()
-            assert told((await a.synced()).failures) == [("sub", ProblemReason.DISK)]
+            await b.sync_async()
+            assert told((await a.sync_async()).failures) == [("sub", ProblemReason.DISK)]
             return
         async with watched(a):
-            await b.synced()
+            await b.sync_async()
             await until(lambda: not (a.path / "sub/old").exists())
             b.make("later")
-            await b.synced()
+            await b.sync_async()
             await arrives(a, "later", "later")
             await until(lambda: told(a.folder.status().problems) == [("sub", ProblemReason.DISK)])
 
@@ -111,7 +111,7 @@ async def test_an_unlistable_directory_stays_a_problem_when_someone_deletes_it(
 async def test_a_problem_ends_when_its_file_is_deleted_on_the_server(a: Person) -> None:
     url, a.options = f"/files{a.remote}/theirs", PUSH
     a.make("kept")
-    await a.synced()
+    await a.sync_async()
     a.ask("PUT", url, content=b"x")
     async with watched(a):
         assert [one.why for one in a.folder.status().problems] == [ProblemReason.REMOTE_CHANGE]

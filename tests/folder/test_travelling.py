@@ -58,12 +58,12 @@ async def test_a_large_file_replaced_during_download_contains_no_old_data(
     a: Person, b: Person, big: bytes
 ) -> None:
     a.write("film", big)
-    await a.synced()
+    await a.sync_async()
     client = Gated(b, passes=2, waits=3)
     async with watching(b, client):
         await until(lambda: client.asked == 5)
         a.write("film", new := big[::-20])
-        await a.synced()
+        await a.sync_async()
         await asyncio.sleep(0.5)
         for gate in client.gates:
             gate.set()
@@ -88,7 +88,7 @@ async def test_damaged_chunks_are_fetched_again_after_a_server_check(
 ) -> None:
     a.write("small", "text " * 100)
     a.write("large", big)
-    await a.synced()
+    await a.sync_async()
     async with b.opened(Damaged(b.node.url, b.key())) as folder:
         assert (await folder.run_once()).failures == ()
     assert are_equal(a, b)
@@ -98,7 +98,7 @@ async def test_a_conflict_copy_is_downloaded_in_parts_and_again_if_they_are_corr
     a: Person, b: Person, big: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a.write("film", big[:1_500_000])
-    await a.synced()
+    await a.sync_async()
     b.write("film", "another one")
     asked = counted(monkeypatch, Damaged, "chunks")
     async with b.opened(Damaged(b.node.url, b.key())) as folder:
@@ -122,7 +122,7 @@ async def test_cancelling_at_the_start_of_a_large_download_leaves_no_file_open(
     a: Person, b: Person, big: bytes
 ) -> None:
     a.write("film", big[:1_000_000])
-    await a.synced()
+    await a.sync_async()
     has_begun, stage = threading.Event(), Directory.create_staged_file
 
     def slowly(folder: Directory) -> StagedFile:
@@ -138,7 +138,7 @@ async def test_cancelling_at_the_start_of_a_large_download_leaves_no_file_open(
             await asyncio.gather(syncing, return_exceptions=True)
     # A file left open for writing counts as in use by a program and is never replaced.
     assert not [file for file in open_files() if b.path in file.parents]
-    await b.synced()
+    await b.sync_async()
     assert are_equal(a, b)
 
 
@@ -148,7 +148,7 @@ def open_files() -> list[Path]:
 
 async def test_stopping_the_watcher_does_not_wait_for_a_huge_file_to_be_read(a: Person) -> None:
     a.make("image")
-    await a.synced()
+    await a.sync_async()
     os.truncate(a.path / "image", 20_000_000_000)
     async with watched(a):
         await asyncio.sleep(0.3)

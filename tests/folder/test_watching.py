@@ -174,7 +174,7 @@ async def test_new_edits_are_uploaded_before_the_report_of_a_large_push_is_read(
         await until(lambda: not a.folder._open_pair.ledger.journal.unreported_changes)
         await until(lambda: isinstance(a.events[-1], PassEnded))
         assert "listing" not in client.asked
-    await b.synced()
+    await b.sync_async()
     assert are_equal(a, b)
 
 
@@ -201,13 +201,13 @@ async def test_a_folder_that_vanishes_ends_the_watch_and_deletes_nothing(
     a: Person, b: Person
 ) -> None:
     a.make("1", "2")
-    await a.synced()
+    await a.sync_async()
     async with watched(a, b) as (task, _):
         a.path.rename(a.path.with_name("gone"))
         a.path.mkdir()
         with pytest.raises(RootGoneError):
             await task
-    await b.synced()
+    await b.sync_async()
     assert b.names == ["1", "2"]
 
 
@@ -225,7 +225,7 @@ async def test_mass_deletions_are_held_until_released_while_other_changes_sync(
 ) -> None:
     a.options, names = Options(), [f"build/{number}" for number in range(32)]
     a.make(*names)
-    await a.synced()
+    await a.sync_async()
     async with watched(a, b):
         for name in names[:28]:
             a.delete(name)  # one by one, as a program does
@@ -265,12 +265,12 @@ async def hold(who: Person, *paths: str) -> None:
 
 async def test_a_dry_run_does_not_use_up_a_release(a: Person) -> None:
     a.make("x", "y")
-    await a.synced()
+    await a.sync_async()
     await hold(a, "x")
     with Ledger(a.ledger) as ledger:
         release_deletions(ledger, Side.REMOTE)
     assert not (await asyncio.to_thread(a.sync, replace(a.options, dry_run=True))).problems
-    assert (await a.synced()).deleted_remote == 1
+    assert (await a.sync_async()).deleted_remote == 1
 
 
 async def test_a_held_deletion_of_a_file_also_holds_that_of_its_conflict_copy(
@@ -278,7 +278,7 @@ async def test_a_held_deletion_of_a_file_also_holds_that_of_its_conflict_copy(
 ) -> None:
     await asyncio.to_thread(contend, a, b)
     await hold(a, *a.names)
-    await b.synced()
+    await b.sync_async()
     assert b.all_contents == ["by a", "by b"]
     with Ledger(a.ledger) as ledger:
         release_deletions(ledger, Side.REMOTE)
@@ -291,7 +291,7 @@ async def test_a_release_applies_only_to_the_deletions_that_were_held(
 ) -> None:
     a.options = Options(max_delete=DeleteLimit.parse("0"))
     a.make(*(f"{folder}/{number}" for folder in ("build", "photos") for number in range(5)))
-    await a.synced()
+    await a.sync_async()
     async with watched(a, b):
         a.delete("build")
         with Ledger(a.ledger) as ledger:
@@ -308,7 +308,7 @@ async def test_a_folder_that_is_renamed_again_and_again_is_no_mass_deletion(
 ) -> None:
     a.options = Options()
     a.make(*(f"{folder}/{number}" for folder in ("name0", "other") for number in range(12)))
-    await a.synced()
+    await a.sync_async()
     async with watched(a, b):
         for number in range(3):
             a.move(f"name{number}", f"name{number + 1}")

@@ -208,7 +208,7 @@ async def test_a_copied_project_is_not_uploaded_before_its_ignore_file_has_arriv
     if is_made_before:
         (a.path / "shop").mkdir()
     a.make("other")
-    await a.synced()
+    await a.sync_async()
     monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 600.0)
     async with watched(a, b):
         a.make("shop/.env", "shop/build/x", "later")
@@ -229,7 +229,7 @@ async def test_a_renamed_directory_does_not_wait(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a.make("old/x")
-    await a.synced()
+    await a.sync_async()
     monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 600.0)
     async with watched(a, b):
         a.move("old", "new")
@@ -240,7 +240,7 @@ async def test_a_renamed_directory_without_files_does_not_wait_so_its_link_follo
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (a.path / "inbox").mkdir()
-    await a.synced()
+    await a.sync_async()
     a.ask("POST", "/auth/keys", json={"public_link": {"path": f"{a.remote}/inbox"}})
     monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 600.0)
     async with watched(a, b):
