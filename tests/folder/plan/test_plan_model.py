@@ -116,7 +116,7 @@ class World:
             self.number += 1
             tree[path] = state._replace(mtime_ns=self.number)
 
-    def set_bit(self, tree: Tree, path: str) -> None:
+    def toggle_executable(self, tree: Tree, path: str) -> None:
         state = tree.get(path)
         if state is not None and state.kind is Kind.FILE:
             tree[path] = state._replace(executable=not state.executable)
@@ -131,7 +131,7 @@ class World:
     def perturb(self, tree: Tree) -> None:
         deeds: tuple[Callable[[Tree, str], None], ...] = (
             *(self.write, self.write, self.link, self.delete, self.delete, self.make_folder),
-            *(self.move, self.move, self.swap, self.turn, self.touch, self.set_bit),
+            *(self.move, self.move, self.swap, self.turn, self.touch, self.toggle_executable),
             self.change_case,
         )
         for _ in range(self.chance.randrange(1, 6)):
