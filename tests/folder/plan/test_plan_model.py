@@ -36,13 +36,13 @@ class World:
         for path, state in base.items():
             self.server.put(path, state, "")
         for client in self.clients:
-            self.settle_one(client)
+            self.resolve_one_conflict(client)
 
     def path(self) -> str:
         depth = self.chance.choice((1, 1, 2, 2, 3))
         return "/".join(self.chance.choice(NAMES) for _ in range(depth))
 
-    def settle_one(self, client: Client) -> None:
+    def resolve_one_conflict(self, client: Client) -> None:
         for _ in range(5):
             if client.run():
                 break
