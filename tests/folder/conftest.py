@@ -14,7 +14,7 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.options import Options
 from aeorsync.wire.limits import KIB
-from tests.folder.stories import ANY, Hosted, Make, Person
+from tests.folder.stories import NO_DELETE_LIMIT, Hosted, Make, Person
 from tests.support.folders import ScannedFolder
 from tests.support.hosts import Host
 from tests.support.nodes import NodeProcess
@@ -53,7 +53,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
 def person(node: NodeProcess, tmp_path: Path, request: pytest.FixtureRequest) -> Make:
     """Return a factory of folders that sync with a remote path unique to this test."""
     remote = f"/{tmp_path.name}-{zlib.crc32(request.node.nodeid.encode())}"
-    return lambda who, options=ANY: Person(tmp_path / who, node, remote, options)
+    return lambda who, options=NO_DELETE_LIMIT: Person(tmp_path / who, node, remote, options)
 
 
 @pytest.fixture

@@ -24,7 +24,7 @@ from tests.support.hosts import Hook, HookedTransport, Host
 from tests.support.loops import until
 from tests.support.people import Synced, tree
 
-ANY = Options(max_delete=DeleteLimit.parse("100%"))
+NO_DELETE_LIMIT = Options(max_delete=DeleteLimit.parse("100%"))
 PULL = Options(direction=Direction.PULL)
 PUSH = Options(direction=Direction.PUSH)
 BAD_KEY = "aeor_k_" + "0" * 16 + "_" + "0" * 64

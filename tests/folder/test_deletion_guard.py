@@ -19,7 +19,7 @@ from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan import holds
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.plan.git_checkouts import parse_index
-from tests.folder.stories import ANY, Make, Person, are_equal, has, interrupt, share, sync, watched
+from tests.folder.stories import NO_DELETE_LIMIT, Make, Person, are_equal, has, interrupt, share, sync, watched
 from tests.support.loops import until
 from tests.support.nodes import NodeProcess
 from tests.support.people import Synced
@@ -204,7 +204,7 @@ def test_one_confirmation_is_enough_for_other_machines(a: Person, b: Person, how
     stops(a)
     if how == "release":
         release(a, Side.REMOTE)
-    a.sync({"terminal": Options(confirmed_paths=frozenset(PHOTOS)), "raised limit": ANY}.get(how))
+    a.sync({"terminal": Options(confirmed_paths=frozenset(PHOTOS)), "raised limit": NO_DELETE_LIMIT}.get(how))
     b.sync()
     assert b.all_contents == NOTES
 
@@ -347,7 +347,7 @@ def test_a_node_without_confirmations_still_deletes(
     monkeypatch.setattr(SyncCalls, "blob_config", released_config)
     share(a, b, *PHOTOS, *NOTES)
     a.delete("photos")
-    a.sync(ANY)
+    a.sync(NO_DELETE_LIMIT)
     assert stops(b) == {Side.LOCAL: 30}
 
 
@@ -513,7 +513,7 @@ def test_an_arriving_ignore_file_neither_ends_a_hold_nor_blocks_its_end(
     b.delete(PHOTOS[0])
     b.sync()
     if is_released:
-        assert not a.sync(ANY).problems
+        assert not a.sync(NO_DELETE_LIMIT).problems
         assert held(a) == {}
     else:
         assert stops(a) == {Side.REMOTE: 29}

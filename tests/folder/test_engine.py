@@ -21,7 +21,7 @@ from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.runtime.clock import WallClock
-from tests.folder.stories import ANY, PULL, PUSH, Person, are_equal, contend, share, sync, told
+from tests.folder.stories import NO_DELETE_LIMIT, PULL, PUSH, Person, are_equal, contend, share, sync, told
 from tests.support.cycles import noise
 from tests.support.people import Model
 
@@ -213,7 +213,7 @@ def test_a_mass_deletion_changes_nothing_until_it_is_allowed(a: Person, b: Perso
     )
     assert {one.path for one in b.events if isinstance(one, Planned)} == {"new", *names[:11]}
     assert a.sync().changes == 0
-    b.sync(ANY)
+    b.sync(NO_DELETE_LIMIT)
     a.sync()
     assert are_equal(a, b)
 

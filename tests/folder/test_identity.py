@@ -14,7 +14,7 @@ from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.upload import push
 from tests.api.public_links.conftest import CURL
-from tests.folder.stories import ANY, Person, share, sync
+from tests.folder.stories import NO_DELETE_LIMIT, Person, share, sync
 from tests.support.nodes import await_same_tree, pair, pause
 
 Visit = Callable[..., str | None]
@@ -263,12 +263,12 @@ def test_a_link_serves_no_new_files_written_through_a_node_unaware_of_it(
     tmp_path: Path,
 ) -> None:
     with pair(tmp_path) as (here, there):
-        writer = Person(tmp_path / "writer", there, "/docs", ANY)
+        writer = Person(tmp_path / "writer", there, "/docs", NO_DELETE_LIMIT)
         writer.make("delivery/photo", "offer", "one", "two")
         writer.sync()
         await_same_tree(here, there)
         pause(here, there, is_paused=True)
-        owner = Person(tmp_path / "owner", here, "/docs", ANY)
+        owner = Person(tmp_path / "owner", here, "/docs", NO_DELETE_LIMIT)
         whole, photo, offer, one = (
             link(owner, path) for path in ("delivery", "delivery/photo", "offer", "one")
         )

@@ -21,7 +21,7 @@ from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.folder.plan import holds
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from tests.api.conftest import NoMember
-from tests.folder.stories import ANY, PULL, Hosted, Make, Person, are_equal, share, sync
+from tests.folder.stories import NO_DELETE_LIMIT, PULL, Hosted, Make, Person, are_equal, share, sync
 from tests.support.hosts import Host, KilledError, pull
 from tests.support.people import tree
 from tests.support.repositories import get
@@ -147,7 +147,7 @@ def test_the_recommended_release_command_accepts_a_rolled_back_server(
 
 
 @pytest.mark.parametrize(
-    "yes", [ANY, Options(confirmed_paths=frozenset("x"))], ids=["flag", "terminal"]
+    "yes", [NO_DELETE_LIMIT, Options(confirmed_paths=frozenset("x"))], ids=["flag", "terminal"]
 )
 def test_a_pull_only_client_asks_before_accepting_a_rolled_back_server(
     a: Person, b: Person, host: Host, loop: asyncio.Runner, yes: Options
@@ -189,7 +189,7 @@ def test_a_listing_restarts_if_the_server_is_restored_during_it(
             done.append(path)
             await host.restore_backup()
 
-    a.hook, a.options = replaced, replace(ANY, exclude=("*.tmp",))
+    a.hook, a.options = replaced, replace(NO_DELETE_LIMIT, exclude=("*.tmp",))
     sync(a, a, c)
     assert done
     assert are_equal(a, c)
@@ -312,7 +312,7 @@ def test_a_different_cluster_is_refused_until_the_ledger_is_deleted(
     b.write("both", "of the second")
     b.sync()
     a.make("y")
-    for options in (Options(), ANY):
+    for options in (Options(), NO_DELETE_LIMIT):
         with pytest.raises(OtherClusterError, match="another cluster"):
             a.sync(options)
     assert (a.all_contents, get(other.repository, "/y")) == (["of the first", "y"], None)

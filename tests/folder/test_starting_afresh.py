@@ -17,7 +17,7 @@ from aeorsync.folder.observe import forgeries
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.wire.trash import TrashReply, TrashRequest
 from tests.folder.stories import (
-    ANY,
+    NO_DELETE_LIMIT,
     PULL,
     PUSH,
     Make,
@@ -142,7 +142,7 @@ def test_edited_and_unknown_files_are_uploaded_after_a_fresh_start(a: Person, b:
     assert a.texts == b.texts == {"keep": "keep", "d/edited": "by b", "d/new": "d/same"}
 
 
-@pytest.mark.parametrize("then", [ANY, Options(exclude=("*.tmp",)), Options(include=("keep",))])
+@pytest.mark.parametrize("then", [NO_DELETE_LIMIT, Options(exclude=("*.tmp",)), Options(include=("keep",))])
 def test_a_deleted_file_that_the_user_puts_back_is_uploaded(
     a: Person, b: Person, then: Options
 ) -> None:
@@ -248,7 +248,7 @@ def test_a_backup_is_not_wiped_without_asking_and_can_refill_the_server(
 def test_a_backup_is_deleted_once_the_user_agrees(backup: Person, *, by_terminal: bool) -> None:
     with pytest.raises(MassDeletionError) as asked:
         backup.sync(PULL)
-    backup.sync(Options(confirmed_paths=asked.value.paths) if by_terminal else ANY)
+    backup.sync(Options(confirmed_paths=asked.value.paths) if by_terminal else NO_DELETE_LIMIT)
     assert backup.names == []
 
 
