@@ -14,7 +14,7 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.options import Options
 from aeorsync.wire.limits import KIB
-from tests.folder.stories import NO_DELETE_LIMIT, Hosted, Make, Person
+from tests.folder.stories import NO_DELETE_LIMIT, InProcessPerson, Make, Person
 from tests.support.folders import ScannedFolder
 from tests.support.hosts import Host
 from tests.support.nodes import NodeProcess
@@ -110,4 +110,4 @@ def host(hosts: Callable[..., Host]) -> Host:
 @pytest.fixture
 def hosted(tmp_path: Path, host: Host, loop: asyncio.Runner) -> Make:
     """Like `person`, but with default options and a node that no other test uses."""
-    return lambda who: Hosted(tmp_path / who, host, Options(), loop)
+    return lambda who: InProcessPerson(tmp_path / who, host, Options(), loop)

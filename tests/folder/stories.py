@@ -87,7 +87,7 @@ class Person(Synced):
         return await asyncio.to_thread(self.sync)
 
 
-class Hosted(Person):
+class InProcessPerson(Person):
     """A user whose folder syncs with the root directory of an in-process node."""
 
     def __init__(self, base: Path, host: Host, options: Options, loop: asyncio.Runner) -> None:

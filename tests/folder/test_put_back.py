@@ -21,7 +21,7 @@ from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.folder.plan import holds
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from tests.api.conftest import NoMember
-from tests.folder.stories import NO_DELETE_LIMIT, PULL, Hosted, Make, Person, are_equal, share, sync
+from tests.folder.stories import NO_DELETE_LIMIT, PULL, InProcessPerson, Make, Person, are_equal, share, sync
 from tests.support.hosts import Host, KilledError, pull
 from tests.support.people import tree
 from tests.support.repositories import get
@@ -54,7 +54,7 @@ def killed_after_commit(who: Person) -> None:
         who.sync()
 
 
-def commit_and_lose(who: Hosted, change: Callable[[], object]) -> None:
+def commit_and_lose(who: InProcessPerson, change: Callable[[], object]) -> None:
     """Commit a change to ``x`` and ``y``, kill the client, and restore the server.
 
     The backup also knows the client's cursor, so the client gets no sign of the restore.
@@ -228,7 +228,7 @@ def test_a_write_only_key_uploads_nothing_twice(a: Person, host: Host) -> None:
 
 
 # A lagging node
-def leave_behind(who: Hosted, late: Host) -> None:
+def leave_behind(who: InProcessPerson, late: Host) -> None:
     """Edit, create and delete files that ``late`` does not receive, then switch to that node."""
     who.make("x", "y", "gone", "d/gone")
     who.sync()
