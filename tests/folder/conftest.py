@@ -14,7 +14,7 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.options import Options
 from aeorsync.wire.limits import KIB
-from tests.folder.stories import NO_DELETE_LIMIT, InProcessPerson, Make, Person
+from tests.folder.stories import NO_DELETE_LIMIT, InProcessPerson, PersonFactory, Person
 from tests.support.folders import ScannedFolder
 from tests.support.hosts import Host
 from tests.support.nodes import NodeProcess
@@ -50,24 +50,24 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
 
 
 @pytest.fixture
-def person(node: NodeProcess, tmp_path: Path, request: pytest.FixtureRequest) -> Make:
+def person(node: NodeProcess, tmp_path: Path, request: pytest.FixtureRequest) -> PersonFactory:
     """Return a factory of folders that sync with a remote path unique to this test."""
     remote = f"/{tmp_path.name}-{zlib.crc32(request.node.nodeid.encode())}"
     return lambda who, options=NO_DELETE_LIMIT: Person(tmp_path / who, node, remote, options)
 
 
 @pytest.fixture
-def a(person: Make) -> Person:
+def a(person: PersonFactory) -> Person:
     return person("a")
 
 
 @pytest.fixture
-def b(person: Make) -> Person:
+def b(person: PersonFactory) -> Person:
     return person("b")
 
 
 @pytest.fixture
-def c(person: Make) -> Person:
+def c(person: PersonFactory) -> Person:
     return person("c")
 
 
@@ -108,6 +108,6 @@ def host(hosts: Callable[..., Host]) -> Host:
 
 
 @pytest.fixture
-def hosted(tmp_path: Path, host: Host, loop: asyncio.Runner) -> Make:
+def hosted(tmp_path: Path, host: Host, loop: asyncio.Runner) -> PersonFactory:
     """Like `person`, but with default options and a node that no other test uses."""
     return lambda who: InProcessPerson(tmp_path / who, host, Options(), loop)

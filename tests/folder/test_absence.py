@@ -19,7 +19,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.scan import listing
 from aeorsync.runtime.disk import birth_time, mounts
 from aeorsync.storage.maintenance.collector import GarbageCollector
-from tests.folder.stories import PULL, PUSH, Make, Person, share, sync
+from tests.folder.stories import PULL, PUSH, PersonFactory, Person, share, sync
 from tests.support.clock import FastForwardClock
 from tests.support.hosts import Host
 
@@ -31,7 +31,7 @@ def host(hosts: Callable[..., Host]) -> Host:
 
 
 @pytest.fixture
-def person(hosted: Make) -> Make:
+def person(hosted: PersonFactory) -> PersonFactory:
     return hosted
 
 
@@ -151,7 +151,7 @@ def test_an_unknown_old_copy_is_kept_as_a_conflict_copy(
 
 # A disk that is carried between two computers
 @pytest.fixture
-def at_work(a: Person, person: Make) -> Person:
+def at_work(a: Person, person: PersonFactory) -> Person:
     """Another computer that syncs the folder of ``a`` with its own ledger."""
     other = person("at work")
     other.path = a.path

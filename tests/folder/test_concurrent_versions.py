@@ -9,12 +9,12 @@ import pytest
 
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.storage.commit import replaced_versions
-from tests.folder.stories import Make, Person, edit_at_once, share, sync
+from tests.folder.stories import PersonFactory, Person, edit_at_once, share, sync
 from tests.support.hosts import Host, pull
 
 
 @pytest.fixture
-def person(hosted: Make) -> Make:
+def person(hosted: PersonFactory) -> PersonFactory:
     return hosted
 
 
@@ -59,7 +59,7 @@ def test_with_conflicts_newest_the_loser_does_not_return_after_ledger_loss(
 @pytest.mark.parametrize("is_empty_first", [False, True])
 @pytest.mark.parametrize("nodes", [1, 2])
 def test_content_wins_over_a_new_empty_file_without_a_conflict(
-    person: Make,
+    person: PersonFactory,
     hosts: Callable[..., Host],
     loop: asyncio.Runner,
     nodes: int,
@@ -90,7 +90,7 @@ def test_emptying_a_file_conflicts_with_an_edit_of_it(a: Person, b: Person) -> N
 
 @pytest.mark.parametrize("is_bob_later", [False, True])
 def test_after_clusters_merge_an_offline_deletion_removes_only_the_version_it_saw(
-    person: Make, hosts: Callable[..., Host], loop: asyncio.Runner, *, is_bob_later: bool
+    person: PersonFactory, hosts: Callable[..., Host], loop: asyncio.Runner, *, is_bob_later: bool
 ) -> None:
     ada, bob, secret = person("a"), person("b"), bytes(range(32))
     ada.host = hosts(2, signing_key=SigningKey(secret), seal_secret=secret)
@@ -110,7 +110,7 @@ def test_after_clusters_merge_an_offline_deletion_removes_only_the_version_it_sa
     assert ada.texts == bob.texts == {"todo": "template"}
 
 
-def test_two_users_who_sync_one_folder_in_turns_get_no_conflict(person: Make) -> None:
+def test_two_users_who_sync_one_folder_in_turns_get_no_conflict(person: PersonFactory) -> None:
     ada, eve, bob = person("ada"), person("eve"), person("bob")
     eve.path = ada.path
     bob.write("plan.txt", "monday")

@@ -19,7 +19,7 @@ from aeorsync.folder.model.events import Conflicted, Settled
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.pair import ScanScope
 from tests.folder.stories import (
-    Make,
+    PersonFactory,
     Person,
     are_equal,
     contend,
@@ -174,7 +174,7 @@ def test_a_version_discarded_in_a_folder_can_be_restored_with_one_call(
 
 @pytest.mark.parametrize("kept", [None, 0, 2, 3], ids=["none", "first copy", "last copy", "file"])
 def test_only_the_deleted_versions_of_a_conflict_are_discarded(
-    a: Person, b: Person, c: Person, person: Make, kept: int | None
+    a: Person, b: Person, c: Person, person: PersonFactory, kept: int | None
 ) -> None:
     contend(a, b, c, person("d"))
     wanted = {} if kept is None else {"f.txt": a.read(a.names[kept])}
@@ -382,7 +382,7 @@ def test_a_remote_file_named_like_a_copy_is_not_deleted_with_the_conflict(
 
 
 def test_a_conflict_copy_is_not_uploaded_to_a_second_server_of_the_folder(
-    a: Person, b: Person, hosted: Make
+    a: Person, b: Person, hosted: PersonFactory
 ) -> None:
     contend(a, b)
     again, other = hosted("again"), hosted("other")

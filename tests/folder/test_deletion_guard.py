@@ -19,7 +19,7 @@ from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan import holds
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.plan.git_checkouts import parse_index
-from tests.folder.stories import NO_DELETE_LIMIT, Make, Person, are_equal, has, interrupt, share, sync, watched
+from tests.folder.stories import NO_DELETE_LIMIT, PersonFactory, Person, are_equal, has, interrupt, share, sync, watched
 from tests.support.loops import until
 from tests.support.nodes import NodeProcess
 from tests.support.people import Synced
@@ -31,12 +31,12 @@ HOUR_MS = DAY_MS // 24
 
 
 @pytest.fixture
-def a(person: Make) -> Person:
+def a(person: PersonFactory) -> Person:
     return person("a", Options())
 
 
 @pytest.fixture
-def b(person: Make) -> Person:
+def b(person: PersonFactory) -> Person:
     return person("b", Options())
 
 

@@ -17,7 +17,7 @@ from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import is_recent_timestamp
 from aeorsync.folder.pair import ScanScope
 from aeorsync.runtime.disk import mounts
-from tests.folder.stories import Make, Person, share, sync, told
+from tests.folder.stories import PersonFactory, Person, share, sync, told
 from tests.support.mounts import disk, run
 from tests.support.nodes import wait_until
 from tests.support.odd_disk import odd_disk
@@ -120,7 +120,7 @@ def test_a_file_is_not_downloaded_until_there_is_enough_free_space(
 
 # Disks with unusual timestamps, file names or fsync behavior
 @pytest.fixture
-def there(home: Person, person: Make, tmp_path: Path, habit: str) -> Iterator[Person]:
+def there(home: Person, person: PersonFactory, tmp_path: Path, habit: str) -> Iterator[Person]:
     """A folder synced with ``home``, on a disk with the quirk that ``habit`` names."""
     there = person("there", home.options)
     with odd_disk(tmp_path / "disk", habit) as there.path:

@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.folder.model.events import Noted
 from aeorsync.folder.model.options import Options
-from tests.folder.stories import PULL, Make, Person, share, sync
+from tests.folder.stories import PULL, PersonFactory, Person, share, sync
 from tests.support.people import tree
 
 WHO = {"GIT_AUTHOR_NAME": "a", "GIT_AUTHOR_EMAIL": "a@example.org"}
@@ -57,7 +57,7 @@ def sync_in_peace(*people: Person) -> None:
 
 
 @pytest.fixture
-def a(person: Make) -> Person:
+def a(person: PersonFactory) -> Person:
     """A user whose repository has been uploaded to the server."""
     a = person("a")
     begin(a)
@@ -66,7 +66,7 @@ def a(person: Make) -> Person:
 
 
 @pytest.fixture
-def b(a: Person, person: Make) -> Person:
+def b(a: Person, person: PersonFactory) -> Person:
     """A user who has downloaded the repository of ``a``."""
     b = person("b", a.options)
     b.sync()
@@ -99,7 +99,7 @@ def test_concurrent_commits_conflict_only_in_the_branch_ref(a: Person, b: Person
         assert {who.read(copy), who.read(".git/refs/heads/main")} == tips
 
 
-def test_a_pull_only_folder_gets_no_conflict_copy_of_the_git_index(person: Make) -> None:
+def test_a_pull_only_folder_gets_no_conflict_copy_of_the_git_index(person: PersonFactory) -> None:
     a, b = person("a"), person("b", PULL)
     share(a, b, ".git/index")
     a.write(".git/index", "2")
@@ -108,7 +108,7 @@ def test_a_pull_only_folder_gets_no_conflict_copy_of_the_git_index(person: Make)
     assert b.all_contents in (["2"], ["3"])
 
 
-def test_git_open_in_a_submodule_makes_no_conflict(a: Person, c: Person, person: Make) -> None:
+def test_git_open_in_a_submodule_makes_no_conflict(a: Person, c: Person, person: PersonFactory) -> None:
     begin(c)
     git(a.path, "-c protocol.file.allow=always submodule --quiet add", c.path, "libs/ours")
     sync(a, b := person("b"))
@@ -120,7 +120,7 @@ def test_git_open_in_a_submodule_makes_no_conflict(a: Person, c: Person, person:
     assert subjects(a.path / "libs/ours") == subjects(b.path / "libs/ours") == ["two", "one"]
 
 
-def test_a_submodule_branch_is_never_treated_as_git_bookkeeping(person: Make) -> None:
+def test_a_submodule_branch_is_never_treated_as_git_bookkeeping(person: PersonFactory) -> None:
     a, b = person("a"), person("b")
     for who, tip in ((a, "1"), (b, "2")):
         who.write(".git/modules/app/logs/viewer/refs/heads/index", tip)
@@ -173,7 +173,7 @@ def test_git_gc_on_an_outdated_machine_rewinds_no_branch(
 
 # A copy that was never synced
 @pytest.fixture
-def copy(a: Person, person: Make) -> Person:
+def copy(a: Person, person: PersonFactory) -> Person:
     """An unsynced copy of the repository of ``a``. The server keeps no old versions."""
     a.ask("PUT", "/sync/policies", json={"path": a.remote, "keep_versions": "0"})
     copy = person("copy")
@@ -232,7 +232,7 @@ def test_commits_that_only_an_old_copy_has_stay_on_branches(
         assert not who.copies
 
 
-def test_an_old_copy_of_a_bare_repository_rewinds_no_branch(c: Person, person: Make) -> None:
+def test_an_old_copy_of_a_bare_repository_rewinds_no_branch(c: Person, person: PersonFactory) -> None:
     a, copy = person("a"), person("copy")
     begin(c)
     git(a.path, "init -q --template= --bare -b main ours")

@@ -20,7 +20,7 @@ from aeorsync.folder.scan import program_files
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from tests.folder.stories import (
     PULL,
-    Make,
+    PersonFactory,
     Person,
     are_equal,
     arrives,
@@ -53,7 +53,7 @@ def test_ignored_files_are_not_synced_until_their_rule_is_removed(a: Person, b: 
 
 
 def test_a_new_client_never_uploads_what_remote_ignore_files_exclude(
-    a: Person, b: Person, c: Person, person: Make
+    a: Person, b: Person, c: Person, person: PersonFactory
 ) -> None:
     a.write(IGNORE_FILE_NAME, "*.key\n")
     a.write(f"d/{IGNORE_FILE_NAME}", "secret/\n")
@@ -67,7 +67,7 @@ def test_a_new_client_never_uploads_what_remote_ignore_files_exclude(
 
 
 def test_paths_ignored_by_any_version_of_an_ignore_file_are_not_uploaded(
-    a: Person, b: Person, person: Make
+    a: Person, b: Person, person: PersonFactory
 ) -> None:
     a.write(IGNORE_FILE_NAME, "*.log\n")
     b.write(IGNORE_FILE_NAME, "*.key\n")
@@ -104,7 +104,7 @@ async def test_the_watcher_applies_changed_ignore_rules_immediately(a: Person, b
 
 
 def test_files_synced_under_the_rules_of_an_older_client_are_never_deleted(
-    a: Person, b: Person, person: Make
+    a: Person, b: Person, person: PersonFactory
 ) -> None:
     for who, text in ((a, "a"), (b, "b")):
         who.make("kept/x")
@@ -300,7 +300,7 @@ def sync_as_older_client(*people: Person) -> None:
 
 
 def test_system_files_that_are_already_synced_stay_and_never_conflict(
-    a: Person, b: Person, person: Make
+    a: Person, b: Person, person: PersonFactory
 ) -> None:
     a.make("d/.DS_Store", "d/Thumbs.db")
     sync_as_older_client(a, b)
@@ -350,7 +350,7 @@ def test_user_data_under_the_name_of_a_system_file_is_not_deleted_with_its_direc
 
 
 def test_the_server_keeps_resource_forks_and_files_that_only_begin_like_them(
-    a: Person, b: Person, person: Make
+    a: Person, b: Person, person: PersonFactory
 ) -> None:
     b.make("d/._notes", "d/font")
     b.write("d/._font", apple_double(20_000))

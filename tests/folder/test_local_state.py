@@ -12,10 +12,10 @@ import pytest
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.runtime.disk import durable
-from tests.folder.stories import Make, Person, are_equal, share, sync
+from tests.folder.stories import PersonFactory, Person, are_equal, share, sync
 
 
-def copy_of(who: Person, person: Make) -> Person:
+def copy_of(who: Person, person: PersonFactory) -> Person:
     """Copy the folder and its ledger, as a backup would."""
     copy = person("copy")
     shutil.copytree(who.path, copy.path, dirs_exist_ok=True)
@@ -24,7 +24,7 @@ def copy_of(who: Person, person: Make) -> Person:
 
 
 @pytest.fixture
-def yesterday(a: Person, b: Person, person: Make) -> Person:
+def yesterday(a: Person, b: Person, person: PersonFactory) -> Person:
     """A backup of ``a``, taken before files were edited, deleted and created on both sides."""
     share(a, b, *"12345")
     backup = copy_of(a, person)
@@ -77,7 +77,7 @@ def test_unsynced_edits_survive_restoring_an_outdated_ledger(
 
 
 def test_two_machines_that_are_copies_of_each_other_lose_nothing(
-    a: Person, b: Person, person: Make
+    a: Person, b: Person, person: PersonFactory
 ) -> None:
     share(a, b, "1", "2")
     copy = copy_of(a, person)

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.wire.blobs import ConfigReply
-from tests.folder.stories import PULL, Make, Person, contend, share, sync
+from tests.folder.stories import PULL, PersonFactory, Person, contend, share, sync
 from tests.support.nodes import NodeProcess
 from tests.support.private import Diary
 
@@ -89,7 +89,7 @@ def test_editing_a_conflict_copy_under_umask_077_leaves_its_mode(a: Person, b: P
 @pytest.mark.parametrize("is_edited", [True, False])
 @pytest.mark.parametrize("size", [1, 3_000_000])
 def test_chmod_syncs_in_both_directions(
-    person: Make, big: bytes, size: int, *, is_edited: bool
+    person: PersonFactory, big: bytes, size: int, *, is_edited: bool
 ) -> None:
     a, b = person("a"), person("b")
     a.write("f", big[:size])
@@ -106,7 +106,7 @@ def test_chmod_syncs_in_both_directions(
 
 
 def test_a_widened_mode_reaches_offline_clients_as_far_as_their_umask_allows(
-    person: Make,
+    person: PersonFactory,
 ) -> None:
     a, away, strict, new = map(person, ("a", "away", "strict", "new"))
     share_private(a, away)
@@ -163,7 +163,7 @@ def test_a_chmod_does_not_bring_back_a_deleted_file(a: Person, b: Person) -> Non
     assert a.names == b.names == []
 
 
-def test_a_chmod_in_a_pull_only_folder_stays_local(a: Person, person: Make) -> None:
+def test_a_chmod_in_a_pull_only_folder_stays_local(a: Person, person: PersonFactory) -> None:
     mirror = person("mirror", PULL)
     share(a, mirror, "f")
     chmod(mirror, 0o600)

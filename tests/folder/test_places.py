@@ -15,7 +15,7 @@ from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.scan.scan import Scan
 from tests.folder.stories import (
-    Make,
+    PersonFactory,
     Person,
     are_equal,
     arrives,
@@ -39,7 +39,7 @@ def source(request: pytest.FixtureRequest, tmp_path: Path) -> Path | None:
 
 
 def test_an_unmounted_disk_inside_the_folder_deletes_nothing_for_others(
-    a: Person, b: Person, person: Make, source: Path | None
+    a: Person, b: Person, person: PersonFactory, source: Path | None
 ) -> None:
     share(a, b, "films/one", "notes")
     with mounted(b.path / "films", source):
@@ -60,7 +60,7 @@ def test_an_unmounted_disk_inside_the_folder_deletes_nothing_for_others(
 
 
 def test_nothing_is_written_onto_a_disk_that_is_mounted_in_the_folder(
-    a: Person, b: Person, person: Make, source: Path | None
+    a: Person, b: Person, person: PersonFactory, source: Path | None
 ) -> None:
     (b.path / "media/films").mkdir(parents=True)
     with mounted(b.path / "media/films", source):
@@ -84,7 +84,7 @@ def test_a_directory_that_contains_a_mount_point_can_be_renamed(a: Person, b: Pe
 
 
 def test_a_mount_skipped_by_an_older_client_stays_excluded_when_unmounted(
-    a: Person, person: Make
+    a: Person, person: PersonFactory
 ) -> None:
     a.make("films/one")
     a.sync()
@@ -263,7 +263,7 @@ def test_a_data_folder_uploaded_by_an_older_client_survives_remote_deletion(
 
 
 def test_syncing_a_data_folder_directly_uploads_nothing(
-    a: Person, person: Make, data: Path
+    a: Person, person: PersonFactory, data: Path
 ) -> None:
     shutil.copytree(data, a.path, dirs_exist_ok=True)
     assert "signing.key" in {problem.path for problem in a.sync().problems}

@@ -21,14 +21,14 @@ from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.folder.plan import holds
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from tests.api.conftest import NoMember
-from tests.folder.stories import NO_DELETE_LIMIT, PULL, InProcessPerson, Make, Person, are_equal, share, sync
+from tests.folder.stories import NO_DELETE_LIMIT, PULL, InProcessPerson, PersonFactory, Person, are_equal, share, sync
 from tests.support.hosts import Host, KilledError, pull
 from tests.support.people import tree
 from tests.support.repositories import get
 
 
 @pytest.fixture
-def person(hosted: Make) -> Make:
+def person(hosted: PersonFactory) -> PersonFactory:
     return hosted
 
 

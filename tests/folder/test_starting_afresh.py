@@ -20,7 +20,7 @@ from tests.folder.stories import (
     NO_DELETE_LIMIT,
     PULL,
     PUSH,
-    Make,
+    PersonFactory,
     Person,
     are_equal,
     on_server,
@@ -121,7 +121,7 @@ def test_deletions_from_before_a_rename_of_the_parent_stay_deleted(a: Person, b:
     assert stays_deleted(a, b)
 
 
-def test_a_renewed_limited_key_does_not_undo_deletions(hosted: Make, host: Host) -> None:
+def test_a_renewed_limited_key_does_not_undo_deletions(hosted: PersonFactory, host: Host) -> None:
     a, b = hosted("a"), hosted("b")
     delete_and_rename(a, b)
     b.token, _ = host.here.make_key(rules=(KeyRule("/**", "crudl---"), KeyRule("/", "crudl---")))
@@ -232,7 +232,7 @@ def backup(a: Person, b: Person, request: pytest.FixtureRequest) -> Person:
 
 
 def test_a_backup_is_not_wiped_without_asking_and_can_refill_the_server(
-    backup: Person, person: Make
+    backup: Person, person: PersonFactory
 ) -> None:
     before = backup.names
     assert told(backup.sync(Options(dry_run=True)).problems) == [("", ProblemReason.HELD)]
