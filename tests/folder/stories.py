@@ -121,7 +121,7 @@ def sync(*people: Synced) -> None:
         who.sync()
 
 
-def share(a: Person, b: Person, *paths: str) -> None:
+def create_and_sync(a: Person, b: Person, *paths: str) -> None:
     """Create files that contain their own paths, and sync them from ``a`` to ``b``."""
     a.make(*paths)
     sync(a, b)

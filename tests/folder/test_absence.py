@@ -19,7 +19,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.scan import listing
 from aeorsync.runtime.disk import birth_time, mounts
 from aeorsync.storage.maintenance.collector import GarbageCollector
-from tests.folder.stories import PULL, PUSH, PersonFactory, Person, share, sync
+from tests.folder.stories import PULL, PUSH, PersonFactory, Person, create_and_sync, sync
 from tests.support.clock import FastForwardClock
 from tests.support.hosts import Host
 
@@ -78,13 +78,13 @@ def put_back(snapshot: Path, who: Person) -> None:
 def test_a_folder_restored_from_backup_deletes_and_reverts_nothing(
     a: Person, b: Person, tmp_path: Path
 ) -> None:
-    share(a, b, "old", "older", "gone", "same")
+    create_and_sync(a, b, "old", "older", "gone", "same")
     a.sync()
     shutil.copytree(a.path, tmp_path / "snapshot")
     b.write("old", "old 2")
     b.write("older", "older 2")
     b.delete("gone")
-    share(b, a, "new")
+    create_and_sync(b, a, "new")
     b.write("older", "older 3")
     sync(b, a)
     put_back(tmp_path / "snapshot", a)
@@ -93,7 +93,7 @@ def test_a_folder_restored_from_backup_deletes_and_reverts_nothing(
 
 
 def test_a_ledger_restored_from_backup_restores_and_deletes_nothing(a: Person, b: Person) -> None:
-    share(a, b, "gone", "again", "edited")
+    create_and_sync(a, b, "gone", "again", "edited")
     a.delete("again")
     sync(a, b)
     records = a.ledger.read_bytes()
@@ -119,7 +119,7 @@ def test_a_new_client_with_an_outdated_copy_is_updated_without_a_conflict(
 ) -> None:
     versions(a, "1", "2", "3")
     b.write("x", "1")
-    share(b, a, "y")
+    create_and_sync(b, a, "y")
     assert a.texts == b.texts == {"x": "3", "y": "y"}
     b.write("x", "2")  # reverting to earlier content is an edit
     sync(b, a)
@@ -162,12 +162,12 @@ def at_work(a: Person, person: PersonFactory) -> Person:
 def test_a_disk_carried_between_two_computers_causes_no_deletions(
     a: Person, at_work: Person, b: Person
 ) -> None:
-    share(a, b, "x")
+    create_and_sync(a, b, "x")
     at_work.sync()
     a.delete("x")
     sync(at_work, b)
-    share(b, at_work, "x")
-    share(a, b, "y")
+    create_and_sync(b, at_work, "x")
+    create_and_sync(a, b, "y")
     a.sync()
     assert a.texts == b.texts == {"x": "x", "y": "y"}
     b.write("y", "3")
@@ -180,7 +180,7 @@ def test_a_disk_carried_between_two_computers_causes_no_deletions(
 def test_after_another_computer_has_synced_a_disk_the_next_deletion_counts(
     a: Person, at_work: Person, b: Person
 ) -> None:
-    share(a, at_work, "x")
+    create_and_sync(a, at_work, "x")
     a.sync()
     a.delete("x")
     sync(a, b)
@@ -201,7 +201,7 @@ def test_reverting_to_older_content_is_an_edit_on_any_computer_that_syncs_the_di
 def test_remote_deletions_apply_to_a_disk_that_another_computer_synced(
     a: Person, at_work: Person, b: Person
 ) -> None:
-    share(b, a, "x")
+    create_and_sync(b, a, "x")
     at_work.sync()
     b.write("x", "2")
     sync(b, at_work)
@@ -229,7 +229,7 @@ def test_a_disk_syncs_on_two_computers_when_one_mounts_it_over_nfs(
 def test_a_copy_of_a_conflict_resolved_elsewhere_is_not_uploaded(
     a: Person, at_work: Person, b: Person
 ) -> None:
-    share(a, at_work, "x")
+    create_and_sync(a, at_work, "x")
     b.sync()
     a.write("x", "1")
     b.write("x", "2")
@@ -253,7 +253,7 @@ def key_without(host: Host, hidden: str) -> str:
 def test_a_hidden_folder_is_deleted_only_if_another_user_deleted_it(
     a: Person, b: Person, host: Host, by: str
 ) -> None:
-    share(b, a, "secret/deep/x", "open")
+    create_and_sync(b, a, "secret/deep/x", "open")
     before, a.token = a.names, key_without(host, "/secret")
     a.sync()
     assert a.names == before
@@ -270,7 +270,7 @@ def test_a_hidden_folder_is_deleted_only_if_another_user_deleted_it(
 def test_remote_changes_to_a_hidden_path_apply_when_access_returns(
     a: Person, b: Person, host: Host
 ) -> None:
-    share(b, a, *(f"secret/{name}" for name in ("edited", "deleted", "removed", "mine", "same")))
+    create_and_sync(b, a, *(f"secret/{name}" for name in ("edited", "deleted", "removed", "mine", "same")))
     limited = key_without(host, "/secret")
     for number in ("2", "3"):
         a.token = limited
@@ -293,7 +293,7 @@ def test_remote_changes_to_a_hidden_path_apply_when_access_returns(
 def test_a_path_hidden_twice_is_not_deleted_when_access_returns(
     a: Person, b: Person, host: Host
 ) -> None:
-    share(b, a, "secret/x", "secret/y")
+    create_and_sync(b, a, "secret/x", "secret/y")
     a.token = key_without(host, "/secret")
     a.sync()
     a.token = None
@@ -306,7 +306,7 @@ def test_a_path_hidden_twice_is_not_deleted_when_access_returns(
 def test_a_hidden_file_is_not_uploaded_under_another_name(
     a: Person, b: Person, host: Host
 ) -> None:
-    share(b, a, "team/secret/x", "team/open")
+    create_and_sync(b, a, "team/secret/x", "team/open")
     a.token = key_without(host, "/team/secret")
     a.move("team", "crew")
     for _ in range(2):
@@ -319,7 +319,7 @@ def test_a_hidden_file_is_not_uploaded_under_another_name(
 def test_a_new_file_that_reuses_the_inode_of_a_hidden_one_is_uploaded(
     a: Person, b: Person, host: Host, *, has_birth_times: bool
 ) -> None:
-    share(b, a, "hr/x", "hr/y", "open")
+    create_and_sync(b, a, "hr/x", "hr/y", "open")
     a.token = key_without(host, "/hr")
     a.sync()
     a.delete("hr/x")
@@ -404,7 +404,7 @@ def sync_seeing(who: Person, listed: set[str]) -> None:
 def test_an_incomplete_directory_listing_deletes_nothing(
     a: Person, b: Person, listed: set[str]
 ) -> None:
-    share(a, b, "a", "b", "d/c")
+    create_and_sync(a, b, "a", "b", "d/c")
     sync_seeing(a, listed)
     sync(b, a)
     assert a.all_contents == b.all_contents == ["a", "b", "d/c"]

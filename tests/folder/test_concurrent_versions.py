@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.storage.commit import replaced_versions
-from tests.folder.stories import PersonFactory, Person, edit_at_once, share, sync
+from tests.folder.stories import PersonFactory, Person, edit_at_once, create_and_sync, sync
 from tests.support.hosts import Host, pull
 
 
@@ -81,7 +81,7 @@ def test_content_wins_over_a_new_empty_file_without_a_conflict(
 
 
 def test_emptying_a_file_conflicts_with_an_edit_of_it(a: Person, b: Person) -> None:
-    share(a, b, "note.md")
+    create_and_sync(a, b, "note.md")
     a.write("note.md", "edited")
     b.write("note.md", "")
     sync(a, b, a)

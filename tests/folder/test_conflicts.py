@@ -25,7 +25,7 @@ from tests.folder.stories import (
     contend,
     edit_at_once,
     interrupt,
-    share,
+    create_and_sync,
     sync,
 )
 from tests.support.people import tree
@@ -62,7 +62,7 @@ def test_identical_edits_and_files_named_like_copies_are_not_conflicts(
     a: Person, b: Person
 ) -> None:
     name = "f (conflict 12ab 2026-11-21 10-00-00).txt"
-    share(a, b, "f", name)
+    create_and_sync(a, b, "f", name)
     assert b.read(name) == name
     a.write("f", "the same")
     b.write("f", "the same")
@@ -73,7 +73,7 @@ def test_identical_edits_and_files_named_like_copies_are_not_conflicts(
 def test_an_edit_wins_over_a_concurrent_deletion_without_a_conflict_copy(
     a: Person, b: Person
 ) -> None:
-    share(a, b, "f")
+    create_and_sync(a, b, "f")
     url = f"/files{a.remote}/f"
     etag = a.ask("HEAD", url).headers["etag"]
     a.ask("PUT", url, content=b"new")

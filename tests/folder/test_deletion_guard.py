@@ -19,7 +19,7 @@ from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan import holds
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.plan.git_checkouts import parse_index
-from tests.folder.stories import NO_DELETE_LIMIT, PersonFactory, Person, are_equal, has, interrupt, share, sync, watched
+from tests.folder.stories import NO_DELETE_LIMIT, PersonFactory, Person, are_equal, has, interrupt, create_and_sync, sync, watched
 from tests.support.loops import until
 from tests.support.nodes import NodeProcess
 from tests.support.people import Synced
@@ -134,16 +134,16 @@ def test_deleting_old_files_over_hours_is_held(a: Person) -> None:
 
 
 def test_rotating_backups_are_not_held(a: Person, b: Person) -> None:
-    share(a, b, *PHOTOS[:15])
+    create_and_sync(a, b, *PHOTOS[:15])
     for start in range(0, 15, 5):
         a.delete(*PHOTOS[start : start + 5])
-        share(a, b, *PHOTOS[start + 15 : start + 20])
+        create_and_sync(a, b, *PHOTOS[start + 15 : start + 20])
         let_an_hour_pass(a, b)
     assert b.all_contents == PHOTOS[15:]
 
 
 def test_emptying_an_inbox_over_hours_is_not_held(a: Person, b: Person) -> None:
-    share(a, b, "README")
+    create_and_sync(a, b, "README")
     make_old(a, *PHOTOS)
     sync(a, b)
     for start in range(0, 30, 10):
@@ -199,7 +199,7 @@ def test_a_limit_in_files_is_not_a_limit_per_day(a: Person) -> None:
 
 @pytest.mark.parametrize("how", ["release", "terminal", "raised limit"])
 def test_one_confirmation_is_enough_for_other_machines(a: Person, b: Person, how: str) -> None:
-    share(a, b, *PHOTOS, *NOTES)
+    create_and_sync(a, b, *PHOTOS, *NOTES)
     a.delete("photos")
     stops(a)
     if how == "release":
@@ -210,7 +210,7 @@ def test_one_confirmation_is_enough_for_other_machines(a: Person, b: Person, how
 
 
 def test_a_confirmation_survives_an_interrupted_run(a: Person, b: Person) -> None:
-    share(a, b, *PHOTOS, *NOTES)
+    create_and_sync(a, b, *PHOTOS, *NOTES)
     a.delete("photos")
     a.options = Options(confirmed_paths=frozenset(PHOTOS))
     interrupt(a, SyncCalls, "commit", UnavailableError("gone"))
@@ -222,14 +222,14 @@ def test_a_confirmation_survives_an_interrupted_run(a: Person, b: Person) -> Non
 def test_a_client_with_the_guard_disabled_confirms_no_deletions_for_others(
     b: Person, c: Person
 ) -> None:
-    share(c, b, *PHOTOS, *NOTES)
+    create_and_sync(c, b, *PHOTOS, *NOTES)
     c.delete("photos")
     c.sync()
     assert stops(b) == {Side.LOCAL: 30}
 
 
 def test_an_api_deletion_is_held_until_one_machine_releases_it(a: Person, b: Person) -> None:
-    share(a, b, *PHOTOS, *NOTES)
+    create_and_sync(a, b, *PHOTOS, *NOTES)
     delete_on_server(a, "photos")
     assert stops(a) == stops(b) == {Side.LOCAL: 30}
     release(a, Side.LOCAL)
@@ -240,7 +240,7 @@ def test_an_api_deletion_is_held_until_one_machine_releases_it(a: Person, b: Per
 async def test_a_watcher_follows_a_later_confirmation_without_waiting_for_a_rescan(
     a: Person, b: Person
 ) -> None:
-    await asyncio.to_thread(share, a, b, *PHOTOS, *NOTES)
+    await asyncio.to_thread(create_and_sync, a, b, *PHOTOS, *NOTES)
     await asyncio.to_thread(delete_on_server, a, "photos")
     async with watched(b):
         await until(lambda: has_problems(b))
@@ -269,7 +269,7 @@ async def test_a_watcher_follows_a_confirmation_of_some_files_and_holds_the_othe
 async def test_a_watcher_ends_its_hold_when_another_machine_deletes_the_same_files(
     a: Person, b: Person
 ) -> None:
-    await asyncio.to_thread(share, a, b, *PHOTOS, *NOTES)
+    await asyncio.to_thread(create_and_sync, a, b, *PHOTOS, *NOTES)
     b.delete("photos")
     async with watched(b):
         assert held(b) == {Side.REMOTE: 30}
@@ -279,7 +279,7 @@ async def test_a_watcher_ends_its_hold_when_another_machine_deletes_the_same_fil
 
 
 def test_a_key_that_may_not_delete_confirms_only_for_itself(a: Person, b: Person) -> None:
-    share(a, b, *PHOTOS, *NOTES)
+    create_and_sync(a, b, *PHOTOS, *NOTES)
     rules = [{"/**": "-r--l---"}]
     a.token = a.ask("POST", "/auth/keys", json={"rules": rules}).json()["key"]
     delete_on_server(a, "photos")
@@ -290,7 +290,7 @@ def test_a_key_that_may_not_delete_confirms_only_for_itself(a: Person, b: Person
 
 
 def test_a_confirmation_covers_no_other_file_and_no_later_deletion(a: Person, b: Person) -> None:
-    share(a, b, *PHOTOS, *NOTES)
+    create_and_sync(a, b, *PHOTOS, *NOTES)
     a.delete(*PHOTOS[::3])
     a.sync(Options(confirmed_paths=frozenset(PHOTOS[::3])))
     a.write(PHOTOS[0], "another one")
@@ -302,7 +302,7 @@ def test_a_confirmation_covers_no_other_file_and_no_later_deletion(a: Person, b:
 @pytest.mark.parametrize("limit", ["0", "20", "49%"])
 def test_a_strict_limit_also_holds_confirmed_deletions(a: Person, b: Person, limit: str) -> None:
     b.options = Options(max_delete=DeleteLimit.parse(limit))
-    share(a, b, *PHOTOS, *NOTES)
+    create_and_sync(a, b, *PHOTOS, *NOTES)
     delete_on_server(a, "photos", **{"X-AeorSync-Confirmed": "true"})
     assert (a.sync().deleted_local, stops(b)) == (31, {Side.LOCAL: 30})
 
@@ -345,7 +345,7 @@ def test_a_node_without_confirmations_still_deletes(
         return replace(await config(self), confirmations=False)
 
     monkeypatch.setattr(SyncCalls, "blob_config", released_config)
-    share(a, b, *PHOTOS, *NOTES)
+    create_and_sync(a, b, *PHOTOS, *NOTES)
     a.delete("photos")
     a.sync(NO_DELETE_LIMIT)
     assert stops(b) == {Side.LOCAL: 30}
@@ -458,10 +458,10 @@ def test_a_cache_whose_tag_was_deleted_first_is_not_held(a: Person) -> None:
 
 
 def test_short_lived_files_do_not_add_up(a: Person, b: Person) -> None:
-    share(a, b, *PHOTOS[:12])
+    create_and_sync(a, b, *PHOTOS[:12])
     for build in range(4):
         names = [f"build/{build}-{number}.tmp" for number in range(11)]
-        share(a, b, *names)
+        create_and_sync(a, b, *names)
         a.delete(*names)
         sync(a, b)
     assert b.all_contents == sorted(PHOTOS[:12])
@@ -506,7 +506,7 @@ async def test_a_hold_ends_when_the_files_are_back(a: Person, back: str) -> None
 def test_an_arriving_ignore_file_neither_ends_a_hold_nor_blocks_its_end(
     a: Person, b: Person, directory: str, *, is_released: bool
 ) -> None:
-    share(a, b, *PHOTOS, *NOTES)
+    create_and_sync(a, b, *PHOTOS, *NOTES)
     a.delete("photos")
     stops(a)
     b.write(f"{directory}.aeorsyncignore", "*.tmp")
@@ -529,7 +529,7 @@ def test_the_rest_stays_held_while_files_are_put_back(a: Person) -> None:
 
 
 def test_a_few_deletions_do_not_stay_held_once_the_rest_is_confirmed(a: Person, b: Person) -> None:
-    share(a, b, *PHOTOS, *NOTES)
+    create_and_sync(a, b, *PHOTOS, *NOTES)
     delete_on_server(a, "notes")
     a.sync()
     delete_on_server(a, "photos")

@@ -17,7 +17,7 @@ from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import is_recent_timestamp
 from aeorsync.folder.pair import ScanScope
 from aeorsync.runtime.disk import mounts
-from tests.folder.stories import PersonFactory, Person, share, sync, told
+from tests.folder.stories import PersonFactory, Person, create_and_sync, sync, told
 from tests.support.mounts import disk, run
 from tests.support.nodes import wait_until
 from tests.support.odd_disk import odd_disk
@@ -203,7 +203,7 @@ def test_a_name_listed_in_another_unicode_normalization_is_the_same_file(
     assert not there.sync().problems
     assert there.read(name) == "edited at home"
     there.write(name, "edited there")
-    share(there, home, "Ö.txt")
+    create_and_sync(there, home, "Ö.txt")
     assert home.names == ["notes", "notes/é.txt", "vault", "Ö.txt", "Ü", name]
     assert home.read(name) == "edited there"
     there.delete(name)
@@ -224,7 +224,7 @@ def test_a_disk_without_directory_fsync_is_synced_normally(home: Person, there: 
 def test_a_case_only_directory_rename_is_synced_in_both_directions(
     home: Person, there: Person
 ) -> None:
-    share(home, there, "notes/Deep/b.txt")
+    create_and_sync(home, there, "notes/Deep/b.txt")
     home.move("notes", "Notes")
     home.move("Notes/Deep", "Notes/deep")
     home.delete("Notes/é.txt")
@@ -302,7 +302,7 @@ def test_a_locked_encrypted_directory_is_not_treated_as_deleted(a: Person, b: Pe
     secret.mkdir()
     control(secret, SET_POLICY, struct.pack("BBBB4x16s", 2, 1, 4, 3, key))
     (secret / "link").symlink_to("plan")
-    share(a, b, "secret/plan", "secret/deep/plan", "open")
+    create_and_sync(a, b, "secret/plan", "secret/deep/plan", "open")
     run("sync", "--file-system", a.path)
     control(a.path, REMOVE_KEY, struct.pack("II16s40x", 2, 0, key))
     assert not (secret / "plan").exists()

@@ -27,7 +27,7 @@ from aeorsync.folder.upload import large_files, push
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.disk import mounts
 from aeorsync.wire.limits import KIB, MIB
-from tests.folder.stories import Person, are_equal, counted, share, sync
+from tests.folder.stories import Person, are_equal, counted, create_and_sync, sync
 
 
 @pytest.fixture
@@ -205,7 +205,7 @@ def test_a_directory_rename_transfers_no_content_and_is_no_mass_deletion(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a.options = Options()
-    share(a, b, *numbered("old/deep/", 40))
+    create_and_sync(a, b, *numbered("old/deep/", 40))
     a.move("old", "new")
     sent = a.sync()
     assert Moved("old/deep/07", "new/deep/07", Side.REMOTE) in a.events

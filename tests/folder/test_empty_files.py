@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.folder.stories import Person, share, sync
+from tests.folder.stories import Person, create_and_sync, sync
 
 
 @pytest.mark.parametrize("is_empty_first", [True, False])
@@ -21,7 +21,7 @@ def test_a_new_empty_file_is_no_conflict_and_does_not_return_after_a_deletion(
 def test_a_new_file_does_not_silently_replace_a_file_that_was_emptied(
     a: Person, b: Person, c: Person
 ) -> None:
-    share(a, b, "f")
+    create_and_sync(a, b, "f")
     c.write("f", "other text")
     a.write("f", "")
     sync(a, c, c, a)
@@ -29,7 +29,7 @@ def test_a_new_file_does_not_silently_replace_a_file_that_was_emptied(
 
 
 def test_emptying_a_file_is_in_conflict_with_an_edit(a: Person, b: Person) -> None:
-    share(a, b, "f")
+    create_and_sync(a, b, "f")
     a.write("f", "")
     b.write("f", "edited")
     sync(a, b, b, a)
@@ -39,7 +39,7 @@ def test_emptying_a_file_is_in_conflict_with_an_edit(a: Person, b: Person) -> No
 def test_an_emptied_version_stays_in_conflict_when_the_file_is_renamed(
     a: Person, b: Person, c: Person
 ) -> None:
-    share(a, b, "f")
+    create_and_sync(a, b, "f")
     a.write("f", "")
     b.write("f", "edited")
     sync(a, b)

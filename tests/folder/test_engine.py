@@ -21,7 +21,7 @@ from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.runtime.clock import WallClock
-from tests.folder.stories import NO_DELETE_LIMIT, PULL, PUSH, Person, are_equal, contend, share, sync, told
+from tests.folder.stories import NO_DELETE_LIMIT, PULL, PUSH, Person, are_equal, contend, create_and_sync, sync, told
 from tests.support.cycles import noise
 from tests.support.people import Model
 
@@ -38,7 +38,7 @@ def test_files_folders_links_modes_and_times_are_synced(a: Person, b: Person) ->
 
 
 def test_edits_sync_both_ways_in_one_pass_and_win_over_deletions(a: Person, b: Person) -> None:
-    share(a, b, "one", "two", "b deletes", "a deletes")
+    create_and_sync(a, b, "one", "two", "b deletes", "a deletes")
     edits = {"one": "by a", "b deletes": "edited by a", "two": "by b", "a deletes": "edited by b"}
     for who, (name, text) in zip((a, a, b, b), edits.items(), strict=True):
         who.write(name, text)
@@ -64,7 +64,7 @@ def test_inserting_a_byte_into_a_large_file_transfers_about_one_chunk(
 
 def test_a_copy_a_touch_and_a_mode_change_transfer_no_content(a: Person, b: Person) -> None:
     a.write("one", noise(200_000, 11))
-    share(a, b, "f")
+    create_and_sync(a, b, "f")
     shutil.copy2(a.path / "one", a.path / "two")
     assert a.sync().bytes_sent == 0
     (a.path / "f").chmod(0o755)
@@ -79,7 +79,7 @@ def test_a_deletion_persists_although_the_creator_has_not_synced_since(
 ) -> None:
     b.make("other")
     sync(b, a)
-    share(a, b, "d/x", "d/y")
+    create_and_sync(a, b, "d/x", "d/y")
     b.delete("d")
     assert b.sync().deleted_remote == 3
     assert Deleted("d/x", Side.REMOTE) in b.events
@@ -91,7 +91,7 @@ def test_a_deletion_persists_although_the_creator_has_not_synced_since(
 def test_a_directory_deleted_locally_during_a_remote_deletion_in_it_stays_gone(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    share(a, b, "d/x", "d/y")
+    create_and_sync(a, b, "d/x", "d/y")
     a.delete("d/x")
     a.sync()
 
@@ -105,9 +105,9 @@ def test_a_directory_deleted_locally_during_a_remote_deletion_in_it_stays_gone(
 
 
 def test_a_file_may_become_a_folder_and_a_folder_a_file(a: Person, b: Person) -> None:
-    share(a, b, "one", "two/inner")
+    create_and_sync(a, b, "one", "two/inner")
     a.delete("one", "two")
-    share(a, b, "one/inner", "two")
+    create_and_sync(a, b, "one/inner", "two")
     assert are_equal(a, b)
     assert b.status().conflicts == ()
 
@@ -115,7 +115,7 @@ def test_a_file_may_become_a_folder_and_a_folder_a_file(a: Person, b: Person) ->
 def test_a_locally_deleted_directory_is_kept_for_new_remote_files_in_it(
     a: Person, b: Person
 ) -> None:
-    share(a, b, "d/old")
+    create_and_sync(a, b, "d/old")
     a.delete("d")
     b.make("d/new")
     sync(b, a, b)
@@ -127,7 +127,7 @@ def test_a_locally_deleted_directory_is_kept_for_new_remote_files_in_it(
 def test_a_file_that_was_removed_and_restored_unchanged_can_be_edited(
     a: Person, b: Person, how: str
 ) -> None:
-    share(a, b, "f")
+    create_and_sync(a, b, "f")
     if how == "moved":
         a.move("f", "g")
     else:
@@ -159,7 +159,7 @@ def test_random_changes_by_two_users_lose_and_resurrect_nothing(
 # Directions and limits
 def test_a_pull_only_folder_keeps_and_reports_its_local_changes(a: Person, b: Person) -> None:
     b.options = PULL
-    share(a, b, "f", "g")
+    create_and_sync(a, b, "f", "g")
     b.write("f", "edited where nobody should")
     b.make("new")
     b.delete("g")
@@ -177,7 +177,7 @@ def test_a_pull_only_folder_keeps_and_reports_its_local_changes(a: Person, b: Pe
 
 def test_a_push_only_folder_downloads_nothing(a: Person, b: Person) -> None:
     b.options = PUSH
-    share(b, a, "f")
+    create_and_sync(b, a, "f")
     a.write("f", "edited there")
     a.make("new")
     a.sync()
@@ -189,7 +189,7 @@ def test_a_push_only_folder_downloads_nothing(a: Person, b: Person) -> None:
 
 def test_syncing_of_deletions_can_be_disabled(a: Person, b: Person) -> None:
     b.options = Options(delete_local=False, delete_remote=False)
-    share(a, b, "x", "y")
+    create_and_sync(a, b, "x", "y")
     a.delete("x")
     b.delete("y")
     a.sync()
@@ -200,7 +200,7 @@ def test_syncing_of_deletions_can_be_disabled(a: Person, b: Person) -> None:
 def test_a_mass_deletion_changes_nothing_until_it_is_allowed(a: Person, b: Person) -> None:
     b.options = Options()
     names = [f"{number}/f" for number in range(20)]  # folders do not count
-    share(a, b, *names)
+    create_and_sync(a, b, *names)
     b.delete(*names[:11])
     b.write("new", "not sent either")
     with pytest.raises(MassDeletionError, match="11 of 20") as refused:
@@ -295,7 +295,7 @@ def test_a_local_directory_and_a_remote_file_of_one_name_are_reported_and_kept(
     a.sync()
     b.make("x/inner")
     assert ProblemReason.CLASH in {problem.why for problem in b.sync().problems}
-    share(b, a, "y")
+    create_and_sync(b, a, "y")
     assert (b.read("x/inner"), a.read("y")) == ("x/inner", "y")
     b.move("x", "z")
     sync(b, a)
@@ -313,7 +313,7 @@ OTHERS: dict[str, Callable[[Path], object]] = {
 def test_replacing_a_directory_that_got_remote_additions_is_reported_as_a_clash(
     a: Person, b: Person, other: str
 ) -> None:
-    share(a, b, "docs/plan/a", "docs/plan/b", "rest")
+    create_and_sync(a, b, "docs/plan/a", "docs/plan/b", "rest")
     a.delete("docs/plan")
     OTHERS[other](a.path / "docs/plan")
     b.write("docs/plan/new/c", "c")

@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.folder.model.events import Noted
 from aeorsync.folder.model.options import Options
-from tests.folder.stories import PULL, PersonFactory, Person, share, sync
+from tests.folder.stories import PULL, PersonFactory, Person, create_and_sync, sync
 from tests.support.people import tree
 
 WHO = {"GIT_AUTHOR_NAME": "a", "GIT_AUTHOR_EMAIL": "a@example.org"}
@@ -101,7 +101,7 @@ def test_concurrent_commits_conflict_only_in_the_branch_ref(a: Person, b: Person
 
 def test_a_pull_only_folder_gets_no_conflict_copy_of_the_git_index(person: PersonFactory) -> None:
     a, b = person("a"), person("b", PULL)
-    share(a, b, ".git/index")
+    create_and_sync(a, b, ".git/index")
     a.write(".git/index", "2")
     b.write(".git/index", "3")
     sync(a, b)

@@ -14,7 +14,7 @@ from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.upload import push
 from tests.api.public_links.conftest import CURL
-from tests.folder.stories import NO_DELETE_LIMIT, Person, share, sync
+from tests.folder.stories import NO_DELETE_LIMIT, Person, create_and_sync, sync
 from tests.support.nodes import await_same_tree, pair, pause
 
 Visit = Callable[..., str | None]
@@ -40,7 +40,7 @@ def save(who: Person, path: str, text: str) -> None:
 def test_links_follow_a_renamed_directory_and_not_the_new_one_under_its_name(
     a: Person, b: Person
 ) -> None:
-    share(a, b, "delivery/smith", "delivery/deep/photo")
+    create_and_sync(a, b, "delivery/smith", "delivery/deep/photo")
     whole, deep, photo = (link(a, f"delivery{path}") for path in ("", "/deep", "/deep/photo"))
     a.move("delivery", "done")
     a.write("delivery/jones", "for Jones")
@@ -54,7 +54,7 @@ def test_links_follow_a_renamed_directory_and_not_the_new_one_under_its_name(
 def test_a_downloaded_directory_is_distinguished_from_a_recreated_one(
     a: Person, b: Person
 ) -> None:
-    share(a, b, "delivery/photo")
+    create_and_sync(a, b, "delivery/photo")
     whole, photo = link(a, "delivery"), link(a, "delivery/photo")
     b.delete("delivery")
     b.write("delivery/photo", "for Jones")
@@ -91,7 +91,7 @@ def test_a_link_does_not_follow_files_into_another_directory(a: Person) -> None:
 def test_a_rename_by_an_outdated_client_does_not_take_the_link_of_a_newer_directory(
     a: Person, b: Person
 ) -> None:
-    share(a, b, "delivery/smith")
+    create_and_sync(a, b, "delivery/smith")
     b.delete("delivery")
     b.make("delivery/jones")
     b.sync()
@@ -239,7 +239,7 @@ def test_a_rename_is_sent_without_origins_to_a_node_that_refuses_them(
             raise InvalidFieldError("there is no field 'origins'")
         return await commit(self, request, *more)
 
-    share(a, b, "old")
+    create_and_sync(a, b, "old")
     monkeypatch.setattr(SyncCalls, "_commit", older)
     a.move("old", "new")
     sync(a, b)

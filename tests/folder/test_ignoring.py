@@ -25,7 +25,7 @@ from tests.folder.stories import (
     are_equal,
     arrives,
     on_server,
-    share,
+    create_and_sync,
     sync,
     watched,
 )
@@ -36,8 +36,8 @@ WHOLE = Options(direction=Direction.PULL, exclude=(IGNORE_FILE_NAME,))
 
 def test_ignored_files_are_not_synced_until_their_rule_is_removed(a: Person, b: Person) -> None:
     a.write(IGNORE_FILE_NAME, "*.log\n")
-    share(a, b, "keep.txt", "skip.log")
-    share(b, a, "own.log")
+    create_and_sync(a, b, "keep.txt", "skip.log")
+    create_and_sync(b, a, "own.log")
     assert (a.names, b.names) == (
         [IGNORE_FILE_NAME, "keep.txt", "skip.log"],
         [IGNORE_FILE_NAME, "keep.txt", "own.log"],
@@ -125,7 +125,7 @@ def test_files_synced_under_the_rules_of_an_older_client_are_never_deleted(
 def test_an_unreadable_ignore_file_blocks_its_directory_until_it_is_fixed(
     a: Person, b: Person
 ) -> None:
-    share(a, b, "x")
+    create_and_sync(a, b, "x")
     a.write(IGNORE_FILE_NAME, "café.txt\n".encode("latin-1"))
     a.write("café.txt", "secret")
     a.delete("x")
@@ -145,7 +145,7 @@ def test_an_unreadable_ignore_file_blocks_its_directory_until_it_is_fixed(
 def test_a_pull_only_folder_follows_local_changes_to_its_ignore_file(a: Person, b: Person) -> None:
     b.options = PULL
     b.write(IGNORE_FILE_NAME, "x\n")
-    share(a, b, "x/1")
+    create_and_sync(a, b, "x/1")
     assert b.names == [IGNORE_FILE_NAME]
     b.write(IGNORE_FILE_NAME, "")
     b.look(ScanScope("local", frozenset({IGNORE_FILE_NAME}), remote=False))
@@ -157,7 +157,7 @@ def test_a_pull_only_folder_follows_local_changes_to_its_ignore_file(a: Person, 
 def test_remote_changes_in_an_unreadable_directory_wait_while_others_sync(
     a: Person, b: Person
 ) -> None:
-    share(a, b, "closed/old")
+    create_and_sync(a, b, "closed/old")
     a.make("closed/new", "open/new")
     a.delete("closed/old")
     a.sync()
@@ -179,13 +179,13 @@ def test_deleting_a_directory_keeps_its_excluded_files_on_other_clients(
     a: Person, b: Person
 ) -> None:
     a.options = Options(exclude=("*.raw",))
-    share(b, a, "photos/may/1.raw", "photos/may/1.jpg")
+    create_and_sync(b, a, "photos/may/1.raw", "photos/may/1.jpg")
     a.delete("photos")
     assert a.sync().problems == a.sync().problems == ()
     b.sync()
     assert (a.names, b.all_contents) == ([], ["photos/may/1.raw"])
     assert a.sync(Options(exclude=("*.raw",), dry_run=True)).changes == 0
-    share(b, a, "photos/may/2.jpg")
+    create_and_sync(b, a, "photos/may/2.jpg")
     assert a.names == ["photos", "photos/may", "photos/may/2.jpg"]
 
 
@@ -193,7 +193,7 @@ def test_deleting_a_directory_keeps_its_excluded_files_on_other_clients(
 def test_files_synced_before_being_ignored_survive_deletion_of_their_directory(
     a: Person, b: Person, *, is_synced_between: bool
 ) -> None:
-    share(b, a, "photos/may/1.raw", "photos/may/1.jpg", "photos/cache/1")
+    create_and_sync(b, a, "photos/may/1.raw", "photos/may/1.jpg", "photos/cache/1")
     a.options = Options(exclude=("*.raw", "cache/"))
     if is_synced_between:
         a.sync()
@@ -206,14 +206,14 @@ def test_files_synced_before_being_ignored_survive_deletion_of_their_directory(
 def test_reincluded_files_are_deleted_with_their_directory(a: Person, b: Person) -> None:
     a.write(IGNORE_FILE_NAME, "*.log\n")
     a.write(f"d/{IGNORE_FILE_NAME}", "!*.log\n")
-    share(a, b, "d/e/1.log")
+    create_and_sync(a, b, "d/e/1.log")
     a.delete("d")
     sync(a, b)
     assert a.names == [IGNORE_FILE_NAME]
 
 
 def test_newly_ignored_files_are_not_deleted_with_their_directory(a: Person, b: Person) -> None:
-    share(a, b, "d/1.raw")
+    create_and_sync(a, b, "d/1.raw")
     a.write(f"d/{IGNORE_FILE_NAME}", "*.raw\n")
     a.sync()
     a.delete("d")
@@ -235,7 +235,7 @@ def test_a_deleted_directory_is_removed_once_its_last_ignored_file_is_gone(
     a: Person, b: Person
 ) -> None:
     a.write(IGNORE_FILE_NAME, "*.o")
-    share(a, b, "d/e/x")
+    create_and_sync(a, b, "d/e/x")
     b.make("d/e/y.o")
     a.delete("d")
     sync(a, b)
@@ -246,7 +246,7 @@ def test_a_deleted_directory_is_removed_once_its_last_ignored_file_is_gone(
 
 def test_lock_files_and_temporary_files_are_ignored_by_default(a: Person, b: Person) -> None:
     a.make(".~lock.x.odt#", "~$x.docx", ".x.txt.swp", ".git/index.lock", ".git/refs/heads/x.lock")
-    share(a, b, "x.lock", ".aeorsync-tmp-0123abcd-s-0123456789abcdef")
+    create_and_sync(a, b, "x.lock", ".aeorsync-tmp-0123abcd-s-0123456789abcdef")
     assert b.all_contents == ["x.lock"]
     a.write(IGNORE_FILE_NAME, "!*.swp\n")
     sync(a, b)
@@ -287,7 +287,7 @@ def test_system_files_emacs_locks_and_browser_downloads_are_ignored_by_default(
 ) -> None:
     a.make(*SYSTEM_FILES, "film.mp4.crdownload")
     (a.path / ".#x").symlink_to("ada@laptop.1234")
-    share(a, b, "x", "._directory/y")
+    create_and_sync(a, b, "x", "._directory/y")
     assert b.names == ["._directory", "._directory/y", "x"]
     a.write(IGNORE_FILE_NAME, "!desktop.ini\n")
     sync(a, b)
@@ -317,7 +317,7 @@ def test_system_files_that_are_already_synced_stay_and_never_conflict(
 def test_system_files_neither_keep_nor_revive_a_deleted_directory(
     a: Person, b: Person, c: Person, *, were_synced: bool
 ) -> None:
-    share(a, b, "d/e/x", "kept")
+    create_and_sync(a, b, "d/e/x", "kept")
     for name, content in SYSTEM_FILES.items():
         b.write(f"d/e/{name}", content)
     sync_as_older_client(b) if were_synced else b.sync()
@@ -341,7 +341,7 @@ def test_system_files_neither_keep_nor_revive_a_deleted_directory(
 def test_user_data_under_the_name_of_a_system_file_is_not_deleted_with_its_directory(
     a: Person, b: Person, name: str, content: bytes
 ) -> None:
-    share(a, b, "d/e/x")
+    create_and_sync(a, b, "d/e/x")
     b.make("d/.DS_Store")
     b.write(f"d/e/{name}", content)
     a.delete("d")
@@ -372,7 +372,7 @@ def make_private_folder(who: Person, path: str) -> None:
 def test_the_renamed_parent_of_a_private_folder_leaves_nothing_under_its_old_name(
     a: Person, b: Person
 ) -> None:
-    share(a, b, "old/plain")
+    create_and_sync(a, b, "old/plain")
     make_private_folder(a, "old/diary")
     sync(a, b)
     renamed = [name.replace("old", "new") for name in a.names]

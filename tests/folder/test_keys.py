@@ -4,7 +4,7 @@ import pytest
 
 from aeorsync.errors import QuorumError
 from aeorsync.folder.model.events import ProblemReason
-from tests.folder.stories import PULL, Person, are_equal, contend, share, sync, told
+from tests.folder.stories import PULL, Person, are_equal, contend, create_and_sync, sync, told
 
 ALL, READING, NOTHING = "crudlify", "-r--l---", "--------"
 
@@ -44,7 +44,7 @@ def test_paths_a_key_may_not_write_are_reported_and_the_rest_is_uploaded(
     a: Person, b: Person
 ) -> None:
     limit(b, public=READING)
-    share(a, b, "public/x")
+    create_and_sync(a, b, "public/x")
     b.write("public/x", "not allowed")
     b.make("own")
     assert told(b.sync().failures) == [("public/x", ProblemReason.REFUSED)]
@@ -54,7 +54,7 @@ def test_paths_a_key_may_not_write_are_reported_and_the_rest_is_uploaded(
 
 def test_a_forbidden_move_leaves_the_remote_file_at_its_old_path(a: Person, b: Person) -> None:
     limit(b, public=READING)
-    share(a, b, "public/x", "one", "two")
+    create_and_sync(a, b, "public/x", "one", "two")
     b.move("one", "public/one")
     b.move("two", "moved")
     assert told(b.sync().failures) == [("public/one", ProblemReason.REFUSED)]
@@ -107,7 +107,7 @@ def test_a_denied_deletion_is_undone_and_not_applied_once_it_is_allowed(
     a: Person, b: Person
 ) -> None:
     limit(b, READING)
-    share(a, b, "d/x", "y")
+    create_and_sync(a, b, "d/x", "y")
     b.delete("d/x")
     sync_well(b, b)
     assert a.sync().changes == 0
@@ -134,7 +134,7 @@ def test_a_read_only_node_serves_downloads_and_uploads_are_reported(
     a: Person, b: Person, big: bytes
 ) -> None:
     member = f"/sync/members/{a.node.node_id}"
-    share(a, b, "old")
+    create_and_sync(a, b, "old")
     a.make("coming")
     a.sync()
     b.write("old", "edited")

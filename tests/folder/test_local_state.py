@@ -12,7 +12,7 @@ import pytest
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.runtime.disk import durable
-from tests.folder.stories import PersonFactory, Person, are_equal, share, sync
+from tests.folder.stories import PersonFactory, Person, are_equal, create_and_sync, sync
 
 
 def copy_of(who: Person, person: PersonFactory) -> Person:
@@ -26,7 +26,7 @@ def copy_of(who: Person, person: PersonFactory) -> Person:
 @pytest.fixture
 def yesterday(a: Person, b: Person, person: PersonFactory) -> Person:
     """A backup of ``a``, taken before files were edited, deleted and created on both sides."""
-    share(a, b, *"12345")
+    create_and_sync(a, b, *"12345")
     backup = copy_of(a, person)
     a.write("1", "new 1")
     a.delete("2")
@@ -79,7 +79,7 @@ def test_unsynced_edits_survive_restoring_an_outdated_ledger(
 def test_two_machines_that_are_copies_of_each_other_lose_nothing(
     a: Person, b: Person, person: PersonFactory
 ) -> None:
-    share(a, b, "1", "2")
+    create_and_sync(a, b, "1", "2")
     copy = copy_of(a, person)
     # The whole disk was copied, so this machine cannot tell the folder from the other.
     with Ledger(copy.ledger) as ledger, SafeRoot(copy.path, "00000000") as root:
@@ -96,7 +96,7 @@ def test_two_machines_that_are_copies_of_each_other_lose_nothing(
 def test_a_missing_folder_deletes_nothing_and_resumes_at_its_new_path(
     a: Person, b: Person, tmp_path: Path
 ) -> None:
-    share(a, b, "1")
+    create_and_sync(a, b, "1")
     a.path.rename(tmp_path / "moved")
     with pytest.raises(RootGoneError):
         a.sync()
@@ -104,7 +104,7 @@ def test_a_missing_folder_deletes_nothing_and_resumes_at_its_new_path(
     with pytest.raises(RootGoneError):
         a.sync()
     a.path = tmp_path / "moved"
-    share(a, b, "made")
+    create_and_sync(a, b, "made")
     assert a.sync().changes == 0
     assert a.all_contents == b.all_contents == ["1", "made"]
 

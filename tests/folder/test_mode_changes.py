@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.wire.blobs import ConfigReply
-from tests.folder.stories import PULL, PersonFactory, Person, contend, share, sync
+from tests.folder.stories import PULL, PersonFactory, Person, contend, create_and_sync, sync
 from tests.support.nodes import NodeProcess
 from tests.support.private import Diary
 
@@ -140,7 +140,7 @@ def test_a_save_by_delete_and_create_does_not_widen_a_restricted_mode(
 def test_an_edit_that_has_not_seen_a_chmod_does_not_undo_it(
     a: Person, b: Person, c: Person
 ) -> None:
-    share(a, b, "f")
+    create_and_sync(a, b, "f")
     chmod(a, 0o600)
     b.write("f", "edited")
     sync(a, b, a, c)
@@ -148,7 +148,7 @@ def test_an_edit_that_has_not_seen_a_chmod_does_not_undo_it(
 
 
 def test_a_chmod_survives_the_download_of_an_edit(a: Person, b: Person) -> None:
-    share(a, b, "f")
+    create_and_sync(a, b, "f")
     chmod(a, 0o600)
     b.write("f", "edited")
     sync(b, a, a, b)
@@ -156,7 +156,7 @@ def test_a_chmod_survives_the_download_of_an_edit(a: Person, b: Person) -> None:
 
 
 def test_a_chmod_does_not_bring_back_a_deleted_file(a: Person, b: Person) -> None:
-    share(a, b, "f")
+    create_and_sync(a, b, "f")
     chmod(a, 0o600)
     b.delete("f")
     sync(b, a, b)
@@ -165,7 +165,7 @@ def test_a_chmod_does_not_bring_back_a_deleted_file(a: Person, b: Person) -> Non
 
 def test_a_chmod_in_a_pull_only_folder_stays_local(a: Person, person: PersonFactory) -> None:
     mirror = person("mirror", PULL)
-    share(a, mirror, "f")
+    create_and_sync(a, mirror, "f")
     chmod(mirror, 0o600)
     assert mirror.sync().problems == ()
     a.write("f", "edited")

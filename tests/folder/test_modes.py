@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.folder.disk.file_content import read_modes
 from aeorsync.folder.disk.root import SafeRoot
-from tests.folder.stories import Person, share, sync
+from tests.folder.stories import Person, create_and_sync, sync
 
 
 @pytest.fixture(autouse=True)
@@ -46,7 +46,7 @@ def test_a_mode_restricted_together_with_another_change_is_synced(
     a: Person, b: Person, how: str
 ) -> None:
     wanted = {"key": 0o600, "team": 0o640, "tool": 0o700}
-    share(a, b, *wanted)
+    create_and_sync(a, b, *wanted)
     for name, mode in wanted.items():
         (a.path / name).chmod(mode)
         a.write(name, "for me alone") if how == "edited" else os.utime(a.path / name, ns=(1, 1))

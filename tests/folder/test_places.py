@@ -20,7 +20,7 @@ from tests.folder.stories import (
     are_equal,
     arrives,
     on_server,
-    share,
+    create_and_sync,
     sync,
     told,
     watched,
@@ -41,7 +41,7 @@ def source(request: pytest.FixtureRequest, tmp_path: Path) -> Path | None:
 def test_an_unmounted_disk_inside_the_folder_deletes_nothing_for_others(
     a: Person, b: Person, person: PersonFactory, source: Path | None
 ) -> None:
-    share(a, b, "films/one", "notes")
+    create_and_sync(a, b, "films/one", "notes")
     with mounted(b.path / "films", source):
         b.make("films/own")
         (problem,) = b.sync().problems
@@ -64,8 +64,8 @@ def test_nothing_is_written_onto_a_disk_that_is_mounted_in_the_folder(
 ) -> None:
     (b.path / "media/films").mkdir(parents=True)
     with mounted(b.path / "media/films", source):
-        share(a, b, "media/films/one", "media/song")
-        share(a, b, "media/films/two")
+        create_and_sync(a, b, "media/films/one", "media/song")
+        create_and_sync(a, b, "media/films/two")
         assert b.names == ["media", "media/films", "media/song"]
     b.sync()
     assert b.all_contents == ["media/song"]
@@ -73,7 +73,7 @@ def test_nothing_is_written_onto_a_disk_that_is_mounted_in_the_folder(
 
 
 def test_a_directory_that_contains_a_mount_point_can_be_renamed(a: Person, b: Person) -> None:
-    share(a, b, "media/films/one", "media/song")
+    create_and_sync(a, b, "media/films/one", "media/song")
     with mounted(a.path / "media/films"):
         a.sync()
         a.move("media", "video")
@@ -114,12 +114,12 @@ def test_conflict_copies_on_an_unmounted_disk_are_kept(a: Person, b: Person) -> 
 def test_a_directory_replaced_by_a_symlink_to_another_disk_is_kept_for_others(
     a: Person, b: Person, tmp_path: Path
 ) -> None:
-    share(a, b, "films/one", "docs/x")
+    create_and_sync(a, b, "films/one", "docs/x")
     (a.path / "films").rename(tmp_path / "large")
     (a.path / "films").symlink_to(tmp_path / "large")
     for _ in range(2):
         assert told(a.sync().problems) == [("films", ProblemReason.CLASH)]
-    share(b, a, "films/two")
+    create_and_sync(b, a, "films/two")
     assert b.all_contents == ["docs/x", "films/one", "films/two"]
     assert [path.name for path in (tmp_path / "large").iterdir()] == ["one"]
     # The directory is back. Both sides are merged, and nothing is deleted.
@@ -148,7 +148,7 @@ def test_an_outside_link_that_replaces_a_directory_is_reported_once(
 
 
 def test_a_directory_replaced_by_an_internal_link_is_synced(a: Person, b: Person) -> None:
-    share(a, b, "old/x")
+    create_and_sync(a, b, "old/x")
     a.move("old", "new")
     (a.path / "old").symlink_to("new")
     assert not a.sync().problems
@@ -235,7 +235,7 @@ def test_a_note_that_once_held_only_a_key_syncs_again(a: Person, b: Person) -> N
 def test_a_log_with_a_printed_root_key_is_never_uploaded(
     a: Person, b: Person, printed: str
 ) -> None:
-    share(a, b, "nohup.out")
+    create_and_sync(a, b, "nohup.out")
     a.write("nohup.out", "a line of the log\n" * 1000 + printed)
     for _ in range(2):
         assert [one.path for one in a.sync().problems] == ["nohup.out"]
@@ -283,12 +283,12 @@ STAND_INS = {
 def test_a_cloud_placeholder_is_not_uploaded_and_deletes_nothing(
     a: Person, b: Person, stand_in: str, text: str
 ) -> None:
-    share(a, b, "docs/report.txt")
+    create_and_sync(a, b, "docs/report.txt")
     a.delete("docs/report.txt")
     a.write(stand_in, text)
     assert not a.sync().problems
     b.write("docs/report.txt", "2")
-    share(b, a, "docs/new.txt")
+    create_and_sync(b, a, "docs/new.txt")
     assert b.texts == {"docs/new.txt": "docs/new.txt", "docs/report.txt": "2"}
     assert a.texts == {"docs/new.txt": "docs/new.txt", stand_in: text}
     # The other sync client restores its old version of the file.
@@ -299,7 +299,7 @@ def test_a_cloud_placeholder_is_not_uploaded_and_deletes_nothing(
 
 
 def test_a_renamed_or_deleted_placeholder_deletes_nothing_remotely(a: Person, b: Person) -> None:
-    share(a, b, "report.txt")
+    create_and_sync(a, b, "report.txt")
     a.delete("report.txt")
     a.write("report.txt.nextcloud", " ")
     a.sync()
@@ -311,7 +311,7 @@ def test_a_renamed_or_deleted_placeholder_deletes_nothing_remotely(a: Person, b:
 def test_a_directory_named_like_a_cloud_placeholder_syncs_and_is_deleted(
     a: Person, b: Person
 ) -> None:
-    share(a, b, "hetzner.cloud/notes", "other")
+    create_and_sync(a, b, "hetzner.cloud/notes", "other")
     (a.path / "empty.rsls").mkdir()
     a.delete("hetzner.cloud")
     sync(a, b)
@@ -319,7 +319,7 @@ def test_a_directory_named_like_a_cloud_placeholder_syncs_and_is_deleted(
 
 
 def test_a_name_of_one_character_can_have_a_placeholder(a: Person, b: Person) -> None:
-    share(a, b, "1/report.txt")
+    create_and_sync(a, b, "1/report.txt")
     a.delete("1")
     a.write("1.cloudf", "")
     sync(a, b)
@@ -327,7 +327,7 @@ def test_a_name_of_one_character_can_have_a_placeholder(a: Person, b: Person) ->
 
 
 def test_a_real_file_named_like_a_placeholder_is_synced(a: Person, b: Person) -> None:
-    share(a, b, "compose.yml", "compose.yml.nextcloud")
+    create_and_sync(a, b, "compose.yml", "compose.yml.nextcloud")
     assert are_equal(a, b)
     a.delete("compose.yml")
     sync(a, b)
@@ -352,7 +352,7 @@ def test_a_placeholder_uploaded_by_an_older_client_survives_remote_deletion(
 def test_a_name_in_another_encoding_is_not_treated_as_a_deletion(
     a: Person, b: Person, encoding: str
 ) -> None:
-    share(a, b, "größe.txt", "Übung/plan.txt", "Übung/grün.txt")
+    create_and_sync(a, b, "größe.txt", "Übung/plan.txt", "Übung/grün.txt")
     today = {
         name: os.fsdecode(name.encode(encoding, "replace")) for name in ("größe.txt", "Übung")
     }

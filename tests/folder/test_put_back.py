@@ -21,7 +21,7 @@ from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.folder.plan import holds
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from tests.api.conftest import NoMember
-from tests.folder.stories import NO_DELETE_LIMIT, PULL, InProcessPerson, PersonFactory, Person, are_equal, share, sync
+from tests.folder.stories import NO_DELETE_LIMIT, PULL, InProcessPerson, PersonFactory, Person, are_equal, create_and_sync, sync
 from tests.support.hosts import Host, KilledError, pull
 from tests.support.people import tree
 from tests.support.repositories import get
@@ -208,7 +208,7 @@ def test_a_deletion_by_a_client_that_saw_the_version_is_applied_locally(
 
 
 def test_a_file_recreated_after_a_deletion_is_downloaded(a: Person, b: Person) -> None:
-    share(a, b, "d/x")
+    create_and_sync(a, b, "d/x")
     a.delete("d")
     sync(a, b)
     b.make("d/x")
@@ -324,7 +324,7 @@ def test_a_different_cluster_is_refused_until_the_ledger_is_deleted(
 def test_a_cluster_with_a_new_signing_key_is_the_same_one(
     a: Person, b: Person, host: Host, loop: asyncio.Runner
 ) -> None:
-    share(a, b, "x", "y", "gone", "back")
+    create_and_sync(a, b, "x", "y", "gone", "back")
     for who in (a, b):
         who.delete("back")
         who.sync()

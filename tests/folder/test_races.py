@@ -21,7 +21,7 @@ from aeorsync.folder.model.local import Content, Fingerprint
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.listing import Listing
 from aeorsync.runtime.disk import rename
-from tests.folder.stories import Person, share, sync
+from tests.folder.stories import Person, create_and_sync, sync
 from tests.support.folders import ScannedFolder, change, put, texts
 
 ROUNDS = 30
@@ -191,7 +191,7 @@ def test_a_file_saved_during_a_replacement_race_is_kept(
 def test_a_write_while_the_modification_time_is_being_set_is_detected(
     a: Person, b: Person
 ) -> None:
-    share(a, b, "x", "y")
+    create_and_sync(a, b, "x", "y")
     a.move("y", "z")  # x gets a new time, and y gets a new name and a new time
     for name in ("x", "z"):
         os.utime(a.path / name, ns=(10**18, 10**18))

@@ -24,7 +24,7 @@ from tests.folder.stories import (
     Person,
     are_equal,
     on_server,
-    share,
+    create_and_sync,
     sync,
     told,
 )
@@ -100,10 +100,10 @@ def test_one_run_with_other_options_does_not_undo_deletions(
 
 
 def test_a_file_that_was_restored_and_deleted_again_stays_deleted(a: Person, b: Person) -> None:
-    share(a, b, "keep", "junk")
+    create_and_sync(a, b, "keep", "junk")
     a.delete("junk")
     sync(a, b)
-    share(a, b, "junk")
+    create_and_sync(a, b, "junk")
     a.delete("junk")
     a.sync()
     b.sync(Options(include=("keep",)))
@@ -130,7 +130,7 @@ def test_a_renewed_limited_key_does_not_undo_deletions(hosted: PersonFactory, ho
 
 
 def test_edited_and_unknown_files_are_uploaded_after_a_fresh_start(a: Person, b: Person) -> None:
-    share(a, b, "keep", "d/edited", "d/same", "d/older")
+    create_and_sync(a, b, "keep", "d/edited", "d/same", "d/older")
     a.write("d/older", "newer")
     a.sync()
     a.delete("d")
@@ -146,7 +146,7 @@ def test_edited_and_unknown_files_are_uploaded_after_a_fresh_start(a: Person, b:
 def test_a_deleted_file_that_the_user_puts_back_is_uploaded(
     a: Person, b: Person, then: Options
 ) -> None:
-    share(a, b, "keep", "d/back")
+    create_and_sync(a, b, "keep", "d/back")
     a.delete("d")
     sync(a, b)
     b.make("d/back")
@@ -224,7 +224,7 @@ def test_an_interrupted_first_pass_does_not_undo_deletions(a: Person, b: Person)
 @pytest.fixture(params=[2, 30])
 def backup(a: Person, b: Person, request: pytest.FixtureRequest) -> Person:
     """A copy of a folder that was emptied on the server since."""
-    share(a, b, *(f"d/{number}" for number in range(request.param)))
+    create_and_sync(a, b, *(f"d/{number}" for number in range(request.param)))
     a.delete("d")
     a.sync()
     forget(b)
@@ -253,7 +253,7 @@ def test_a_backup_is_deleted_once_the_user_agrees(backup: Person, *, by_terminal
 
 
 def test_the_deletion_limit_counts_all_files_of_a_fresh_start(a: Person, b: Person) -> None:
-    share(a, b, *(f"d/{number}" for number in range(12)), *map(str, range(20)))
+    create_and_sync(a, b, *(f"d/{number}" for number in range(12)), *map(str, range(20)))
     a.delete("d")
     a.sync()
     forget(b)
@@ -268,7 +268,7 @@ def test_the_deletion_limit_counts_all_files_of_a_fresh_start(a: Person, b: Pers
 
 def test_a_stale_ignore_file_does_not_release_what_it_ignored(a, b, person) -> None:
     a.write("shop/.aeorsyncignore", ".env\n")
-    share(a, b, "keep", "shop/code")
+    create_and_sync(a, b, "keep", "shop/code")
     b.make("shop/.env")
     a.move("shop", "store")
     a.sync()
@@ -280,7 +280,7 @@ def test_a_stale_ignore_file_does_not_release_what_it_ignored(a, b, person) -> N
 
 @pytest.mark.parametrize("is_edited", [True, False])
 def test_a_purged_file_does_not_return_without_notice(a, b, *, is_edited: bool) -> None:
-    share(a, b, "keep", "secret")
+    create_and_sync(a, b, "keep", "secret")
     a.ask("POST", "/system/purges", json={"path": f"{a.remote}/secret"})
     b.write("secret", "edited") if is_edited else forget(b)
     b.sync()
@@ -291,7 +291,7 @@ def test_a_purged_file_does_not_return_without_notice(a, b, *, is_edited: bool) 
 
 
 def test_no_purge_notice_for_files_that_a_private_folder_blocks_from_upload(a, b) -> None:
-    share(a, b, "keep", "vault/secret")
+    create_and_sync(a, b, "keep", "vault/secret")
     a.ask("POST", "/system/purges", json={"path": f"{a.remote}/vault/secret"})
     a.ask("DELETE", f"/files{a.remote}/vault?recursive=true")
     a.ask("PUT", f"/files{a.remote}/vault", content=MARKER_CONTENT)

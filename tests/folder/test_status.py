@@ -23,7 +23,7 @@ from tests.folder.stories import (
     are_equal,
     arrives,
     contend,
-    share,
+    create_and_sync,
     sync,
     told,
     watched,
@@ -39,7 +39,7 @@ def test_a_run_that_never_completes_a_full_pass_does_not_report_success(a: Perso
 
 
 def test_ignored_paths_do_not_count_as_waiting(a: Person, b: Person) -> None:
-    share(a, b, "x.log", "build/x", "kept")
+    create_and_sync(a, b, "x.log", "build/x", "kept")
     a.write(IGNORE_FILE_NAME, "*.log\nbuild/\n")
     sync(a, b, a, b)
     assert a.status().waiting == b.status().waiting == 0
@@ -49,7 +49,7 @@ def test_a_directory_that_stays_for_ignored_files_does_not_count_as_waiting(
     a: Person, b: Person
 ) -> None:
     b.options = Options(exclude=("*.o",))
-    share(a, b, "d/x", "kept")
+    create_and_sync(a, b, "d/x", "kept")
     b.make("d/x.o")
     a.delete("d")
     sync(a, b)
@@ -60,7 +60,7 @@ def test_a_directory_that_stays_for_ignored_files_does_not_count_as_waiting(
 def test_a_directory_that_became_a_file_while_someone_added_to_it_is_a_clash(
     a: Person, b: Person, first: str
 ) -> None:
-    share(a, b, "plan/one", "kept")
+    create_and_sync(a, b, "plan/one", "kept")
     a.delete("plan")
     a.make("plan")
     b.make("plan/two")
@@ -142,7 +142,7 @@ def _leave_partial_download(who: Person, path: str) -> str:
 
 
 def test_the_partial_download_of_a_newly_ignored_file_is_removed(a: Person, b: Person) -> None:
-    share(a, b, "films/old")
+    create_and_sync(a, b, "films/old")
     a.make("films/new")
     a.sync()
     temp = _leave_partial_download(b, "films/new")
@@ -184,7 +184,7 @@ def test_deleting_the_last_file_is_not_taken_for_a_renamed_remote_folder(
     a: Person, b: Person
 ) -> None:
     b.options = Options()
-    share(a, b, "only")
+    create_and_sync(a, b, "only")
     a.delete("only")
     sync(a, b)
     assert b.names == []
@@ -215,7 +215,7 @@ def test_a_directory_with_ignored_files_that_became_a_file_is_a_clash(
     a: Person, b: Person
 ) -> None:
     b.options = Options(exclude=("*.o",))
-    share(a, b, "plan/one")
+    create_and_sync(a, b, "plan/one")
     b.make("plan/one.o")
     a.delete("plan")
     a.make("plan")

@@ -30,7 +30,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
-from tests.folder.stories import Person, are_equal, counted, has, share, told, watched, watching
+from tests.folder.stories import Person, are_equal, counted, has, create_and_sync, told, watched, watching
 from tests.support.loops import until
 
 
@@ -110,7 +110,7 @@ async def test_a_conflict_copy_is_downloaded_in_parts_and_again_if_they_are_corr
 def test_a_large_file_whose_local_parent_is_a_file_is_reported_as_a_clash(
     a: Person, b: Person, big: bytes
 ) -> None:
-    share(a, b, "d/x")
+    create_and_sync(a, b, "d/x")
     a.delete("d")
     a.make("d")
     b.write("d/film", big[:300_000])

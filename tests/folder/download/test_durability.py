@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.folder.download import local_writer
 from aeorsync.runtime.disk import durable, mounts
-from tests.folder.stories import Person, share
+from tests.folder.stories import Person, create_and_sync
 
 NAMES = [f"d{n}/f" for n in range(2 * local_writer.MAX_INDIVIDUAL_FSYNCS)]
 
@@ -36,7 +36,7 @@ def inodes_in(folder: Path) -> set[int]:
 def test_each_download_is_fsynced_unless_the_file_system_honors_syncfs(
     a: Person, b: Person, fsynced: set[int], kind: str, change: str
 ) -> None:
-    share(a, b, *NAMES)
+    create_and_sync(a, b, *NAMES)
     for name in NAMES:
         a.write(name, "new") if change == "content" else os.utime(a.path / name, ns=(1, 1))
     a.sync()
@@ -52,5 +52,5 @@ def test_many_downloads_to_ext4_share_one_syncfs(
     a: Person, b: Person, fsynced: set[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(mounts, "file_system_type", lambda _: "ext4")
-    share(a, b, *NAMES)
+    create_and_sync(a, b, *NAMES)
     assert not {(b.path / name).stat().st_ino for name in NAMES} & fsynced

@@ -27,7 +27,7 @@ from aeorsync.folder.session import FolderSync
 from aeorsync.folder.stages.collect import ChangeCollector
 from aeorsync.runtime import randomness
 from aeorsync.wire.blobs import CommitReply, Committed
-from tests.folder.stories import Person, are_equal, counted, interrupt, lose_answer, share, sync
+from tests.folder.stories import Person, are_equal, counted, interrupt, lose_answer, create_and_sync, sync
 from tests.support.folding import fold_case
 from tests.support.nodes import NodeProcess, pair, pause, root_of, wait_until
 from tests.support.people import tree
@@ -57,7 +57,7 @@ def test_a_replaced_folder_is_detected_after_an_interrupted_first_pass(a: Person
 def test_an_unrecorded_download_is_deleted_if_it_was_deleted_remotely(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    share(a, b, "old")
+    create_and_sync(a, b, "old")
     a.make("new")
     a.sync()
     interrupt(b, _Pull, "_record_done", REFUSED)
@@ -135,7 +135,7 @@ def test_a_non_utf_8_symlink_that_clashes_with_a_remote_one_is_reported(
 
 
 def test_a_kill_during_a_deletion_does_not_delete_recreated_files(a: Person, b: Person) -> None:
-    share(a, b, "d/x", "d/y")
+    create_and_sync(a, b, "d/x", "d/y")
     shutil.copytree(a.path / "d", a.path.parent / "d")
     a.delete("d")
     a.sync()
@@ -159,7 +159,7 @@ def test_a_kill_during_a_deletion_does_not_delete_recreated_files(a: Person, b: 
 def test_changes_reverted_after_a_kill_stay_reverted(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch, *, restarted: bool
 ) -> None:
-    share(a, b, "d/x", "d/y")
+    create_and_sync(a, b, "d/x", "d/y")
     a.move("d", "e")
     a.write("e/x", "second")
     interrupt(a, PassContext, "record_commit")
@@ -176,7 +176,7 @@ def test_changes_reverted_after_a_kill_stay_reverted(
 def test_a_commit_without_response_is_recovered_before_later_changes(
     a: Person, b: Person, *, came: bool
 ) -> None:
-    share(a, b, "other")
+    create_and_sync(a, b, "other")
     a.sync()
     again = ScanScope("retry", frozenset({"x"}), remote=False, all_pending=True)
     a.make("x")
@@ -195,7 +195,7 @@ def test_a_commit_without_response_is_recovered_before_later_changes(
 
 @pytest.mark.parametrize("then", ["a folder", "the same", "an edit", "nothing"])
 def test_an_unsent_deletion_does_not_affect_later_changes(a: Person, b: Person, then: str) -> None:
-    share(a, b, "x")
+    create_and_sync(a, b, "x")
     look = (a.path / "x").stat()
     a.delete("x")
     interrupt(a, SyncCalls, "commit")
@@ -321,7 +321,7 @@ def test_later_changes_to_a_commit_without_response_apply_at_another_node(
     a: Person, b: Person, nodes: Nodes, what: str
 ) -> None:
     a.node = b.node = nodes[0]
-    share(a, b, "docs/old.txt")
+    create_and_sync(a, b, "docs/old.txt")
     a.make("docs/new.txt")
     lose_answer(a)
     b.sync()
@@ -340,10 +340,10 @@ def test_a_directory_removed_through_a_lagging_node_is_eventually_removed_everyw
 ) -> None:
     a.node = b.node = nodes[0]
     a.consistency = "eventual"  # waiting for the other node would time out
-    share(a, b, "docs/old.txt")
+    create_and_sync(a, b, "docs/old.txt")
     in_step(nodes)
     pause(*nodes, is_paused=True)
-    share(b, a, "docs/new.txt")
+    create_and_sync(b, a, "docs/new.txt")
     a.node = nodes[1]
     a.delete("docs") if what == "deleted" else a.move("docs", "papers")
     wanted = tree(a.path)
