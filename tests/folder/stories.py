@@ -127,7 +127,7 @@ def create_and_sync(a: Person, b: Person, *paths: str) -> None:
     sync(a, b)
 
 
-def edit_at_once(*people: Person, path: str = "f.txt") -> None:
+def edit_concurrently(*people: Person, path: str = "f.txt") -> None:
     """Sync a file to all users, then let each user edit it without uploading the edit."""
     people[0].write(path, "old")
     sync(*people)
@@ -137,7 +137,7 @@ def edit_at_once(*people: Person, path: str = "f.txt") -> None:
 
 def contend(*people: Person, path: str = "f.txt") -> None:
     """Let all users edit a file concurrently, and sync until all have the conflict copies."""
-    edit_at_once(*people, path=path)
+    edit_concurrently(*people, path=path)
     sync(*people, *people[:-1])
     assert all(len(who.copies) == len(people) - 1 for who in people)
 

@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.storage.commit import replaced_versions
-from tests.folder.stories import PersonFactory, Person, edit_at_once, create_and_sync, sync
+from tests.folder.stories import PersonFactory, Person, edit_concurrently, create_and_sync, sync
 from tests.support.hosts import Host, pull
 
 
@@ -27,7 +27,7 @@ def newest(host: Host) -> None:
 def test_with_conflicts_newest_the_losing_client_downloads_the_winner(
     a: Person, b: Person, c: Person
 ) -> None:
-    edit_at_once(a, b, c)
+    edit_concurrently(a, b, c)
     sync(a, b, c, a, b)
     assert a.texts == b.texts == c.texts == {"f.txt": "by c"}
     a.write("f.txt", "edited again")
@@ -48,7 +48,7 @@ def test_with_conflicts_newest_an_older_file_loses_on_its_first_sync(a: Person, 
 def test_with_conflicts_newest_the_loser_does_not_return_after_ledger_loss(
     a: Person, b: Person
 ) -> None:
-    edit_at_once(b, a)
+    edit_concurrently(b, a)
     os.utime(b.path / "f.txt", ns=(1, 1))
     sync(a, b)
     a.ledger.unlink()

@@ -23,7 +23,7 @@ from tests.folder.stories import (
     Person,
     are_equal,
     contend,
-    edit_at_once,
+    edit_concurrently,
     interrupt,
     create_and_sync,
     sync,
@@ -46,7 +46,7 @@ def is_settled(texts: dict[str, str], *people: Person) -> bool:
 def test_both_clients_get_both_versions_and_conflict_copies_do_not_multiply(
     a: Person, b: Person
 ) -> None:
-    edit_at_once(a, b)
+    edit_concurrently(a, b)
     a.sync()
     assert b.sync().conflicts == 1
     assert b.events.count(Conflicted("f.txt", tuple(b.copies))) == 1
@@ -399,7 +399,7 @@ def test_a_conflict_copy_is_not_uploaded_to_a_second_server_of_the_folder(
 def test_an_unrecorded_download_is_not_mistaken_for_the_replaced_version(
     a: Person, b: Person, then: str
 ) -> None:
-    edit_at_once(a, b)
+    edit_concurrently(a, b)
     sync(a, b)
     interrupt(a, _Pull, "_record", RuntimeError("killed"))
     assert a.read("f.txt") == "by b"
@@ -413,7 +413,7 @@ def test_an_unrecorded_download_is_not_mistaken_for_the_replaced_version(
 def test_an_upload_not_recorded_before_a_crash_is_not_duplicated_in_a_conflict(
     a: Person, b: Person
 ) -> None:
-    edit_at_once(a, b)
+    edit_concurrently(a, b)
     before = b.ledger.read_bytes()
     b.sync()
     b.ledger.write_bytes(before)
