@@ -135,7 +135,7 @@ def edit_concurrently(*people: Person, path: str = "f.txt") -> None:
         who.write(path, f"by {who.path.parent.name}")
 
 
-def contend(*people: Person, path: str = "f.txt") -> None:
+def create_conflict(*people: Person, path: str = "f.txt") -> None:
     """Let all users edit a file concurrently, and sync until all have the conflict copies."""
     edit_concurrently(*people, path=path)
     sync(*people, *people[:-1])

@@ -22,7 +22,7 @@ from tests.folder.stories import (
     PersonFactory,
     Person,
     are_equal,
-    contend,
+    create_conflict,
     edit_concurrently,
     interrupt,
     create_and_sync,
@@ -134,14 +134,14 @@ def test_an_edit_just_before_identical_versions_are_merged_is_kept(
 def test_editing_a_conflict_copy_updates_its_version_and_not_the_main_file(
     a: Person, b: Person
 ) -> None:
-    contend(a, b)
+    create_conflict(a, b)
     a.write(a.copies[0], "by a, better")
     sync(a, b, a)
     assert shown(a) == shown(b) == ["by b", "by a, better"]
 
 
 def test_editing_the_main_file_keeps_the_conflicting_version(a: Person, b: Person) -> None:
-    contend(a, b)
+    create_conflict(a, b)
     b.write("f.txt", "by b, better")
     sync(b, a, b)
     assert shown(a) == shown(b) == ["by b, better", "by a"]
@@ -159,7 +159,7 @@ def test_a_version_discarded_in_a_folder_can_be_restored_with_one_call(
     a: Person, b: Person, how: str
 ) -> None:
     settle, kept, given_up = SETTLING[how]
-    contend(a, b)
+    create_conflict(a, b)
     settle(a)
     sync(a, b)
     assert Settled("f.txt") in b.events
@@ -176,7 +176,7 @@ def test_a_version_discarded_in_a_folder_can_be_restored_with_one_call(
 def test_only_the_deleted_versions_of_a_conflict_are_discarded(
     a: Person, b: Person, c: Person, person: PersonFactory, kept: int | None
 ) -> None:
-    contend(a, b, c, person("d"))
+    create_conflict(a, b, c, person("d"))
     wanted = {} if kept is None else {"f.txt": a.read(a.names[kept])}
     a.delete(*(name for number, name in enumerate(a.names) if number != kept))
     sync(a, a, a, b)
@@ -184,7 +184,7 @@ def test_only_the_deleted_versions_of_a_conflict_are_discarded(
 
 
 def test_a_folder_with_a_conflict_can_be_renamed(a: Person, b: Person, c: Person) -> None:
-    contend(a, b, c, path="d/f.txt")
+    create_conflict(a, b, c, path="d/f.txt")
     b.move("d", "e")
     sync(b, *(a, b, c) * 2)
     for who in (a, b, c):
@@ -195,7 +195,7 @@ def test_a_folder_with_a_conflict_can_be_renamed(a: Person, b: Person, c: Person
 def test_moving_one_of_several_conflict_copies_over_the_main_file_keeps_it(
     a: Person, b: Person, c: Person
 ) -> None:
-    contend(a, b, c)
+    create_conflict(a, b, c)
     wanted = set(shown(a)[1:])
     a.move(a.copies[0], "f.txt")
     sync(*(a, b, c) * 2)
@@ -204,7 +204,7 @@ def test_moving_one_of_several_conflict_copies_over_the_main_file_keeps_it(
 
 # Several users act on a conflict concurrently
 def test_opposite_concurrent_resolutions_do_not_lose_both_versions(a: Person, b: Person) -> None:
-    contend(a, b)
+    create_conflict(a, b)
     a.delete(*a.copies)
     b.delete("f.txt")
     sync(a, b, a, b, a)
@@ -224,7 +224,7 @@ LATER: dict[str, Callable[[Person], object]] = {
 def test_a_kept_conflict_copy_survives_changes_by_other_clients(
     a: Person, b: Person, another: str
 ) -> None:
-    contend(a, b)
+    create_conflict(a, b)
     b.delete("f.txt")
     b.sync()
     LATER[another](a)
@@ -233,7 +233,7 @@ def test_a_kept_conflict_copy_survives_changes_by_other_clients(
 
 
 def test_an_edit_made_while_deleting_the_conflict_copy_is_kept(a: Person, b: Person) -> None:
-    contend(a, b)
+    create_conflict(a, b)
     a.delete(*a.copies)
     a.write("f.txt", "by b, and then by a")
     b.delete("f.txt")
@@ -244,7 +244,7 @@ def test_an_edit_made_while_deleting_the_conflict_copy_is_kept(a: Person, b: Per
 def test_three_different_concurrent_resolutions_do_not_lose_all_versions(
     a: Person, b: Person, c: Person
 ) -> None:
-    contend(a, b, c)
+    create_conflict(a, b, c)
     for number, who in enumerate((a, b, c)):
         who.delete(*who.names[:number], *who.names[number + 1 :])
     sync(*(a, b, c) * 3)
@@ -254,7 +254,7 @@ def test_three_different_concurrent_resolutions_do_not_lose_all_versions(
 def test_each_of_three_versions_survives_if_some_user_kept_it(
     a: Person, b: Person, c: Person
 ) -> None:
-    contend(a, b, c)
+    create_conflict(a, b, c)
     copies = {a.read(name): name for name in a.copies}
     b.delete("f.txt")
     sync(b, b)
@@ -266,7 +266,7 @@ def test_each_of_three_versions_survives_if_some_user_kept_it(
 def test_a_copy_moved_over_a_concurrently_edited_file_is_kept(
     a: Person, b: Person, c: Person
 ) -> None:
-    contend(a, b, c)
+    create_conflict(a, b, c)
     kept = a.read(a.copies[0])
     a.move(a.copies[0], "f.txt")
     c.write("f.txt", "by c, once more")
@@ -275,7 +275,7 @@ def test_a_copy_moved_over_a_concurrently_edited_file_is_kept(
 
 
 def test_a_conflict_copy_that_was_only_touched_is_still_deleted(a: Person, b: Person) -> None:
-    contend(a, b)
+    create_conflict(a, b)
     a.delete(*a.copies)
     a.sync()
     os.utime(b.path / b.copies[0])
@@ -286,7 +286,7 @@ def test_a_conflict_copy_that_was_only_touched_is_still_deleted(a: Person, b: Pe
 def test_a_copy_edited_just_before_its_version_is_discarded_keeps_the_edit(
     a: Person, b: Person
 ) -> None:
-    contend(a, b)
+    create_conflict(a, b)
     a.delete(*a.copies)
     a.sync()
     b.write(b.copies[0], "by a, edited by b")
@@ -301,7 +301,7 @@ def test_a_copy_edited_just_before_its_version_is_discarded_keeps_the_edit(
 def test_a_copy_edited_while_the_conflict_is_resolved_elsewhere_keeps_the_edit(
     a: Person, b: Person
 ) -> None:
-    contend(a, b)
+    create_conflict(a, b)
     a.ask("POST", f"/sync/dismiss{a.remote}/f.txt")
     a.write(a.copies[0], "by a, too late")
     sync(a, b, a)
@@ -312,7 +312,7 @@ def test_a_copy_edited_while_the_conflict_is_resolved_elsewhere_keeps_the_edit(
 def test_keep_both_turns_the_conflict_copy_into_a_file_and_undo_reverts_it(
     a: Person, b: Person, name: str
 ) -> None:
-    contend(a, b)
+    create_conflict(a, b)
     before = sorted(tree(a.path).values())
     with Client(a.node.url, a.key()) as client:
         settled = client.keep_both(f"{a.remote}/f.txt", name)
@@ -330,7 +330,7 @@ def test_keep_both_turns_the_conflict_copy_into_a_file_and_undo_reverts_it(
 def test_a_copy_edited_concurrently_with_keep_both_becomes_a_third_version(
     a: Person, b: Person
 ) -> None:
-    contend(a, b)
+    create_conflict(a, b)
     b.write(b.copies[0], "by a, edited by b")
     with Client(a.node.url, a.key()) as client:
         client.keep_both(f"{a.remote}/f.txt")
@@ -343,7 +343,7 @@ def test_conflict_copies_follow_changes_of_the_conflict_policy(a: Person, b: Per
         a.ask("PUT", "/sync/policies", json={"path": a.remote, "conflicts": conflicts})
         assert a.sync().failures == b.sync().failures == ()
 
-    contend(a, b)
+    create_conflict(a, b)
     say("newest")
     assert is_settled({"f.txt": "by b"}, a, b)
     say("keep")
@@ -372,7 +372,7 @@ def test_conflict_copies_are_recognized_after_the_ledger_is_lost(a: Person, b: P
 def test_a_remote_file_named_like_a_copy_is_not_deleted_with_the_conflict(
     a: Person, b: Person, c: Person
 ) -> None:
-    contend(a, b)
+    create_conflict(a, b)
     (name,) = a.copies
     a.ask("PUT", f"/files{a.remote}/{name}", content=b"by a")
     c.sync()
@@ -384,7 +384,7 @@ def test_a_remote_file_named_like_a_copy_is_not_deleted_with_the_conflict(
 def test_a_conflict_copy_is_not_uploaded_to_a_second_server_of_the_folder(
     a: Person, b: Person, hosted: PersonFactory
 ) -> None:
-    contend(a, b)
+    create_conflict(a, b)
     again, other = hosted("again"), hosted("other")
     again.path = a.path
     assert not again.sync().problems

@@ -21,7 +21,7 @@ from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.runtime.clock import WallClock
-from tests.folder.stories import NO_DELETE_LIMIT, PULL, PUSH, Person, are_equal, contend, create_and_sync, sync, told
+from tests.folder.stories import NO_DELETE_LIMIT, PULL, PUSH, Person, are_equal, create_conflict, create_and_sync, sync, told
 from tests.support.cycles import noise
 from tests.support.people import Model
 
@@ -253,7 +253,7 @@ def test_the_disk_clock_and_the_ledger_are_never_called_on_the_event_loop(
 
     for owner, name in ((DiskClock, "now_ns"), (Ledger, "select"), (Ledger, "write")):
         monkeypatch.setattr(owner, name, noting(getattr(owner, name)))
-    contend(a, b)
+    create_conflict(a, b)
     assert not in_loop
 
 

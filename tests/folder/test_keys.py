@@ -4,7 +4,7 @@ import pytest
 
 from aeorsync.errors import QuorumError
 from aeorsync.folder.model.events import ProblemReason
-from tests.folder.stories import PULL, Person, are_equal, contend, create_and_sync, sync, told
+from tests.folder.stories import PULL, Person, are_equal, create_conflict, create_and_sync, sync, told
 
 ALL, READING, NOTHING = "crudlify", "-r--l---", "--------"
 
@@ -84,7 +84,7 @@ def test_a_read_only_key_downloads_everything_and_reports_each_local_file(
 def test_an_edited_conflict_copy_is_reported_and_kept_with_a_read_only_key(
     a: Person, b: Person
 ) -> None:
-    contend(a, b)
+    create_conflict(a, b)
     limit(b, READING)
     (copy,) = b.copies
     b.write(copy, "not allowed")
@@ -95,7 +95,7 @@ def test_an_edited_conflict_copy_is_reported_and_kept_with_a_read_only_key(
 def test_a_conflict_copy_that_a_key_may_not_discard_is_downloaded_again(
     a: Person, b: Person
 ) -> None:
-    contend(a, b)
+    create_conflict(a, b)
     limit(b, READING)
     b.sync()
     b.delete(*b.copies)

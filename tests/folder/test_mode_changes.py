@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.wire.blobs import ConfigReply
-from tests.folder.stories import PULL, PersonFactory, Person, contend, create_and_sync, sync
+from tests.folder.stories import PULL, PersonFactory, Person, create_conflict, create_and_sync, sync
 from tests.support.nodes import NodeProcess
 from tests.support.private import Diary
 
@@ -75,7 +75,7 @@ def test_a_rename_under_umask_077_leaves_the_mode_of_other_copies(a: Person, b: 
 
 
 def test_editing_a_conflict_copy_under_umask_077_leaves_its_mode(a: Person, b: Person) -> None:
-    contend(a, b, path="f")
+    create_conflict(a, b, path="f")
     for path in sorted(a.path.iterdir()):
         path.unlink()
     a.ledger.unlink()

@@ -22,7 +22,7 @@ from tests.folder.stories import (
     Person,
     are_equal,
     arrives,
-    contend,
+    create_conflict,
     create_and_sync,
     sync,
     told,
@@ -230,7 +230,7 @@ def test_a_directory_with_ignored_files_that_became_a_file_is_a_clash(
 def test_a_directory_that_contains_a_conflict_is_deleted_in_one_pass(
     a: Person, b: Person, then: str
 ) -> None:
-    contend(a, b, path="d/e/f.txt")
+    create_conflict(a, b, path="d/e/f.txt")
     a.delete("d")
     a.sync()
     if then != "deleted":

@@ -34,7 +34,7 @@ from tests.folder.stories import (
     Person,
     are_equal,
     arrives,
-    contend,
+    create_conflict,
     has,
     sync,
     watched,
@@ -276,7 +276,7 @@ async def test_a_dry_run_does_not_use_up_a_release(a: Person) -> None:
 async def test_a_held_deletion_of_a_file_also_holds_that_of_its_conflict_copy(
     a: Person, b: Person
 ) -> None:
-    await asyncio.to_thread(contend, a, b)
+    await asyncio.to_thread(create_conflict, a, b)
     await hold(a, *a.names)
     await b.sync_async()
     assert b.all_contents == ["by a", "by b"]
