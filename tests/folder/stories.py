@@ -147,7 +147,7 @@ def are_equal(*people: Synced) -> bool:
     return all(tree(who.path) == tree(people[0].path) for who in people[1:])
 
 
-def on_server(person: PersonFactory, options: Options = PULL) -> set[str]:
+def names_on_server(person: PersonFactory, options: Options = PULL) -> set[str]:
     """Return the names that a new client downloads from the server."""
     other = person("other", options)
     other.sync()

@@ -24,7 +24,7 @@ from tests.folder.stories import (
     Person,
     are_equal,
     arrives,
-    on_server,
+    names_on_server,
     create_and_sync,
     sync,
     watched,
@@ -60,7 +60,7 @@ def test_a_new_client_never_uploads_what_remote_ignore_files_exclude(
     a.sync()
     b.make("my.key", "d/secret/words", "d/plain")
     assert not b.sync().problems
-    assert on_server(person, WHOLE) == {"d", "d/plain"}
+    assert names_on_server(person, WHOLE) == {"d", "d/plain"}
     c.sync(PULL)
     assert c.names == [IGNORE_FILE_NAME, "d", f"d/{IGNORE_FILE_NAME}", "d/plain"]
     assert b.read("d/secret/words") == "d/secret/words"
@@ -79,7 +79,7 @@ def test_paths_ignored_by_any_version_of_an_ignore_file_are_not_uploaded(
     a.make("new.log", "new.key")
     b.make("new.log")
     sync(a, b)
-    assert not {"my.key", "new.log", "new.key"} & on_server(person, WHOLE)
+    assert not {"my.key", "new.log", "new.key"} & names_on_server(person, WHOLE)
 
 
 async def test_the_watcher_applies_changed_ignore_rules_immediately(a: Person, b: Person) -> None:
@@ -118,7 +118,7 @@ def test_files_synced_under_the_rules_of_an_older_client_are_never_deleted(
     for who in (a, b, a):
         assert not who.sync().failures
     assert b.read("kept/x") == "kept/x"
-    assert {"late/x", "kept/x"} <= on_server(person, WHOLE)
+    assert {"late/x", "kept/x"} <= names_on_server(person, WHOLE)
     assert sorted(map(a.read, ("late/x", *a.copies))) == ["a", "b"]
 
 

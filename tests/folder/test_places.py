@@ -19,7 +19,7 @@ from tests.folder.stories import (
     Person,
     are_equal,
     arrives,
-    on_server,
+    names_on_server,
     create_and_sync,
     sync,
     told,
@@ -56,7 +56,7 @@ def test_an_unmounted_disk_inside_the_folder_deletes_nothing_for_others(
     assert b.names == ["films", "notes"]
     b.delete("films")
     b.sync()
-    assert on_server(person) == {"films", "films/one", "films/two", "notes"}
+    assert names_on_server(person) == {"films", "films/one", "films/two", "notes"}
 
 
 def test_nothing_is_written_onto_a_disk_that_is_mounted_in_the_folder(
@@ -69,7 +69,7 @@ def test_nothing_is_written_onto_a_disk_that_is_mounted_in_the_folder(
         assert b.names == ["media", "media/films", "media/song"]
     b.sync()
     assert b.all_contents == ["media/song"]
-    assert {"media/films/one", "media/films/two"} <= on_server(person)
+    assert {"media/films/one", "media/films/two"} <= names_on_server(person)
 
 
 def test_a_directory_that_contains_a_mount_point_can_be_renamed(a: Person, b: Person) -> None:
@@ -94,7 +94,7 @@ def test_a_mount_skipped_by_an_older_client_stays_excluded_when_unmounted(
         ledger.journal.knows_exclusions = False
     a.delete("films/one")
     a.sync()
-    assert on_server(person) == {"films", "films/one"}
+    assert names_on_server(person) == {"films", "films/one"}
 
 
 def test_conflict_copies_on_an_unmounted_disk_are_kept(a: Person, b: Person) -> None:
@@ -267,7 +267,7 @@ def test_syncing_a_data_folder_directly_uploads_nothing(
 ) -> None:
     shutil.copytree(data, a.path, dirs_exist_ok=True)
     assert "signing.key" in {problem.path for problem in a.sync().problems}
-    assert on_server(person) == set()
+    assert names_on_server(person) == set()
 
 
 # Placeholders for files that another sync client has moved to its cloud

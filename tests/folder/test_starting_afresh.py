@@ -23,7 +23,7 @@ from tests.folder.stories import (
     PersonFactory,
     Person,
     are_equal,
-    on_server,
+    names_on_server,
     create_and_sync,
     sync,
     told,
@@ -241,7 +241,7 @@ def test_a_backup_is_not_wiped_without_asking_and_can_refill_the_server(
             backup.sync(DEFAULT)
     backup.sync(PUSH)
     backup.sync(DEFAULT)
-    assert backup.names == sorted(on_server(person)) == before
+    assert backup.names == sorted(names_on_server(person)) == before
 
 
 @pytest.mark.parametrize("by_terminal", [True, False])
@@ -275,7 +275,7 @@ def test_a_stale_ignore_file_does_not_release_what_it_ignored(a, b, person) -> N
     forget(b)
     assert ("shop/.env", ProblemReason.WITHHELD) in told(b.sync().problems)
     assert b.read("shop/.env") == "shop/.env"
-    assert not any(name.endswith(".env") for name in on_server(person))
+    assert not any(name.endswith(".env") for name in names_on_server(person))
 
 
 @pytest.mark.parametrize("is_edited", [True, False])
