@@ -154,7 +154,7 @@ def names_on_server(person: PersonFactory, options: Options = PULL) -> set[str]:
     return set(other.names)
 
 
-def told(problems: Iterable[Problem]) -> list[tuple[str, ProblemReason]]:
+def paths_and_reasons(problems: Iterable[Problem]) -> list[tuple[str, ProblemReason]]:
     return sorted((one.path, one.why) for one in problems)
 
 

@@ -21,7 +21,7 @@ from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.runtime.clock import WallClock
-from tests.folder.stories import NO_DELETE_LIMIT, PULL, PUSH, Person, are_equal, create_conflict, create_and_sync, sync, told
+from tests.folder.stories import NO_DELETE_LIMIT, PULL, PUSH, Person, are_equal, create_conflict, create_and_sync, sync, paths_and_reasons
 from tests.support.cycles import noise
 from tests.support.people import Model
 
@@ -167,7 +167,7 @@ def test_a_pull_only_folder_keeps_and_reports_its_local_changes(a: Person, b: Pe
     a.sync()
     outcome = b.sync()
     assert outcome.uploaded == outcome.deleted_remote == 0
-    assert told(outcome.problems) == [
+    assert paths_and_reasons(outcome.problems) == [
         (name, ProblemReason.LOCAL_CHANGE) for name in ("f", "g", "new")
     ]
     assert outcome.failures == ()

@@ -4,7 +4,7 @@ import pytest
 
 from aeorsync.errors import QuorumError
 from aeorsync.folder.model.events import ProblemReason
-from tests.folder.stories import PULL, Person, are_equal, create_conflict, create_and_sync, sync, told
+from tests.folder.stories import PULL, Person, are_equal, create_conflict, create_and_sync, sync, paths_and_reasons
 
 ALL, READING, NOTHING = "crudlify", "-r--l---", "--------"
 
@@ -47,7 +47,7 @@ def test_paths_a_key_may_not_write_are_reported_and_the_rest_is_uploaded(
     create_and_sync(a, b, "public/x")
     b.write("public/x", "not allowed")
     b.make("own")
-    assert told(b.sync().failures) == [("public/x", ProblemReason.REFUSED)]
+    assert paths_and_reasons(b.sync().failures) == [("public/x", ProblemReason.REFUSED)]
     a.sync()
     assert a.all_contents == ["own", "public/x"]
 
@@ -57,7 +57,7 @@ def test_a_forbidden_move_leaves_the_remote_file_at_its_old_path(a: Person, b: P
     create_and_sync(a, b, "public/x", "one", "two")
     b.move("one", "public/one")
     b.move("two", "moved")
-    assert told(b.sync().failures) == [("public/one", ProblemReason.REFUSED)]
+    assert paths_and_reasons(b.sync().failures) == [("public/one", ProblemReason.REFUSED)]
     a.sync()
     assert a.names == ["moved", "one", "public", "public/x"]
     b.move("public/one", "free")
@@ -75,7 +75,7 @@ def test_a_read_only_key_downloads_everything_and_reports_each_local_file(
     assert are_equal(a, b)
     b.make("small")
     b.write("large", big)
-    assert told(b.sync().failures) == [
+    assert paths_and_reasons(b.sync().failures) == [
         ("large", ProblemReason.REFUSED),
         ("small", ProblemReason.REFUSED),
     ]
@@ -88,7 +88,7 @@ def test_an_edited_conflict_copy_is_reported_and_kept_with_a_read_only_key(
     limit(b, READING)
     (copy,) = b.copies
     b.write(copy, "not allowed")
-    assert told(b.sync().failures) == [(copy, ProblemReason.REFUSED)]
+    assert paths_and_reasons(b.sync().failures) == [(copy, ProblemReason.REFUSED)]
     assert b.read(copy) == "not allowed"
 
 
@@ -125,7 +125,7 @@ def test_paths_hidden_from_a_key_are_deleted_on_neither_side(
         b.sync()
     limit(b, secret=NOTHING)
     for _ in range(2):
-        assert told(b.sync().failures) == [("secret/x", ProblemReason.REFUSED)] * had_it
+        assert paths_and_reasons(b.sync().failures) == [("secret/x", ProblemReason.REFUSED)] * had_it
         assert b.all_contents == ["open/y"] + ["secret/x"] * had_it
     assert a.sync().changes == 0
 
@@ -146,7 +146,7 @@ def test_a_read_only_node_serves_downloads_and_uploads_are_reported(
     finally:
         a.ask("PATCH", member, json={"reject_local_writes": None})
     assert b.read("coming") == "coming"
-    assert told(failures) == [(name, ProblemReason.REFUSED) for name in ("large", "new", "old")]
+    assert paths_and_reasons(failures) == [(name, ProblemReason.REFUSED) for name in ("large", "new", "old")]
     assert any("rejects changes from clients" in one.message for one in failures)
     sync_well(b, a)
     assert are_equal(a, b)

@@ -22,7 +22,7 @@ from tests.folder.stories import (
     names_on_server,
     create_and_sync,
     sync,
-    told,
+    paths_and_reasons,
     watched,
 )
 from tests.support.mounts import mounted
@@ -118,7 +118,7 @@ def test_a_directory_replaced_by_a_symlink_to_another_disk_is_kept_for_others(
     (a.path / "films").rename(tmp_path / "large")
     (a.path / "films").symlink_to(tmp_path / "large")
     for _ in range(2):
-        assert told(a.sync().problems) == [("films", ProblemReason.CLASH)]
+        assert paths_and_reasons(a.sync().problems) == [("films", ProblemReason.CLASH)]
     create_and_sync(b, a, "films/two")
     assert b.all_contents == ["docs/x", "films/one", "films/two"]
     assert [path.name for path in (tmp_path / "large").iterdir()] == ["one"]
@@ -138,7 +138,7 @@ def test_an_outside_link_that_replaces_a_directory_is_reported_once(
     (b.path / "films").symlink_to(tmp_path / "large")
     for _ in range(2):
         outcome = b.sync()
-        assert (told(outcome.problems), outcome.bytes_received) == (
+        assert (paths_and_reasons(outcome.problems), outcome.bytes_received) == (
             [("films", ProblemReason.CLASH)],
             0,
         )
@@ -254,7 +254,7 @@ def test_a_data_folder_uploaded_by_an_older_client_survives_remote_deletion(
         sync(a, b)
     a.make("data/other")
     a.sync()
-    assert told(c.sync().problems) == [("data.aeorsync", ProblemReason.REMOTE_CHANGE)]
+    assert paths_and_reasons(c.sync().problems) == [("data.aeorsync", ProblemReason.REMOTE_CHANGE)]
     c.look(ScanScope("remote", frozenset()))
     assert c.names == ["data", "data/other"]
     a.ask("DELETE", f"/files{a.remote}/data.aeorsync?recursive=true")

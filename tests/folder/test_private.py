@@ -21,7 +21,7 @@ from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan.holds import release_forged
 from aeorsync.runtime import randomness
 from aeorsync.wire.blobs import CommitFile, CommitRequest
-from tests.folder.stories import are_equal, lose_answer, sync, told
+from tests.folder.stories import are_equal, lose_answer, sync, paths_and_reasons
 from tests.support.nodes import NodeProcess, pair, root_of, wait_until
 from tests.support.people import Synced, tree
 from tests.support.private import OPTIONS, YEAR_MS, Diary, Skewed, forged
@@ -329,7 +329,7 @@ def test_a_plain_sync_of_a_parent_uploads_nothing_into_the_private_folder(
     above.write("diary/may.txt", secret := f"the plain text of {tmp_path.name}")
     above.write("other", "goes on")
     outcome = above.sync()
-    assert told(outcome.problems) == [("diary", ProblemReason.CLASH)]
+    assert paths_and_reasons(outcome.problems) == [("diary", ProblemReason.CLASH)]
     assert outcome.uploaded == 1
     assert not any(secret.encode() in pack.read_bytes() for pack in node.data.rglob("*.pack"))
 

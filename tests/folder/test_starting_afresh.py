@@ -26,7 +26,7 @@ from tests.folder.stories import (
     names_on_server,
     create_and_sync,
     sync,
-    told,
+    paths_and_reasons,
 )
 from tests.folder.test_git import commit, git, subjects
 from tests.support.hosts import Host
@@ -235,7 +235,7 @@ def test_a_backup_is_not_wiped_without_asking_and_can_refill_the_server(
     backup: Person, person: PersonFactory
 ) -> None:
     before = backup.names
-    assert told(backup.sync(Options(dry_run=True)).problems) == [("", ProblemReason.HELD)]
+    assert paths_and_reasons(backup.sync(Options(dry_run=True)).problems) == [("", ProblemReason.HELD)]
     for _ in range(2):
         with pytest.raises(MassDeletionError, match="--direction push"):
             backup.sync(DEFAULT)
@@ -273,7 +273,7 @@ def test_a_stale_ignore_file_does_not_release_what_it_ignored(a, b, person) -> N
     a.move("shop", "store")
     a.sync()
     forget(b)
-    assert ("shop/.env", ProblemReason.WITHHELD) in told(b.sync().problems)
+    assert ("shop/.env", ProblemReason.WITHHELD) in paths_and_reasons(b.sync().problems)
     assert b.read("shop/.env") == "shop/.env"
     assert not any(name.endswith(".env") for name in names_on_server(person))
 
@@ -297,7 +297,7 @@ def test_no_purge_notice_for_files_that_a_private_folder_blocks_from_upload(a, b
     a.ask("PUT", f"/files{a.remote}/vault", content=MARKER_CONTENT)
     forget(b)
     outcome = b.sync()
-    assert (outcome.uploaded, told(outcome.problems)) == (0, [("vault", ProblemReason.CLASH)])
+    assert (outcome.uploaded, paths_and_reasons(outcome.problems)) == (0, [("vault", ProblemReason.CLASH)])
     assert notices(b) == []
 
 

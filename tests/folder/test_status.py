@@ -25,7 +25,7 @@ from tests.folder.stories import (
     create_conflict,
     create_and_sync,
     sync,
-    told,
+    paths_and_reasons,
     watched,
 )
 from tests.support.loops import until
@@ -35,7 +35,7 @@ def test_a_run_that_never_completes_a_full_pass_does_not_report_success(a: Perso
     a.make("new")
     with patch.object(ChangeCollector, "_selection_changed", return_value=True):
         outcome = a.sync()
-    assert told(outcome.problems) == [("", ProblemReason.CHANGING)]
+    assert paths_and_reasons(outcome.problems) == [("", ProblemReason.CHANGING)]
 
 
 def test_ignored_paths_do_not_count_as_waiting(a: Person, b: Person) -> None:
@@ -53,7 +53,7 @@ def test_a_directory_that_stays_for_ignored_files_does_not_count_as_waiting(
     b.make("d/x.o")
     a.delete("d")
     sync(a, b)
-    assert (told(b.status().problems), b.status().waiting) == ([("d", ProblemReason.NOT_EMPTY)], 0)
+    assert (paths_and_reasons(b.status().problems), b.status().waiting) == ([("d", ProblemReason.NOT_EMPTY)], 0)
 
 
 @pytest.mark.parametrize("first", ["the file", "the addition"])
@@ -97,7 +97,7 @@ async def test_an_unlistable_directory_stays_a_problem_when_someone_deletes_it(
     with patch.object(listing, "read", fail):
         if is_full:
             await b.sync_async()
-            assert told((await a.sync_async()).failures) == [("sub", ProblemReason.DISK)]
+            assert paths_and_reasons((await a.sync_async()).failures) == [("sub", ProblemReason.DISK)]
             return
         async with watched(a):
             await b.sync_async()
@@ -105,7 +105,7 @@ async def test_an_unlistable_directory_stays_a_problem_when_someone_deletes_it(
             b.make("later")
             await b.sync_async()
             await arrives(a, "later", "later")
-            await until(lambda: told(a.folder.status().problems) == [("sub", ProblemReason.DISK)])
+            await until(lambda: paths_and_reasons(a.folder.status().problems) == [("sub", ProblemReason.DISK)])
 
 
 async def test_a_problem_ends_when_its_file_is_deleted_on_the_server(a: Person) -> None:
@@ -194,7 +194,7 @@ def test_deleting_the_last_file_is_not_taken_for_a_renamed_remote_folder(
 async def test_a_watcher_waits_while_its_remote_folder_is_gone(a: Person, then: str) -> None:
     def problems() -> list[tuple[str, ProblemReason]]:
         ended = [event for event in a.events if isinstance(event, PassEnded)]
-        return told(ended[-1].outcome.problems)
+        return paths_and_reasons(ended[-1].outcome.problems)
 
     a.options = Options()
     a.make("one")
@@ -220,7 +220,7 @@ def test_a_directory_with_ignored_files_that_became_a_file_is_a_clash(
     a.delete("plan")
     a.make("plan")
     a.sync()
-    assert told(b.sync().problems) == [("plan", ProblemReason.CLASH)]
+    assert paths_and_reasons(b.sync().problems) == [("plan", ProblemReason.CLASH)]
     b.delete("plan")
     assert not b.sync().problems
     assert b.read("plan") == "plan"

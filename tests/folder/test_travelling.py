@@ -30,7 +30,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
-from tests.folder.stories import Person, are_equal, counted, has, create_and_sync, told, watched, watching
+from tests.folder.stories import Person, are_equal, counted, has, create_and_sync, paths_and_reasons, watched, watching
 from tests.support.loops import until
 
 
@@ -115,7 +115,7 @@ def test_a_large_file_whose_local_parent_is_a_file_is_reported_as_a_clash(
     a.make("d")
     b.write("d/film", big[:300_000])
     b.sync()
-    assert ("d/film", ProblemReason.CLASH) in told(a.sync().problems)
+    assert ("d/film", ProblemReason.CLASH) in paths_and_reasons(a.sync().problems)
 
 
 async def test_cancelling_at_the_start_of_a_large_download_leaves_no_file_open(

@@ -16,7 +16,7 @@ from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.folder.stages.planning import _PlanBuilder
 from aeorsync.folder.sync_pass import SyncPass
-from tests.folder.stories import PULL, Person, arrives, interrupt, sync, told, watched
+from tests.folder.stories import PULL, Person, arrives, interrupt, sync, paths_and_reasons, watched
 from tests.support.loops import until
 
 RULES = f"shop/{IGNORE_FILE_NAME}"
@@ -63,11 +63,11 @@ def test_ignored_files_are_withheld_when_someone_else_removes_their_rule(
     CHANGES[change](a)
     a.sync()
     for _ in range(2):
-        assert told(b.sync().failures) == WITHHELD
+        assert paths_and_reasons(b.sync().failures) == WITHHELD
     assert leaked(a) == []
     assert b.read("shop/.env") == b.read("shop/build/deep/x") == "secret"
     assert release(b, "shop/.env") == ["shop/.env"]
-    assert told(b.sync().failures) == WITHHELD[1:]
+    assert paths_and_reasons(b.sync().failures) == WITHHELD[1:]
     assert leaked(a) == ["shop/.env"]
 
 
@@ -82,7 +82,7 @@ def test_ignored_files_are_uploaded_when_the_user_removes_their_rule(a: Person, 
 @pytest.mark.usefixtures("project")
 def test_a_half_deleted_project_uploads_no_ignored_file(a: Person, b: Person) -> None:
     b.delete(RULES)
-    assert told(b.sync().failures) == WITHHELD
+    assert paths_and_reasons(b.sync().failures) == WITHHELD
     b.delete("shop")
     assert not b.sync().problems
     assert leaked(a) == []
@@ -106,7 +106,7 @@ def test_files_stay_withheld_through_saves_rebuilds_renames_and_other_rule_chang
     sync(a, b)
     b.delete("shop/build")
     b.write(IGNORE_FILE_NAME, "*.log\n")
-    assert told(b.sync().failures) == WITHHELD[:1]
+    assert paths_and_reasons(b.sync().failures) == WITHHELD[:1]
     b.make("shop/build/new", "saved")
     b.move("saved", "shop/.env")
     b.move("shop", "attic")
@@ -134,7 +134,7 @@ def test_an_edit_made_while_a_synced_file_was_ignored_is_withheld(a: Person, b: 
     b.write("config", "secret")
     a.write(IGNORE_FILE_NAME, "")
     a.sync()
-    assert told(b.sync().failures) == [("config", ProblemReason.WITHHELD)]
+    assert paths_and_reasons(b.sync().failures) == [("config", ProblemReason.WITHHELD)]
     a.sync()
     assert (a.all_contents, b.read("config")) == (["", "config", "same"], "secret")
 
@@ -152,8 +152,8 @@ def test_ignored_files_are_withheld_whatever_happens_after_their_rule_was_remove
         interrupt(b, SyncPass, "_remove_stale_temps")
     assert RULES not in b.names
     if between == "dry run":
-        assert told(b.sync(Options(dry_run=True)).failures) == WITHHELD
-    assert told(b.sync().failures) == WITHHELD
+        assert paths_and_reasons(b.sync(Options(dry_run=True)).failures) == WITHHELD
+    assert paths_and_reasons(b.sync().failures) == WITHHELD
     assert leaked(a) == []
 
 
@@ -183,7 +183,7 @@ def test_an_ignore_file_that_was_invalid_in_between_still_protects(a: Person, b:
     for text in (b"caf\xe9\n", b""):
         a.write(RULES, text)
         sync(a, b)
-    assert told(b.sync().failures) == WITHHELD
+    assert paths_and_reasons(b.sync().failures) == WITHHELD
 
 
 @pytest.mark.usefixtures("project")
@@ -192,7 +192,7 @@ async def test_a_watcher_withholds_ignored_files_and_uploads_them_once_released(
 ) -> None:
     async with watched(a, b):
         a.delete(RULES)
-        await until(lambda: told(b.folder.status().problems) == WITHHELD)
+        await until(lambda: paths_and_reasons(b.folder.status().problems) == WITHHELD)
         b.make("shop/build/deep/y", "shop/later")
         await arrives(a, "shop/later", "shop/later")
         assert leaked(a) == []
@@ -289,7 +289,7 @@ def test_a_withheld_directory_stays_listed_when_the_server_gets_one_of_that_name
     a.write(RULES, ".env\n")
     a.make("shop/build/deep/theirs")
     a.sync()
-    assert told(b.sync().failures) == WITHHELD[1:]
+    assert paths_and_reasons(b.sync().failures) == WITHHELD[1:]
     assert b.read("shop/build/deep/theirs") == "shop/build/deep/theirs"
 
 
@@ -302,5 +302,5 @@ def test_withheld_files_stay_listed_when_their_directory_is_uploaded_again(
     b.make("shop/new")
     b.look(ScanScope("local", frozenset({"shop/new"}), remote=False))
     assert [
-        one for one in told(b.status().problems) if one[1] is ProblemReason.WITHHELD
+        one for one in paths_and_reasons(b.status().problems) if one[1] is ProblemReason.WITHHELD
     ] == WITHHELD
