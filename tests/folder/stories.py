@@ -158,7 +158,7 @@ def paths_and_reasons(problems: Iterable[Problem]) -> list[tuple[str, ProblemRea
     return sorted((one.path, one.why) for one in problems)
 
 
-def interrupt(who: Synced, owner: type, name: str, error: BaseException | None = None) -> None:
+def sync_with_failure(who: Synced, owner: type, name: str, error: BaseException | None = None) -> None:
     """Run a sync pass that is killed, or fails, when it calls the given method."""
     error = error or KeyboardInterrupt()
     with patch.object(owner, name, side_effect=error), pytest.raises(type(error)):

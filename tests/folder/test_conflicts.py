@@ -24,7 +24,7 @@ from tests.folder.stories import (
     are_equal,
     create_conflict,
     edit_concurrently,
-    interrupt,
+    sync_with_failure,
     create_and_sync,
     sync,
 )
@@ -401,7 +401,7 @@ def test_an_unrecorded_download_is_not_mistaken_for_the_replaced_version(
 ) -> None:
     edit_concurrently(a, b)
     sync(a, b)
-    interrupt(a, _Pull, "_record", RuntimeError("killed"))
+    sync_with_failure(a, _Pull, "_record", RuntimeError("killed"))
     assert a.read("f.txt") == "by b"
     a.write("f.txt", "by b, and then by a") if then == "edits" else a.delete("f.txt")
     sync(a, b, a)

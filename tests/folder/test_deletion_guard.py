@@ -19,7 +19,7 @@ from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan import holds
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.plan.git_checkouts import parse_index
-from tests.folder.stories import NO_DELETE_LIMIT, PersonFactory, Person, are_equal, has, interrupt, create_and_sync, sync, watched
+from tests.folder.stories import NO_DELETE_LIMIT, PersonFactory, Person, are_equal, has, sync_with_failure, create_and_sync, sync, watched
 from tests.support.loops import until
 from tests.support.nodes import NodeProcess
 from tests.support.people import Synced
@@ -213,7 +213,7 @@ def test_a_confirmation_survives_an_interrupted_run(a: Person, b: Person) -> Non
     create_and_sync(a, b, *PHOTOS, *NOTES)
     a.delete("photos")
     a.options = Options(confirmed_paths=frozenset(PHOTOS))
-    interrupt(a, SyncCalls, "commit", UnavailableError("gone"))
+    sync_with_failure(a, SyncCalls, "commit", UnavailableError("gone"))
     a.sync(Options())
     b.sync()
     assert b.all_contents == NOTES

@@ -16,7 +16,7 @@ from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.folder.stages.planning import _PlanBuilder
 from aeorsync.folder.sync_pass import SyncPass
-from tests.folder.stories import PULL, Person, arrives, interrupt, sync, paths_and_reasons, watched
+from tests.folder.stories import PULL, Person, arrives, sync_with_failure, sync, paths_and_reasons, watched
 from tests.support.loops import until
 
 RULES = f"shop/{IGNORE_FILE_NAME}"
@@ -149,7 +149,7 @@ def test_ignored_files_are_withheld_whatever_happens_after_their_rule_was_remove
     if between == "pull only":
         b.sync(PULL)
     else:
-        interrupt(b, SyncPass, "_remove_stale_temps")
+        sync_with_failure(b, SyncPass, "_remove_stale_temps")
     assert RULES not in b.names
     if between == "dry run":
         assert paths_and_reasons(b.sync(Options(dry_run=True)).failures) == WITHHELD

@@ -27,7 +27,7 @@ from aeorsync.folder.session import FolderSync
 from aeorsync.folder.stages.collect import ChangeCollector
 from aeorsync.runtime import randomness
 from aeorsync.wire.blobs import CommitReply, Committed
-from tests.folder.stories import Person, are_equal, counted, interrupt, lose_answer, create_and_sync, sync
+from tests.folder.stories import Person, are_equal, counted, sync_with_failure, lose_answer, create_and_sync, sync
 from tests.support.folding import fold_case
 from tests.support.nodes import NodeProcess, pair, pause, root_of, wait_until
 from tests.support.people import tree
@@ -46,7 +46,7 @@ def forget_commits(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_a_replaced_folder_is_detected_after_an_interrupted_first_pass(a: Person) -> None:
     a.make("x")
-    interrupt(a, FolderSync, "_store_problems")
+    sync_with_failure(a, FolderSync, "_store_problems")
     a.path.rename(a.path.with_name("elsewhere"))
     a.path.mkdir()
     with pytest.raises(RootGoneError):
@@ -60,7 +60,7 @@ def test_an_unrecorded_download_is_deleted_if_it_was_deleted_remotely(
     create_and_sync(a, b, "old")
     a.make("new")
     a.sync()
-    interrupt(b, _Pull, "_record_done", REFUSED)
+    sync_with_failure(b, _Pull, "_record_done", REFUSED)
     assert b.read("new") == "new"
     a.move("new", "moved")
     a.sync()
@@ -162,7 +162,7 @@ def test_changes_reverted_after_a_kill_stay_reverted(
     create_and_sync(a, b, "d/x", "d/y")
     a.move("d", "e")
     a.write("e/x", "second")
-    interrupt(a, PassContext, "record_commit")
+    sync_with_failure(a, PassContext, "record_commit")
     if restarted:
         forget_commits(monkeypatch)
     a.delete("e")
@@ -198,7 +198,7 @@ def test_an_unsent_deletion_does_not_affect_later_changes(a: Person, b: Person, 
     create_and_sync(a, b, "x")
     look = (a.path / "x").stat()
     a.delete("x")
-    interrupt(a, SyncCalls, "commit")
+    sync_with_failure(a, SyncCalls, "commit")
     if then == "a folder":
         a.make("x/inside")
     elif then == "the same":
@@ -225,7 +225,7 @@ def test_a_dry_run_accounts_for_a_commit_without_response(
     a.make("seen")
     a.sync()
     a.make("f")
-    interrupt(a, PassContext, "record_commit")
+    sync_with_failure(a, PassContext, "record_commit")
     forget_commits(monkeypatch)
     a.write("f", "second") if act == "edited" else a.delete("f")
     dry = a.sync(Options(dry_run=True))
@@ -270,7 +270,7 @@ def test_an_edit_after_a_lost_response_overwrites_no_version_of_others(
     b.write("f", "theirs")
     b.sync()
     a.write("f", "ours")
-    interrupt(a, PassContext, "record_commit")
+    sync_with_failure(a, PassContext, "record_commit")
     a.write("f", "ours, edited")
     sync(a, b, a)
     assert a.all_contents == b.all_contents == ["ours, edited", "theirs"]
@@ -287,7 +287,7 @@ def test_commits_without_response_are_queried_in_order(
     falling = itertools.count(1 << 60, -1)
     monkeypatch.setattr(randomness, "token_hex", lambda size: f"{next(falling):0{2 * size}x}")
     sent, asked = (counted(monkeypatch, SyncCalls, call) for call in ("commit", "committed"))
-    interrupt(a, PassContext, "record_commit", ZeroDivisionError())
+    sync_with_failure(a, PassContext, "record_commit", ZeroDivisionError())
     first, second = sent
     a.sync()
     assert asked == [first.op, second.op]
