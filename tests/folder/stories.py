@@ -165,7 +165,7 @@ def sync_with_failure(who: Synced, owner: type, name: str, error: BaseException 
         who.sync()
 
 
-def lose_answer(
+def sync_with_lost_response(
     who: Synced,
     scan_scope: ScanScope | None = None,
     *,

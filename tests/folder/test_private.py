@@ -21,7 +21,7 @@ from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan.holds import release_forged
 from aeorsync.runtime import randomness
 from aeorsync.wire.blobs import CommitFile, CommitRequest
-from tests.folder.stories import are_equal, lose_answer, sync, paths_and_reasons
+from tests.folder.stories import are_equal, sync_with_lost_response, sync, paths_and_reasons
 from tests.support.nodes import NodeProcess, pair, root_of, wait_until
 from tests.support.people import Synced, tree
 from tests.support.private import OPTIONS, YEAR_MS, Diary, Skewed, forged
@@ -232,7 +232,7 @@ def test_a_commit_with_a_lost_response_is_neither_a_conflict_nor_a_forgery(diary
     in_step(a, b)
     a.write("edited", "three")
     (a.path / "deleted").unlink()
-    lose_answer(a, server=PrivateServer)
+    sync_with_lost_response(a, server=PrivateServer)
     a.write("edited", "four")
     in_step(a, b)
     assert (b.names, b.read("edited")) == (["edited"], "four")

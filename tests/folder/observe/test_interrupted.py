@@ -27,7 +27,7 @@ from aeorsync.folder.session import FolderSync
 from aeorsync.folder.stages.collect import ChangeCollector
 from aeorsync.runtime import randomness
 from aeorsync.wire.blobs import CommitReply, Committed
-from tests.folder.stories import Person, are_equal, counted, sync_with_failure, lose_answer, create_and_sync, sync
+from tests.folder.stories import Person, are_equal, counted, sync_with_failure, sync_with_lost_response, create_and_sync, sync
 from tests.support.folding import fold_case
 from tests.support.nodes import NodeProcess, pair, pause, root_of, wait_until
 from tests.support.people import tree
@@ -181,7 +181,7 @@ def test_a_commit_without_response_is_recovered_before_later_changes(
     again = ScanScope("retry", frozenset({"x"}), remote=False, all_pending=True)
     a.make("x")
     with nullcontext() if came else patch.object(SyncCalls, "commit"):
-        lose_answer(a, again)
+        sync_with_lost_response(a, again)
     b.sync()
     if came:
         b.delete("x")
@@ -258,7 +258,7 @@ def test_an_edit_after_an_inconclusive_response_causes_no_self_conflict(
     a.make("f")
     a.sync()
     a.write("f", "second")
-    lose_answer(a, error=error)
+    sync_with_lost_response(a, error=error)
     a.write("f", "the third")
     assert (a.sync().conflicts, a.all_contents) == (0, ["the third"])
 
@@ -323,7 +323,7 @@ def test_later_changes_to_a_commit_without_response_apply_at_another_node(
     a.node = b.node = nodes[0]
     create_and_sync(a, b, "docs/old.txt")
     a.make("docs/new.txt")
-    lose_answer(a)
+    sync_with_lost_response(a)
     b.sync()
     MEANWHILE[what](b)
     b.sync()
