@@ -183,7 +183,7 @@ def sync_with_lost_response(
         who.look(scan_scope) if scan_scope else who.sync()
 
 
-def counted(monkeypatch: pytest.MonkeyPatch, owner: type, name: str) -> list[Any]:
+def record_calls(monkeypatch: pytest.MonkeyPatch, owner: type, name: str) -> list[Any]:
     """Return a list that records the first argument of each call to a method."""
     calls: list[object] = []
     whole = getattr(owner, name)

@@ -10,7 +10,7 @@ from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.hashing import chunk_id
 from aeorsync.wire.deltas import Delta
 from aeorsync.wire.framing import Chunk
-from tests.folder.stories import Person, are_equal, counted, sync
+from tests.folder.stories import Person, are_equal, record_calls, sync
 
 
 @pytest.fixture
@@ -105,7 +105,7 @@ def test_a_corrupt_delta_falls_back_to_whole_chunks_in_both_directions(
 def test_chunks_of_a_renamed_file_are_neither_uploaded_nor_queried(
     a: Person, b: Person, data: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    asked = counted(monkeypatch, SyncCalls, "check")
+    asked = record_calls(monkeypatch, SyncCalls, "check")
     a.move("f", "g")
     a.write("new", new := b"new %d" % len(data))
     sent, got = a.sync(), b.sync()

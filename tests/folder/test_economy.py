@@ -27,7 +27,7 @@ from aeorsync.folder.upload import large_files, push
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.disk import mounts
 from aeorsync.wire.limits import KIB, MIB
-from tests.folder.stories import Person, are_equal, counted, create_and_sync, sync
+from tests.folder.stories import Person, are_equal, record_calls, create_and_sync, sync
 
 
 @pytest.fixture
@@ -69,7 +69,7 @@ def test_the_journal_is_read_once_for_all_passes(
     b.make("of b")
     b.sync()
     a.make("of a")
-    read = counted(monkeypatch, Ledger, "select")
+    read = record_calls(monkeypatch, Ledger, "select")
     assert a.sync().changes == 2
     assert sum("FROM notes WHERE name <" in str(text) for text in read) == 1
 
@@ -80,7 +80,7 @@ def test_consecutive_download_batches_share_their_fsyncs(
     monkeypatch.setattr(pull, "MAX_BATCH_FILES", 10)
     a.make(*numbered("f", 30))
     a.sync()
-    synced = counted(monkeypatch, SafeRoot, "sync")
+    synced = record_calls(monkeypatch, SafeRoot, "sync")
     assert b.sync().downloaded == 30
     assert len(synced) == 4  # one for each of three batches, and one for the names of the last
     assert b.sync().changes == 0
@@ -107,7 +107,7 @@ def test_large_files_are_read_and_transferred_once(
         a.write(f"photo {number}", big[number::8])
     a.sync()
     assert len(opened) == 8
-    asked = counted(monkeypatch, SyncCalls, "chunks")
+    asked = record_calls(monkeypatch, SyncCalls, "chunks")
     b.sync()
     ids = [one for some in asked for one in some]
     assert len(ids) == len(set(ids))
@@ -120,7 +120,7 @@ def test_only_the_new_chunks_of_an_edited_large_file_are_uploaded(
     a.write("big", big)
     a.sync()
     opened.clear()
-    asked = counted(monkeypatch, SyncCalls, "check")
+    asked = record_calls(monkeypatch, SyncCalls, "check")
     a.write("big", b"!" + big)
     assert a.sync().bytes_sent < len(big) // 20
     assert opened == ["big", "big"]  # once in full, and once more to read the new chunks
@@ -209,7 +209,7 @@ def test_a_directory_rename_transfers_no_content_and_is_no_mass_deletion(
     a.move("old", "new")
     sent = a.sync()
     assert Moved("old/deep/07", "new/deep/07", Side.REMOTE) in a.events
-    recorded = counted(monkeypatch, PassContext, "record_synced")
+    recorded = record_calls(monkeypatch, PassContext, "record_synced")
     got = b.sync()
     assert (sent.moved, sent.bytes_sent) == (got.moved, got.bytes_received) == (40, 0)
     assert len(recorded) < 10
@@ -240,7 +240,7 @@ def test_both_halves_of_a_move_are_in_the_same_commit(
     a.sync()
     a.move("before", "after")
     monkeypatch.setattr(push, "MAX_CHANGES_PER_COMMIT", 10)
-    asked = counted(monkeypatch, SyncCalls, "commit")
+    asked = record_calls(monkeypatch, SyncCalls, "commit")
     assert a.sync().moved == 15
     assert len(asked) > 2
     for request in asked:
@@ -317,7 +317,7 @@ def test_no_diff_is_requested_after_uploads_unless_others_changed_something(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a.sync()
-    asked = counted(monkeypatch, SyncCalls, "diff")
+    asked = record_calls(monkeypatch, SyncCalls, "diff")
     monkeypatch.setattr(push, "MAX_CHANGES_PER_COMMIT", 2)
     a.make(*"01234567")
     assert (a.sync().uploaded, len(asked)) == (8, 1)

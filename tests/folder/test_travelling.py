@@ -30,7 +30,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
-from tests.folder.stories import Person, are_equal, counted, has, create_and_sync, paths_and_reasons, watched, watching
+from tests.folder.stories import Person, are_equal, record_calls, has, create_and_sync, paths_and_reasons, watched, watching
 from tests.support.loops import until
 
 
@@ -100,7 +100,7 @@ async def test_a_conflict_copy_is_downloaded_in_parts_and_again_if_they_are_corr
     a.write("film", big[:1_500_000])
     await a.sync_async()
     b.write("film", "another one")
-    asked = counted(monkeypatch, Damaged, "chunks")
+    asked = record_calls(monkeypatch, Damaged, "chunks")
     async with b.opened(Damaged(b.node.url, b.key())) as folder:
         assert (await folder.run_once()).failures == ()
     assert [(b.path / copy).read_bytes() for copy in b.copies] == [big[:1_500_000]]
@@ -160,7 +160,7 @@ async def test_an_uploaded_large_file_is_not_read_again_after_a_failed_commit(
     a: Person, big: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a.write("film", big)
-    asked, commit = counted(monkeypatch, SyncCalls, "check"), SyncCalls.commit
+    asked, commit = record_calls(monkeypatch, SyncCalls, "check"), SyncCalls.commit
 
     async def fails_once(client: SyncCalls, request: CommitRequest, *more: object) -> CommitReply:
         if any(file.path.endswith("film") for file in request.files):

@@ -27,7 +27,7 @@ from aeorsync.folder.session import FolderSync
 from aeorsync.folder.stages.collect import ChangeCollector
 from aeorsync.runtime import randomness
 from aeorsync.wire.blobs import CommitReply, Committed
-from tests.folder.stories import Person, are_equal, counted, sync_with_failure, sync_with_lost_response, create_and_sync, sync
+from tests.folder.stories import Person, are_equal, record_calls, sync_with_failure, sync_with_lost_response, create_and_sync, sync
 from tests.support.folding import fold_case
 from tests.support.nodes import NodeProcess, pair, pause, root_of, wait_until
 from tests.support.people import tree
@@ -286,7 +286,7 @@ def test_commits_without_response_are_queried_in_order(
     monkeypatch.setattr("aeorsync.folder.upload.push.MAX_CHANGES_PER_COMMIT", 1)
     falling = itertools.count(1 << 60, -1)
     monkeypatch.setattr(randomness, "token_hex", lambda size: f"{next(falling):0{2 * size}x}")
-    sent, asked = (counted(monkeypatch, SyncCalls, call) for call in ("commit", "committed"))
+    sent, asked = (record_calls(monkeypatch, SyncCalls, call) for call in ("commit", "committed"))
     sync_with_failure(a, PassContext, "record_commit", ZeroDivisionError())
     first, second = sent
     a.sync()

@@ -23,7 +23,7 @@ from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import ConflictCopy, LocalChange
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.listing import Listing
-from tests.folder.stories import counted
+from tests.folder.stories import record_calls
 from tests.support.folders import ScannedFolder
 
 
@@ -217,7 +217,7 @@ def test_deep_trees_are_scanned_and_their_deletion_needs_linear_lookups(
     (world.path / file).write_text("edited")
     assert list(world.scan()) == [file]
     shutil.rmtree(world.path / "d")
-    looked = counted(monkeypatch, SafeRoot, "fingerprint")
+    looked = record_calls(monkeypatch, SafeRoot, "fingerprint")
     assert len(world.scan(*paths)) == 151
     assert len(looked) <= 2 * len(paths)
 
