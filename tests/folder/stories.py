@@ -212,7 +212,7 @@ async def watching(
 
 
 @asynccontextmanager
-async def watched(*people: Person) -> AsyncIterator[list[asyncio.Task[None]]]:
+async def watching_all(*people: Person) -> AsyncIterator[list[asyncio.Task[None]]]:
     """Watch several folders, and wait until each has finished its first sync pass."""
     async with AsyncExitStack() as stack:
         tasks = [await stack.enter_async_context(watching(who)) for who in people]

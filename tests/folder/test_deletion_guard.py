@@ -19,7 +19,7 @@ from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan import holds
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.plan.git_checkouts import parse_index
-from tests.folder.stories import NO_DELETE_LIMIT, PersonFactory, Person, are_equal, has, sync_with_failure, create_and_sync, sync, watched
+from tests.folder.stories import NO_DELETE_LIMIT, PersonFactory, Person, are_equal, has, sync_with_failure, create_and_sync, sync, watching_all
 from tests.support.loops import until
 from tests.support.nodes import NodeProcess
 from tests.support.people import Synced
@@ -242,7 +242,7 @@ async def test_a_watcher_follows_a_later_confirmation_without_waiting_for_a_resc
 ) -> None:
     await asyncio.to_thread(create_and_sync, a, b, *PHOTOS, *NOTES)
     await asyncio.to_thread(delete_on_server, a, "photos")
-    async with watched(b):
+    async with watching_all(b):
         await until(lambda: has_problems(b))
         await asyncio.to_thread(a.sync, Options(confirmed_paths=frozenset(PHOTOS)))
         await until(lambda: not has_problems(b))
@@ -259,7 +259,7 @@ async def test_a_watcher_follows_a_confirmation_of_some_files_and_holds_the_othe
     await asyncio.to_thread(sync, b, a)
     await asyncio.to_thread(delete_on_server, a, "photos")
     await asyncio.to_thread(delete_on_server, a, "notes")
-    async with watched(b):
+    async with watching_all(b):
         assert held(b) == {Side.LOCAL: 35}
         await asyncio.to_thread(a.sync, replace(a.options, confirmed_paths=frozenset(NOTES)))
         await until(lambda: not (b.path / "notes").exists())
@@ -271,7 +271,7 @@ async def test_a_watcher_ends_its_hold_when_another_machine_deletes_the_same_fil
 ) -> None:
     await asyncio.to_thread(create_and_sync, a, b, *PHOTOS, *NOTES)
     b.delete("photos")
-    async with watched(b):
+    async with watching_all(b):
         assert held(b) == {Side.REMOTE: 30}
         await asyncio.to_thread(delete_on_server, a, "photos", **{"X-AeorSync-Confirmed": "true"})
         await until(lambda: not (has_problems(b) or held(b)))
@@ -490,7 +490,7 @@ async def test_a_hold_ends_when_the_files_are_back(a: Person, back: str) -> None
         await asyncio.to_thread(delete_on_server, a, "photos")
     else:
         (a.path / "photos").rename(outside)
-    async with watched(a):
+    async with watching_all(a):
         await until(lambda: has_problems(a))
         if back == "on the server":
             body = {"path": f"{a.remote}/photos", "recursive": True}

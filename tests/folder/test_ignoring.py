@@ -27,7 +27,7 @@ from tests.folder.stories import (
     names_on_server,
     create_and_sync,
     sync,
-    watched,
+    watching_all,
 )
 
 WHOLE = Options(direction=Direction.PULL, exclude=(IGNORE_FILE_NAME,))
@@ -86,7 +86,7 @@ async def test_the_watcher_applies_changed_ignore_rules_immediately(a: Person, b
     a.write(IGNORE_FILE_NAME, "build/\n")
     a.make("build/deep/x", "docs/y")
     await a.sync_async()
-    async with watched(a, b):
+    async with watching_all(a, b):
         a.write(IGNORE_FILE_NAME, "docs/\n")
         await arrives(b, "build/deep/x", "build/deep/x")
         a.write("build/deep/x", "2")
@@ -226,7 +226,7 @@ async def test_the_watcher_uploads_included_files_in_subdirectories_immediately(
 ) -> None:
     a.options = Options(include=("*.txt",))
     a.make("docs/deep/x.txt")
-    async with watched(a, b):
+    async with watching_all(a, b):
         a.write("docs/deep/x.txt", "2")
         await arrives(b, "docs/deep/x.txt", "2")
 
@@ -258,7 +258,7 @@ async def test_the_watcher_drops_the_rules_of_a_project_that_was_moved_aside(
 ) -> None:
     a.write(f"site/{IGNORE_FILE_NAME}", "public/\n")
     a.make("site/public/old", "site/index")
-    async with watched(a, b):
+    async with watching_all(a, b):
         a.move("site", "site-old")
         await arrives(b, "site-old/index", "site/index")
         a.make("site/public/first")

@@ -23,7 +23,7 @@ from tests.folder.stories import (
     create_and_sync,
     sync,
     paths_and_reasons,
-    watched,
+    watching_all,
 )
 from tests.support.mounts import mounted
 from tests.support.nodes import NodeProcess, wait_until
@@ -164,7 +164,7 @@ async def test_a_directory_that_replaces_an_outside_link_is_synced_immediately(
     await a.sync_async()
     (a.path / "films").rename(tmp_path / "large")
     (a.path / "films").symlink_to(tmp_path / "large")
-    async with watched(a, b):
+    async with watching_all(a, b):
         b.write("films/two", "2")
         a.make("x")
         await arrives(b, "x", "x")

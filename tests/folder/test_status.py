@@ -26,7 +26,7 @@ from tests.folder.stories import (
     create_and_sync,
     sync,
     paths_and_reasons,
-    watched,
+    watching_all,
 )
 from tests.support.loops import until
 
@@ -99,7 +99,7 @@ async def test_an_unlistable_directory_stays_a_problem_when_someone_deletes_it(
             await b.sync_async()
             assert paths_and_reasons((await a.sync_async()).failures) == [("sub", ProblemReason.DISK)]
             return
-        async with watched(a):
+        async with watching_all(a):
             await b.sync_async()
             await until(lambda: not (a.path / "sub/old").exists())
             b.make("later")
@@ -113,7 +113,7 @@ async def test_a_problem_ends_when_its_file_is_deleted_on_the_server(a: Person) 
     a.make("kept")
     await a.sync_async()
     a.ask("PUT", url, content=b"x")
-    async with watched(a):
+    async with watching_all(a):
         assert [one.why for one in a.folder.status().problems] == [ProblemReason.REMOTE_CHANGE]
         a.ask("DELETE", url)
         await until(lambda: not a.folder.status().problems)
@@ -154,7 +154,7 @@ async def test_a_temporary_file_that_moved_with_its_directory_is_removed_while_w
     a: Person,
 ) -> None:
     a.make("films/old")
-    async with watched(a):
+    async with watching_all(a):
         _leave_partial_download(a, "films/new")
         a.move("films", "movies")
         await until(lambda: a.names == ["movies", "movies/old"])
@@ -198,7 +198,7 @@ async def test_a_watcher_waits_while_its_remote_folder_is_gone(a: Person, then: 
 
     a.options = Options()
     a.make("one")
-    async with watched(a):
+    async with watching_all(a):
         _rename_on_server(a, a.remote, f"{a.remote}-renamed")
         await until(lambda: problems() == [("", ProblemReason.HELD)])
         assert a.all_contents == ["one"]
@@ -243,6 +243,6 @@ def test_a_directory_that_contains_a_conflict_is_deleted_in_one_pass(
 
 async def test_the_problem_of_an_unprintable_name_ends_when_it_is_renamed(a: Person) -> None:
     a.make("bell\a")
-    async with watched(a):
+    async with watching_all(a):
         a.move("bell\a", "bell")
         await until(lambda: any(isinstance(event, Mended) for event in a.events))

@@ -30,7 +30,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
-from tests.folder.stories import Person, are_equal, record_calls, has, create_and_sync, paths_and_reasons, watched, watching
+from tests.folder.stories import Person, are_equal, record_calls, has, create_and_sync, paths_and_reasons, watching_all, watching
 from tests.support.loops import until
 
 
@@ -150,7 +150,7 @@ async def test_stopping_the_watcher_does_not_wait_for_a_huge_file_to_be_read(a: 
     a.make("image")
     await a.sync_async()
     os.truncate(a.path / "image", 20_000_000_000)
-    async with watched(a):
+    async with watching_all(a):
         await asyncio.sleep(0.3)
         began = time.process_time()
     assert time.process_time() - began < 5

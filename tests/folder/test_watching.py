@@ -37,7 +37,7 @@ from tests.folder.stories import (
     create_conflict,
     has,
     sync,
-    watched,
+    watching_all,
     watching,
 )
 from tests.support.loops import until
@@ -63,12 +63,12 @@ async def test_changes_made_while_the_watcher_starts_are_not_missed(a: Person) -
         return await enter(watch)
 
     with patch.object(FolderWatcher, "__aenter__", late):
-        async with watched(a):
+        async with watching_all(a):
             await is_sent(a, "late.txt")
 
 
 async def test_edits_moves_and_deletions_sync_automatically(a: Person, b: Person) -> None:
-    async with watched(a, b):
+    async with watching_all(a, b):
         for number, (one, other) in enumerate([(a, b), (b, a)] * 2):
             one.write("f.txt", f"text {number}")
             await arrives(other, "f.txt", f"text {number}")
@@ -85,7 +85,7 @@ async def test_edits_moves_and_deletions_sync_automatically(a: Person, b: Person
 async def test_one_save_causes_one_pass_and_concurrent_remote_saves_still_arrive(
     a: Person, b: Person
 ) -> None:
-    async with watched(a, b):
+    async with watching_all(a, b):
         a.make("first")
         await until(lambda: has(a, Uploaded) and isinstance(a.events[-1], PassEnded))
         await asyncio.sleep(0.5)
@@ -107,7 +107,7 @@ async def test_an_invalid_name_is_reported_until_removed_while_the_rest_syncs(
     a: Person, name: str
 ) -> None:
     a.make("d/first")
-    async with watched(a):
+    async with watching_all(a):
         a.write(f"d/{name}", "x")
         await until(lambda: has(a, Problem))
         a.make("d/other")
@@ -180,14 +180,14 @@ async def test_new_edits_are_uploaded_before_the_report_of_a_large_push_is_read(
 
 async def test_the_watcher_runs_a_full_scan_periodically(a: Person) -> None:
     a.options = Options(rescan_s=0.2)
-    async with watched(a):
+    async with watching_all(a):
         await until(lambda: PassStarted("interval", is_full=True) in a.events[1:])
 
 
 async def test_an_unreachable_server_is_retried(a: Person, b: Person, tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "node") as node:
         a.node = b.node = node
-        async with watched(a, b):
+        async with watching_all(a, b):
             a.make("before")
             await arrives(b, "before", "before")
             node.kill()
@@ -202,7 +202,7 @@ async def test_a_folder_that_vanishes_ends_the_watch_and_deletes_nothing(
 ) -> None:
     a.make("1", "2")
     await a.sync_async()
-    async with watched(a, b) as (task, _):
+    async with watching_all(a, b) as (task, _):
         a.path.rename(a.path.with_name("gone"))
         a.path.mkdir()
         with pytest.raises(RootGoneError):
@@ -226,7 +226,7 @@ async def test_mass_deletions_are_held_until_released_while_other_changes_sync(
     a.options, names = Options(), [f"build/{number}" for number in range(32)]
     a.make(*names)
     await a.sync_async()
-    async with watched(a, b):
+    async with watching_all(a, b):
         for name in names[:28]:
             a.delete(name)  # one by one, as a program does
             await asyncio.sleep(0.01)
@@ -259,7 +259,7 @@ async def hold(who: Person, *paths: str) -> None:
     """Exceed the deletion limit, and run the watcher until the deletions are held."""
     who.options = Options(max_delete=DeleteLimit.parse("0"))
     who.delete(*paths)
-    async with watched(who):
+    async with watching_all(who):
         assert has(who, Problem)
 
 
@@ -292,7 +292,7 @@ async def test_a_release_applies_only_to_the_deletions_that_were_held(
     a.options = Options(max_delete=DeleteLimit.parse("0"))
     a.make(*(f"{folder}/{number}" for folder in ("build", "photos") for number in range(5)))
     await a.sync_async()
-    async with watched(a, b):
+    async with watching_all(a, b):
         a.delete("build")
         with Ledger(a.ledger) as ledger:
             await until(lambda: waiting(ledger) == 5)
@@ -309,7 +309,7 @@ async def test_a_folder_that_is_renamed_again_and_again_is_no_mass_deletion(
     a.options = Options()
     a.make(*(f"{folder}/{number}" for folder in ("name0", "other") for number in range(12)))
     await a.sync_async()
-    async with watched(a, b):
+    async with watching_all(a, b):
         for number in range(3):
             a.move(f"name{number}", f"name{number + 1}")
             await arrives(b, f"name{number + 1}/11", "name0/11")

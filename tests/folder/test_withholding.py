@@ -16,7 +16,7 @@ from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.folder.stages.planning import _PlanBuilder
 from aeorsync.folder.sync_pass import SyncPass
-from tests.folder.stories import PULL, Person, arrives, sync_with_failure, sync, paths_and_reasons, watched
+from tests.folder.stories import PULL, Person, arrives, sync_with_failure, sync, paths_and_reasons, watching_all
 from tests.support.loops import until
 
 RULES = f"shop/{IGNORE_FILE_NAME}"
@@ -190,7 +190,7 @@ def test_an_ignore_file_that_was_invalid_in_between_still_protects(a: Person, b:
 async def test_a_watcher_withholds_ignored_files_and_uploads_them_once_released(
     a: Person, b: Person
 ) -> None:
-    async with watched(a, b):
+    async with watching_all(a, b):
         a.delete(RULES)
         await until(lambda: paths_and_reasons(b.folder.status().problems) == WITHHELD)
         b.make("shop/build/deep/y", "shop/later")
@@ -210,7 +210,7 @@ async def test_a_copied_project_is_not_uploaded_before_its_ignore_file_has_arriv
     a.make("other")
     await a.sync_async()
     monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 600.0)
-    async with watched(a, b):
+    async with watching_all(a, b):
         a.make("shop/.env", "shop/build/x", "later")
         await arrives(b, "later", "later")
         a.write(f"shop/sub/{IGNORE_FILE_NAME}", "*.o\n")  # causes a full pass
@@ -231,7 +231,7 @@ async def test_a_renamed_directory_does_not_wait(
     a.make("old/x")
     await a.sync_async()
     monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 600.0)
-    async with watched(a, b):
+    async with watching_all(a, b):
         a.move("old", "new")
         await arrives(b, "new/x", "old/x")
 
@@ -243,7 +243,7 @@ async def test_a_renamed_directory_without_files_does_not_wait_so_its_link_follo
     await a.sync_async()
     a.ask("POST", "/auth/keys", json={"public_link": {"path": f"{a.remote}/inbox"}})
     monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 600.0)
-    async with watched(a, b):
+    async with watching_all(a, b):
         a.move("inbox", "received")
         a.make("later")
         await arrives(b, "later", "later")
@@ -254,7 +254,7 @@ async def test_a_directory_that_never_stops_growing_is_uploaded_in_the_end(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(growing_directories, "MAX_WAIT_S", 0.2)
-    async with watched(a, b), asyncio.timeout(30):
+    async with watching_all(a, b), asyncio.timeout(30):
         while not any(isinstance(event, Uploaded) for event in a.events):
             a.make(f"frames/{len(a.names)}")
             await asyncio.sleep(0.05)
