@@ -216,11 +216,11 @@ async def watching_all(*people: Person) -> AsyncIterator[list[asyncio.Task[None]
     """Watch several folders, and wait until each has finished its first sync pass."""
     async with AsyncExitStack() as stack:
         tasks = [await stack.enter_async_context(watching(who)) for who in people]
-        await until(lambda: all(has(who, PassEnded) for who in people))
+        await until(lambda: all(has_event(who, PassEnded) for who in people))
         yield tasks
 
 
-def has(who: Person, kind: type) -> bool:
+def has_event(who: Person, kind: type) -> bool:
     """Whether such an event was reported."""
     return any(isinstance(event, kind) for event in who.events)
 

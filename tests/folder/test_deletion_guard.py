@@ -19,7 +19,7 @@ from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan import holds
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.plan.git_checkouts import parse_index
-from tests.folder.stories import NO_DELETE_LIMIT, PersonFactory, Person, are_equal, has, sync_with_failure, create_and_sync, sync, watching_all
+from tests.folder.stories import NO_DELETE_LIMIT, PersonFactory, Person, are_equal, has_event, sync_with_failure, create_and_sync, sync, watching_all
 from tests.support.loops import until
 from tests.support.nodes import NodeProcess
 from tests.support.people import Synced
@@ -557,5 +557,5 @@ async def test_a_watcher_runs_a_full_scan_before_it_reports_a_hold(a: Person) ->
         folder._open_pair.is_watching = True
         a.move("photos", "pictures")  # the event for the new name comes later
         await folder._run_until_done(ScanScope(paths=frozenset({"photos"})), a.events.append)
-    assert not has(a, Problem)
+    assert not has_event(a, Problem)
     assert (held(a), (await a.sync_async()).changes) == ({}, 0)

@@ -30,7 +30,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
-from tests.folder.stories import Person, are_equal, record_calls, has, create_and_sync, paths_and_reasons, watching_all, watching
+from tests.folder.stories import Person, are_equal, record_calls, has_event, create_and_sync, paths_and_reasons, watching_all, watching
 from tests.support.loops import until
 
 
@@ -170,7 +170,7 @@ async def test_an_uploaded_large_file_is_not_read_again_after_a_failed_commit(
 
     monkeypatch.setattr(SyncCalls, "commit", fails_once)
     async with watching(a):
-        await until(lambda: has(a, Uploaded))
+        await until(lambda: has_event(a, Uploaded))
     checked = [one for some in asked for one in some]
     assert SyncCalls.commit is commit
     assert len(checked) == len(set(checked)) > 0

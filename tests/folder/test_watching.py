@@ -35,7 +35,7 @@ from tests.folder.stories import (
     are_equal,
     arrives,
     create_conflict,
-    has,
+    has_event,
     sync,
     watching_all,
     watching,
@@ -87,11 +87,11 @@ async def test_one_save_causes_one_pass_and_concurrent_remote_saves_still_arrive
 ) -> None:
     async with watching_all(a, b):
         a.make("first")
-        await until(lambda: has(a, Uploaded) and isinstance(a.events[-1], PassEnded))
+        await until(lambda: has_event(a, Uploaded) and isinstance(a.events[-1], PassEnded))
         await asyncio.sleep(0.5)
         a.events.clear()
         a.make("note")
-        await until(lambda: has(a, Uploaded) and has(a, PassEnded))
+        await until(lambda: has_event(a, Uploaded) and has_event(a, PassEnded))
         await asyncio.sleep(0.5)
         assert [one.reason for one in a.events if isinstance(one, PassStarted)] == ["local"]
         for number in "012":
@@ -109,7 +109,7 @@ async def test_an_invalid_name_is_reported_until_removed_while_the_rest_syncs(
     a.make("d/first")
     async with watching_all(a):
         a.write(f"d/{name}", "x")
-        await until(lambda: has(a, Problem))
+        await until(lambda: has_event(a, Problem))
         a.make("d/other")
         await is_sent(a, "d/other")
         a.delete(f"d/{name}")
@@ -192,7 +192,7 @@ async def test_an_unreachable_server_is_retried(a: Person, b: Person, tmp_path: 
             await arrives(b, "before", "before")
             node.kill()
             a.make("meanwhile")
-            await until(lambda: has(a, Offline))
+            await until(lambda: has_event(a, Offline))
             node.start()
             await arrives(b, "meanwhile", "meanwhile")
 
@@ -260,7 +260,7 @@ async def hold(who: Person, *paths: str) -> None:
     who.options = Options(max_delete=DeleteLimit.parse("0"))
     who.delete(*paths)
     async with watching_all(who):
-        assert has(who, Problem)
+        assert has_event(who, Problem)
 
 
 async def test_a_dry_run_does_not_use_up_a_release(a: Person) -> None:
@@ -314,4 +314,4 @@ async def test_a_folder_that_is_renamed_again_and_again_is_no_mass_deletion(
             a.move(f"name{number}", f"name{number + 1}")
             await arrives(b, f"name{number + 1}/11", "name0/11")
             await is_gone(b, f"name{number}")
-    assert not has(a, Problem)
+    assert not has_event(a, Problem)
