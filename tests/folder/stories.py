@@ -225,6 +225,6 @@ def has_event(who: Person, kind: type) -> bool:
     return any(isinstance(event, kind) for event in who.events)
 
 
-async def arrives(who: Person, path: str, text: str) -> None:
+async def wait_for_content(who: Person, path: str, text: str) -> None:
     """Wait until a file contains the given text."""
     await until(lambda: (who.path / path).is_file() and who.read(path) == text)

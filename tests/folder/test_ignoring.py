@@ -23,7 +23,7 @@ from tests.folder.stories import (
     PersonFactory,
     Person,
     are_equal,
-    arrives,
+    wait_for_content,
     names_on_server,
     create_and_sync,
     sync,
@@ -88,14 +88,14 @@ async def test_the_watcher_applies_changed_ignore_rules_immediately(a: Person, b
     await a.sync_async()
     async with watching_all(a, b):
         a.write(IGNORE_FILE_NAME, "docs/\n")
-        await arrives(b, "build/deep/x", "build/deep/x")
+        await wait_for_content(b, "build/deep/x", "build/deep/x")
         a.write("build/deep/x", "2")
-        await arrives(b, "build/deep/x", "2")
+        await wait_for_content(b, "build/deep/x", "2")
         # A newly ignored file stays on both sides and is no longer synced.
         a.write("docs/y", "2")
         b.delete("docs/y")
         b.make("build/z")
-        await arrives(a, "build/z", "build/z")
+        await wait_for_content(a, "build/z", "build/z")
     await asyncio.to_thread(sync, a, b)
     assert (a.read("docs/y"), "docs/y" in b.names) == ("2", False)
     a.write(IGNORE_FILE_NAME, "")
@@ -228,7 +228,7 @@ async def test_the_watcher_uploads_included_files_in_subdirectories_immediately(
     a.make("docs/deep/x.txt")
     async with watching_all(a, b):
         a.write("docs/deep/x.txt", "2")
-        await arrives(b, "docs/deep/x.txt", "2")
+        await wait_for_content(b, "docs/deep/x.txt", "2")
 
 
 def test_a_deleted_directory_is_removed_once_its_last_ignored_file_is_gone(
@@ -260,11 +260,11 @@ async def test_the_watcher_drops_the_rules_of_a_project_that_was_moved_aside(
     a.make("site/public/old", "site/index")
     async with watching_all(a, b):
         a.move("site", "site-old")
-        await arrives(b, "site-old/index", "site/index")
+        await wait_for_content(b, "site-old/index", "site/index")
         a.make("site/public/first")
-        await arrives(b, "site/public/first", "site/public/first")
+        await wait_for_content(b, "site/public/first", "site/public/first")
         a.make("site/public/second")
-        await arrives(b, "site/public/second", "site/public/second")
+        await wait_for_content(b, "site/public/second", "site/public/second")
 
 
 def apple_double(fork_size: int) -> bytes:

@@ -18,7 +18,7 @@ from tests.folder.stories import (
     PersonFactory,
     Person,
     are_equal,
-    arrives,
+    wait_for_content,
     names_on_server,
     create_and_sync,
     sync,
@@ -167,12 +167,12 @@ async def test_a_directory_that_replaces_an_outside_link_is_synced_immediately(
     async with watching_all(a, b):
         b.write("films/two", "2")
         a.make("x")
-        await arrives(b, "x", "x")
+        await wait_for_content(b, "x", "x")
         a.delete("films")
         (tmp_path / "large/three").write_text("3")
         (tmp_path / "large").rename(a.path / "films")
-        await arrives(a, "films/two", "2")
-        await arrives(b, "films/three", "3")
+        await wait_for_content(a, "films/two", "2")
+        await wait_for_content(b, "films/three", "3")
     assert a.names == b.names == ["films", "films/one", "films/three", "films/two", "x"]
 
 

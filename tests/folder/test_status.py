@@ -21,7 +21,7 @@ from tests.folder.stories import (
     PUSH,
     Person,
     are_equal,
-    arrives,
+    wait_for_content,
     create_conflict,
     create_and_sync,
     sync,
@@ -104,7 +104,7 @@ async def test_an_unlistable_directory_stays_a_problem_when_someone_deletes_it(
             await until(lambda: not (a.path / "sub/old").exists())
             b.make("later")
             await b.sync_async()
-            await arrives(a, "later", "later")
+            await wait_for_content(a, "later", "later")
             await until(lambda: paths_and_reasons(a.folder.status().problems) == [("sub", ProblemReason.DISK)])
 
 

@@ -33,7 +33,7 @@ from tests.folder.stories import (
     BAD_KEY,
     Person,
     are_equal,
-    arrives,
+    wait_for_content,
     create_conflict,
     has_event,
     sync,
@@ -71,11 +71,11 @@ async def test_edits_moves_and_deletions_sync_automatically(a: Person, b: Person
     async with watching_all(a, b):
         for number, (one, other) in enumerate([(a, b), (b, a)] * 2):
             one.write("f.txt", f"text {number}")
-            await arrives(other, "f.txt", f"text {number}")
+            await wait_for_content(other, "f.txt", f"text {number}")
         a.write("d/e/x", "x")
-        await arrives(b, "d/e/x", "x")
+        await wait_for_content(b, "d/e/x", "x")
         b.move("d", "moved")
-        await arrives(a, "moved/e/x", "x")
+        await wait_for_content(a, "moved/e/x", "x")
         await is_gone(a, "d")
         a.delete("moved")
         await is_gone(b, "moved")
@@ -97,8 +97,8 @@ async def test_one_save_causes_one_pass_and_concurrent_remote_saves_still_arrive
         for number in "012":
             a.write("note", number)
             b.make(number)
-            await arrives(a, number, number)
-            await arrives(b, "note", number)
+            await wait_for_content(a, number, number)
+            await wait_for_content(b, "note", number)
     assert are_equal(a, b)
 
 
@@ -189,12 +189,12 @@ async def test_an_unreachable_server_is_retried(a: Person, b: Person, tmp_path: 
         a.node = b.node = node
         async with watching_all(a, b):
             a.make("before")
-            await arrives(b, "before", "before")
+            await wait_for_content(b, "before", "before")
             node.kill()
             a.make("meanwhile")
             await until(lambda: has_event(a, Offline))
             node.start()
-            await arrives(b, "meanwhile", "meanwhile")
+            await wait_for_content(b, "meanwhile", "meanwhile")
 
 
 async def test_a_folder_that_vanishes_ends_the_watch_and_deletes_nothing(
@@ -234,13 +234,13 @@ async def test_mass_deletions_are_held_until_released_while_other_changes_sync(
             lambda: any(isinstance(e, Problem) and e.why is ProblemReason.HELD for e in a.events)
         )
         a.make("note")
-        await arrives(b, "note", "note")
+        await wait_for_content(b, "note", "note")
         with Ledger(a.ledger) as ledger:
             held = list(ledger.journal.held.all())
         assert len(held) > 10
         # Partial scans must not let a held deletion through.
         a.write(held[0], "made anew")
-        await arrives(b, held[0], "made anew")
+        await wait_for_content(b, held[0], "made anew")
         assert all((b.path / path).exists() for path in held)
         with Ledger(a.ledger) as ledger:
             assert release_deletions(ledger, Side.REMOTE) == len(held) - 1
@@ -312,6 +312,6 @@ async def test_a_folder_that_is_renamed_again_and_again_is_no_mass_deletion(
     async with watching_all(a, b):
         for number in range(3):
             a.move(f"name{number}", f"name{number + 1}")
-            await arrives(b, f"name{number + 1}/11", "name0/11")
+            await wait_for_content(b, f"name{number + 1}/11", "name0/11")
             await is_gone(b, f"name{number}")
     assert not has_event(a, Problem)

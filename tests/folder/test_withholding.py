@@ -16,7 +16,7 @@ from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.folder.stages.planning import _PlanBuilder
 from aeorsync.folder.sync_pass import SyncPass
-from tests.folder.stories import PULL, Person, arrives, sync_with_failure, sync, paths_and_reasons, watching_all
+from tests.folder.stories import PULL, Person, wait_for_content, sync_with_failure, sync, paths_and_reasons, watching_all
 from tests.support.loops import until
 
 RULES = f"shop/{IGNORE_FILE_NAME}"
@@ -194,10 +194,10 @@ async def test_a_watcher_withholds_ignored_files_and_uploads_them_once_released(
         a.delete(RULES)
         await until(lambda: paths_and_reasons(b.folder.status().problems) == WITHHELD)
         b.make("shop/build/deep/y", "shop/later")
-        await arrives(a, "shop/later", "shop/later")
+        await wait_for_content(a, "shop/later", "shop/later")
         assert leaked(a) == []
         release(b, "")
-        await arrives(a, "shop/.env", "secret")
+        await wait_for_content(a, "shop/.env", "secret")
         await until(lambda: not b.folder.status().problems)
 
 
@@ -212,16 +212,16 @@ async def test_a_copied_project_is_not_uploaded_before_its_ignore_file_has_arriv
     monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 600.0)
     async with watching_all(a, b):
         a.make("shop/.env", "shop/build/x", "later")
-        await arrives(b, "later", "later")
+        await wait_for_content(b, "later", "later")
         a.write(f"shop/sub/{IGNORE_FILE_NAME}", "*.o\n")  # causes a full pass
         a.make("last")
-        await arrives(b, "last", "last")
+        await wait_for_content(b, "last", "last")
         assert [event for event in a.events if isinstance(event, Waiting)][-1].paths
         a.write(RULES, ".env\nbuild/\n")
         monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 0.1)
         a.make("shop/main.js")
-        await arrives(b, "shop/main.js", "shop/main.js")
-        await arrives(b, RULES, ".env\nbuild/\n")
+        await wait_for_content(b, "shop/main.js", "shop/main.js")
+        await wait_for_content(b, RULES, ".env\nbuild/\n")
     assert leaked(a) == []
 
 
@@ -233,7 +233,7 @@ async def test_a_renamed_directory_does_not_wait(
     monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 600.0)
     async with watching_all(a, b):
         a.move("old", "new")
-        await arrives(b, "new/x", "old/x")
+        await wait_for_content(b, "new/x", "old/x")
 
 
 async def test_a_renamed_directory_without_files_does_not_wait_so_its_link_follows(
@@ -246,7 +246,7 @@ async def test_a_renamed_directory_without_files_does_not_wait_so_its_link_follo
     async with watching_all(a, b):
         a.move("inbox", "received")
         a.make("later")
-        await arrives(b, "later", "later")
+        await wait_for_content(b, "later", "later")
     assert f'"{a.remote}/received"' in a.ask("GET", "/auth/keys").text
 
 
@@ -258,7 +258,7 @@ async def test_a_directory_that_never_stops_growing_is_uploaded_in_the_end(
         while not any(isinstance(event, Uploaded) for event in a.events):
             a.make(f"frames/{len(a.names)}")
             await asyncio.sleep(0.05)
-        await arrives(b, "frames/0", "frames/0")
+        await wait_for_content(b, "frames/0", "frames/0")
 
 
 def test_a_single_run_waits_for_a_directory_that_grows_during_the_run(
