@@ -17,8 +17,8 @@ from aeorsync.folder.model.local import Fingerprint, SyncedState
 from aeorsync.folder.model.steps import SentChange
 
 DAY_NS = 86_400 * 1_000_000_000
-LOOK = (2, 5, 7, 9, 11, True)
-AGREED = SyncedState(Fingerprint(Kind.FILE, *LOOK[1:]), 7, b"hash", b"chunks", '"etag"', "v")
+FINGERPRINT_FIELDS = (2, 5, 7, 9, 11, True)
+AGREED = SyncedState(Fingerprint(Kind.FILE, *FINGERPRINT_FIELDS[1:]), 7, b"hash", b"chunks", '"etag"', "v")
 
 # Rows that released clients write and read: name, stored text, attribute and value.
 FORMS: list[tuple[str, str, str, object]] = [
@@ -41,7 +41,7 @@ FORMS: list[tuple[str, str, str, object]] = [
         "sent 0a",
         '[["a",[2,5,7,9,11,true],7,"aGFzaA==","Y2h1bmtz",true],["b",null,0,"","",false]]',
         "unconfirmed_commits",
-        {"0a": [SentChange("a", LOOK, 7, b"hash", b"chunks", is_new=True), SentChange("b", None)]},
+        {"0a": [SentChange("a", FINGERPRINT_FIELDS, 7, b"hash", b"chunks", is_new=True), SentChange("b", None)]},
     ),
     ("made a b/c", "", "unreported_changes", {"a b/c": ChangeKind.NEW}),
     ("made edited", "edited", "unreported_changes", {"edited": ChangeKind.EDITED}),
