@@ -18,7 +18,7 @@ from aeorsync.folder.model.steps import SentChange
 
 DAY_NS = 86_400 * 1_000_000_000
 FINGERPRINT_FIELDS = (2, 5, 7, 9, 11, True)
-AGREED = SyncedState(Fingerprint(Kind.FILE, *FINGERPRINT_FIELDS[1:]), 7, b"hash", b"chunks", '"etag"', "v")
+SYNCED = SyncedState(Fingerprint(Kind.FILE, *FINGERPRINT_FIELDS[1:]), 7, b"hash", b"chunks", '"etag"', "v")
 
 # Rows that released clients write and read: name, stored text, attribute and value.
 FORMS: list[tuple[str, str, str, object]] = [
@@ -59,7 +59,7 @@ FORMS: list[tuple[str, str, str, object]] = [
             '"chunks":"Y2h1bmtz","base":"\\"etag\\"","version":"v","is_racy":false}'
         ),
         "hidden",
-        {"a": AGREED},
+        {"a": SYNCED},
     ),
 ]
 # Written with a further field at the end, the permissions, which released clients skip.
@@ -153,7 +153,7 @@ def test_tombstones_record_deletions_for_sixty_days(ledger: Ledger) -> None:
     tombstones = ledger.journal.tombstones
     assert not tombstones
     tombstones.add(
-        [("a b", AGREED), ("folder", SyncedState(Fingerprint(Kind.DIRECTORY)))], 100 * DAY_NS
+        [("a b", SYNCED), ("folder", SyncedState(Fingerprint(Kind.DIRECTORY)))], 100 * DAY_NS
     )
     stored = {"gone a b": '100 v "etag"', "gone folder/": "100  ", "graves swept": "100"}
     assert rows(ledger) == stored
@@ -162,9 +162,9 @@ def test_tombstones_record_deletions_for_sixty_days(ledger: Ledger) -> None:
     assert found is not None
     assert (found.version, found.base) == ("v", '"etag"')
     assert tombstones.get("folder") is None
-    tombstones.add([("later", AGREED)], 160 * DAY_NS)
+    tombstones.add([("later", SYNCED)], 160 * DAY_NS)
     assert tombstones.get("a b") is not None
-    tombstones.add([("last", AGREED)], 161 * DAY_NS)
+    tombstones.add([("last", SYNCED)], 161 * DAY_NS)
     assert [path for path in ("a b", "later", "last") if tombstones.get(path)] == ["later", "last"]
     tombstones.clear()
     assert not tombstones
