@@ -21,7 +21,7 @@ FINGERPRINT_FIELDS = (2, 5, 7, 9, 11, True)
 SYNCED = SyncedState(Fingerprint(Kind.FILE, *FINGERPRINT_FIELDS[1:]), 7, b"hash", b"chunks", '"etag"', "v")
 
 # Rows that released clients write and read: name, stored text, attribute and value.
-FORMS: list[tuple[str, str, str, object]] = [
+RELEASED_FORMATS: list[tuple[str, str, str, object]] = [
     ("cursor", "c0ffee", "cursor", "c0ffee"),
     ("cluster", "brave", "cluster", "brave"),
     ("policies", "p1", "policies", "p1"),
@@ -86,7 +86,7 @@ def add_row(ledger: Ledger, name: str, text: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "text", "attribute", "value"), FORMS, ids=[name for name, *_ in FORMS]
+    ("name", "text", "attribute", "value"), RELEASED_FORMATS, ids=[name for name, *_ in RELEASED_FORMATS]
 )
 def test_every_journal_row_is_read_and_written_in_the_released_format(
     ledger: Ledger, name: str, text: str, attribute: str, value: Any
