@@ -63,7 +63,7 @@ RELEASED_FORMATS: list[tuple[str, str, str, object]] = [
     ),
 ]
 # Written with a further field at the end, the permissions, which released clients skip.
-EXTENDED = {
+EXTENDED_FORMATS = {
     "sent 0a": (
         '[["a",[2,5,7,9,11,true],7,"aGFzaA==","Y2h1bmtz",true,null],["b",null,0,"","",false,null]]'
     ),
@@ -103,7 +103,7 @@ def test_every_journal_row_is_read_and_written_in_the_released_format(
         setattr(ledger.journal, attribute, None)
         assert rows(ledger) == {}
         setattr(ledger.journal, attribute, value)
-    assert rows(ledger) == {name: EXTENDED.get(name, text)}
+    assert rows(ledger) == {name: EXTENDED_FORMATS.get(name, text)}
 
 
 def test_unknown_rows_of_a_newer_client_are_kept(ledger: Ledger) -> None:
