@@ -11,7 +11,7 @@ import pytest
 from aeorsync.errors import BusyError
 from aeorsync.folder.ledger.lock import FolderLock
 
-HOLD = """
+HOLD_LOCK_SCRIPT = """
 import os, sys
 from pathlib import Path
 from aeorsync.folder.ledger.lock import FolderLock
@@ -43,7 +43,7 @@ def test_the_lock_error_names_the_other_user(tmp_path: Path) -> None:
         pytest.skip("becoming somebody else needs root")
     folder = os.open(tmp_path, os.O_RDONLY)
     tmp_path.chmod(0o555)
-    command = [sys.executable, "-c", HOLD, str(folder), "65534"]
+    command = [sys.executable, "-c", HOLD_LOCK_SCRIPT, str(folder), "65534"]
     with subprocess.Popen(
         command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, pass_fds=[folder]
     ) as process:
