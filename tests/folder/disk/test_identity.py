@@ -35,7 +35,7 @@ def sync(ledger: Ledger, folder: Path) -> RootId:
         return root.id
 
 
-def replug(ledger: Ledger) -> None:
+def simulate_remount(ledger: Ledger) -> None:
     """Make the stored inode number and file system ID differ from those on the disk."""
     ledger.journal.root = "7:7"
 
@@ -55,7 +55,7 @@ def test_a_usb_stick_is_recognized_by_its_id_although_its_inodes_change(
     ledger: Ledger, folder: Path
 ) -> None:
     first = sync(ledger, folder)
-    replug(ledger)
+    simulate_remount(ledger)
     assert sync(ledger, folder) == first
     (folder / ID_FILE).write_text("0" * 32)  # another stick at the same mount point
     with pytest.raises(RootGoneError):
@@ -151,7 +151,7 @@ def test_a_read_only_folder_is_identified_by_inode_and_file_system_id(
     monkeypatch.setattr(identity, "write_file", refuse)
     assert sync(ledger, folder).folder_id == ""
     assert sync(ledger, folder).folder_id == ""
-    replug(ledger)
+    simulate_remount(ledger)
     with pytest.raises(RootGoneError):
         sync(ledger, folder)
 
