@@ -305,7 +305,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
         yield both
 
 
-def in_step(nodes: Nodes) -> None:
+def wait_until_replicated(nodes: Nodes) -> None:
     wait_until(lambda: root_of(nodes[0]) == root_of(nodes[1]))
 
 
@@ -327,7 +327,7 @@ def test_later_changes_to_a_commit_without_response_apply_at_another_node(
     b.sync()
     MEANWHILE[what](b)
     b.sync()
-    in_step(nodes)
+    wait_until_replicated(nodes)
     wanted, a.node = tree(b.path), nodes[1]
     assert a.sync().conflicts == 0
     b.sync()
@@ -341,7 +341,7 @@ def test_a_directory_removed_through_a_lagging_node_is_eventually_removed_everyw
     a.node = b.node = nodes[0]
     a.consistency = "eventual"  # waiting for the other node would time out
     create_and_sync(a, b, "docs/old.txt")
-    in_step(nodes)
+    wait_until_replicated(nodes)
     pause(*nodes, is_paused=True)
     create_and_sync(b, a, "docs/new.txt")
     a.node = nodes[1]
@@ -349,8 +349,8 @@ def test_a_directory_removed_through_a_lagging_node_is_eventually_removed_everyw
     wanted = tree(a.path)
     assert {one.path for one in a.sync().failures} == {"docs/new.txt"}
     pause(*nodes, is_paused=False)
-    in_step(nodes)
+    wait_until_replicated(nodes)
     assert a.sync().failures == ()
-    in_step(nodes)
+    wait_until_replicated(nodes)
     b.sync()
     assert tree(a.path) == tree(b.path) == wanted
