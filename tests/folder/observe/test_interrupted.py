@@ -309,14 +309,14 @@ def wait_until_replicated(nodes: Nodes) -> None:
     wait_until(lambda: root_of(nodes[0]) == root_of(nodes[1]))
 
 
-MEANWHILE: dict[str, Callable[[Person], None]] = {
+INTERVENING_ACTIONS: dict[str, Callable[[Person], None]] = {
     "moved": lambda who: who.move("docs", "papers"),
     "edited": lambda who: who.write("docs/new.txt", "edited by another"),
     "deleted": lambda who: who.delete("docs/new.txt"),
 }
 
 
-@pytest.mark.parametrize("what", MEANWHILE)
+@pytest.mark.parametrize("what", INTERVENING_ACTIONS)
 def test_later_changes_to_a_commit_without_response_apply_at_another_node(
     a: Person, b: Person, nodes: Nodes, what: str
 ) -> None:
@@ -325,7 +325,7 @@ def test_later_changes_to_a_commit_without_response_apply_at_another_node(
     a.make("docs/new.txt")
     sync_with_lost_response(a)
     b.sync()
-    MEANWHILE[what](b)
+    INTERVENING_ACTIONS[what](b)
     b.sync()
     wait_until_replicated(nodes)
     wanted, a.node = tree(b.path), nodes[1]
