@@ -9,13 +9,13 @@ from aeorsync.folder.model.local import ConflictCopy, Fingerprint, LocalChange, 
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.plan.planner import UNCHANGED, Planner
 
-LOOK = Fingerprint(Kind.FILE, 3, 1, 1, 1)
-AGREED = SyncedState(LOOK, 1, b"old", b"", "etag", "v1")
+FINGERPRINT = Fingerprint(Kind.FILE, 3, 1, 1, 1)
+AGREED = SyncedState(FINGERPRINT, 1, b"old", b"", "etag", "v1")
 
 
 def test_a_version_deleted_as_a_conflict_copy_is_not_downloaded_as_the_file() -> None:
     planner = Planner(SyncPolicy())
-    copy = ConflictCopy("plan", "v2", "etag", b"two", LOOK)
+    copy = ConflictCopy("plan", "v2", "etag", b"two", FINGERPRINT)
     planner.add_changed_copy(LocalChange("plan (conflict)", None, copy=copy), copy)
     # Released servers show this version when another user has deleted the main one.
     planner.add_path("plan", None, None, RemoteState(Kind.FILE, b"two", 3, version="v2"))
