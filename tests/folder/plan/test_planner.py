@@ -10,7 +10,7 @@ from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.plan.planner import UNCHANGED, Planner
 
 FINGERPRINT = Fingerprint(Kind.FILE, 3, 1, 1, 1)
-AGREED = SyncedState(FINGERPRINT, 1, b"old", b"", "etag", "v1")
+SYNCED = SyncedState(FINGERPRINT, 1, b"old", b"", "etag", "v1")
 
 
 def test_a_version_deleted_as_a_conflict_copy_is_not_downloaded_as_the_file() -> None:
@@ -25,8 +25,8 @@ def test_a_version_deleted_as_a_conflict_copy_is_not_downloaded_as_the_file() ->
 @pytest.mark.parametrize("was_asked_for", [True, False])
 def test_only_paths_confirmed_missing_by_name_are_deleted(*, was_asked_for: bool) -> None:
     planner = Planner(SyncPolicy())
-    gone = LocalChange("plan", None, AGREED, was_looked_up=was_asked_for)
-    planner.add_path("plan", AGREED, gone, UNCHANGED)
+    gone = LocalChange("plan", None, SYNCED, was_looked_up=was_asked_for)
+    planner.add_path("plan", SYNCED, gone, UNCHANGED)
     plan = planner.finish()
     assert [drop.path for drop in plan.remote_deletes] == ["plan"] * was_asked_for
     assert [one.why for one in plan.problems] == [ProblemReason.DISK] * (not was_asked_for)
@@ -34,9 +34,9 @@ def test_only_paths_confirmed_missing_by_name_are_deleted(*, was_asked_for: bool
 
 def test_another_version_of_the_same_bytes_is_not_deleted() -> None:
     planner = Planner(SyncPolicy())
-    gone = LocalChange("plan", None, AGREED, was_looked_up=True)
+    gone = LocalChange("plan", None, SYNCED, was_looked_up=True)
     planner.add_path(
-        "plan", AGREED, gone, RemoteState(Kind.FILE, b"old", 3, mtime_ns=1, version="v9")
+        "plan", SYNCED, gone, RemoteState(Kind.FILE, b"old", 3, mtime_ns=1, version="v9")
     )
     plan = planner.finish()
     assert plan.remote_deletes == []
@@ -45,10 +45,10 @@ def test_another_version_of_the_same_bytes_is_not_deleted() -> None:
 
 def test_a_deletion_does_not_cover_an_identical_concurrent_version() -> None:
     planner = Planner(SyncPolicy())
-    gone = LocalChange("plan", None, AGREED, was_looked_up=True)
+    gone = LocalChange("plan", None, SYNCED, was_looked_up=True)
     wider = RemoteState(
-        Kind.FILE, b"old", 3, mtime_ns=1, version=AGREED.version, base="and another one"
+        Kind.FILE, b"old", 3, mtime_ns=1, version=SYNCED.version, base="and another one"
     )
-    planner.add_path("plan", AGREED, gone, wider)
+    planner.add_path("plan", SYNCED, gone, wider)
     [drop] = planner.finish().remote_deletes
-    assert drop.base == AGREED.base != wider.base
+    assert drop.base == SYNCED.base != wider.base
