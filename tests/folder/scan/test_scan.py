@@ -27,7 +27,7 @@ from tests.folder.stories import record_calls
 from tests.support.folders import ScannedFolder
 
 
-def is_still(world: ScannedFolder) -> bool:
+def has_no_changes(world: ScannedFolder) -> bool:
     """Record all local changes as synced, and return whether a second scan finds none."""
     world.record_synced(world.scan())
     return world.scan() == {}
@@ -35,7 +35,7 @@ def is_still(world: ScannedFolder) -> bool:
 
 def test_an_edit_is_found_though_size_and_mtime_stay(world: ScannedFolder) -> None:
     world.make("one")
-    assert is_still(world)
+    assert has_no_changes(world)
     before = (world.path / "one").stat()
     (world.path / "one").write_text("two")
     os.utime(world.path / "one", ns=(before.st_atime_ns, before.st_mtime_ns))
@@ -73,7 +73,7 @@ def test_a_file_with_a_racy_timestamp_is_read_again(world: ScannedFolder) -> Non
     made = (world.path / "file").stat().st_ctime_ns
     world.clock.now_ns = lambda: made
     assert world.scan()["file"].is_racy
-    assert is_still(world)
+    assert has_no_changes(world)
     assert world.ledger.synced_state("file").is_racy
     world.clock.now_ns = lambda: made + 100_000_000
     assert world.scan() == world.scan() == {}
@@ -109,7 +109,7 @@ def test_timestamps_far_in_the_past_or_future_are_handled(world: ScannedFolder, 
     world.make("file")
     second = (year - 1970) * 31_557_600
     os.utime(world.path / "file", (second, second))
-    assert is_still(world)
+    assert has_no_changes(world)
     assert world.ledger.listing_digest("") is not None
     os.utime(world.path / "file", (second + 1, second + 1))
     assert list(world.scan()) == (["file"] if year < 2262 else [])
@@ -123,7 +123,7 @@ def test_a_folder_of_very_many_entries_is_compared_in_slices(
     for name in ("a", "z", *(f"folder{number}" for number in range(10))):
         (world.path / name).mkdir()
     assert len(world.scan()) == 22
-    assert is_still(world)
+    assert has_no_changes(world)
     assert world.ledger.listing_digest("") is not None
     gone = {f"{kind}{number}" for kind in ("file", "folder") for number in (0, 2, 3, 9)}
     for name in gone:
@@ -131,7 +131,7 @@ def test_a_folder_of_very_many_entries_is_compared_in_slices(
     (world.path / "file5").write_text("edited")
     world.make("file55")
     assert set(world.scan()) == gone | {"file5", "file55"}
-    assert is_still(world)
+    assert has_no_changes(world)
 
 
 def test_an_unreadable_directory_is_reported_and_not_treated_as_deleted(
@@ -151,7 +151,7 @@ def test_an_unreadable_directory_is_reported_and_not_treated_as_deleted(
     with patch.object(listing, "read", refused):
         assert list(world.scan()) == ["a/c"]
     assert [(one.path, one.why) for one in world.troubles] == [("a/b", ProblemReason.UNREADABLE)]
-    assert is_still(world)
+    assert has_no_changes(world)
 
 
 def test_an_inaccessible_path_is_reported_and_the_others_are_scanned(world: ScannedFolder) -> None:
