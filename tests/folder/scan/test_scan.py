@@ -239,7 +239,7 @@ def save(root: Path, path: Path, text: str) -> None:
     saved.replace(path)
 
 
-def make(_root: Path, path: Path, _: str) -> None:
+def make_directory(_root: Path, path: Path, _: str) -> None:
     path.mkdir(parents=True)
 
 
@@ -270,7 +270,7 @@ def touch(_root: Path, path: Path, second: str) -> None:
 Step = tuple[Callable[[Path, Path, str], None], str, str]
 STEPS: st.SearchStrategy[Step] = st.one_of(
     st.tuples(st.sampled_from([write, save, touch]), PATHS, TEXTS),
-    st.tuples(st.sampled_from([make, remove, run]), PATHS, st.just("")),
+    st.tuples(st.sampled_from([make_directory, remove, run]), PATHS, st.just("")),
     st.tuples(st.just(link), PATHS, NAMES),
     st.tuples(st.just(move), PATHS, PATHS),
 )
