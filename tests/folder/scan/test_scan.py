@@ -258,7 +258,7 @@ def move(root: Path, path: Path, target: str) -> None:
     path.rename(root / target)
 
 
-def run(_root: Path, path: Path, _: str) -> None:
+def toggle_executable(_root: Path, path: Path, _: str) -> None:
     if path.is_file() and not path.is_symlink():
         path.chmod(path.stat().st_mode ^ 0o100)
 
@@ -270,7 +270,7 @@ def touch(_root: Path, path: Path, second: str) -> None:
 Step = tuple[Callable[[Path, Path, str], None], str, str]
 STEPS: st.SearchStrategy[Step] = st.one_of(
     st.tuples(st.sampled_from([write, save, touch]), PATHS, TEXTS),
-    st.tuples(st.sampled_from([make_directory, remove, run]), PATHS, st.just("")),
+    st.tuples(st.sampled_from([make_directory, remove, toggle_executable]), PATHS, st.just("")),
     st.tuples(st.just(link), PATHS, NAMES),
     st.tuples(st.just(move), PATHS, PATHS),
 )
