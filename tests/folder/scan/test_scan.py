@@ -277,7 +277,7 @@ STEPS: st.SearchStrategy[Step] = st.one_of(
 State = tuple[Kind, bytes, bool]
 
 
-def take(world: ScannedFolder, step: Step) -> set[str]:
+def apply_step(world: ScannedFolder, step: Step) -> set[str]:
     """Perform one user action, and return the paths that a watcher would report."""
     act, path, value = step
     paths = {path, value} if act is move else {path}
@@ -344,7 +344,7 @@ def test_a_scan_reports_all_changes_and_the_next_scan_none(
     with new_world() as world:
         world.record_synced(world.scan())
         for burst in bursts:
-            named = {path for step in burst for path in take(world, step)}
+            named = {path for step in burst for path in apply_step(world, step)}
             check(world, named if is_watched else set())
 
 
@@ -356,7 +356,7 @@ def test_changes_not_recorded_as_synced_are_reported_again(
     with new_world() as world:
         for burst in bursts:
             for step in burst:
-                take(world, step)
+                apply_step(world, step)
             found = world.scan()
             files = [path for path, one in found.items() if one.content]
             left = set(chance.sample(files, chance.randint(0, len(files))))
