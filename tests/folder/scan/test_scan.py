@@ -311,7 +311,7 @@ def on_disk(world: ScannedFolder) -> dict[str, State]:
     return found
 
 
-def agreed(world: ScannedFolder) -> dict[str, State]:
+def synced_states(world: ScannedFolder) -> dict[str, State]:
     return {
         path: (entry.kind, entry.content, entry.fingerprint.executable)
         for path, entry in world.ledger.synced_below()
@@ -365,7 +365,7 @@ def test_changes_not_recorded_as_synced_are_reported_again(
 
 
 def check(world: ScannedFolder, named: set[str]) -> None:
-    before, now = agreed(world), on_disk(world)
+    before, now = synced_states(world), on_disk(world)
     found = world.scan(*named)
     differing = {path for path in before.keys() | now.keys() if before.get(path) != now.get(path)}
     states = told(found)
@@ -377,5 +377,5 @@ def check(world: ScannedFolder, named: set[str]) -> None:
         above = path.rpartition("/")[0]
         assert above not in order or order.index(above) < order.index(path)
     world.record_synced(found)
-    assert agreed(world) == now
+    assert synced_states(world) == now
     assert world.scan() == {}
