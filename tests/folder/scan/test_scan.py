@@ -318,7 +318,7 @@ def synced_states(world: ScannedFolder) -> dict[str, State]:
     }
 
 
-def told(found: dict[str, LocalChange]) -> dict[str, State | None]:
+def reported_states(found: dict[str, LocalChange]) -> dict[str, State | None]:
     states: dict[str, State | None] = {}
     for path, one in found.items():
         if one.fingerprint is None:
@@ -368,7 +368,7 @@ def check(world: ScannedFolder, named: set[str]) -> None:
     before, now = synced_states(world), on_disk(world)
     found = world.scan(*named)
     differing = {path for path in before.keys() | now.keys() if before.get(path) != now.get(path)}
-    states = told(found)
+    states = reported_states(found)
     assert states.keys() >= differing
     assert all(states[path] == now.get(path) for path in states)
     # A directory is reported before its contents, so that it can be created first.
