@@ -67,7 +67,7 @@ def test_a_recreated_identical_file_survives_a_deletion_of_the_old_one(
 
 
 # The ledger and the folder are restored from different points in time
-def put_back(snapshot: Path, who: Person) -> None:
+def restore_snapshot(snapshot: Path, who: Person) -> None:
     """Restore a folder's contents as a disk snapshot does, keeping the directory itself."""
     who.delete(*who.names)
     for name in os.listxattr(who.path):
@@ -87,7 +87,7 @@ def test_a_folder_restored_from_backup_deletes_and_reverts_nothing(
     create_and_sync(b, a, "new")
     b.write("older", "older 3")
     sync(b, a)
-    put_back(tmp_path / "snapshot", a)
+    restore_snapshot(tmp_path / "snapshot", a)
     sync(a, b, a)
     assert a.texts == b.texts == {"old": "old 2", "older": "older 3", "new": "new", "same": "same"}
 
