@@ -30,7 +30,7 @@ from tests.folder.stories import (
 )
 from tests.support.people import tree
 
-NEWS = ScanScope("remote", frozenset())
+REMOTE_ONLY_SCOPE = ScanScope("remote", frozenset())
 """A pass that fetches remote changes without scanning for local changes."""
 
 
@@ -215,7 +215,7 @@ def test_opposite_concurrent_resolutions_do_not_lose_both_versions(a: Person, b:
 LATER: dict[str, Callable[[Person], object]] = {
     "deletes it": lambda who: who.delete(*who.copies),
     "deletes it and the file": lambda who: who.delete(*who.names),
-    "deletes it before a pass for news": lambda who: (who.delete(*who.copies), who.look(NEWS)),
+    "deletes it before a pass for news": lambda who: (who.delete(*who.copies), who.look(REMOTE_ONLY_SCOPE)),
     "moves it over the file": lambda who: who.move(*who.copies, "f.txt"),
 }
 
@@ -279,7 +279,7 @@ def test_a_conflict_copy_that_was_only_touched_is_still_deleted(a: Person, b: Pe
     a.delete(*a.copies)
     a.sync()
     os.utime(b.path / b.copies[0])
-    b.look(NEWS)
+    b.look(REMOTE_ONLY_SCOPE)
     assert is_settled({"f.txt": "by b"}, b)
 
 
@@ -290,7 +290,7 @@ def test_a_copy_edited_just_before_its_version_is_discarded_keeps_the_edit(
     a.delete(*a.copies)
     a.sync()
     b.write(b.copies[0], "by a, edited by b")
-    b.look(NEWS)
+    b.look(REMOTE_ONLY_SCOPE)
     sync(b, a, b)
     assert a.all_contents == b.all_contents == ["by a, edited by b", "by b"]
 
