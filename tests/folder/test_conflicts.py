@@ -39,7 +39,7 @@ def shown(who: Person) -> list[str]:
     return [who.read(name) for name in ("f.txt", *who.copies)]
 
 
-def is_settled(texts: dict[str, str], *people: Person) -> bool:
+def is_resolved(texts: dict[str, str], *people: Person) -> bool:
     return all((who.texts, who.status().conflicts) == (texts, ()) for who in people)
 
 
@@ -163,7 +163,7 @@ def test_a_version_discarded_in_a_folder_can_be_restored_with_one_call(
     settle(a)
     sync(a, b)
     assert Settled("f.txt") in b.events
-    assert is_settled({"f.txt": kept}, a, b)
+    assert is_resolved({"f.txt": kept}, a, b)
     with Client(a.node.url, a.key()) as client:
         path = f"{a.remote}/f.txt"
         old = {client.read(path, version=one.version): one for one in client.history(path).kept}
@@ -180,7 +180,7 @@ def test_only_the_deleted_versions_of_a_conflict_are_discarded(
     wanted = {} if kept is None else {"f.txt": a.read(a.names[kept])}
     a.delete(*(name for number, name in enumerate(a.names) if number != kept))
     sync(a, a, a, b)
-    assert is_settled(wanted, a, b)
+    assert is_resolved(wanted, a, b)
 
 
 def test_a_folder_with_a_conflict_can_be_renamed(a: Person, b: Person, c: Person) -> None:
@@ -229,7 +229,7 @@ def test_a_kept_conflict_copy_survives_changes_by_other_clients(
     b.sync()
     LATER[another](a)
     sync(a, b, a)
-    assert is_settled({"f.txt": "by a"}, a, b)
+    assert is_resolved({"f.txt": "by a"}, a, b)
 
 
 def test_an_edit_made_while_deleting_the_conflict_copy_is_kept(a: Person, b: Person) -> None:
@@ -280,7 +280,7 @@ def test_a_conflict_copy_that_was_only_touched_is_still_deleted(a: Person, b: Pe
     a.sync()
     os.utime(b.path / b.copies[0])
     b.look(REMOTE_ONLY_SCOPE)
-    assert is_settled({"f.txt": "by b"}, b)
+    assert is_resolved({"f.txt": "by b"}, b)
 
 
 def test_a_copy_edited_just_before_its_version_is_discarded_keeps_the_edit(
@@ -318,7 +318,7 @@ def test_keep_both_turns_the_conflict_copy_into_a_file_and_undo_reverts_it(
         settled = client.keep_both(f"{a.remote}/f.txt", name)
         saved = settled.copies[0].path.rpartition("/")[2]
         sync(a, b, a)
-        assert is_settled({"f.txt": "by b", saved: "by a"}, a, b)
+        assert is_resolved({"f.txt": "by b", saved: "by a"}, a, b)
         client.undo_resolve(f"{a.remote}/f.txt", settled.version)
     sync(a, b, a)
     for who in (a, b):
@@ -345,7 +345,7 @@ def test_conflict_copies_follow_changes_of_the_conflict_policy(a: Person, b: Per
 
     create_conflict(a, b)
     say("newest")
-    assert is_settled({"f.txt": "by b"}, a, b)
+    assert is_resolved({"f.txt": "by b"}, a, b)
     say("keep")
     assert shown(a) == shown(b) == ["by b", "by a"]
     say("newest")
