@@ -82,7 +82,7 @@ def test_an_edit_wins_over_a_concurrent_deletion_without_a_conflict_copy(
     assert a.texts == {"f": "new"}
 
 
-def sync_at_once(*people: Person) -> None:
+def sync_concurrently(*people: Person) -> None:
     """Sync two users concurrently, so that neither sees the other's uploads."""
     both, real, met = threading.Barrier(2, timeout=60), sync_pass.push, set[int]()
 
@@ -101,7 +101,7 @@ def test_concurrent_uploads_conflict_only_if_their_contents_differ(a: Person, b:
         who.make("a runs it", "b runs it")
         who.write("plan", f"of {who.path.parent.name}")
         (who.path / f"{who.path.parent.name} runs it").chmod(0o755)
-    sync_at_once(a, b)
+    sync_concurrently(a, b)
     assert [who.sync().conflicts for who in (a, b, a, b)] == [1, 1, 1, 1]
     for who in (a, b):
         assert who.sync().changes == 0
