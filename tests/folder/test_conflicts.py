@@ -147,18 +147,18 @@ def test_editing_the_main_file_keeps_the_conflicting_version(a: Person, b: Perso
     assert shown(a) == shown(b) == ["by b, better", "by a"]
 
 
-SETTLING: dict[str, tuple[Callable[[Person], None], str, str]] = {
+RESOLUTIONS: dict[str, tuple[Callable[[Person], None], str, str]] = {
     "the copy is deleted": (lambda who: who.delete(*who.copies), "by b", "by a"),
     "the file is deleted": (lambda who: who.delete("f.txt"), "by a", "by b"),
     "the copy is moved over it": (lambda who: who.move(*who.copies, "f.txt"), "by a", "by b"),
 }
 
 
-@pytest.mark.parametrize("how", SETTLING)
+@pytest.mark.parametrize("how", RESOLUTIONS)
 def test_a_version_discarded_in_a_folder_can_be_restored_with_one_call(
     a: Person, b: Person, how: str
 ) -> None:
-    settle, kept, given_up = SETTLING[how]
+    settle, kept, given_up = RESOLUTIONS[how]
     create_conflict(a, b)
     settle(a)
     sync(a, b)
