@@ -212,7 +212,7 @@ def test_opposite_concurrent_resolutions_do_not_lose_both_versions(a: Person, b:
     assert a.all_contents in (["by a"], ["by b"])
 
 
-LATER: dict[str, Callable[[Person], object]] = {
+LATER_ACTIONS: dict[str, Callable[[Person], object]] = {
     "deletes it": lambda who: who.delete(*who.copies),
     "deletes it and the file": lambda who: who.delete(*who.names),
     "deletes it before a pass for news": lambda who: (who.delete(*who.copies), who.look(REMOTE_ONLY_SCOPE)),
@@ -220,14 +220,14 @@ LATER: dict[str, Callable[[Person], object]] = {
 }
 
 
-@pytest.mark.parametrize("another", LATER)
+@pytest.mark.parametrize("another", LATER_ACTIONS)
 def test_a_kept_conflict_copy_survives_changes_by_other_clients(
     a: Person, b: Person, another: str
 ) -> None:
     create_conflict(a, b)
     b.delete("f.txt")
     b.sync()
-    LATER[another](a)
+    LATER_ACTIONS[another](a)
     sync(a, b, a)
     assert is_resolved({"f.txt": "by a"}, a, b)
 
