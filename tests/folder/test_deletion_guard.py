@@ -40,7 +40,7 @@ def b(person: PersonFactory) -> Person:
     return person("b", Options())
 
 
-def held(who: Synced) -> dict[Side, int]:
+def held_counts(who: Synced) -> dict[Side, int]:
     with Ledger(who.ledger) as ledger:
         return holds.unreleased_counts(ledger)
 
@@ -49,7 +49,7 @@ def stops(who: Synced) -> dict[Side, int]:
     """Run a pass that the guard stops, and return the number of held deletions per side."""
     with pytest.raises(MassDeletionError):
         who.sync()
-    return held(who)
+    return held_counts(who)
 
 
 def release(who: Synced, side: Side) -> None:
@@ -89,7 +89,7 @@ def test_each_side_is_held_reported_and_released_separately(a: Person) -> None:
     assert (stops(a), a.names) == ({Side.REMOTE: 30}, [])
     a.make(*PHOTOS)
     assert a.sync().deleted_remote == 0
-    assert (a.all_contents, held(a)) == (sorted(PHOTOS), {})
+    assert (a.all_contents, held_counts(a)) == (sorted(PHOTOS), {})
 
 
 def test_a_restore_revokes_the_release_of_the_files_that_it_restored(a: Person) -> None:
@@ -260,10 +260,10 @@ async def test_a_watcher_follows_a_confirmation_of_some_files_and_holds_the_othe
     await asyncio.to_thread(delete_on_server, a, "photos")
     await asyncio.to_thread(delete_on_server, a, "notes")
     async with watching_all(b):
-        assert held(b) == {Side.LOCAL: 35}
+        assert held_counts(b) == {Side.LOCAL: 35}
         await asyncio.to_thread(a.sync, replace(a.options, confirmed_paths=frozenset(NOTES)))
         await until(lambda: not (b.path / "notes").exists())
-    assert (b.all_contents, held(b)) == (sorted(PHOTOS), {Side.LOCAL: 30})
+    assert (b.all_contents, held_counts(b)) == (sorted(PHOTOS), {Side.LOCAL: 30})
 
 
 async def test_a_watcher_ends_its_hold_when_another_machine_deletes_the_same_files(
@@ -272,9 +272,9 @@ async def test_a_watcher_ends_its_hold_when_another_machine_deletes_the_same_fil
     await asyncio.to_thread(create_and_sync, a, b, *PHOTOS, *NOTES)
     b.delete("photos")
     async with watching_all(b):
-        assert held(b) == {Side.REMOTE: 30}
+        assert held_counts(b) == {Side.REMOTE: 30}
         await asyncio.to_thread(delete_on_server, a, "photos", **{"X-AeorSync-Confirmed": "true"})
-        await until(lambda: not (has_problems(b) or held(b)))
+        await until(lambda: not (has_problems(b) or held_counts(b)))
     assert b.all_contents == NOTES
 
 
@@ -454,7 +454,7 @@ def test_a_cache_whose_tag_was_deleted_first_is_not_held(a: Person) -> None:
     for path in ("photos/CACHEDIR.TAG", "photos"):
         a.delete(path)
         a.sync()
-    assert held(a) == {}
+    assert held_counts(a) == {}
 
 
 def test_short_lived_files_do_not_add_up(a: Person, b: Person) -> None:
@@ -498,7 +498,7 @@ async def test_a_hold_ends_when_the_files_are_back(a: Person, back: str) -> None
         else:
             outside.rename(a.path / ("photos" if back == "here" else "pictures"))
         await until(lambda: not (has_problems(a) or a.status().problems))
-    assert (held(a), (await a.sync_async()).changes, len(a.all_contents)) == ({}, 0, 35)
+    assert (held_counts(a), (await a.sync_async()).changes, len(a.all_contents)) == ({}, 0, 35)
 
 
 @pytest.mark.parametrize("directory", ["", "notes/"])
@@ -514,7 +514,7 @@ def test_an_arriving_ignore_file_neither_ends_a_hold_nor_blocks_its_end(
     b.sync()
     if is_released:
         assert not a.sync(NO_DELETE_LIMIT).problems
-        assert held(a) == {}
+        assert held_counts(a) == {}
     else:
         assert stops(a) == {Side.REMOTE: 29}
 
@@ -547,7 +547,7 @@ def test_a_few_deletions_do_not_stay_held_once_the_rest_turns_out_renamed(a: Per
     stops(a)
     a.move("../outside", "pictures")
     a.sync()
-    assert held(a) == {}
+    assert held_counts(a) == {}
 
 
 async def test_a_watcher_runs_a_full_scan_before_it_reports_a_hold(a: Person) -> None:
@@ -558,4 +558,4 @@ async def test_a_watcher_runs_a_full_scan_before_it_reports_a_hold(a: Person) ->
         a.move("photos", "pictures")  # the event for the new name comes later
         await folder._run_until_done(ScanScope(paths=frozenset({"photos"})), a.events.append)
     assert not has_event(a, Problem)
-    assert (held(a), (await a.sync_async()).changes) == ({}, 0)
+    assert (held_counts(a), (await a.sync_async()).changes) == ({}, 0)
