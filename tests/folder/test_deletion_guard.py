@@ -45,7 +45,7 @@ def held_counts(who: Synced) -> dict[Side, int]:
         return holds.unreleased_counts(ledger)
 
 
-def stops(who: Synced) -> dict[Side, int]:
+def sync_expecting_hold(who: Synced) -> dict[Side, int]:
     """Run a pass that the guard stops, and return the number of held deletions per side."""
     with pytest.raises(MassDeletionError):
         who.sync()
@@ -86,7 +86,7 @@ def test_each_side_is_held_reported_and_released_separately(a: Person) -> None:
     assert "5 of 35 files were deleted on the server" in stopped.value.message
     assert (stopped.value.paths, "30 of" in stopped.value.question) == (set(NOTES), False)
     release(a, Side.LOCAL)
-    assert (stops(a), a.names) == ({Side.REMOTE: 30}, [])
+    assert (sync_expecting_hold(a), a.names) == ({Side.REMOTE: 30}, [])
     a.make(*PHOTOS)
     assert a.sync().deleted_remote == 0
     assert (a.all_contents, held_counts(a)) == (sorted(PHOTOS), {})
@@ -99,10 +99,10 @@ def test_a_restore_revokes_the_release_of_the_files_that_it_restored(a: Person) 
     a.delete(*PHOTOS[:10])
     a.sync()
     a.delete(*PHOTOS[10:])
-    assert stops(a) == {Side.REMOTE: 20}
+    assert sync_expecting_hold(a) == {Side.REMOTE: 20}
     release(a, Side.REMOTE)
     a.ask("POST", f"/versions/restore{a.remote}", json={"snapshot": a.remote[1:]})
-    assert stops(a) == {Side.REMOTE: 20}
+    assert sync_expecting_hold(a) == {Side.REMOTE: 20}
 
 
 # Slow deletion
@@ -130,7 +130,7 @@ def test_deleting_old_files_over_hours_is_held(a: Person) -> None:
         a.sync()
         let_an_hour_pass(a)
     a.delete(PHOTOS[15])
-    assert stops(a) == {Side.REMOTE: 1}
+    assert sync_expecting_hold(a) == {Side.REMOTE: 1}
 
 
 def test_rotating_backups_are_not_held(a: Person, b: Person) -> None:
@@ -171,7 +171,7 @@ def test_deleting_file_by_file_while_adding_others_is_held(
         encrypt(path)
         a.sync()
     encrypt(PHOTOS[15])
-    assert stops(a) == {Side.REMOTE: 1}
+    assert sync_expecting_hold(a) == {Side.REMOTE: 1}
 
 
 def test_deletions_stop_counting_after_a_day(a: Person) -> None:
@@ -201,7 +201,7 @@ def test_a_limit_in_files_is_not_a_limit_per_day(a: Person) -> None:
 def test_one_confirmation_is_enough_for_other_machines(a: Person, b: Person, how: str) -> None:
     create_and_sync(a, b, *PHOTOS, *NOTES)
     a.delete("photos")
-    stops(a)
+    sync_expecting_hold(a)
     if how == "release":
         release(a, Side.REMOTE)
     a.sync({"terminal": Options(confirmed_paths=frozenset(PHOTOS)), "raised limit": NO_DELETE_LIMIT}.get(how))
@@ -225,13 +225,13 @@ def test_a_client_with_the_guard_disabled_confirms_no_deletions_for_others(
     create_and_sync(c, b, *PHOTOS, *NOTES)
     c.delete("photos")
     c.sync()
-    assert stops(b) == {Side.LOCAL: 30}
+    assert sync_expecting_hold(b) == {Side.LOCAL: 30}
 
 
 def test_an_api_deletion_is_held_until_one_machine_releases_it(a: Person, b: Person) -> None:
     create_and_sync(a, b, *PHOTOS, *NOTES)
     delete_on_server(a, "photos")
-    assert stops(a) == stops(b) == {Side.LOCAL: 30}
+    assert sync_expecting_hold(a) == sync_expecting_hold(b) == {Side.LOCAL: 30}
     release(a, Side.LOCAL)
     sync(a, b)
     assert a.all_contents == b.all_contents == NOTES
@@ -283,10 +283,10 @@ def test_a_key_that_may_not_delete_confirms_only_for_itself(a: Person, b: Person
     rules = [{"/**": "-r--l---"}]
     a.token = a.ask("POST", "/auth/keys", json={"rules": rules}).json()["key"]
     delete_on_server(a, "photos")
-    stops(a)
+    sync_expecting_hold(a)
     release(a, Side.LOCAL)
     a.sync()
-    assert (a.all_contents, stops(b)) == (NOTES, {Side.LOCAL: 30})
+    assert (a.all_contents, sync_expecting_hold(b)) == (NOTES, {Side.LOCAL: 30})
 
 
 def test_a_confirmation_covers_no_other_file_and_no_later_deletion(a: Person, b: Person) -> None:
@@ -296,7 +296,7 @@ def test_a_confirmation_covers_no_other_file_and_no_later_deletion(a: Person, b:
     a.write(PHOTOS[0], "another one")
     a.sync()
     delete_on_server(a, "photos")
-    assert stops(b) == {Side.LOCAL: 21}
+    assert sync_expecting_hold(b) == {Side.LOCAL: 21}
 
 
 @pytest.mark.parametrize("limit", ["0", "20", "49%"])
@@ -304,7 +304,7 @@ def test_a_strict_limit_also_holds_confirmed_deletions(a: Person, b: Person, lim
     b.options = Options(max_delete=DeleteLimit.parse(limit))
     create_and_sync(a, b, *PHOTOS, *NOTES)
     delete_on_server(a, "photos", **{"X-AeorSync-Confirmed": "true"})
-    assert (a.sync().deleted_local, stops(b)) == (31, {Side.LOCAL: 30})
+    assert (a.sync().deleted_local, sync_expecting_hold(b)) == (31, {Side.LOCAL: 30})
 
 
 def test_the_deletions_of_a_restore_are_not_held(a: Person) -> None:
@@ -330,7 +330,7 @@ def test_a_deletion_confirmation_is_synced_in_a_private_folder(
     sync(one, two, three)
     shutil.rmtree((two if confirming is Side.REMOTE else one).path / "photos")
     one.sync()
-    assert stops(two) == {confirming: 30}
+    assert sync_expecting_hold(two) == {confirming: 30}
     release(two, confirming)
     sync(two, three)
     assert three.names == ["notes", *NOTES]
@@ -348,7 +348,7 @@ def test_a_node_without_confirmations_still_deletes(
     create_and_sync(a, b, *PHOTOS, *NOTES)
     a.delete("photos")
     a.sync(NO_DELETE_LIMIT)
-    assert stops(b) == {Side.LOCAL: 30}
+    assert sync_expecting_hold(b) == {Side.LOCAL: 30}
 
 
 # Everyday work
@@ -371,7 +371,7 @@ def test_deleting_a_git_repository_or_its_objects_is_held(a: Person, path: str) 
     shell(a, f"git init -qb main; echo >g; git add g; git commit -qm g; git gc -q; {COMMITS}")
     a.sync()
     shell(a, f"rm -rf {path}")
-    assert stops(a)[Side.REMOTE] >= 60
+    assert sync_expecting_hold(a)[Side.REMOTE] >= 60
 
 
 def make_branches(who: Person) -> None:
@@ -403,7 +403,7 @@ def test_deleting_a_working_tree_is_held_although_the_index_changes(
     make_branches(a)
     a.sync()
     shell(a, script)
-    assert stops(a)[Side.REMOTE] >= 80
+    assert sync_expecting_hold(a)[Side.REMOTE] >= 80
 
 
 def test_a_hard_reset_of_files_that_were_never_committed_is_held(a: Person) -> None:
@@ -413,7 +413,7 @@ def test_a_hard_reset_of_files_that_were_never_committed_is_held(a: Person) -> N
     shell(a, "git add .")
     a.sync()
     shell(a, "git reset -q --hard")
-    assert stops(a) == {Side.REMOTE: 80}
+    assert sync_expecting_hold(a) == {Side.REMOTE: 80}
 
 
 def test_a_damaged_git_index_lists_nothing(a: Person) -> None:
@@ -433,7 +433,7 @@ def test_deleting_a_build_cache_is_not_held_but_its_project_is(a: Person, cache:
     a.make(*built)
     a.sync()
     a.delete(cache, "photos")
-    assert stops(a) == {Side.REMOTE: 30}
+    assert sync_expecting_hold(a) == {Side.REMOTE: 30}
 
 
 def test_a_directory_whose_cache_tag_was_removed_is_protected(a: Person) -> None:
@@ -445,7 +445,7 @@ def test_a_directory_whose_cache_tag_was_removed_is_protected(a: Person) -> None
         text = "UPDATE notes SET value = substr(value, 2) WHERE name LIKE ?"
         ledger.write(text, [("%CACHEDIR.TAG",)])
     a.delete("photos")
-    assert stops(a) == {Side.REMOTE: 30}
+    assert sync_expecting_hold(a) == {Side.REMOTE: 30}
 
 
 def test_a_cache_whose_tag_was_deleted_first_is_not_held(a: Person) -> None:
@@ -508,7 +508,7 @@ def test_an_arriving_ignore_file_neither_ends_a_hold_nor_blocks_its_end(
 ) -> None:
     create_and_sync(a, b, *PHOTOS, *NOTES)
     a.delete("photos")
-    stops(a)
+    sync_expecting_hold(a)
     b.write(f"{directory}.aeorsyncignore", "*.tmp")
     b.delete(PHOTOS[0])
     b.sync()
@@ -516,16 +516,16 @@ def test_an_arriving_ignore_file_neither_ends_a_hold_nor_blocks_its_end(
         assert not a.sync(NO_DELETE_LIMIT).problems
         assert held_counts(a) == {}
     else:
-        assert stops(a) == {Side.REMOTE: 29}
+        assert sync_expecting_hold(a) == {Side.REMOTE: 29}
 
 
 def test_the_rest_stays_held_while_files_are_put_back(a: Person) -> None:
     a.make(*PHOTOS)
     a.sync()
     a.delete("photos")
-    stops(a)
+    sync_expecting_hold(a)
     a.make(*PHOTOS[:25])
-    assert stops(a) == {Side.REMOTE: 5}
+    assert sync_expecting_hold(a) == {Side.REMOTE: 5}
 
 
 def test_a_few_deletions_do_not_stay_held_once_the_rest_is_confirmed(a: Person, b: Person) -> None:
@@ -533,7 +533,7 @@ def test_a_few_deletions_do_not_stay_held_once_the_rest_is_confirmed(a: Person, 
     delete_on_server(a, "notes")
     a.sync()
     delete_on_server(a, "photos")
-    assert (stops(a), stops(b)) == ({Side.LOCAL: 30}, {Side.LOCAL: 35})
+    assert (sync_expecting_hold(a), sync_expecting_hold(b)) == ({Side.LOCAL: 30}, {Side.LOCAL: 35})
     release(a, Side.LOCAL)
     sync(a, b)
     assert b.names == []
@@ -544,7 +544,7 @@ def test_a_few_deletions_do_not_stay_held_once_the_rest_turns_out_renamed(a: Per
     a.sync()
     a.delete("notes")
     a.move("photos", "../outside")
-    stops(a)
+    sync_expecting_hold(a)
     a.move("../outside", "pictures")
     a.sync()
     assert held_counts(a) == {}
