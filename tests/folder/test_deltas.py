@@ -37,7 +37,7 @@ def edited(data: bytes, count: int) -> bytes:
     return bytes(changed)
 
 
-def travels(a: Person, b: Person, data: bytes) -> tuple[int, int]:
+def measure_transfer(a: Person, b: Person, data: bytes) -> tuple[int, int]:
     """Sync new content of ``f`` from ``a`` to ``b``. Return the bytes sent and received."""
     a.write("f", data)
     moved = a.sync().bytes_sent, b.sync().bytes_received
@@ -52,7 +52,7 @@ def test_edited_files_transfer_little_data_in_both_directions(
     data, half = edited(data, 10), len(data) // 2
     changes = {"edited": data, "grown": b"!" + data, "shrunk": data[:half] + data[half + 99 :]}
     for what, changed in changes.items():
-        sent, received = travels(a, b, changed)
+        sent, received = measure_transfer(a, b, changed)
         assert sent < 60_000, what
         assert received < 3000, what
     assert a.sync().changes == b.sync().changes == 0
@@ -61,12 +61,12 @@ def test_edited_files_transfer_little_data_in_both_directions(
 @pytest.mark.parametrize("size", [3_000_000])
 def test_swapped_halves_move_no_more_than_their_seams(a: Person, b: Person, data: bytes) -> None:
     """The test's name seeds the data. For some other data, the download exceeds this limit."""
-    assert max(travels(a, b, data[1_500_000:] + data[:1_500_000])) < 60_000
+    assert max(measure_transfer(a, b, data[1_500_000:] + data[:1_500_000])) < 60_000
 
 
 @pytest.mark.parametrize("size", [200_000, 3_000_000], ids=["small", "large"])
 def test_entirely_new_content_is_transferred_whole(a: Person, b: Person, data: bytes) -> None:
-    assert travels(a, b, data[::-1]) == (len(data), len(data))
+    assert measure_transfer(a, b, data[::-1]) == (len(data), len(data))
 
 
 def test_a_server_without_delta_support_gets_no_delta_requests(
@@ -75,7 +75,7 @@ def test_a_server_without_delta_support_gets_no_delta_requests(
     for call in ("parts", "send_recipes"):
         monkeypatch.delattr(SyncCalls, call)
     with patch.object(SyncCalls, "knows_deltas", return_value=False):
-        assert min(travels(a, b, edited(data, 1))) > 60_000
+        assert min(measure_transfer(a, b, edited(data, 1))) > 60_000
 
 
 @small_and_large
@@ -98,7 +98,7 @@ def test_a_corrupt_delta_falls_back_to_whole_chunks_in_both_directions(
 
     monkeypatch.setattr(SyncCalls, "send_recipes", send_spoiled)
     monkeypatch.setattr(SyncCalls, "chunks", fetch_spoiled)
-    assert min(travels(a, b, edited(data, 3))) > 60_000
+    assert min(measure_transfer(a, b, edited(data, 3))) > 60_000
 
 
 @pytest.mark.parametrize("size", [1000, 200_000, 1_500_000])
