@@ -132,7 +132,7 @@ def visible(who: Person) -> list[str]:
     return [name for name in who.names if name[0] != "."]
 
 
-def edit_without_a_date(who: Person) -> None:
+def edit_keeping_mtime(who: Person) -> None:
     """Overwrite a file and restore its modification time, as some programs do."""
     time.sleep(3.2)  # until all timestamps on the disk are old enough to be trusted
     who.sync()
@@ -146,7 +146,7 @@ def edit_without_a_date(who: Person) -> None:
 
 @pytest.mark.parametrize("habit", ["late=0"])
 def test_an_edit_with_unchanged_timestamps_is_not_overwritten(home: Person, there: Person) -> None:
-    edit_without_a_date(there)
+    edit_keeping_mtime(there)
     home.write("vault", "secret 3")
     sync(home, there, home)
     for who in (home, there):
@@ -155,7 +155,7 @@ def test_an_edit_with_unchanged_timestamps_is_not_overwritten(home: Person, ther
 
 @pytest.mark.parametrize("habit", ["late=0"])
 def test_an_edit_with_unchanged_timestamps_is_not_deleted(home: Person, there: Person) -> None:
-    edit_without_a_date(there)
+    edit_keeping_mtime(there)
     home.move("vault", "moved")
     sync(home, there, home)
     for who in (home, there):
@@ -167,7 +167,7 @@ def test_an_edit_with_unchanged_timestamps_is_not_deleted(home: Person, there: P
 def test_an_edit_with_unchanged_timestamps_is_uploaded_while_watching(
     home: Person, there: Person, reason: str
 ) -> None:
-    edit_without_a_date(there)
+    edit_keeping_mtime(there)
     there.look(ScanScope(reason, frozenset({"vault"})))
     home.sync()
     assert home.read("vault") == "secret 2"
