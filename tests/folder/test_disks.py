@@ -270,7 +270,7 @@ def test_a_second_write_to_a_memory_mapped_page_is_uploaded(a: Person, b: Person
 ADD_KEY, REMOVE_KEY, SET_POLICY = 0xC0506617, 0xC0406618, 0x800C6613
 
 
-def control(place: Path, what: int, given: bytes) -> bytes:
+def ioctl(place: Path, what: int, given: bytes) -> bytes:
     handle = os.open(place, os.O_RDONLY)
     try:
         return fcntl.ioctl(handle, what, given)
@@ -280,7 +280,7 @@ def control(place: Path, what: int, given: bytes) -> bytes:
 
 def unlock(top: Path) -> bytes:
     """Add the encryption key to a disk, and return the key's identifier."""
-    return control(top, ADD_KEY, struct.pack("II32xII32x", 2, 0, 64, 0) + bytes(range(64)))[8:24]
+    return ioctl(top, ADD_KEY, struct.pack("II32xII32x", 2, 0, 64, 0) + bytes(range(64)))[8:24]
 
 
 @pytest.fixture
@@ -300,11 +300,11 @@ def encrypting(a: Person, tmp_path: Path) -> Iterator[None]:
 def test_a_locked_encrypted_directory_is_not_treated_as_deleted(a: Person, b: Person) -> None:
     key, secret = unlock(a.path), a.path / "secret"
     secret.mkdir()
-    control(secret, SET_POLICY, struct.pack("BBBB4x16s", 2, 1, 4, 3, key))
+    ioctl(secret, SET_POLICY, struct.pack("BBBB4x16s", 2, 1, 4, 3, key))
     (secret / "link").symlink_to("plan")
     create_and_sync(a, b, "secret/plan", "secret/deep/plan", "open")
     run("sync", "--file-system", a.path)
-    control(a.path, REMOVE_KEY, struct.pack("II16s40x", 2, 0, key))
+    ioctl(a.path, REMOVE_KEY, struct.pack("II16s40x", 2, 0, key))
     assert not (secret / "plan").exists()
     b.make("secret/new")
     b.delete("secret/plan")
