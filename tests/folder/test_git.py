@@ -12,13 +12,13 @@ from aeorsync.folder.model.options import Options
 from tests.folder.stories import PULL, PersonFactory, Person, create_and_sync, sync
 from tests.support.people import tree
 
-WHO = {"GIT_AUTHOR_NAME": "a", "GIT_AUTHOR_EMAIL": "a@example.org"}
-WHO |= {"GIT_COMMITTER_NAME": "a", "GIT_COMMITTER_EMAIL": "a@example.org"}
+GIT_IDENTITY = {"GIT_AUTHOR_NAME": "a", "GIT_AUTHOR_EMAIL": "a@example.org"}
+GIT_IDENTITY |= {"GIT_COMMITTER_NAME": "a", "GIT_COMMITTER_EMAIL": "a@example.org"}
 
 
 def git(place: Path, line: str, *more: str | Path) -> str:
     command = ["git", "-C", place, *line.split(), *more]
-    return subprocess.check_output(command, env=os.environ | WHO, text=True)
+    return subprocess.check_output(command, env=os.environ | GIT_IDENTITY, text=True)
 
 
 def commit(who: Person, name: str) -> None:
