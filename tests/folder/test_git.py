@@ -27,7 +27,7 @@ def commit(who: Person, name: str) -> None:
     git(who.path, "commit -qm", name)
 
 
-def begin(who: Person) -> None:
+def init_repository(who: Person) -> None:
     git(who.path, "init -q --template= -b main")
     commit(who, "one")
 
@@ -60,7 +60,7 @@ def sync_in_peace(*people: Person) -> None:
 def a(person: PersonFactory) -> Person:
     """A user whose repository has been uploaded to the server."""
     a = person("a")
-    begin(a)
+    init_repository(a)
     a.sync()
     return a
 
@@ -109,7 +109,7 @@ def test_a_pull_only_folder_gets_no_conflict_copy_of_the_git_index(person: Perso
 
 
 def test_git_open_in_a_submodule_makes_no_conflict(a: Person, c: Person, person: PersonFactory) -> None:
-    begin(c)
+    init_repository(c)
     git(a.path, "-c protocol.file.allow=always submodule --quiet add", c.path, "libs/ours")
     sync(a, b := person("b"))
     a.write("libs/ours/one", "2 by a")
@@ -130,7 +130,7 @@ def test_a_submodule_branch_is_never_treated_as_git_bookkeeping(person: PersonFa
 def test_git_fetch_and_gc_on_two_machines_cause_no_conflict(
     a: Person, b: Person, c: Person
 ) -> None:
-    begin(c)
+    init_repository(c)
     for who in (a, b):
         commit(c, who.path.parent.name)
         git(who.path, "gc -q")
@@ -234,7 +234,7 @@ def test_commits_that_only_an_old_copy_has_stay_on_branches(
 
 def test_an_old_copy_of_a_bare_repository_rewinds_no_branch(c: Person, person: PersonFactory) -> None:
     a, copy = person("a"), person("copy")
-    begin(c)
+    init_repository(c)
     git(a.path, "init -q --template= --bare -b main ours")
     git(c.path, "push -q", a.path / "ours", "main")
     a.sync()
