@@ -46,7 +46,7 @@ def branches(place: Path) -> list[str]:
     return git(place, "branch --format=%(refname:short)").split()
 
 
-def is_sound(who: Person, *names: str) -> bool:
+def is_intact(who: Person, *names: str) -> bool:
     git(who.path, "fsck --strict")
     return git(who.path, "status --porcelain") == "" and subjects(who.path) == list(names)
 
@@ -80,11 +80,11 @@ def test_git_open_on_two_machines_makes_no_conflicts_and_loses_no_commit(
     commit(a, "two")
     refresh(b)
     sync_in_peace(*((a, b, a) if is_first else (b, a, b)))
-    assert is_sound(a, "two", "one")
-    assert is_sound(b, "two", "one")
+    assert is_intact(a, "two", "one")
+    assert is_intact(b, "two", "one")
     commit(b, "three")  # then the other machine commits
     sync_in_peace(b, a)
-    assert is_sound(a, "three", "two", "one")
+    assert is_intact(a, "three", "two", "one")
     assert not a.copies + b.copies
 
 
@@ -167,7 +167,7 @@ def test_git_gc_on_an_outdated_machine_rewinds_no_branch(
     refresh(b)
     sync_in_peace(*((a, b, a) if is_first else (b, a, b)))
     for who in (a, b):
-        assert is_sound(who, "two", "one")
+        assert is_intact(who, "two", "one")
         assert branches(who.path) == ["main", "other"]
 
 
@@ -196,7 +196,7 @@ def test_the_branch_that_is_ahead_wins_regardless_of_timestamps(
         os.utime(path)
     sync_in_peace(a, copy, a)
     for who in (a, copy):
-        assert is_sound(who, "two", "one")
+        assert is_intact(who, "two", "one")
         assert branches(who.path) == ["main"]
 
 
