@@ -51,7 +51,7 @@ def is_intact(who: Person, *names: str) -> bool:
     return git(who.path, "status --porcelain") == "" and subjects(who.path) == list(names)
 
 
-def sync_in_peace(*people: Person) -> None:
+def sync_without_conflicts(*people: Person) -> None:
     for who in people:
         assert who.sync().conflicts == 0
 
@@ -79,11 +79,11 @@ def test_git_open_on_two_machines_makes_no_conflicts_and_loses_no_commit(
 ) -> None:
     commit(a, "two")
     refresh(b)
-    sync_in_peace(*((a, b, a) if is_first else (b, a, b)))
+    sync_without_conflicts(*((a, b, a) if is_first else (b, a, b)))
     assert is_intact(a, "two", "one")
     assert is_intact(b, "two", "one")
     commit(b, "three")  # then the other machine commits
-    sync_in_peace(b, a)
+    sync_without_conflicts(b, a)
     assert is_intact(a, "three", "two", "one")
     assert not a.copies + b.copies
 
@@ -116,7 +116,7 @@ def test_git_open_in_a_submodule_makes_no_conflict(a: Person, c: Person, person:
     git(a.path / "libs/ours", "commit -qam two")
     os.utime(b.path / "libs/ours/one")
     git(b.path / "libs/ours", "status")
-    sync_in_peace(a, b, a)
+    sync_without_conflicts(a, b, a)
     assert subjects(a.path / "libs/ours") == subjects(b.path / "libs/ours") == ["two", "one"]
 
 
@@ -136,7 +136,7 @@ def test_git_fetch_and_gc_on_two_machines_cause_no_conflict(
         git(who.path, "gc -q")
         git(who.path, "fetch -q", c.path, "main:refs/remotes/origin/main")
         git(who.path, "repack -q")
-    sync_in_peace(a, b, a)
+    sync_without_conflicts(a, b, a)
     for who in (a, b):
         git(who.path, "gc -q")
 
@@ -165,7 +165,7 @@ def test_git_gc_on_an_outdated_machine_rewinds_no_branch(
     git(b.path, "branch other")
     git(b.path, "gc -q")
     refresh(b)
-    sync_in_peace(*((a, b, a) if is_first else (b, a, b)))
+    sync_without_conflicts(*((a, b, a) if is_first else (b, a, b)))
     for who in (a, b):
         assert is_intact(who, "two", "one")
         assert branches(who.path) == ["main", "other"]
@@ -194,7 +194,7 @@ def test_the_branch_that_is_ahead_wins_regardless_of_timestamps(
         git(copy.path, "pack-refs --all")
     for path in (behind.path / ".git").rglob("*"):
         os.utime(path)
-    sync_in_peace(a, copy, a)
+    sync_without_conflicts(a, copy, a)
     for who in (a, copy):
         assert is_intact(who, "two", "one")
         assert branches(who.path) == ["main"]
