@@ -20,7 +20,7 @@ from tests.support.nodes import await_same_tree, pair, pause
 Visit = Callable[..., str | None]
 
 
-def link(who: Person, path: str) -> Visit:
+def create_public_link(who: Person, path: str) -> Visit:
     """Create a public link. Return a function that reads through it (None for a 404)."""
     made = who.ask("POST", "/auth/keys", json={"public_link": {"path": f"{who.remote}/{path}"}})
     home = f"{who.node.url}/s/{made.json()['url'].rpartition('/')[2]}"
@@ -41,7 +41,7 @@ def test_links_follow_a_renamed_directory_and_not_the_new_one_under_its_name(
     a: Person, b: Person
 ) -> None:
     create_and_sync(a, b, "delivery/smith", "delivery/deep/photo")
-    whole, deep, photo = (link(a, f"delivery{path}") for path in ("", "/deep", "/deep/photo"))
+    whole, deep, photo = (create_public_link(a, f"delivery{path}") for path in ("", "/deep", "/deep/photo"))
     a.move("delivery", "done")
     a.write("delivery/jones", "for Jones")
     a.write("delivery/deep/photo", "for Jones")
@@ -55,12 +55,12 @@ def test_a_downloaded_directory_is_distinguished_from_a_recreated_one(
     a: Person, b: Person
 ) -> None:
     create_and_sync(a, b, "delivery/photo")
-    whole, photo = link(a, "delivery"), link(a, "delivery/photo")
+    whole, photo = create_public_link(a, "delivery"), create_public_link(a, "delivery/photo")
     b.delete("delivery")
     b.write("delivery/photo", "for Jones")
     b.sync()
     assert (whole("photo"), photo()) == (None, None)
-    again = link(a, "delivery")
+    again = create_public_link(a, "delivery")
     b.write("delivery/more", "more")
     b.sync()
     assert (again("photo"), again("more")) == ("for Jones", "more")
@@ -69,7 +69,7 @@ def test_a_downloaded_directory_is_distinguished_from_a_recreated_one(
 def test_a_directory_that_is_emptied_and_filled_again_stays_shared(a: Person) -> None:
     a.make("latest/monday")
     a.sync()
-    latest = link(a, "latest")
+    latest = create_public_link(a, "latest")
     (a.path / "archive").mkdir()
     a.move("latest/monday", "archive/monday")
     a.make("latest/tuesday", "archive/private")
@@ -80,7 +80,7 @@ def test_a_directory_that_is_emptied_and_filled_again_stays_shared(a: Person) ->
 def test_a_link_does_not_follow_files_into_another_directory(a: Person) -> None:
     a.make("shared/photo")
     a.sync()
-    shared = link(a, "shared")
+    shared = create_public_link(a, "shared")
     a.make("other/private")
     a.move("shared/photo", "other/photo")
     a.delete("shared")
@@ -95,7 +95,7 @@ def test_a_rename_by_an_outdated_client_does_not_take_the_link_of_a_newer_direct
     b.delete("delivery")
     b.make("delivery/jones")
     b.sync()
-    for_jones = link(b, "delivery")
+    for_jones = create_public_link(b, "delivery")
     a.move("delivery", "done")
     a.sync()
     assert for_jones("smith") is None
@@ -107,7 +107,7 @@ def test_a_link_follows_a_renamed_file_and_not_the_new_one_under_its_name(
 ) -> None:
     a.write("offer", "for Smith")
     a.sync()
-    offer = link(a, "offer")
+    offer = create_public_link(a, "offer")
     a.move("offer", "sent")
     if is_edited:
         a.write("sent", "for Smith, signed")
@@ -119,7 +119,7 @@ def test_a_link_follows_a_renamed_file_and_not_the_new_one_under_its_name(
 def test_links_follow_two_files_that_swap_names(a: Person) -> None:
     a.make("one", "two")
     a.sync()
-    one, two = link(a, "one"), link(a, "two")
+    one, two = create_public_link(a, "one"), create_public_link(a, "two")
     for path, to in (("one", "x"), ("two", "one"), ("x", "two")):
         a.move(path, to)
     a.sync()
@@ -133,7 +133,7 @@ def test_no_commit_of_a_long_rename_lets_a_link_serve_the_new_content(
 ) -> None:
     a.make("m/first", "m/photo")
     a.sync()
-    visit, seen, commit = link(a, shared), [], SyncCalls.commit
+    visit, seen, commit = create_public_link(a, shared), [], SyncCalls.commit
 
     async def watched(*args: Any, **more: Any) -> Any:
         reply = await commit(*args, **more)
@@ -152,7 +152,7 @@ def test_no_commit_of_a_long_rename_lets_a_link_serve_the_new_content(
 def test_a_link_survives_saves_by_temporary_file_and_by_backup(a: Person) -> None:
     a.write("plan.txt", "first")
     a.sync()
-    plan = link(a, "plan.txt")
+    plan = create_public_link(a, "plan.txt")
     save(a, "plan.txt", "second")
     a.sync()
     assert plan() == "second"
@@ -167,7 +167,7 @@ def test_a_link_survives_saves_by_temporary_file_and_by_backup(a: Person) -> Non
 def test_a_link_survives_a_save_with_a_pass_after_each_step(a: Person, program: str) -> None:
     a.write("book.xlsx", "old")
     a.sync()
-    book = link(a, "book.xlsx")
+    book = create_public_link(a, "book.xlsx")
     a.write("4F2A91C0", "new")
     a.sync()
     a.move("book.xlsx", "7B3D.tmp") if program == "Excel" else a.delete("book.xlsx")
@@ -183,7 +183,7 @@ def test_a_link_survives_a_save_with_a_pass_after_each_step(a: Person, program: 
 def test_a_link_is_suspended_when_its_file_goes_to_a_trash_directory(a: Person) -> None:
     a.make("pay", ".trash/other")
     a.sync()
-    pay = link(a, "pay")
+    pay = create_public_link(a, "pay")
     a.move("pay", ".trash/pay")
     a.write("pay", "another")
     a.sync()
@@ -193,7 +193,7 @@ def test_a_link_is_suspended_when_its_file_goes_to_a_trash_directory(a: Person) 
 def test_a_file_of_another_client_under_the_same_name_is_not_served(a: Person, b: Person) -> None:
     a.write("offer", "shared")
     a.sync()
-    offer = link(a, "offer")
+    offer = create_public_link(a, "offer")
     b.write("offer", "private")
     os.utime(b.path / "offer", (2e9, 2e9))
     b.sync()
@@ -206,7 +206,7 @@ def test_a_refilled_directory_counts_as_new_where_the_disk_cannot_tell(
     monkeypatch.setattr(directory_ids, "_hash_directory_identity", lambda *_: 0)
     a.make("delivery/smith")
     a.sync()
-    delivery = link(a, "delivery")
+    delivery = create_public_link(a, "delivery")
     a.make("delivery/more")
     a.sync()
     assert delivery("more") == "delivery/more"
@@ -219,7 +219,7 @@ def test_a_refilled_directory_counts_as_new_where_the_disk_cannot_tell(
 def test_directories_in_the_ledger_of_a_released_client_get_their_ids(a: Person) -> None:
     a.make("delivery/photo")
     a.sync()
-    delivery = link(a, "delivery")
+    delivery = create_public_link(a, "delivery")
     with Ledger(a.ledger) as ledger:
         ledger.write("UPDATE entries SET mtime = 0 WHERE kind = 3", [()])
     a.sync()
@@ -270,7 +270,7 @@ def test_a_link_serves_no_new_files_written_through_a_node_unaware_of_it(
         pause(here, there, is_paused=True)
         owner = Person(tmp_path / "owner", here, "/docs", NO_DELETE_LIMIT)
         whole, photo, offer, one = (
-            link(owner, path) for path in ("delivery", "delivery/photo", "offer", "one")
+            create_public_link(owner, path) for path in ("delivery", "delivery/photo", "offer", "one")
         )
         for path, to in (("delivery", "done"), ("offer", "sent"), ("one", "x"), ("two", "one")):
             writer.move(path, to)
@@ -288,7 +288,7 @@ def test_a_link_serves_no_new_files_written_through_a_node_unaware_of_it(
 def test_a_link_follows_an_empty_directory(a: Person) -> None:
     (a.path / "inbox").mkdir()
     a.sync()
-    inbox = link(a, "inbox")
+    inbox = create_public_link(a, "inbox")
     a.move("inbox", "received")
     a.sync()
     a.make("received/scan")
