@@ -9,7 +9,7 @@ from tests.folder.stories import PULL, Person, are_equal, create_conflict, creat
 ALL, READING, NOTHING = "crudlify", "-r--l---", "--------"
 
 
-def limit(who: Person, flags: str = ALL, **folders: str) -> None:
+def use_restricted_key(who: Person, flags: str = ALL, **folders: str) -> None:
     """Give a user a key for their remote path only, with other permissions in some folders."""
     rules = [{f"{who.remote}/{name}/**": some} for name, some in folders.items()]
     rules += [{f"{who.remote}/**": flags}, {who.remote: flags}]
@@ -24,7 +24,7 @@ def sync_well(*people: Person) -> None:
 def test_a_key_limited_to_the_synced_folder_is_sufficient(
     a: Person, b: Person, big: bytes
 ) -> None:
-    limit(b)
+    use_restricted_key(b)
     a.write("large", big[:1_000_000])
     a.make("d/x", "d/y")
     sync_well(a, b)
@@ -43,7 +43,7 @@ def test_a_key_limited_to_the_synced_folder_is_sufficient(
 def test_paths_a_key_may_not_write_are_reported_and_the_rest_is_uploaded(
     a: Person, b: Person
 ) -> None:
-    limit(b, public=READING)
+    use_restricted_key(b, public=READING)
     create_and_sync(a, b, "public/x")
     b.write("public/x", "not allowed")
     b.make("own")
@@ -53,7 +53,7 @@ def test_paths_a_key_may_not_write_are_reported_and_the_rest_is_uploaded(
 
 
 def test_a_forbidden_move_leaves_the_remote_file_at_its_old_path(a: Person, b: Person) -> None:
-    limit(b, public=READING)
+    use_restricted_key(b, public=READING)
     create_and_sync(a, b, "public/x", "one", "two")
     b.move("one", "public/one")
     b.move("two", "moved")
@@ -68,7 +68,7 @@ def test_a_forbidden_move_leaves_the_remote_file_at_its_old_path(a: Person, b: P
 def test_a_read_only_key_downloads_everything_and_reports_each_local_file(
     a: Person, b: Person, big: bytes
 ) -> None:
-    limit(b, READING)
+    use_restricted_key(b, READING)
     a.make("d/x")
     a.sync()
     assert b.sync(PULL).failures == ()
@@ -85,7 +85,7 @@ def test_an_edited_conflict_copy_is_reported_and_kept_with_a_read_only_key(
     a: Person, b: Person
 ) -> None:
     create_conflict(a, b)
-    limit(b, READING)
+    use_restricted_key(b, READING)
     (copy,) = b.copies
     b.write(copy, "not allowed")
     assert paths_and_reasons(b.sync().failures) == [(copy, ProblemReason.REFUSED)]
@@ -96,7 +96,7 @@ def test_a_conflict_copy_that_a_key_may_not_discard_is_downloaded_again(
     a: Person, b: Person
 ) -> None:
     create_conflict(a, b)
-    limit(b, READING)
+    use_restricted_key(b, READING)
     b.sync()
     b.delete(*b.copies)
     sync_well(b)
@@ -106,7 +106,7 @@ def test_a_conflict_copy_that_a_key_may_not_discard_is_downloaded_again(
 def test_a_denied_deletion_is_undone_and_not_applied_once_it_is_allowed(
     a: Person, b: Person
 ) -> None:
-    limit(b, READING)
+    use_restricted_key(b, READING)
     create_and_sync(a, b, "d/x", "y")
     b.delete("d/x")
     sync_well(b, b)
@@ -121,9 +121,9 @@ def test_paths_hidden_from_a_key_are_deleted_on_neither_side(
     a.make("secret/x", "open/y")
     a.sync()
     if had_it:
-        limit(b)
+        use_restricted_key(b)
         b.sync()
-    limit(b, secret=NOTHING)
+    use_restricted_key(b, secret=NOTHING)
     for _ in range(2):
         assert paths_and_reasons(b.sync().failures) == [("secret/x", ProblemReason.REFUSED)] * had_it
         assert b.all_contents == ["open/y"] + ["secret/x"] * had_it
