@@ -16,7 +16,7 @@ def use_restricted_key(who: Person, flags: str = ALL, **folders: str) -> None:
     who.token = who.ask("POST", "/auth/keys", json={"rules": rules}).json()["key"]
 
 
-def sync_well(*people: Person) -> None:
+def sync_without_problems(*people: Person) -> None:
     for who in people:
         assert who.sync().failures == ()
 
@@ -27,16 +27,16 @@ def test_a_key_limited_to_the_synced_folder_is_sufficient(
     use_restricted_key(b)
     a.write("large", big[:1_000_000])
     a.make("d/x", "d/y")
-    sync_well(a, b)
+    sync_without_problems(a, b)
     b.write("large", b"!" + big[:1_000_000])
     b.move("d/x", "moved")
     a.write("d/y", "by a")
     b.write("d/y", "by b")
-    sync_well(a, b, a)
+    sync_without_problems(a, b, a)
     assert are_equal(a, b)
     (copy,) = b.copies
     b.delete(copy)
-    sync_well(b, a)
+    sync_without_problems(b, a)
     assert a.copies == b.copies == []
 
 
@@ -61,7 +61,7 @@ def test_a_forbidden_move_leaves_the_remote_file_at_its_old_path(a: Person, b: P
     a.sync()
     assert a.names == ["moved", "one", "public", "public/x"]
     b.move("public/one", "free")
-    sync_well(b, a)
+    sync_without_problems(b, a)
     assert are_equal(a, b)
 
 
@@ -99,7 +99,7 @@ def test_a_conflict_copy_that_a_key_may_not_discard_is_downloaded_again(
     use_restricted_key(b, READING)
     b.sync()
     b.delete(*b.copies)
-    sync_well(b)
+    sync_without_problems(b)
     assert b.all_contents == ["by a", "by b"]
 
 
@@ -109,7 +109,7 @@ def test_a_denied_deletion_is_undone_and_not_applied_once_it_is_allowed(
     use_restricted_key(b, READING)
     create_and_sync(a, b, "d/x", "y")
     b.delete("d/x")
-    sync_well(b, b)
+    sync_without_problems(b, b)
     assert a.sync().changes == 0
     assert are_equal(a, b)
 
@@ -148,7 +148,7 @@ def test_a_read_only_node_serves_downloads_and_uploads_are_reported(
     assert b.read("coming") == "coming"
     assert paths_and_reasons(failures) == [(name, ProblemReason.REFUSED) for name in ("large", "new", "old")]
     assert any("rejects changes from clients" in one.message for one in failures)
-    sync_well(b, a)
+    sync_without_problems(b, a)
     assert are_equal(a, b)
 
 
