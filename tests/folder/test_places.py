@@ -271,7 +271,7 @@ def test_syncing_a_data_folder_directly_uploads_nothing(
 
 
 # Placeholders for files that another sync client has moved to its cloud
-STAND_INS = {
+PLACEHOLDERS = {
     "nextcloud": ("docs/report.txt.nextcloud", " "),
     "owncloud": ("docs/report.txt.owncloud", " "),
     "icloud": ("docs/.report.txt.icloud", "bplist00" + "x" * 150),
@@ -279,7 +279,7 @@ STAND_INS = {
 }
 
 
-@pytest.mark.parametrize(("stand_in", "text"), STAND_INS.values(), ids=STAND_INS)
+@pytest.mark.parametrize(("stand_in", "text"), PLACEHOLDERS.values(), ids=PLACEHOLDERS)
 def test_a_cloud_placeholder_is_not_uploaded_and_deletes_nothing(
     a: Person, b: Person, stand_in: str, text: str
 ) -> None:
