@@ -36,7 +36,7 @@ def diary(node, tmp_path, monkeypatch):
         yield Diary(node, f"/{tmp_path.name}", tmp_path)
 
 
-def in_step(*homes):
+def sync_all(*homes):
     for home in (*homes, *homes[:-1]):
         assert not home.sync().problems
     assert are_equal(*homes)
@@ -53,12 +53,12 @@ def test_symlinks_modes_empty_entries_and_longest_names_are_synced_and_deleted(d
     (a.path / "run").chmod(0o700)
     (a.path / "empty").mkdir()
     (a.path / "link").symlink_to("../outside")
-    in_step(a, b)
+    sync_all(a, b)
     assert (b.path / "run").stat().st_mode & 0o777 == 0o700
     shutil.rmtree(b.path / LONG)
     (b.path / "link").unlink()
     b.write("link/file", "a folder now")
-    in_step(b, a)
+    sync_all(b, a)
     assert a.names == ["empty", "link", "link/file", "run"]
 
 
@@ -66,13 +66,13 @@ def test_a_move_transfers_no_content_and_an_insertion_only_nearby_chunks(diary):
     a, b = diary.home(), diary.home()
     data = random.Random(1).randbytes(2_000_000)
     (a.path / "film").write_bytes(data)
-    in_step(a, b)
+    sync_all(a, b)
     (a.path / "film").rename(a.path / "moved")
     assert (a.sync().bytes_sent, b.sync().bytes_received) == (0, 0)
     (a.path / "moved").write_bytes(data[:1_000_000] + b"12345" + data[1_000_000:])
     assert 0 < a.sync().bytes_sent < 800_000
     assert 0 < b.sync().bytes_received < 800_000
-    in_step(a, b)
+    sync_all(a, b)
 
 
 def test_a_path_too_long_once_encrypted_is_reported_as_a_name_problem(diary):
@@ -107,7 +107,7 @@ def test_resolving_a_conflict_for_the_device_with_the_earlier_clock_is_no_forger
         (b.path / copy).rename(b.path / name)
     else:
         (b.path / (copy if choice == "copy goes" else name)).unlink()
-    in_step(b, a, away, diary.home())
+    sync_all(b, a, away, diary.home())
     assert away.names == [name]
     assert away.read(name) == ("of b again" if choice == "copy goes" else "of a")
 
@@ -137,12 +137,12 @@ def test_the_remaining_version_of_a_conflict_is_not_treated_as_deleted(tmp_path)
 def test_equal_files_from_two_devices_are_resolved_automatically(diary):
     a, b = diary.home(), diary.home()
     a.write("other", "so that both have begun")
-    in_step(a, b)
+    sync_all(a, b)
     a.write("photo", "the same")
     shutil.copy2(a.path / "photo", b.path / "photo")
     a.sync()
     b.look(ScanScope("local", frozenset({"photo"}), remote=False))
-    in_step(a, b)
+    sync_all(a, b)
     assert (a.names, a.status().conflicts) == (["other", "photo"], ())
 
 
@@ -150,7 +150,7 @@ def test_a_node_that_drops_a_conflict_version_is_detected_and_the_copy_is_kept(d
     a, b = diary.home(), diary.home()
     a.write("plan", "of a")
     b.write("plan", "of b")
-    in_step(a, b)
+    sync_all(a, b)
     diary.call(lambda client: client.resolve(diary.hidden("plan"), "winner"))
     before = tree(a.path)
     assert forged(a.sync()) == {"plan"}
@@ -185,7 +185,7 @@ def test_a_pull_only_device_accepts_a_forged_path_once_it_is_released(diary):
     a.sync()
     old = diary.chunks("plan")
     a.write("plan", "new")
-    in_step(a, reader)
+    sync_all(a, reader)
     diary.put("plan", old)
     assert forged(reader.sync()) == {"plan"}
     with Ledger(reader.ledger) as ledger:
@@ -197,7 +197,7 @@ def test_a_pull_only_device_accepts_a_forged_path_once_it_is_released(diary):
 def test_a_slightly_late_deletion_record_raises_no_alarm(diary, monkeypatch):
     a, b = diary.home(), diary.home()
     a.write("old", "text")
-    in_step(a, b)
+    sync_all(a, b)
     (a.path / "old").unlink()
     a.sync()
     deleted, asked = deletion_records.DeletionRecords.deleted_history, []
@@ -216,12 +216,12 @@ def test_compacted_deletion_records_still_work_for_an_offline_device(diary, monk
     a, away = diary.home(), diary.home()
     for number in range(6):
         a.write(f"f{number}", f"{number}")
-    in_step(a, away)
+    sync_all(a, away)
     for number in range(5):
         (a.path / f"f{number}").unlink()
         a.sync()
     assert len(diary.notes()) <= 3
-    in_step(away, a)
+    sync_all(away, a)
     assert away.names == ["f5"]
 
 
@@ -229,12 +229,12 @@ def test_a_commit_with_a_lost_response_is_neither_a_conflict_nor_a_forgery(diary
     a, b = diary.home(), diary.home()
     a.write("edited", "one")
     a.write("deleted", "two")
-    in_step(a, b)
+    sync_all(a, b)
     a.write("edited", "three")
     (a.path / "deleted").unlink()
     sync_with_lost_response(a, server=PrivateServer)
     a.write("edited", "four")
-    in_step(a, b)
+    sync_all(a, b)
     assert (b.names, b.read("edited")) == (["edited"], "four")
 
 
@@ -244,20 +244,20 @@ def test_a_node_restored_from_a_backup_gets_back_what_it_lost_without_an_alarm(t
         a, b = diary.home(), diary.home()
         a.write("edited", "one")
         a.write("deleted", "two")
-        in_step(a, b)
+        sync_all(a, b)
         node.stop()
         shutil.copytree(node.data, tmp_path / "backup")
         node.start()
         a.write("edited", "three")
         a.write("new", "four")
         (a.path / "deleted").unlink()
-        in_step(a, b)
+        sync_all(a, b)
         before = tree(a.path)
         node.stop()
         shutil.rmtree(node.data)
         shutil.copytree(tmp_path / "backup", node.data)
         node.start()
-        in_step(b, a, diary.home())
+        sync_all(b, a, diary.home())
         assert tree(b.path) == before
 
 
