@@ -42,7 +42,7 @@ def sync_all(*homes):
     assert are_equal(*homes)
 
 
-def remarks(home):
+def notices(home):
     return [event.message for event in home.events if isinstance(event, Noted)]
 
 
@@ -267,7 +267,7 @@ def test_a_plain_file_over_the_marker_is_replaced_and_purge_is_suggested(diary):
     diary.call(lambda client: client.put(diary.root, b"my plain secret"))
     diary.call(lambda client: client.put(f"{diary.store}/plain.txt", b"another"))
     assert not a.sync().problems
-    foreign, sign = remarks(a)
+    foreign, sign = notices(a)
     assert foreign.startswith(f"{diary.store}/plain.txt: written or moved there without the key")
     assert sign.endswith(f"aeorsync purge {diary.root}")
     assert diary.call(lambda client: client.read(diary.root)) == layout.MARKER_CONTENT
@@ -280,7 +280,7 @@ def test_the_ignore_file_is_restored_with_a_deleted_marker(diary):
     for path in (diary.root, ignore_file):  # as a plain client of the parent does
         diary.call(lambda client, path=path: client.delete(path))
     a.sync()
-    assert remarks(a) == [f"the marker file {diary.root} was deleted and has been restored"]
+    assert notices(a) == [f"the marker file {diary.root} was deleted and has been restored"]
     assert diary.call(lambda client: client.read(ignore_file)) == b"*\n"
 
 
