@@ -228,7 +228,7 @@ def test_a_write_only_key_uploads_nothing_twice(a: Person, host: Host) -> None:
 
 
 # A lagging node
-def leave_behind(who: InProcessPerson, late: Host) -> None:
+def switch_to_lagging_node(who: InProcessPerson, late: Host) -> None:
     """Edit, create and delete files that ``late`` does not receive, then switch to that node."""
     who.make("x", "y", "gone", "d/gone")
     who.sync()
@@ -245,7 +245,7 @@ def leave_behind(who: InProcessPerson, late: Host) -> None:
 def test_edits_through_a_lagging_node_cause_no_conflict_with_own_versions(
     a: Person, b: Person, host: Host, hosts: Callable[..., Host], loop: asyncio.Runner
 ) -> None:
-    leave_behind(a, late := hosts(2))
+    switch_to_lagging_node(a, late := hosts(2))
     a.write("y", "later")
     for _ in range(2):
         a.sync()
@@ -280,7 +280,7 @@ def test_a_version_that_a_node_has_not_received_yet_is_left_unchanged(
 ) -> None:
     if not is_named:
         monkeypatch.setattr(Node, "cluster", "")
-    leave_behind(a, late := hosts(2, member=Lagging()))
+    switch_to_lagging_node(a, late := hosts(2, member=Lagging()))
     before = tree(a.path)
     for _ in range(2):
         a.sync(Options(direction=direction))
@@ -292,7 +292,7 @@ def test_a_version_that_a_node_has_not_received_yet_is_left_unchanged(
 def test_one_of_two_old_servers_behind_one_address_may_lag(
     a: Person, host: Host, hosts: Callable[..., Host], loop: asyncio.Runner
 ) -> None:
-    leave_behind(a, late := hosts(2))
+    switch_to_lagging_node(a, late := hosts(2))
     before = tree(a.path)
     with pytest.raises(MassDeletionError):
         a.sync()
