@@ -28,7 +28,7 @@ ROUNDS = 30
 
 
 @contextmanager
-def meanwhile(act: Callable[[], None]) -> Iterator[None]:
+def running_concurrently(act: Callable[[], None]) -> Iterator[None]:
     """Call a function repeatedly in another thread."""
     done = threading.Event()
     failures: list[BaseException] = []
@@ -100,7 +100,7 @@ def test_nothing_outside_is_touched_while_folders_are_swapped_for_links(
         time.sleep(chance.random() / 1000)
 
     done = refused = 0
-    with meanwhile(swap):
+    with running_concurrently(swap):
         while done < ROUNDS or refused < 2 * ROUNDS:
             try:
                 every_change(root, done + refused)
@@ -144,7 +144,7 @@ def test_no_save_of_an_editor_is_ever_lost(root: SafeRoot) -> None:
         saves.append(f"mine {len(saves)}")
         save(root, saves[-1])
 
-    with meanwhile(edit), root.open_directory() as folder:
+    with running_concurrently(edit), root.open_directory() as folder:
         for number in range(5 * ROUNDS):
             seen, text = folder.fingerprint("file"), None
             with suppress(OSError, EntryChangedError), open(folder.open("file")) as file:  # noqa: PTH123
@@ -238,7 +238,7 @@ def test_a_tree_deleted_during_a_scan_does_not_abort_the_scan(world: ScannedFold
         shutil.rmtree(world.path / top, ignore_errors=True)
         world.make(*(f"{top}/{number % 3}/{number}/file" for number in range(9)))
 
-    with meanwhile(churn):
+    with running_concurrently(churn):
         for _ in range(ROUNDS):
             world.scan()
     world.record_synced(world.scan())
