@@ -75,7 +75,7 @@ def every_change(root: SafeRoot, number: int) -> None:
         folder.remove_folder("inner")
 
 
-def looks(place: Path) -> dict[Path, tuple[int, ...]]:
+def stat_snapshot(place: Path) -> dict[Path, tuple[int, ...]]:
     found = {path: path.lstat() for path in place.rglob("*")}
     return {path: (s.st_ino, s.st_mtime_ns, s.st_ctime_ns, s.st_mode) for path, s in found.items()}
 
@@ -89,7 +89,7 @@ def test_nothing_outside_is_touched_while_folders_are_swapped_for_links(
     for path in (outside, outside / "b"):
         for number in range(7):
             (path / f"file{number}").write_text("sentinel")
-    before, chance = looks(outside), random.Random(1)
+    before, chance = stat_snapshot(outside), random.Random(1)
     (root.path / "a/b").mkdir(parents=True)
 
     def swap() -> None:
@@ -107,7 +107,7 @@ def test_nothing_outside_is_touched_while_folders_are_swapped_for_links(
                 done += 1
             except AeorError:
                 refused += 1
-    assert looks(outside) == before
+    assert stat_snapshot(outside) == before
 
 
 def test_a_scan_reads_nothing_outside_when_directories_become_symlinks(
