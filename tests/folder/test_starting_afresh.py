@@ -38,7 +38,7 @@ DEFAULT = Options()
 KEEPING = Options(delete_local=False)
 
 
-def forget(who: Synced) -> None:
+def delete_ledger(who: Synced) -> None:
     for file in who.ledger.parent.glob("ledger.sqlite3*"):
         file.unlink()
 
@@ -70,7 +70,7 @@ def stays_deleted(a: Synced, b: Synced) -> bool:
 
 def test_a_lost_ledger_does_not_undo_deletions_and_renames(a: Person, b: Person) -> None:
     delete_and_rename(a, b)
-    forget(b)
+    delete_ledger(b)
     assert stays_deleted(a, b)
     [notice] = notices(b)
     assert "3 more files were deleted or renamed on the server" in notice.message
@@ -94,7 +94,7 @@ def test_one_run_with_other_options_does_not_undo_deletions(
 ) -> None:
     delete_and_rename(a, b)
     if not has_ledger:
-        forget(b)
+        delete_ledger(b)
     assert b.sync(once).uploaded == 0
     assert stays_deleted(a, b)
 
@@ -117,7 +117,7 @@ def test_deletions_from_before_a_rename_of_the_parent_stay_deleted(a: Person, b:
     a.ask("POST", "/files/batch", json={"changes": [change]})
     for who in (a, b):
         who.remote += "-new"
-        forget(who)
+        delete_ledger(who)
     assert stays_deleted(a, b)
 
 
@@ -125,7 +125,7 @@ def test_a_renewed_limited_key_does_not_undo_deletions(hosted: PersonFactory, ho
     a, b = hosted("a"), hosted("b")
     delete_and_rename(a, b)
     b.token, _ = host.here.make_key(rules=(KeyRule("/**", "crudl---"), KeyRule("/", "crudl---")))
-    forget(b)
+    delete_ledger(b)
     assert stays_deleted(a, b)
 
 
@@ -137,7 +137,7 @@ def test_edited_and_unknown_files_are_uploaded_after_a_fresh_start(a: Person, b:
     a.sync()
     b.write("d/edited", "by b")
     b.write("d/new", "d/same")
-    forget(b)
+    delete_ledger(b)
     sync(b, a)
     assert a.texts == b.texts == {"keep": "keep", "d/edited": "by b", "d/new": "d/same"}
 
@@ -157,7 +157,7 @@ def test_a_deleted_file_that_the_user_puts_back_is_uploaded(
 
 def test_a_stale_copy_that_the_user_puts_back_is_uploaded(a: Person, b: Person) -> None:
     delete_and_rename(a, b)
-    forget(b)
+    delete_ledger(b)
     b.sync()
     b.make("junk")
     sync(b, a)
@@ -166,7 +166,7 @@ def test_a_stale_copy_that_the_user_puts_back_is_uploaded(a: Person, b: Person) 
 
 def test_a_dry_run_lists_stale_copies_and_decides_nothing(a: Person, b: Person) -> None:
     delete_and_rename(a, b)
-    forget(b)
+    delete_ledger(b)
     before = b.names
     assert b.sync(Options(dry_run=True)).uploaded == 0
     assert Planned("junk", PlannedAction.DELETE_LOCAL) in b.events
@@ -190,7 +190,7 @@ def lose_bytes(monkeypatch: pytest.MonkeyPatch):
 
 def test_a_file_that_the_server_cannot_restore_is_uploaded(a, b, lose_bytes) -> None:
     delete_and_rename(a, b)
-    forget(b)
+    delete_ledger(b)
     lose_bytes()
     sync(b, a)
     assert a.read("old/deep/y") == "old/deep/y"
@@ -199,7 +199,7 @@ def test_a_file_that_the_server_cannot_restore_is_uploaded(a, b, lose_bytes) -> 
 
 def test_a_postponed_deletion_checks_again_that_the_file_is_restorable(a, b, lose_bytes) -> None:
     delete_and_rename(a, b)
-    forget(b)
+    delete_ledger(b)
     crash = patch("aeorsync.folder.sync_pass.pull", side_effect=KeyboardInterrupt)
     with crash, pytest.raises(KeyboardInterrupt):
         b.sync()
@@ -210,7 +210,7 @@ def test_a_postponed_deletion_checks_again_that_the_file_is_restorable(a, b, los
 
 def test_an_interrupted_first_pass_does_not_undo_deletions(a: Person, b: Person) -> None:
     delete_and_rename(a, b)
-    forget(b)
+    delete_ledger(b)
     for step in ("client.calls.sync.SyncCalls.deleted", "folder.sync_pass.pull"):
         crash = patch(f"aeorsync.{step}", side_effect=KeyboardInterrupt)
         with crash, pytest.raises(KeyboardInterrupt):
@@ -227,7 +227,7 @@ def backup(a: Person, b: Person, request: pytest.FixtureRequest) -> Person:
     create_and_sync(a, b, *(f"d/{number}" for number in range(request.param)))
     a.delete("d")
     a.sync()
-    forget(b)
+    delete_ledger(b)
     return b
 
 
@@ -256,7 +256,7 @@ def test_the_deletion_limit_counts_all_files_of_a_fresh_start(a: Person, b: Pers
     create_and_sync(a, b, *(f"d/{number}" for number in range(12)), *map(str, range(20)))
     a.delete("d")
     a.sync()
-    forget(b)
+    delete_ledger(b)
     with pytest.raises(MassDeletionError, match="12 of 32"):
         b.sync(Options(max_delete=DeleteLimit.parse("5")))
     b.sync(DEFAULT)
@@ -272,7 +272,7 @@ def test_a_stale_ignore_file_does_not_release_what_it_ignored(a, b, person) -> N
     b.make("shop/.env")
     a.move("shop", "store")
     a.sync()
-    forget(b)
+    delete_ledger(b)
     assert ("shop/.env", ProblemReason.WITHHELD) in paths_and_reasons(b.sync().problems)
     assert b.read("shop/.env") == "shop/.env"
     assert not any(name.endswith(".env") for name in names_on_server(person))
@@ -282,7 +282,7 @@ def test_a_stale_ignore_file_does_not_release_what_it_ignored(a, b, person) -> N
 def test_a_purged_file_does_not_return_without_notice(a, b, *, is_edited: bool) -> None:
     create_and_sync(a, b, "keep", "secret")
     a.ask("POST", "/system/purges", json={"path": f"{a.remote}/secret"})
-    b.write("secret", "edited") if is_edited else forget(b)
+    b.write("secret", "edited") if is_edited else delete_ledger(b)
     b.sync()
     [notice] = notices(b)
     assert (notice.path, "was purged" in notice.message) == ("secret", True)
@@ -295,7 +295,7 @@ def test_no_purge_notice_for_files_that_a_private_folder_blocks_from_upload(a, b
     a.ask("POST", "/system/purges", json={"path": f"{a.remote}/vault/secret"})
     a.ask("DELETE", f"/files{a.remote}/vault?recursive=true")
     a.ask("PUT", f"/files{a.remote}/vault", content=MARKER_CONTENT)
-    forget(b)
+    delete_ledger(b)
     outcome = b.sync()
     assert (outcome.uploaded, paths_and_reasons(outcome.problems)) == (0, [("vault", ProblemReason.CLASH)])
     assert notices(b) == []
@@ -324,7 +324,7 @@ def test_a_deleted_repository_does_not_return_as_its_index(
     b.write("r/.git/FETCH_HEAD", "fetched")
     a.delete("r")
     if order == "lost ledger":
-        forget(b)
+        delete_ledger(b)
     sync(*((b, a) if order == "index first" else (a, b)), a, b)
     assert a.names == b.names == ["keep"]
 
@@ -335,7 +335,7 @@ def test_a_deleted_repository_with_new_commits_stays_whole(a, b, repository: Pat
     git(repository, "commit -qm two")
     a.delete("r")
     a.sync()
-    forget(b)
+    delete_ledger(b)
     sync(b, a)
     for place in (repository, a.path / "r"):
         git(place, "fsck --strict")
@@ -353,7 +353,7 @@ def test_a_deleted_branch_stays_deleted_and_its_objects_stay(a: Person, b: Perso
     for line in ("branch -qD topic", "reflog expire --expire=now --all", "prune"):
         git(a.path, line)
     a.sync()
-    forget(b)
+    delete_ledger(b)
     b.sync()
     assert git(b.path, "branch --format=%(refname:short)").split() == ["main", "mine"]
     assert subjects(b.path, "mine") == ["two", "one"]
@@ -371,7 +371,7 @@ def diary(node: NodeProcess, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
 def test_a_lost_ledger_does_not_undo_deletions_in_a_private_folder(diary: Diary) -> None:
     a, b = diary.home(), diary.home()
     delete_and_rename(a, b)
-    forget(b)
+    delete_ledger(b)
     assert stays_deleted(a, b)
 
 
@@ -381,7 +381,7 @@ def test_a_node_cannot_pass_off_a_private_file_as_deleted(diary: Diary) -> None:
         home.write(name, name)
     home.sync()
     diary.drop("dropped")
-    forget(home)
+    delete_ledger(home)
     home.sync()
     assert home.names == ["dropped", "keep"]
     with Ledger(home.ledger) as ledger:
