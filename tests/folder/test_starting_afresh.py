@@ -35,7 +35,7 @@ from tests.support.people import Synced
 from tests.support.private import Diary
 
 DEFAULT = Options()
-KEEPING = Options(delete_local=False)
+NO_LOCAL_DELETES = Options(delete_local=False)
 
 
 def delete_ledger(who: Synced) -> None:
@@ -81,7 +81,7 @@ def test_a_lost_ledger_does_not_undo_deletions_and_renames(a: Person, b: Person)
     "once",
     [
         PUSH,
-        KEEPING,
+        NO_LOCAL_DELETES,
         Options(delete_remote=False),
         Options(include=("keep",)),
         Options(exclude=("junk", "old/", "draft/")),
