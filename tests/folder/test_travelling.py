@@ -34,7 +34,7 @@ from tests.folder.stories import Person, are_equal, record_calls, has_event, cre
 from tests.support.loops import until
 
 
-class Gated(AsyncClient):
+class GatedClient(AsyncClient):
     """A client whose first chunk requests succeed, while the next few wait at a gate."""
 
     def __init__(self, who: Person, passes: int, waits: int) -> None:
@@ -59,7 +59,7 @@ async def test_a_large_file_replaced_during_download_contains_no_old_data(
 ) -> None:
     a.write("film", big)
     await a.sync_async()
-    client = Gated(b, passes=2, waits=3)
+    client = GatedClient(b, passes=2, waits=3)
     async with watching(b, client):
         await until(lambda: client.asked == 5)
         a.write("film", new := big[::-20])
