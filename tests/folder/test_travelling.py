@@ -72,7 +72,7 @@ async def test_a_large_file_replaced_during_download_contains_no_old_data(
         assert (b.path / "film").read_bytes() == new
 
 
-class Damaged(AsyncClient):
+class DamagingClient(AsyncClient):
     """A client whose server has corrupted one byte of each chunk. A peer has good copies."""
 
     async def chunks(
@@ -89,7 +89,7 @@ async def test_damaged_chunks_are_fetched_again_after_a_server_check(
     a.write("small", "text " * 100)
     a.write("large", big)
     await a.sync_async()
-    async with b.opened(Damaged(b.node.url, b.key())) as folder:
+    async with b.opened(DamagingClient(b.node.url, b.key())) as folder:
         assert (await folder.run_once()).failures == ()
     assert are_equal(a, b)
 
@@ -100,8 +100,8 @@ async def test_a_conflict_copy_is_downloaded_in_parts_and_again_if_they_are_corr
     a.write("film", big[:1_500_000])
     await a.sync_async()
     b.write("film", "another one")
-    asked = record_calls(monkeypatch, Damaged, "chunks")
-    async with b.opened(Damaged(b.node.url, b.key())) as folder:
+    asked = record_calls(monkeypatch, DamagingClient, "chunks")
+    async with b.opened(DamagingClient(b.node.url, b.key())) as folder:
         assert (await folder.run_once()).failures == ()
     assert [(b.path / copy).read_bytes() for copy in b.copies] == [big[:1_500_000]]
     assert max(map(len, asked)) <= 4
