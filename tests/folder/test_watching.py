@@ -44,7 +44,7 @@ from tests.support.loops import until
 from tests.support.nodes import NodeProcess
 
 
-async def is_sent(who: Person, path: str) -> None:
+async def wait_until_uploaded(who: Person, path: str) -> None:
     async with who.client() as client:
         while not await client.exists(f"{who.remote}/{path}"):  # noqa: ASYNC110  # polls a server
             await asyncio.sleep(0.05)
@@ -64,7 +64,7 @@ async def test_changes_made_while_the_watcher_starts_are_not_missed(a: Person) -
 
     with patch.object(FolderWatcher, "__aenter__", late):
         async with watching_all(a):
-            await is_sent(a, "late.txt")
+            await wait_until_uploaded(a, "late.txt")
 
 
 async def test_edits_moves_and_deletions_sync_automatically(a: Person, b: Person) -> None:
@@ -111,7 +111,7 @@ async def test_an_invalid_name_is_reported_until_removed_while_the_rest_syncs(
         a.write(f"d/{name}", "x")
         await until(lambda: has_event(a, Problem))
         a.make("d/other")
-        await is_sent(a, "d/other")
+        await wait_until_uploaded(a, "d/other")
         a.delete(f"d/{name}")
         await until(lambda: not a.folder.status().problems)
 
