@@ -50,7 +50,7 @@ async def wait_until_uploaded(who: Person, path: str) -> None:
             await asyncio.sleep(0.05)
 
 
-async def is_gone(who: Person, *paths: str) -> None:
+async def wait_until_deleted(who: Person, *paths: str) -> None:
     await until(lambda: not any((who.path / path).exists() for path in paths))
 
 
@@ -76,9 +76,9 @@ async def test_edits_moves_and_deletions_sync_automatically(a: Person, b: Person
         await wait_for_content(b, "d/e/x", "x")
         b.move("d", "moved")
         await wait_for_content(a, "moved/e/x", "x")
-        await is_gone(a, "d")
+        await wait_until_deleted(a, "d")
         a.delete("moved")
-        await is_gone(b, "moved")
+        await wait_until_deleted(b, "moved")
     assert are_equal(a, b)
 
 
@@ -244,7 +244,7 @@ async def test_mass_deletions_are_held_until_released_while_other_changes_sync(
         assert all((b.path / path).exists() for path in held)
         with Ledger(a.ledger) as ledger:
             assert release_deletions(ledger, Side.REMOTE) == len(held) - 1
-        await is_gone(b, *set(names[:28]) - {held[0]})
+        await wait_until_deleted(b, *set(names[:28]) - {held[0]})
         with Ledger(a.ledger) as ledger:
             await until(lambda: waiting(ledger) == 0)
 
@@ -298,7 +298,7 @@ async def test_a_release_applies_only_to_the_deletions_that_were_held(
             await until(lambda: waiting(ledger) == 5)
             a.delete("photos")
             assert release_deletions(ledger, Side.REMOTE) == 5
-            await is_gone(b, "build")
+            await wait_until_deleted(b, "build")
             await until(lambda: waiting(ledger) == 5)
         assert len(list((b.path / "photos").iterdir())) == 5
 
@@ -313,5 +313,5 @@ async def test_a_folder_that_is_renamed_again_and_again_is_no_mass_deletion(
         for number in range(3):
             a.move(f"name{number}", f"name{number + 1}")
             await wait_for_content(b, f"name{number + 1}/11", "name0/11")
-            await is_gone(b, f"name{number}")
+            await wait_until_deleted(b, f"name{number}")
     assert not has_event(a, Problem)
