@@ -119,7 +119,7 @@ async def test_an_invalid_name_is_reported_until_removed_while_the_rest_syncs(
 MANY = 20
 
 
-class Recording(AsyncClient):
+class RecordingClient(AsyncClient):
     """A client that records its requests and runs a callback after a large commit.
 
     Its commit responses omit the root hash, so the server always appears to have more changes.
@@ -161,7 +161,7 @@ async def test_new_edits_are_uploaded_before_the_report_of_a_large_push_is_read(
     monkeypatch.setattr(session, "LARGE_PASS_PATHS", MANY)
     monkeypatch.setattr("aeorsync.folder.watch.triggers._OWN_CHANGES_DELAY_S", 1.5)
     b.make(*(f"many/{number}" for number in range(MANY)))
-    client = Recording(a, lambda: a.write("many/7", "edited") if is_edited else a.delete("many/7"))
+    client = RecordingClient(a, lambda: a.write("many/7", "edited") if is_edited else a.delete("many/7"))
     async with watching(a, client):
         await until(lambda: client.asked[-1:] == ["diff"])  # it reacts to a notification
         client.asked.clear()
