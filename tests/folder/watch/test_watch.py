@@ -35,7 +35,7 @@ async def watching(
     assert [says in one.message for one in troubles] == [True] * bool(says)
 
 
-async def told(watch: FolderWatcher, *paths: str) -> set[str]:
+async def wait_until_reported(watch: FolderWatcher, *paths: str) -> set[str]:
     """Read changes until all the given paths have been reported."""
     found: set[str] = set()
     async with asyncio.timeout(10):
@@ -62,21 +62,21 @@ async def test_every_kind_of_change_is_reported(root: SafeRoot) -> None:
     write(root, "old/file")
     async with watching(root) as watch:
         write(root, "file")
-        await told(watch, "file")
+        await wait_until_reported(watch, "file")
         (root.path / "file").chmod(0o755)
-        await told(watch, "file")
+        await wait_until_reported(watch, "file")
         (root.path / "file").rename(root.path / "moved")
-        await told(watch, "file", "moved")
+        await wait_until_reported(watch, "file", "moved")
         (root.path / "new/er/est").mkdir(parents=True)
-        await told(watch, "new")
+        await wait_until_reported(watch, "new")
         write(root, "new/er/est/file")
-        await told(watch, "new/er/est/file")
+        await wait_until_reported(watch, "new/er/est/file")
         (root.path / "old").rename(root.path / "new/old")
-        await told(watch, "old", "new/old")
+        await wait_until_reported(watch, "old", "new/old")
         write(root, "new/old/file", "y")
-        await told(watch, "new/old/file")
+        await wait_until_reported(watch, "new/old/file")
         (root.path / "moved").unlink()
-        await told(watch, "moved")
+        await wait_until_reported(watch, "moved")
 
 
 async def test_outside_paths_temporary_files_and_ignored_paths_are_not_reported(
@@ -98,16 +98,16 @@ async def test_only_directories_that_move_out_of_the_folder_stop_being_watched(
         (root.path / name).mkdir(parents=True)
     async with watching(root) as watch:
         (root.path / "new").mkdir()
-        await told(watch, "new")
+        await wait_until_reported(watch, "new")
         for name in ("gone", "new"):
             (root.path / name).rename(root.path.parent / name)
-            await told(watch, name)
+            await wait_until_reported(watch, name)
         write(root, "../gone/a/b/x")
         write(root, "../new/x")
         assert await quiet(watch)
         for name in ("kept/a/b/x", "gone2/x"):
             write(root, name)
-            await told(watch, name)
+            await wait_until_reported(watch, name)
 
 
 async def test_a_directory_is_watched_once_it_becomes_readable(root: SafeRoot) -> None:
@@ -123,9 +123,9 @@ async def test_a_directory_is_watched_once_it_becomes_readable(root: SafeRoot) -
     with patch.object(SafeRoot, "open_descriptor", as_a_user):
         async with watching(root) as watch:
             (root.path / "closed").chmod(0o755)
-            await told(watch, "closed")
+            await wait_until_reported(watch, "closed")
             write(root, "closed/deep/file", "y")
-            await told(watch, "closed/deep/file")
+            await wait_until_reported(watch, "closed/deep/file")
 
 
 async def test_a_non_utf_8_name_is_reported_as_its_parent_directory(
@@ -134,18 +134,18 @@ async def test_a_non_utf_8_name_is_reported_as_its_parent_directory(
     (root.path / "in").mkdir()
     async with watching(root) as watch:
         with (root.path / "in/caf\udce9").open("wb", buffering=0) as file:
-            assert await told(watch, "in") == {"in"}
+            assert await wait_until_reported(watch, "in") == {"in"}
             file.write(b"x")
             assert await quiet(watch)
-        assert await told(watch, "in") == {"in"}
+        assert await wait_until_reported(watch, "in") == {"in"}
         (root.path / "in/caf\udce9s").mkdir()
-        assert await told(watch, "in") == {"in"}
+        assert await wait_until_reported(watch, "in") == {"in"}
         write(root, "in/caf\udce9s/file")
         assert await quiet(watch)
         (root.path / "in/caf\udce9s").rename(root.path / "in/good")
-        assert await told(watch, "in/good") == {"in", "in/good"}
+        assert await wait_until_reported(watch, "in/good") == {"in", "in/good"}
         write(root, "in/good/file")
-        assert await told(watch, "in/good/file") == {"in/good/file"}
+        assert await wait_until_reported(watch, "in/good/file") == {"in/good/file"}
 
 
 async def test_an_open_file_is_reported_when_idle_or_every_few_seconds(
@@ -160,7 +160,7 @@ async def test_an_open_file_is_reported_when_idle_or_every_few_seconds(
         with (root.path / "log").open("ab", buffering=0) as log:
             log.write(b"line\n")
             assert await quiet(watch)
-            await told(watch, "log")
+            await wait_until_reported(watch, "log")
             writing = asyncio.create_task(write_on())
             for _ in range(2):
                 assert await asyncio.wait_for(watch.wait_for_changes(), 5) == {"log"}
@@ -172,7 +172,7 @@ async def test_a_few_paths_are_reported_sooner_than_many(root: SafeRoot) -> None
         root, WatchTiming(quiet=60.0, small_burst_quiet=0.02, rescan=100.0, poll=100.0)
     ) as watch:
         write(root, "one")
-        assert await told(watch, "one") == {"one"}
+        assert await wait_until_reported(watch, "one") == {"one"}
         for number in range(SMALL_BURST_PATHS + 1):
             watch._process_events([(FileChange.CHANGED, f"{number}")])
         assert await quiet(watch)
@@ -185,11 +185,11 @@ async def test_a_closed_file_is_reported_immediately_and_a_partial_save_waits(
     async with watching(root, PATIENT) as watch:
         for text in ("y", "", "longer"):
             write(root, "file", text)
-            assert await told(watch, "file") == {"file"}
+            assert await wait_until_reported(watch, "file") == {"file"}
         with (root.path / "new").open("wb", buffering=0) as new:
             new.write(b"y")
             write(root, "file")
-            assert await told(watch, "file") == {"file"}
+            assert await wait_until_reported(watch, "file") == {"file"}
         assert await quiet(watch)
         (root.path / "file").unlink()
         assert await quiet(watch)
@@ -201,7 +201,7 @@ async def test_a_new_file_that_replaces_another_is_reported_immediately(root: Sa
         for text in ("y", "z"):
             write(root, "new", text)
             (root.path / "new").rename(root.path / "file")
-            assert await told(watch, "file") == {"new", "file"}
+            assert await wait_until_reported(watch, "file") == {"new", "file"}
         (root.path / "file").rename(root.path / "backup")
         assert await quiet(watch)
         write(root, "new")
