@@ -44,7 +44,7 @@ async def wait_until_reported(watch: FolderWatcher, *paths: str) -> set[str]:
     return found
 
 
-async def quiet(watch: FolderWatcher) -> bool:
+async def is_quiet(watch: FolderWatcher) -> bool:
     try:
         async with asyncio.timeout(0.3):
             await watch.wait_for_changes()
@@ -88,7 +88,7 @@ async def test_outside_paths_temporary_files_and_ignored_paths_are_not_reported(
     async with watching(root) as watch:
         for path in ("link/file", ".aeorsync-tmp-0123abcd-s-0123456789abcdef", "skipped/file"):
             write(root, path)
-        assert await quiet(watch)
+        assert await is_quiet(watch)
 
 
 async def test_only_directories_that_move_out_of_the_folder_stop_being_watched(
@@ -104,7 +104,7 @@ async def test_only_directories_that_move_out_of_the_folder_stop_being_watched(
             await wait_until_reported(watch, name)
         write(root, "../gone/a/b/x")
         write(root, "../new/x")
-        assert await quiet(watch)
+        assert await is_quiet(watch)
         for name in ("kept/a/b/x", "gone2/x"):
             write(root, name)
             await wait_until_reported(watch, name)
@@ -136,12 +136,12 @@ async def test_a_non_utf_8_name_is_reported_as_its_parent_directory(
         with (root.path / "in/caf\udce9").open("wb", buffering=0) as file:
             assert await wait_until_reported(watch, "in") == {"in"}
             file.write(b"x")
-            assert await quiet(watch)
+            assert await is_quiet(watch)
         assert await wait_until_reported(watch, "in") == {"in"}
         (root.path / "in/caf\udce9s").mkdir()
         assert await wait_until_reported(watch, "in") == {"in"}
         write(root, "in/caf\udce9s/file")
-        assert await quiet(watch)
+        assert await is_quiet(watch)
         (root.path / "in/caf\udce9s").rename(root.path / "in/good")
         assert await wait_until_reported(watch, "in/good") == {"in", "in/good"}
         write(root, "in/good/file")
@@ -159,7 +159,7 @@ async def test_an_open_file_is_reported_when_idle_or_every_few_seconds(
     async with watching(root) as watch:
         with (root.path / "log").open("ab", buffering=0) as log:
             log.write(b"line\n")
-            assert await quiet(watch)
+            assert await is_quiet(watch)
             await wait_until_reported(watch, "log")
             writing = asyncio.create_task(write_on())
             for _ in range(2):
@@ -175,7 +175,7 @@ async def test_a_few_paths_are_reported_sooner_than_many(root: SafeRoot) -> None
         assert await wait_until_reported(watch, "one") == {"one"}
         for number in range(SMALL_BURST_PATHS + 1):
             watch._process_events([(FileChange.CHANGED, f"{number}")])
-        assert await quiet(watch)
+        assert await is_quiet(watch)
 
 
 async def test_a_closed_file_is_reported_immediately_and_a_partial_save_waits(
@@ -190,9 +190,9 @@ async def test_a_closed_file_is_reported_immediately_and_a_partial_save_waits(
             new.write(b"y")
             write(root, "file")
             assert await wait_until_reported(watch, "file") == {"file"}
-        assert await quiet(watch)
+        assert await is_quiet(watch)
         (root.path / "file").unlink()
-        assert await quiet(watch)
+        assert await is_quiet(watch)
 
 
 async def test_a_new_file_that_replaces_another_is_reported_immediately(root: SafeRoot) -> None:
@@ -203,10 +203,10 @@ async def test_a_new_file_that_replaces_another_is_reported_immediately(root: Sa
             (root.path / "new").rename(root.path / "file")
             assert await wait_until_reported(watch, "file") == {"new", "file"}
         (root.path / "file").rename(root.path / "backup")
-        assert await quiet(watch)
+        assert await is_quiet(watch)
         write(root, "new")
         (root.path / "new").rename(root.path / "file")
-        assert await quiet(watch)
+        assert await is_quiet(watch)
 
 
 async def test_too_many_changes_request_a_full_scan(
