@@ -18,7 +18,7 @@ from aeorsync.folder.watch.watch import SMALL_BURST_PATHS, FileChange, FolderWat
 from aeorsync.runtime.disk import inotify, mounts
 
 SLOW = WatchTiming(quiet=0.03, rescan=100.0, poll=100.0)
-PATIENT = WatchTiming(quiet=60.0, small_burst_quiet=60.0, rescan=100.0, poll=100.0)
+LONG_DEBOUNCE = WatchTiming(quiet=60.0, small_burst_quiet=60.0, rescan=100.0, poll=100.0)
 OFTEN = WatchTiming(quiet=0.03, rescan=100.0, poll=0.05)
 
 
@@ -182,7 +182,7 @@ async def test_a_closed_file_is_reported_immediately_and_a_partial_save_waits(
     root: SafeRoot,
 ) -> None:
     write(root, "file")
-    async with watching(root, PATIENT) as watch:
+    async with watching(root, LONG_DEBOUNCE) as watch:
         for text in ("y", "", "longer"):
             write(root, "file", text)
             assert await wait_until_reported(watch, "file") == {"file"}
@@ -197,7 +197,7 @@ async def test_a_closed_file_is_reported_immediately_and_a_partial_save_waits(
 
 async def test_a_new_file_that_replaces_another_is_reported_immediately(root: SafeRoot) -> None:
     write(root, "file")
-    async with watching(root, PATIENT) as watch:
+    async with watching(root, LONG_DEBOUNCE) as watch:
         for text in ("y", "z"):
             write(root, "new", text)
             (root.path / "new").rename(root.path / "file")
