@@ -50,7 +50,9 @@ class Person(Synced):
     def delete(self, *paths: str) -> None:
         """Delete files, links and whole folders."""
         for target in (self.path / path for path in paths):
-            shutil.rmtree(target) if target.is_dir() and not target.is_symlink() else target.unlink()
+            shutil.rmtree(
+                target
+            ) if target.is_dir() and not target.is_symlink() else target.unlink()
 
     def move(self, path: str, to: str) -> None:
         (self.path / path).replace(self.path / to)
@@ -158,7 +160,9 @@ def paths_and_reasons(problems: Iterable[Problem]) -> list[tuple[str, ProblemRea
     return sorted((one.path, one.why) for one in problems)
 
 
-def sync_with_failure(who: Synced, owner: type, name: str, error: BaseException | None = None) -> None:
+def sync_with_failure(
+    who: Synced, owner: type, name: str, error: BaseException | None = None
+) -> None:
     """Run a sync pass that is killed, or fails, when it calls the given method."""
     error = error or KeyboardInterrupt()
     with patch.object(owner, name, side_effect=error), pytest.raises(type(error)):

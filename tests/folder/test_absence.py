@@ -19,7 +19,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.scan import listing
 from aeorsync.runtime.disk import birth_time, mounts
 from aeorsync.storage.maintenance.collector import GarbageCollector
-from tests.folder.stories import PULL, PUSH, PersonFactory, Person, create_and_sync, sync
+from tests.folder.stories import PULL, PUSH, Person, PersonFactory, create_and_sync, sync
 from tests.support.clock import FastForwardClock
 from tests.support.hosts import Host
 
@@ -270,7 +270,9 @@ def test_a_hidden_folder_is_deleted_only_if_another_user_deleted_it(
 def test_remote_changes_to_a_hidden_path_apply_when_access_returns(
     a: Person, b: Person, host: Host
 ) -> None:
-    create_and_sync(b, a, *(f"secret/{name}" for name in ("edited", "deleted", "removed", "mine", "same")))
+    create_and_sync(
+        b, a, *(f"secret/{name}" for name in ("edited", "deleted", "removed", "mine", "same"))
+    )
     limited = key_without(host, "/secret")
     for number in ("2", "3"):
         a.token = limited

@@ -19,14 +19,14 @@ from aeorsync.folder.model.events import Conflicted, Settled
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.pair import ScanScope
 from tests.folder.stories import (
-    PersonFactory,
     Person,
+    PersonFactory,
     are_equal,
+    create_and_sync,
     create_conflict,
     edit_concurrently,
-    sync_with_failure,
-    create_and_sync,
     sync,
+    sync_with_failure,
 )
 from tests.support.people import tree
 
@@ -215,7 +215,10 @@ def test_opposite_concurrent_resolutions_do_not_lose_both_versions(a: Person, b:
 LATER_ACTIONS: dict[str, Callable[[Person], object]] = {
     "deletes it": lambda who: who.delete(*who.copies),
     "deletes it and the file": lambda who: who.delete(*who.names),
-    "deletes it before a pass for news": lambda who: (who.delete(*who.copies), who.look(REMOTE_ONLY_SCOPE)),
+    "deletes it before a pass for news": lambda who: (
+        who.delete(*who.copies),
+        who.look(REMOTE_ONLY_SCOPE),
+    ),
     "moves it over the file": lambda who: who.move(*who.copies, "f.txt"),
 }
 

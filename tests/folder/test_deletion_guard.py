@@ -19,7 +19,17 @@ from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan import holds
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.plan.git_checkouts import parse_index
-from tests.folder.stories import NO_DELETE_LIMIT, PersonFactory, Person, are_equal, has_event, sync_with_failure, create_and_sync, sync, watching_all
+from tests.folder.stories import (
+    NO_DELETE_LIMIT,
+    Person,
+    PersonFactory,
+    are_equal,
+    create_and_sync,
+    has_event,
+    sync,
+    sync_with_failure,
+    watching_all,
+)
 from tests.support.loops import until
 from tests.support.nodes import NodeProcess
 from tests.support.people import Synced
@@ -204,7 +214,12 @@ def test_one_confirmation_is_enough_for_other_machines(a: Person, b: Person, how
     sync_expecting_hold(a)
     if how == "release":
         release(a, Side.REMOTE)
-    a.sync({"terminal": Options(confirmed_paths=frozenset(PHOTOS)), "raised limit": NO_DELETE_LIMIT}.get(how))
+    a.sync(
+        {
+            "terminal": Options(confirmed_paths=frozenset(PHOTOS)),
+            "raised limit": NO_DELETE_LIMIT,
+        }.get(how)
+    )
     b.sync()
     assert b.all_contents == NOTES
 

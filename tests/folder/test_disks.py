@@ -17,7 +17,7 @@ from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import is_recent_timestamp
 from aeorsync.folder.pair import ScanScope
 from aeorsync.runtime.disk import mounts
-from tests.folder.stories import PersonFactory, Person, create_and_sync, sync, paths_and_reasons
+from tests.folder.stories import Person, PersonFactory, create_and_sync, paths_and_reasons, sync
 from tests.support.mounts import disk, run
 from tests.support.nodes import wait_until
 from tests.support.odd_disk import odd_disk
@@ -110,7 +110,9 @@ def test_a_file_is_not_downloaded_until_there_is_enough_free_space(
         home.write("empty", "")
         home.sync()
         outcome = b.sync()
-        assert paths_and_reasons(outcome.problems) == [(name, ProblemReason.DISK) for name in "xyz"]
+        assert paths_and_reasons(outcome.problems) == [
+            (name, ProblemReason.DISK) for name in "xyz"
+        ]
         assert "No space left" in outcome.problems[0].message
         assert (outcome.bytes_received, b.read("empty")) == (0, "")
         (small / "others").unlink()

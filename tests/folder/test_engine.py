@@ -21,7 +21,17 @@ from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.runtime.clock import WallClock
-from tests.folder.stories import NO_DELETE_LIMIT, PULL, PUSH, Person, are_equal, create_conflict, create_and_sync, sync, paths_and_reasons
+from tests.folder.stories import (
+    NO_DELETE_LIMIT,
+    PULL,
+    PUSH,
+    Person,
+    are_equal,
+    create_and_sync,
+    create_conflict,
+    paths_and_reasons,
+    sync,
+)
 from tests.support.cycles import noise
 from tests.support.people import Model
 

@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.folder.model.events import Noted
 from aeorsync.folder.model.options import Options
-from tests.folder.stories import PULL, PersonFactory, Person, create_and_sync, sync
+from tests.folder.stories import PULL, Person, PersonFactory, create_and_sync, sync
 from tests.support.people import tree
 
 GIT_IDENTITY = {"GIT_AUTHOR_NAME": "a", "GIT_AUTHOR_EMAIL": "a@example.org"}
@@ -108,7 +108,9 @@ def test_a_pull_only_folder_gets_no_conflict_copy_of_the_git_index(person: Perso
     assert b.all_contents in (["2"], ["3"])
 
 
-def test_git_open_in_a_submodule_makes_no_conflict(a: Person, c: Person, person: PersonFactory) -> None:
+def test_git_open_in_a_submodule_makes_no_conflict(
+    a: Person, c: Person, person: PersonFactory
+) -> None:
     init_repository(c)
     git(a.path, "-c protocol.file.allow=always submodule --quiet add", c.path, "libs/ours")
     sync(a, b := person("b"))
@@ -232,7 +234,9 @@ def test_commits_that_only_an_old_copy_has_stay_on_branches(
         assert not who.copies
 
 
-def test_an_old_copy_of_a_bare_repository_rewinds_no_branch(c: Person, person: PersonFactory) -> None:
+def test_an_old_copy_of_a_bare_repository_rewinds_no_branch(
+    c: Person, person: PersonFactory
+) -> None:
     a, copy = person("a"), person("copy")
     init_repository(c)
     git(a.path, "init -q --template= --bare -b main ours")

@@ -41,7 +41,9 @@ def test_links_follow_a_renamed_directory_and_not_the_new_one_under_its_name(
     a: Person, b: Person
 ) -> None:
     create_and_sync(a, b, "delivery/smith", "delivery/deep/photo")
-    whole, deep, photo = (create_public_link(a, f"delivery{path}") for path in ("", "/deep", "/deep/photo"))
+    whole, deep, photo = (
+        create_public_link(a, f"delivery{path}") for path in ("", "/deep", "/deep/photo")
+    )
     a.move("delivery", "done")
     a.write("delivery/jones", "for Jones")
     a.write("delivery/deep/photo", "for Jones")
@@ -270,7 +272,8 @@ def test_a_link_serves_no_new_files_written_through_a_node_unaware_of_it(
         pause(here, there, is_paused=True)
         owner = Person(tmp_path / "owner", here, "/docs", NO_DELETE_LIMIT)
         whole, photo, offer, one = (
-            create_public_link(owner, path) for path in ("delivery", "delivery/photo", "offer", "one")
+            create_public_link(owner, path)
+            for path in ("delivery", "delivery/photo", "offer", "one")
         )
         for path, to in (("delivery", "done"), ("offer", "sent"), ("one", "x"), ("two", "one")):
             writer.move(path, to)

@@ -20,13 +20,13 @@ from aeorsync.folder.scan import program_files
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from tests.folder.stories import (
     PULL,
-    PersonFactory,
     Person,
+    PersonFactory,
     are_equal,
-    wait_for_content,
-    names_on_server,
     create_and_sync,
+    names_on_server,
     sync,
+    wait_for_content,
     watching_all,
 )
 

@@ -4,7 +4,15 @@ import pytest
 
 from aeorsync.errors import QuorumError
 from aeorsync.folder.model.events import ProblemReason
-from tests.folder.stories import PULL, Person, are_equal, create_conflict, create_and_sync, sync, paths_and_reasons
+from tests.folder.stories import (
+    PULL,
+    Person,
+    are_equal,
+    create_and_sync,
+    create_conflict,
+    paths_and_reasons,
+    sync,
+)
 
 ALL, READING, NOTHING = "crudlify", "-r--l---", "--------"
 
@@ -125,7 +133,9 @@ def test_paths_hidden_from_a_key_are_deleted_on_neither_side(
         b.sync()
     use_restricted_key(b, secret=NOTHING)
     for _ in range(2):
-        assert paths_and_reasons(b.sync().failures) == [("secret/x", ProblemReason.REFUSED)] * had_it
+        assert (
+            paths_and_reasons(b.sync().failures) == [("secret/x", ProblemReason.REFUSED)] * had_it
+        )
         assert b.all_contents == ["open/y"] + ["secret/x"] * had_it
     assert a.sync().changes == 0
 
@@ -146,7 +156,9 @@ def test_a_read_only_node_serves_downloads_and_uploads_are_reported(
     finally:
         a.ask("PATCH", member, json={"reject_local_writes": None})
     assert b.read("coming") == "coming"
-    assert paths_and_reasons(failures) == [(name, ProblemReason.REFUSED) for name in ("large", "new", "old")]
+    assert paths_and_reasons(failures) == [
+        (name, ProblemReason.REFUSED) for name in ("large", "new", "old")
+    ]
     assert any("rejects changes from clients" in one.message for one in failures)
     sync_without_problems(b, a)
     assert are_equal(a, b)

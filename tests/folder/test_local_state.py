@@ -12,7 +12,7 @@ import pytest
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.runtime.disk import durable
-from tests.folder.stories import PersonFactory, Person, are_equal, create_and_sync, sync
+from tests.folder.stories import Person, PersonFactory, are_equal, create_and_sync, sync
 
 
 def copy_of(who: Person, person: PersonFactory) -> Person:
@@ -90,7 +90,12 @@ def test_two_machines_that_are_copies_of_each_other_lose_nothing(
     copy.make("of the copy")
     copy.delete("2")
     sync(a, copy, b, a)
-    assert a.all_contents == copy.all_contents == b.all_contents == ["by a", "by the copy", "of a", "of the copy"]
+    assert (
+        a.all_contents
+        == copy.all_contents
+        == b.all_contents
+        == ["by a", "by the copy", "of a", "of the copy"]
+    )
 
 
 def test_a_missing_folder_deletes_nothing_and_resumes_at_its_new_path(

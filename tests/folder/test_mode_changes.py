@@ -12,7 +12,14 @@ from msgspec.structs import replace
 
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.wire.blobs import ConfigReply
-from tests.folder.stories import PULL, PersonFactory, Person, create_conflict, create_and_sync, sync
+from tests.folder.stories import (
+    PULL,
+    Person,
+    PersonFactory,
+    create_and_sync,
+    create_conflict,
+    sync,
+)
 from tests.support.nodes import NodeProcess
 from tests.support.private import Diary
 

@@ -15,14 +15,14 @@ from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.scan.scan import Scan
 from tests.folder.stories import (
-    PersonFactory,
     Person,
+    PersonFactory,
     are_equal,
-    wait_for_content,
-    names_on_server,
     create_and_sync,
-    sync,
+    names_on_server,
     paths_and_reasons,
+    sync,
+    wait_for_content,
     watching_all,
 )
 from tests.support.mounts import mounted

@@ -21,7 +21,16 @@ from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.folder.plan import holds
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from tests.api.conftest import NoMember
-from tests.folder.stories import NO_DELETE_LIMIT, PULL, InProcessPerson, PersonFactory, Person, are_equal, create_and_sync, sync
+from tests.folder.stories import (
+    NO_DELETE_LIMIT,
+    PULL,
+    InProcessPerson,
+    Person,
+    PersonFactory,
+    are_equal,
+    create_and_sync,
+    sync,
+)
 from tests.support.hosts import Host, KilledError, pull
 from tests.support.people import tree
 from tests.support.repositories import get
@@ -86,7 +95,11 @@ def test_an_edit_that_the_server_lost_survives_changes_by_another_client(
     b.write("x", "by b") if another == "edits" else b.delete("x")
     sync(b, a, b)
     assert a.read("x") in {"after", "by b"}
-    assert a.all_contents == b.all_contents == (["after", "by b", "y"] if another == "edits" else ["after", "y"])
+    assert (
+        a.all_contents
+        == b.all_contents
+        == (["after", "by b", "y"] if another == "edits" else ["after", "y"])
+    )
 
 
 def test_folders_converge_after_the_server_lost_a_deletion(a: Person, b: Person) -> None:

@@ -20,13 +20,13 @@ from tests.folder.stories import (
     NO_DELETE_LIMIT,
     PULL,
     PUSH,
-    PersonFactory,
     Person,
+    PersonFactory,
     are_equal,
-    names_on_server,
     create_and_sync,
-    sync,
+    names_on_server,
     paths_and_reasons,
+    sync,
 )
 from tests.folder.test_git import commit, git, subjects
 from tests.support.hosts import Host
@@ -142,7 +142,9 @@ def test_edited_and_unknown_files_are_uploaded_after_a_fresh_start(a: Person, b:
     assert a.texts == b.texts == {"keep": "keep", "d/edited": "by b", "d/new": "d/same"}
 
 
-@pytest.mark.parametrize("then", [NO_DELETE_LIMIT, Options(exclude=("*.tmp",)), Options(include=("keep",))])
+@pytest.mark.parametrize(
+    "then", [NO_DELETE_LIMIT, Options(exclude=("*.tmp",)), Options(include=("keep",))]
+)
 def test_a_deleted_file_that_the_user_puts_back_is_uploaded(
     a: Person, b: Person, then: Options
 ) -> None:
@@ -235,7 +237,9 @@ def test_a_backup_is_not_wiped_without_asking_and_can_refill_the_server(
     backup: Person, person: PersonFactory
 ) -> None:
     before = backup.names
-    assert paths_and_reasons(backup.sync(Options(dry_run=True)).problems) == [("", ProblemReason.HELD)]
+    assert paths_and_reasons(backup.sync(Options(dry_run=True)).problems) == [
+        ("", ProblemReason.HELD)
+    ]
     for _ in range(2):
         with pytest.raises(MassDeletionError, match="--direction push"):
             backup.sync(DEFAULT)
@@ -297,7 +301,10 @@ def test_no_purge_notice_for_files_that_a_private_folder_blocks_from_upload(a, b
     a.ask("PUT", f"/files{a.remote}/vault", content=MARKER_CONTENT)
     delete_ledger(b)
     outcome = b.sync()
-    assert (outcome.uploaded, paths_and_reasons(outcome.problems)) == (0, [("vault", ProblemReason.CLASH)])
+    assert (outcome.uploaded, paths_and_reasons(outcome.problems)) == (
+        0,
+        [("vault", ProblemReason.CLASH)],
+    )
     assert notices(b) == []
 
 

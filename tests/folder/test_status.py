@@ -21,11 +21,11 @@ from tests.folder.stories import (
     PUSH,
     Person,
     are_equal,
-    wait_for_content,
-    create_conflict,
     create_and_sync,
-    sync,
+    create_conflict,
     paths_and_reasons,
+    sync,
+    wait_for_content,
     watching_all,
 )
 from tests.support.loops import until
@@ -53,7 +53,10 @@ def test_a_directory_that_stays_for_ignored_files_does_not_count_as_waiting(
     b.make("d/x.o")
     a.delete("d")
     sync(a, b)
-    assert (paths_and_reasons(b.status().problems), b.status().waiting) == ([("d", ProblemReason.NOT_EMPTY)], 0)
+    assert (paths_and_reasons(b.status().problems), b.status().waiting) == (
+        [("d", ProblemReason.NOT_EMPTY)],
+        0,
+    )
 
 
 @pytest.mark.parametrize("first", ["the file", "the addition"])
@@ -97,7 +100,9 @@ async def test_an_unlistable_directory_stays_a_problem_when_someone_deletes_it(
     with patch.object(listing, "read", fail):
         if is_full:
             await b.sync_async()
-            assert paths_and_reasons((await a.sync_async()).failures) == [("sub", ProblemReason.DISK)]
+            assert paths_and_reasons((await a.sync_async()).failures) == [
+                ("sub", ProblemReason.DISK)
+            ]
             return
         async with watching_all(a):
             await b.sync_async()
@@ -105,7 +110,11 @@ async def test_an_unlistable_directory_stays_a_problem_when_someone_deletes_it(
             b.make("later")
             await b.sync_async()
             await wait_for_content(a, "later", "later")
-            await until(lambda: paths_and_reasons(a.folder.status().problems) == [("sub", ProblemReason.DISK)])
+            await until(
+                lambda: (
+                    paths_and_reasons(a.folder.status().problems) == [("sub", ProblemReason.DISK)]
+                )
+            )
 
 
 async def test_a_problem_ends_when_its_file_is_deleted_on_the_server(a: Person) -> None:

@@ -30,7 +30,16 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
-from tests.folder.stories import Person, are_equal, record_calls, has_event, create_and_sync, paths_and_reasons, watching_all, watching
+from tests.folder.stories import (
+    Person,
+    are_equal,
+    create_and_sync,
+    has_event,
+    paths_and_reasons,
+    record_calls,
+    watching,
+    watching_all,
+)
 from tests.support.loops import until
 
 

@@ -33,12 +33,12 @@ from tests.folder.stories import (
     BAD_KEY,
     Person,
     are_equal,
-    wait_for_content,
     create_conflict,
     has_event,
     sync,
-    watching_all,
+    wait_for_content,
     watching,
+    watching_all,
 )
 from tests.support.loops import until
 from tests.support.nodes import NodeProcess
@@ -161,7 +161,9 @@ async def test_new_edits_are_uploaded_before_the_report_of_a_large_push_is_read(
     monkeypatch.setattr(session, "LARGE_PASS_PATHS", MANY)
     monkeypatch.setattr("aeorsync.folder.watch.triggers._OWN_CHANGES_DELAY_S", 1.5)
     b.make(*(f"many/{number}" for number in range(MANY)))
-    client = RecordingClient(a, lambda: a.write("many/7", "edited") if is_edited else a.delete("many/7"))
+    client = RecordingClient(
+        a, lambda: a.write("many/7", "edited") if is_edited else a.delete("many/7")
+    )
     async with watching(a, client):
         await until(lambda: client.asked[-1:] == ["diff"])  # it reacts to a notification
         client.asked.clear()

@@ -16,7 +16,15 @@ from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.folder.stages.planning import _PlanBuilder
 from aeorsync.folder.sync_pass import SyncPass
-from tests.folder.stories import PULL, Person, wait_for_content, sync_with_failure, sync, paths_and_reasons, watching_all
+from tests.folder.stories import (
+    PULL,
+    Person,
+    paths_and_reasons,
+    sync,
+    sync_with_failure,
+    wait_for_content,
+    watching_all,
+)
 from tests.support.loops import until
 
 RULES = f"shop/{IGNORE_FILE_NAME}"

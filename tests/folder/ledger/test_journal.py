@@ -18,7 +18,9 @@ from aeorsync.folder.model.steps import SentChange
 
 DAY_NS = 86_400 * 1_000_000_000
 FINGERPRINT_FIELDS = (2, 5, 7, 9, 11, True)
-SYNCED = SyncedState(Fingerprint(Kind.FILE, *FINGERPRINT_FIELDS[1:]), 7, b"hash", b"chunks", '"etag"', "v")
+SYNCED = SyncedState(
+    Fingerprint(Kind.FILE, *FINGERPRINT_FIELDS[1:]), 7, b"hash", b"chunks", '"etag"', "v"
+)
 
 # Rows that released clients write and read: name, stored text, attribute and value.
 RELEASED_FORMATS: list[tuple[str, str, str, object]] = [
@@ -41,7 +43,12 @@ RELEASED_FORMATS: list[tuple[str, str, str, object]] = [
         "sent 0a",
         '[["a",[2,5,7,9,11,true],7,"aGFzaA==","Y2h1bmtz",true],["b",null,0,"","",false]]',
         "unconfirmed_commits",
-        {"0a": [SentChange("a", FINGERPRINT_FIELDS, 7, b"hash", b"chunks", is_new=True), SentChange("b", None)]},
+        {
+            "0a": [
+                SentChange("a", FINGERPRINT_FIELDS, 7, b"hash", b"chunks", is_new=True),
+                SentChange("b", None),
+            ]
+        },
     ),
     ("made a b/c", "", "unreported_changes", {"a b/c": ChangeKind.NEW}),
     ("made edited", "edited", "unreported_changes", {"edited": ChangeKind.EDITED}),
@@ -86,7 +93,9 @@ def add_row(ledger: Ledger, name: str, text: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "text", "attribute", "value"), RELEASED_FORMATS, ids=[name for name, *_ in RELEASED_FORMATS]
+    ("name", "text", "attribute", "value"),
+    RELEASED_FORMATS,
+    ids=[name for name, *_ in RELEASED_FORMATS],
 )
 def test_every_journal_row_is_read_and_written_in_the_released_format(
     ledger: Ledger, name: str, text: str, attribute: str, value: Any

@@ -27,7 +27,15 @@ from aeorsync.folder.session import FolderSync
 from aeorsync.folder.stages.collect import ChangeCollector
 from aeorsync.runtime import randomness
 from aeorsync.wire.blobs import CommitReply, Committed
-from tests.folder.stories import Person, are_equal, record_calls, sync_with_failure, sync_with_lost_response, create_and_sync, sync
+from tests.folder.stories import (
+    Person,
+    are_equal,
+    create_and_sync,
+    record_calls,
+    sync,
+    sync_with_failure,
+    sync_with_lost_response,
+)
 from tests.support.folding import fold_case
 from tests.support.nodes import NodeProcess, pair, pause, root_of, wait_until
 from tests.support.people import tree

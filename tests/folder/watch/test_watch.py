@@ -19,7 +19,7 @@ from aeorsync.runtime.disk import inotify, mounts
 
 SLOW = WatchTiming(quiet=0.03, rescan=100.0, poll=100.0)
 LONG_DEBOUNCE = WatchTiming(quiet=60.0, small_burst_quiet=60.0, rescan=100.0, poll=100.0)
-OFTEN = WatchTiming(quiet=0.03, rescan=100.0, poll=0.05)
+FAST_POLLING = WatchTiming(quiet=0.03, rescan=100.0, poll=0.05)
 
 
 @asynccontextmanager
@@ -277,6 +277,6 @@ async def test_without_reliable_inotify_the_watcher_polls_and_names_any_limit_re
     *fault, limit = UNSEEN[why]
     monkeypatch.setattr(*fault)
     monkeypatch.setattr(watch_module, "_RESCAN_TO_LISTING_RATIO", 0)
-    async with watching(root, OFTEN, says=limit) as watch, asyncio.timeout(10):
+    async with watching(root, FAST_POLLING, says=limit) as watch, asyncio.timeout(10):
         for _ in range(3):
             assert await watch.wait_for_changes() is None
