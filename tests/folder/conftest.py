@@ -14,7 +14,7 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.options import Options
 from aeorsync.wire.limits import KIB
-from tests.folder.stories import NO_DELETE_LIMIT, InProcessPerson, Person, PersonFactory
+from tests.folder.scenarios import NO_DELETE_LIMIT, InProcessPerson, Person, PersonFactory
 from tests.support.folders import ScannedFolder
 from tests.support.hosts import Host
 from tests.support.nodes import NodeProcess

@@ -19,7 +19,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.scan import listing
 from aeorsync.runtime.disk import birth_time, mounts
 from aeorsync.storage.maintenance.collector import GarbageCollector
-from tests.folder.stories import PULL, PUSH, Person, PersonFactory, create_and_sync, sync
+from tests.folder.scenarios import PULL, PUSH, Person, PersonFactory, create_and_sync, sync
 from tests.support.clock import FastForwardClock
 from tests.support.hosts import Host
 

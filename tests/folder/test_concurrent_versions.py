@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.storage.commit import replaced_versions
-from tests.folder.stories import Person, PersonFactory, create_and_sync, edit_concurrently, sync
+from tests.folder.scenarios import Person, PersonFactory, create_and_sync, edit_concurrently, sync
 from tests.support.hosts import Host, pull
 
 

@@ -18,7 +18,7 @@ from aeorsync.folder.download.pull import _Pull
 from aeorsync.folder.model.events import Conflicted, Settled
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.pair import ScanScope
-from tests.folder.stories import (
+from tests.folder.scenarios import (
     Person,
     PersonFactory,
     are_equal,

@@ -15,7 +15,7 @@ from aeorsync.folder.disk import temp_names
 from aeorsync.folder.disk.temp_cleanup import clean_temp_files, delete_obsolete_partials
 from aeorsync.folder.ledger.ledger import Ledger, PartialDownload
 from aeorsync.runtime.clock import SystemClock
-from tests.folder.stories import Person, are_equal
+from tests.folder.scenarios import Person, are_equal
 from tests.support.cycles import noise
 from tests.support.folders import ScannedFolder
 

@@ -10,7 +10,7 @@ from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.hashing import chunk_id
 from aeorsync.wire.deltas import Delta
 from aeorsync.wire.framing import Chunk
-from tests.folder.stories import Person, are_equal, record_calls, sync
+from tests.folder.scenarios import Person, are_equal, record_calls, sync
 
 
 @pytest.fixture

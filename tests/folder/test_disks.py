@@ -17,7 +17,7 @@ from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import is_recent_timestamp
 from aeorsync.folder.pair import ScanScope
 from aeorsync.runtime.disk import mounts
-from tests.folder.stories import Person, PersonFactory, create_and_sync, paths_and_reasons, sync
+from tests.folder.scenarios import Person, PersonFactory, create_and_sync, paths_and_reasons, sync
 from tests.support.mounts import disk, run
 from tests.support.nodes import wait_until
 from tests.support.odd_disk import odd_disk

@@ -27,7 +27,7 @@ from aeorsync.folder.upload import large_files, push
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.disk import mounts
 from aeorsync.wire.limits import KIB, MIB
-from tests.folder.stories import Person, are_equal, create_and_sync, record_calls, sync
+from tests.folder.scenarios import Person, are_equal, create_and_sync, record_calls, sync
 
 
 @pytest.fixture

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.folder.stories import Person, create_and_sync, sync
+from tests.folder.scenarios import Person, create_and_sync, sync
 
 
 @pytest.mark.parametrize("is_empty_first", [True, False])

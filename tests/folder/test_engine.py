@@ -21,7 +21,7 @@ from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.runtime.clock import WallClock
-from tests.folder.stories import (
+from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
     PULL,
     PUSH,

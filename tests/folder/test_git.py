@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.folder.model.events import Noted
 from aeorsync.folder.model.options import Options
-from tests.folder.stories import PULL, Person, PersonFactory, create_and_sync, sync
+from tests.folder.scenarios import PULL, Person, PersonFactory, create_and_sync, sync
 from tests.support.people import tree
 
 GIT_IDENTITY = {"GIT_AUTHOR_NAME": "a", "GIT_AUTHOR_EMAIL": "a@example.org"}

@@ -18,7 +18,7 @@ from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan import withheld
 from aeorsync.folder.scan import program_files
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
-from tests.folder.stories import (
+from tests.folder.scenarios import (
     PULL,
     Person,
     PersonFactory,

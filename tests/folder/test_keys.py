@@ -4,7 +4,7 @@ import pytest
 
 from aeorsync.errors import QuorumError
 from aeorsync.folder.model.events import ProblemReason
-from tests.folder.stories import (
+from tests.folder.scenarios import (
     PULL,
     Person,
     are_equal,

@@ -12,7 +12,7 @@ import pytest
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.runtime.disk import durable
-from tests.folder.stories import Person, PersonFactory, are_equal, create_and_sync, sync
+from tests.folder.scenarios import Person, PersonFactory, are_equal, create_and_sync, sync
 
 
 def copy_of(who: Person, person: PersonFactory) -> Person:

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.wire.blobs import ConfigReply
-from tests.folder.stories import (
+from tests.folder.scenarios import (
     PULL,
     Person,
     PersonFactory,

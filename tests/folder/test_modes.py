@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.folder.disk.file_content import read_modes
 from aeorsync.folder.disk.root import SafeRoot
-from tests.folder.stories import Person, create_and_sync, sync
+from tests.folder.scenarios import Person, create_and_sync, sync
 
 
 @pytest.fixture(autouse=True)

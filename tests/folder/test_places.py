@@ -14,7 +14,7 @@ from aeorsync.folder.local_checks import exclusions
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.scan.scan import Scan
-from tests.folder.stories import (
+from tests.folder.scenarios import (
     Person,
     PersonFactory,
     are_equal,

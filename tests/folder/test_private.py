@@ -21,7 +21,7 @@ from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan.holds import release_forged
 from aeorsync.runtime import randomness
 from aeorsync.wire.blobs import CommitFile, CommitRequest
-from tests.folder.stories import are_equal, paths_and_reasons, sync, sync_with_lost_response
+from tests.folder.scenarios import are_equal, paths_and_reasons, sync, sync_with_lost_response
 from tests.support.nodes import NodeProcess, pair, root_of, wait_until
 from tests.support.people import Synced, tree
 from tests.support.private import OPTIONS, YEAR_MS, Diary, Skewed, forged

@@ -1,7 +1,7 @@
 """A plain directory whose name the server has given to a private folder."""
 
 from aeorsync.core.private.layout import MARKER_CONTENT
-from tests.folder.stories import Person
+from tests.folder.scenarios import Person
 
 
 def test_a_directory_that_became_private_warns_that_a_rename_uploads_it(a: Person) -> None:

@@ -21,7 +21,7 @@ from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.folder.plan import holds
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from tests.api.conftest import NoMember
-from tests.folder.stories import (
+from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
     PULL,
     InProcessPerson,

@@ -21,7 +21,7 @@ from aeorsync.folder.model.local import Content, Fingerprint
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.listing import Listing
 from aeorsync.runtime.disk import rename
-from tests.folder.stories import Person, create_and_sync, sync
+from tests.folder.scenarios import Person, create_and_sync, sync
 from tests.support.folders import ScannedFolder, change, put, texts
 
 ROUNDS = 30

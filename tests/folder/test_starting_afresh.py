@@ -16,7 +16,7 @@ from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.observe import forgeries
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.wire.trash import TrashReply, TrashRequest
-from tests.folder.stories import (
+from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
     PULL,
     PUSH,

@@ -17,7 +17,7 @@ from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.folder.stages.collect import ChangeCollector
 from aeorsync.folder.watch.triggers import PassTriggers
-from tests.folder.stories import (
+from tests.folder.scenarios import (
     PUSH,
     Person,
     are_equal,

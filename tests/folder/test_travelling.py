@@ -30,7 +30,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
-from tests.folder.stories import (
+from tests.folder.scenarios import (
     Person,
     are_equal,
     create_and_sync,

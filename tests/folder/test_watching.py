@@ -29,7 +29,7 @@ from aeorsync.folder.watch.watch import FolderWatcher
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.sync import DiffReply
-from tests.folder.stories import (
+from tests.folder.scenarios import (
     BAD_KEY,
     Person,
     are_equal,

@@ -16,7 +16,7 @@ from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.folder.stages.planning import _PlanBuilder
 from aeorsync.folder.sync_pass import SyncPass
-from tests.folder.stories import (
+from tests.folder.scenarios import (
     PULL,
     Person,
     paths_and_reasons,

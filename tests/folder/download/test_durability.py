@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.folder.download import local_writer
 from aeorsync.runtime.disk import durable, mounts
-from tests.folder.stories import Person, create_and_sync
+from tests.folder.scenarios import Person, create_and_sync
 
 NAMES = [f"d{n}/f" for n in range(2 * local_writer.MAX_INDIVIDUAL_FSYNCS)]
 

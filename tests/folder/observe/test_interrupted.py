@@ -27,7 +27,7 @@ from aeorsync.folder.session import FolderSync
 from aeorsync.folder.stages.collect import ChangeCollector
 from aeorsync.runtime import randomness
 from aeorsync.wire.blobs import CommitReply, Committed
-from tests.folder.stories import (
+from tests.folder.scenarios import (
     Person,
     are_equal,
     create_and_sync,

@@ -23,7 +23,7 @@ from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import ConflictCopy, LocalChange
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.listing import Listing
-from tests.folder.stories import record_calls
+from tests.folder.scenarios import record_calls
 from tests.support.folders import ScannedFolder
 
 
