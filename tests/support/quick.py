@@ -45,7 +45,7 @@ INCLUDED: Final = (
     "folder/model",
     "folder/plan",
     "folder/scan",
-    "folder/test_judge.py",
+    "folder/test_soak_model.py",
     "folder/test_races.py",
     "folder/test_sync_pass.py",
     "remote",
