@@ -176,8 +176,8 @@ class ChangeReader:
             elif version.deleted:
                 self._add_tombstone(key, version)
             elif (
-                base and base != version.content.hash and base != RESTORED_BASE and version.vector
-            ):  # noqa: PLR1714  # hot loop
+                base and base != version.content.hash and base != RESTORED_BASE and version.vector  # noqa: PLR1714
+            ):  # hot loop
                 # A plain edit, the most common case, is handled here without further calls.
                 when, author = version.stamp >> TICK_BITS, author_of(version.n)
                 last.append(FileChange(when, key, "changed", author, "overwritten"))
