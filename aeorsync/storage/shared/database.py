@@ -146,7 +146,7 @@ CREATE TABLE notes (
     value bytea NOT NULL,
     PRIMARY KEY (space, name)
 );
--- Answers to write requests, encrypted (core.kept_answers).
+-- Responses to writes, encrypted (core.stored_responses).
 CREATE TABLE answers (
     number bigint PRIMARY KEY,     -- bytes of all answers up to its end, so the oldest go first
     name   bytea NOT NULL UNIQUE,
