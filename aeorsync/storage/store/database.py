@@ -74,7 +74,7 @@ CREATE TABLE notes (
 """
 
 _ADDED_TABLES = """
--- Answers to write requests, encrypted (core.kept_answers). Older versions ignore this table.
+-- Responses to writes, encrypted (core.stored_responses). Older versions ignore this table.
 CREATE TABLE answers (
     number INTEGER PRIMARY KEY,       -- bytes of all answers up to its end, so the oldest go first
     name   BLOB NOT NULL UNIQUE,
