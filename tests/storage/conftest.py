@@ -48,7 +48,9 @@ def place(postgres: Server) -> Iterator[Place]:
 def small_packs() -> Iterator[None]:
     """Scale the shared store's limits to a sixteenth, so that a pack holds 1 MiB."""
     with (
-        patch.multiple(pending, PACK=1 << 20, SMALL=1 << 16, _MOST=4 << 20),
+        patch.multiple(
+            pending, PACK_BYTES=1 << 20, MAX_INLINE_BYTES=1 << 16, _MAX_BUFFER_BYTES=4 << 20
+        ),
         patch.object(packs, "BLOCK", 1 << 18),
     ):
         yield

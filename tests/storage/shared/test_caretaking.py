@@ -9,7 +9,7 @@ from tests.support.loops import until
 
 
 async def test_process_restarts_if_taking_over_leadership_fails() -> None:
-    store = Mock(has_lost=False, beat=Mock(side_effect=["http://another", None]))
+    store = Mock(has_lost_commits=False, send_heartbeat=Mock(side_effect=["http://another", None]))
     work, restart = AsyncMock(side_effect=UnavailableError("the database went away")), Mock()
     caretaking = LeaderElection(Mock(), store, "http://this", work, restart)
     await caretaking.check_lease()
@@ -19,11 +19,11 @@ async def test_process_restarts_if_taking_over_leadership_fails() -> None:
 
 
 async def test_lease_is_renewed_while_the_leader_is_slow_to_start() -> None:
-    store, restart = Mock(has_lost=False, beat=Mock(return_value=None)), Mock()
+    store, restart = Mock(has_lost_commits=False, send_heartbeat=Mock(return_value=None)), Mock()
 
     async def work() -> None:
-        await until(lambda: store.beat.call_count > 3)
+        await until(lambda: store.send_heartbeat.call_count > 3)
 
-    with patch("aeorsync.server.leader_election.BEAT_S", 0.001):
+    with patch("aeorsync.server.leader_election.HEARTBEAT_S", 0.001):
         await LeaderElection(Mock(), store, "http://this", work, restart).check_lease()
     restart.assert_not_called()

@@ -25,7 +25,7 @@ from tests.support.repositories import files, memory_repository, pull, put, put_
 
 WALL = SystemClock()
 Open = Callable[[], MovableStore]
-WRITES = {"set_note", "put_chunks", "put_nodes", "flush", "take_over"}
+WRITES = {"set_record", "put_chunks", "put_nodes", "flush", "replace_metadata"}
 
 
 class Killed(BaseException):
