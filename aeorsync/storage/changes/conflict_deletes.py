@@ -93,7 +93,7 @@ def keep_only_versions(
     remaining: Sequence[Version],
     deleted_vector: Vector = (),
 ) -> Version:
-    """Replace all versions of a path except ``remaining``, by rewriting the first of ``remaining``.
+    """Replace all versions of a path except ``remaining``, by rewriting the first of those.
 
     Versions that ``deleted_vector`` covers are removed, even if a remaining version has the same
     state or if they have not arrived here yet.

@@ -36,7 +36,7 @@ class PathOrigin(msgspec.Struct, frozen=True, gc=False):
 def apply_batch_with_origins(
     draft: Draft, links: moves.PublicLinkUpdater, changes: Batch, origins: Sequence[PathOrigin]
 ) -> Outcome:
-    """Call `private_moves.apply_batch_moving_stores` and apply the origins of the batch's paths."""
+    """Call `private_moves.apply_batch_moving_stores` and apply the origins of the paths."""
     if not origins:
         return private_moves.apply_batch_moving_stores(draft, changes)
     access, puts = changes.access, {put.path: put for put in changes.puts}

@@ -185,7 +185,7 @@ class Writer:
         self._record_watchers = [*self._record_watchers, (inside, watcher)]
 
     def watch_private_folders(self, watcher: RecordWatcher) -> None:
-        """Call ``watcher`` as `watch_records` does, when a private folder appears or disappears."""
+        """Like `watch_records`, but call ``watcher`` when a private folder is added or removed."""
         self._private_folder_watchers = [*self._private_folder_watchers, watcher]
 
     def submit(

@@ -234,7 +234,7 @@ class Accounts:
         return not self._keys.is_empty()
 
     def remove_expired(self, now_ms: int) -> "Future[tuple[int, int]]":
-        """Delete expired login sessions, and keys that expired or were revoked `KEY_RETENTION_MS` ago.
+        """Delete expired login sessions, and keys that have been invalid for `KEY_RETENTION_MS`.
 
         The future returns the numbers of deleted login sessions and keys.
         """

@@ -135,7 +135,7 @@ class SyncHistory:
         self._prune_at = now_ms + (_DAY_MS if is_pruned else 0)
 
     def begin_cycle(self, peer: int, address: str, direction: Direction, now_ms: int) -> int:
-        """Record the start of a cycle. Return its row id for `end_cycle`, or 0 if the write failed."""
+        """Record a cycle's start. Return its row id for `end_cycle`, or 0 if the write failed."""
 
         def work(db: sqlite3.Connection) -> int:
             if now_ms >= self._prune_at:

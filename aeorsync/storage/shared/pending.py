@@ -1,8 +1,10 @@
 """Buffers chunks that were written to a shared store but are not indexed yet.
 
-    put      buffers chunks in memory; the caller that fills a pack uploads it
-    sync     uploads the rest unless it is small; the store then indexes all and calls `drop_indexed`
-    choose   selects chunks for a commit without uploading, since a commit blocks other processes
+    put                  buffers chunks in memory; the caller that fills a pack uploads it
+    sync                 uploads the rest unless it is small; the store then indexes all chunks
+                         and calls `drop_indexed`
+    select_index_batch   selects chunks for a commit without uploading, since a commit blocks
+                         other processes
 
 If the bucket rejects a pack, its chunks are stored in the database. Chunks that are not indexed
 are lost when the process dies. They were never acknowledged as durable.

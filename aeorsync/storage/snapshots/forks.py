@@ -6,8 +6,8 @@ entries in the system namespace, so the usual code persists, replicates and merg
     in the fork       in the current tree
     -----------       -------------------
     /a.txt written    /.aeordb-system/forks/<id>/a.txt
-    /a.txt deleted    a live entry at the same path, with the content type `DELETION_MARKER_TYPE`; a tombstone
-                      would mean that the fork has not changed /a.txt
+    /a.txt deleted    a live entry at the same path, with the content type `DELETION_MARKER_TYPE`;
+                      a tombstone would mean that the fork has not changed /a.txt
     not changed       no entry; readers see the base tree
 
 A change hides the versions that the fork inherited at that path. Inherited versions that the

@@ -220,7 +220,7 @@ def _is_folder(data: bytes | None) -> bool:
 
 
 def _is_one_file(plan: _Plan) -> bool:
-    """Whether the plan restores one file or symlink, at a path short enough for `replaced_versions.retain_version`."""
+    """Whether the plan restores one file or symlink, at a path short enough to have a history."""
     (key, data), *others = plan
     return (
         not others

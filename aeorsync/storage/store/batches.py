@@ -12,7 +12,7 @@ def batch_by_size(
     target_bytes: int,
     max_items: int | None = None,
 ) -> Iterator[list[T]]:
-    """Yield items in order; a batch ends once it has ``target_bytes`` bytes, or ``max_items`` items."""
+    """Yield items in order, in batches that end at ``target_bytes`` or at ``max_items``."""
     batch: list[T] = []
     size = 0
     for item in items:

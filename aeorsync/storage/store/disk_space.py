@@ -252,7 +252,7 @@ class DiskUsage(msgspec.Struct, frozen=True):
         return cls(found.f_frsize * found.f_blocks, found.f_frsize * found.f_bavail)
 
     def cap_for_small_disk(self, max_bytes: int) -> int:
-        """Return ``max_bytes`` bytes, or the disk's size divided by `SMALL_DISK_DIVISOR` if that is less."""
+        """Return ``max_bytes``, capped at the disk's size divided by `SMALL_DISK_DIVISOR`."""
         return min(max_bytes, self.total // SMALL_DISK_DIVISOR)
 
 

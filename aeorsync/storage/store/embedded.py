@@ -437,7 +437,7 @@ class EmbeddedStore(EmbeddedRecords):
             self._pending.drop(rows)
 
     def _check_disk(self) -> None:
-        """Refuse to write after a failed fsync, unless `UnindexedChunks.recover_from_failed_fsync` succeeds now."""
+        """Refuse to write after a failed fsync, unless the recovery from it succeeds now."""
         if self._pending.is_rejecting_writes:
             with self._database.write_lock:
                 self._pending.recover_from_failed_fsync()

@@ -408,7 +408,8 @@ class UnindexedChunks:
         put      appends chunks, which are then readable but not durable
         sync     fsyncs the packs; the store then indexes the chunks in one transaction
                  and calls `drop`
-        mend     recovers after a failed fsync
+        recover_from_failed_fsync
+                 copies the chunks to a new pack after a failed fsync
 
     When Linux fails to write pages to disk, it reports the error once, drops the pages, and lets
     the next fsync succeed. A later fsync of the same file therefore proves nothing about chunks

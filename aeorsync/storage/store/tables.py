@@ -10,12 +10,14 @@ detect damage from a failing disk:
     rows     checked         if damaged                        repair
     ----     -------         ----------                        ------
     notes    on every read   reading raises an error           none: restore from a peer
-    feed     by `check_metadata`   peers miss a change until they    remove the feed up to this row;
+    feed     on request      peers miss a change until they    remove the feed up to this row;
                              compare trees                     peers list everything once
-    roots    by `check_metadata`   peers may miss changes until      remove the row
+    roots    on request      peers may miss changes until      remove the row
                              they compare trees
-    nodes    by `check_metadata`   the creation seq is wrong, so     set the creation seq to `OLDEST`
+    nodes    on request      the creation seq is wrong, so     set the creation seq to `OLDEST`
                              the node may be removed too early
+
+`EmbeddedRecords.check_metadata` performs the checks that run on request.
 
 CRC-32 detects disk damage but does not protect against tampering. A chunk's touch time has no
 checksum, because it only determines when garbage is removed. Rows written by older versions

@@ -43,8 +43,8 @@ def reject_private_restore(view: View, path: TreePath) -> None:
     """Raise `ConflictError` if a path belongs to a private folder."""
     if root := private_root(view, path):
         raise ConflictError(
-            f"{root} is a private folder, which nodes cannot restore; nothing was changed. "
-            f"With its passphrase, aeorsync restore recovers the files below {root}/"
+            f"{root} is private: nodes cannot restore its files, and nothing was changed. "
+            f"With its passphrase, aeorsync restore brings back the files below {root}/"
         )
 
 

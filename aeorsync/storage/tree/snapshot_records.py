@@ -6,9 +6,11 @@ any other file:
     /.aeordb-system/snapshots/<id>.json      a snapshot
     /.aeordb-system/forks/<id>.json          a fork and its base tree
     /.aeordb-system/forks/<id>/...           the changes made in the fork
-    /.aeordb-system/forks/given-up/...       discarded versions (`storage.commit.resolved_conflicts`)
-    /.aeordb-system/forks/settled/...        resolved conflicts (`storage.commit.resolved_conflicts`)
-    /.aeordb-system/forks/replaced/...       replaced versions (`storage.commit.replaced_versions`)
+    /.aeordb-system/forks/given-up/...       discarded versions
+    /.aeordb-system/forks/settled/...        resolved conflicts
+    /.aeordb-system/forks/replaced/...       replaced versions
+
+`storage.commit.resolved_conflicts` and `storage.commit.replaced_versions` describe the last three.
 
 Past versions are not forks, but are stored under ``forks/`` because peer filters exclude anything
 there along with the path that it belongs to, even on nodes that predate version history, whereas
