@@ -11,10 +11,10 @@ from tests.support.loops import until
 async def test_process_restarts_if_taking_over_leadership_fails() -> None:
     store = Mock(has_lost_commits=False, send_heartbeat=Mock(side_effect=["http://another", None]))
     work, restart = AsyncMock(side_effect=UnavailableError("the database went away")), Mock()
-    caretaking = LeaderElection(Mock(), store, "http://this", work, restart)
-    await caretaking.check_lease()
+    election = LeaderElection(Mock(), store, "http://this", work, restart)
+    await election.check_lease()
     with suppress(UnavailableError):
-        await caretaking.check_lease()
+        await election.check_lease()
     assert (work.await_count, restart.call_count) == (1, 1)
 
 
