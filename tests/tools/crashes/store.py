@@ -344,7 +344,7 @@ def _collect_on_a_full_disk(wall: FakeClock) -> Act:
         room = repository.store.disk_space
         with (
             patch.object(room, "available_bytes", lambda: 0),
-            patch.object(room, "step", lambda: 3000),
+            patch.object(room, "compaction_step_bytes", lambda: 3000),
         ):
             GarbageCollector(repository, wall).run()
 
