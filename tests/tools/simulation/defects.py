@@ -126,7 +126,7 @@ DEFECTS: dict[str, Defect] = {
         lambda self, _: self._store.retain_nodes_up_to(None),
     ),
     "never looks whether chunks were swept": _patched(
-        sweep_guard.SweepGuard, "check", lambda *_: None
+        sweep_guard.SweepGuard, "check_chunks_stored", lambda *_: None
     ),
     "believes cursors of another epoch": lambda: patch(
         "aeorsync.storage.repository.Repository.has_given_out", lambda _, __, ___: True
