@@ -129,7 +129,7 @@ DEFECTS: dict[str, Defect] = {
         sweep_guard.SweepGuard, "check_chunks_stored", lambda *_: None
     ),
     "believes cursors of another epoch": lambda: patch(
-        "aeorsync.storage.repository.Repository.has_given_out", lambda _, __, ___: True
+        "aeorsync.storage.repository.Repository.has_issued_seq", lambda _, __, ___: True
     ),
     "promotes a fork over what came since": _patched(forks, "_promote_one", lambda *_: False),
     "keeps what a failed operation did": _patched(Draft, "undo", Draft.keep_operation),
