@@ -132,7 +132,7 @@ DEFECTS: dict[str, Defect] = {
         "aeorsync.storage.repository.Repository.has_issued_seq", lambda _, __, ___: True
     ),
     "promotes a fork over what came since": _patched(forks, "_promote_path", lambda *_: False),
-    "keeps what a failed operation did": _patched(Draft, "undo", Draft.keep_operation),
+    "keeps what a failed operation did": _patched(Draft, "undo_operation", Draft.keep_operation),
     "hides what a deletion met": _patched(
         merge, "_is_new_after_deletion", lambda newer, older: older.deleted and not newer.deleted
     ),
