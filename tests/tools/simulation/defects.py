@@ -136,7 +136,9 @@ DEFECTS: dict[str, Defect] = {
     "hides what a deletion met": _patched(
         merge, "_is_new_after_deletion", lambda newer, older: older.deleted and not newer.deleted
     ),
-    "keeps nothing that is saved over": _patched(writer, "keep_replaced", lambda *_: None),
+    "keeps nothing that is saved over": _patched(
+        writer, "retain_replaced_versions", lambda *_: None
+    ),
     "thins out all but the latest": _patched(
         thinning, "removable_versions", lambda spans, *_: set(sorted(spans)[:-1])
     ),
