@@ -124,7 +124,7 @@ _MORTAL: dict[str, Callable[..., Any]] = {
     "flush": Disk._settle,
     "put_nodes": MemoryStore.put_nodes,
     "quarantine": MemoryStore.quarantine,
-    "keep_until": MemoryStore.retain_nodes_up_to,
+    "retain_nodes_up_to": MemoryStore.retain_nodes_up_to,
     "sweep": MemoryStore.sweep,
     "trim_feed": MemoryStore.trim_feed,
     "set_note": MemoryStore.set_record,
