@@ -127,7 +127,7 @@ _MORTAL: dict[str, Callable[..., Any]] = {
     "retain_nodes_up_to": MemoryStore.retain_nodes_up_to,
     "sweep": MemoryStore.sweep,
     "trim_feed": MemoryStore.trim_feed,
-    "set_note": MemoryStore.set_record,
+    "set_record": MemoryStore.set_record,
 }
 for _name, _real in _MORTAL.items():
     setattr(Disk, _name, _mortal(_real))
