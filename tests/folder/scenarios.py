@@ -42,7 +42,7 @@ class Person(Synced):
         (self.path / path).parent.mkdir(parents=True, exist_ok=True)
         (self.path / path).write_bytes(text.encode() if isinstance(text, str) else text)
 
-    def make(self, *paths: str) -> None:
+    def create_files(self, *paths: str) -> None:
         """Write files that contain their own paths."""
         for path in paths:
             self.write(path, path)
@@ -125,7 +125,7 @@ def sync(*people: Synced) -> None:
 
 def create_and_sync(a: Person, b: Person, *paths: str) -> None:
     """Create files that contain their own paths, and sync them from ``a`` to ``b``."""
-    a.make(*paths)
+    a.create_files(*paths)
     sync(a, b)
 
 

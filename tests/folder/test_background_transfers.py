@@ -121,7 +121,7 @@ def test_a_large_file_whose_local_parent_is_a_file_is_reported_as_a_clash(
 ) -> None:
     create_and_sync(a, b, "d/x")
     a.delete("d")
-    a.make("d")
+    a.create_files("d")
     b.write("d/film", big[:300_000])
     b.sync()
     assert ("d/film", ProblemReason.CLASH) in paths_and_reasons(a.sync().problems)
@@ -156,7 +156,7 @@ def open_files() -> list[Path]:
 
 
 async def test_stopping_the_watcher_does_not_wait_for_a_huge_file_to_be_read(a: Person) -> None:
-    a.make("image")
+    a.create_files("image")
     await a.sync_async()
     os.truncate(a.path / "image", 20_000_000_000)
     async with watching_all(a):

@@ -95,7 +95,7 @@ def test_after_clusters_merge_an_offline_deletion_removes_only_the_version_it_sa
     ada, bob, secret = person("a"), person("b"), bytes(range(32))
     ada.host = hosts(2, signing_key=SigningKey(secret), seal_secret=secret)
     ada.token = ada.host.here.make_key()[0]
-    bob.make("his")
+    bob.create_files("his")
     for who in (ada, bob) if is_bob_later else (bob, ada):
         who.write("todo", "template")
         os.utime(who.path / "todo", ns=(1, 1))

@@ -98,7 +98,7 @@ def sync_concurrently(*people: Person) -> None:
 
 def test_concurrent_uploads_conflict_only_if_their_contents_differ(a: Person, b: Person) -> None:
     for who in (a, b):
-        who.make("a runs it", "b runs it")
+        who.create_files("a runs it", "b runs it")
         who.write("plan", f"of {who.path.parent.name}")
         (who.path / f"{who.path.parent.name} runs it").chmod(0o755)
     sync_concurrently(a, b)

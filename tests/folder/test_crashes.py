@@ -124,7 +124,7 @@ def test_cleanup_deletes_staged_files_except_resumable_and_foreign_ones(
 def test_an_undeletable_staged_file_does_not_block_the_sync(a: Person) -> None:
     a.sync()
     with Ledger(a.ledger) as ledger:
-        a.make(temp_names.staged_name(ledger.journal.tag), "new")
+        a.create_files(temp_names.staged_name(ledger.journal.tag), "new")
     with patch.object(os, "unlink", side_effect=PermissionError):
         assert a.sync().uploaded == 1
 

@@ -86,7 +86,7 @@ def shell(who: Person, script: str) -> None:
 
 def test_each_side_is_held_reported_and_released_separately(a: Person) -> None:
     a.options = Options(max_delete=DeleteLimit.parse("2"))
-    a.make(*PHOTOS, *NOTES)
+    a.create_files(*PHOTOS, *NOTES)
     a.sync()
     a.delete("photos")
     delete_on_server(a, "notes")
@@ -97,13 +97,13 @@ def test_each_side_is_held_reported_and_released_separately(a: Person) -> None:
     assert (stopped.value.paths, "30 of" in stopped.value.question) == (set(NOTES), False)
     release(a, Side.LOCAL)
     assert (sync_expecting_hold(a), a.names) == ({Side.REMOTE: 30}, [])
-    a.make(*PHOTOS)
+    a.create_files(*PHOTOS)
     assert a.sync().deleted_remote == 0
     assert (a.all_contents, held_counts(a)) == (sorted(PHOTOS), {})
 
 
 def test_a_restore_revokes_the_release_of_the_files_that_it_restored(a: Person) -> None:
-    a.make(*PHOTOS)
+    a.create_files(*PHOTOS)
     a.sync()
     a.ask("POST", "/versions/snapshots", json={"name": a.remote[1:]})
     a.delete(*PHOTOS[:10])
@@ -127,7 +127,7 @@ def let_an_hour_pass(*people: Person) -> None:
 
 
 def make_old(who: Person, *paths: str) -> None:
-    who.make(*paths)
+    who.create_files(*paths)
     for path in paths:
         os.utime(who.path / path, (1_600_000_000, 1_600_000_000))
 
@@ -167,7 +167,7 @@ def test_emptying_an_inbox_over_hours_is_not_held(a: Person, b: Person) -> None:
 def test_deleting_file_by_file_while_adding_others_is_held(
     a: Person, *, renames_first: bool
 ) -> None:
-    a.make(*PHOTOS)
+    a.create_files(*PHOTOS)
     a.sync()
 
     def encrypt(path: str) -> None:
@@ -197,7 +197,7 @@ def test_deletions_stop_counting_after_a_day(a: Person) -> None:
 
 def test_a_limit_in_files_is_not_a_limit_per_day(a: Person) -> None:
     a.options = Options(max_delete=DeleteLimit.parse("3"))
-    a.make(*PHOTOS)
+    a.create_files(*PHOTOS)
     a.sync()
     for start in (0, 3, 6):
         a.delete(*PHOTOS[start : start + 3])
@@ -270,7 +270,7 @@ async def test_a_watcher_follows_a_confirmation_of_some_files_and_holds_the_othe
     monkeypatch.setattr("aeorsync.folder.watch.confirmations.POLL_INTERVAL_S", 0.01)
     monkeypatch.setattr("aeorsync.folder.watch.confirmations.MAX_PATHS", 4)
     a.options = Options(exclude=("photos",))
-    await asyncio.to_thread(b.make, *PHOTOS, *NOTES)
+    await asyncio.to_thread(b.create_files, *PHOTOS, *NOTES)
     await asyncio.to_thread(sync, b, a)
     await asyncio.to_thread(delete_on_server, a, "photos")
     await asyncio.to_thread(delete_on_server, a, "notes")
@@ -323,10 +323,10 @@ def test_a_strict_limit_also_holds_confirmed_deletions(a: Person, b: Person, lim
 
 
 def test_the_deletions_of_a_restore_are_not_held(a: Person) -> None:
-    a.make(*NOTES)
+    a.create_files(*NOTES)
     a.sync()
     a.ask("POST", "/versions/snapshots", json={"name": a.remote[1:]})
-    a.make(*PHOTOS)
+    a.create_files(*PHOTOS)
     a.sync()
     a.ask("POST", f"/versions/restore{a.remote}", json={"snapshot": a.remote[1:]})
     a.sync()
@@ -391,7 +391,7 @@ def test_deleting_a_git_repository_or_its_objects_is_held(a: Person, path: str) 
 
 def make_branches(who: Person) -> None:
     shell(who, "git init -qb empty; git commit -q --allow-empty -m 0; git checkout -qb main")
-    who.make(*(f"src/{number}" for number in range(80)))
+    who.create_files(*(f"src/{number}" for number in range(80)))
     shell(who, "git add .; git commit -qm 1; git gc -q")
 
 
@@ -441,18 +441,18 @@ def test_a_damaged_git_index_lists_nothing(a: Person) -> None:
 @pytest.mark.parametrize("cache", ["node_modules", "target"])
 def test_deleting_a_build_cache_is_not_held_but_its_project_is(a: Person, cache: str) -> None:
     built = [f"{cache}/{number}" for number in range(90)] + ["target/CACHEDIR.TAG"]
-    a.make(*PHOTOS, *built)
+    a.create_files(*PHOTOS, *built)
     a.sync()
     a.delete(cache)
     a.sync()
-    a.make(*built)
+    a.create_files(*built)
     a.sync()
     a.delete(cache, "photos")
     assert sync_expecting_hold(a) == {Side.REMOTE: 30}
 
 
 def test_a_directory_whose_cache_tag_was_removed_is_protected(a: Person) -> None:
-    a.make(*PHOTOS, "photos/CACHEDIR.TAG")
+    a.create_files(*PHOTOS, "photos/CACHEDIR.TAG")
     a.sync()
     a.delete("photos/CACHEDIR.TAG")
     a.sync()
@@ -464,7 +464,7 @@ def test_a_directory_whose_cache_tag_was_removed_is_protected(a: Person) -> None
 
 
 def test_a_cache_whose_tag_was_deleted_first_is_not_held(a: Person) -> None:
-    a.make(*PHOTOS, "photos/CACHEDIR.TAG")
+    a.create_files(*PHOTOS, "photos/CACHEDIR.TAG")
     a.sync()
     for path in ("photos/CACHEDIR.TAG", "photos"):
         a.delete(path)
@@ -484,7 +484,7 @@ def test_short_lived_files_do_not_add_up(a: Person, b: Person) -> None:
 
 def test_a_rename_whose_new_half_was_synced_first_is_no_mass_deletion(a: Person) -> None:
     a.options = Options(max_delete=DeleteLimit.parse("5"))
-    a.make(*PHOTOS)
+    a.create_files(*PHOTOS)
     a.sync()
     for old, new in (("photos", "one"), ("one", "two")):
         a.move(old, new)
@@ -498,7 +498,7 @@ def test_a_rename_whose_new_half_was_synced_first_is_no_mass_deletion(a: Person)
 
 @pytest.mark.parametrize("back", ["here", "on the server", "under another name"])
 async def test_a_hold_ends_when_the_files_are_back(a: Person, back: str) -> None:
-    a.make(*PHOTOS, *NOTES)
+    a.create_files(*PHOTOS, *NOTES)
     await a.sync_async()
     outside = a.path.parent / "outside"
     if back == "on the server":
@@ -535,11 +535,11 @@ def test_an_arriving_ignore_file_neither_ends_a_hold_nor_blocks_its_end(
 
 
 def test_the_rest_stays_held_while_files_are_put_back(a: Person) -> None:
-    a.make(*PHOTOS)
+    a.create_files(*PHOTOS)
     a.sync()
     a.delete("photos")
     sync_expecting_hold(a)
-    a.make(*PHOTOS[:25])
+    a.create_files(*PHOTOS[:25])
     assert sync_expecting_hold(a) == {Side.REMOTE: 5}
 
 
@@ -555,7 +555,7 @@ def test_a_few_deletions_do_not_stay_held_once_the_rest_is_confirmed(a: Person, 
 
 
 def test_a_few_deletions_do_not_stay_held_once_the_rest_turns_out_renamed(a: Person) -> None:
-    a.make(*PHOTOS, *NOTES)
+    a.create_files(*PHOTOS, *NOTES)
     a.sync()
     a.delete("notes")
     a.move("photos", "../outside")
@@ -566,7 +566,7 @@ def test_a_few_deletions_do_not_stay_held_once_the_rest_turns_out_renamed(a: Per
 
 
 async def test_a_watcher_runs_a_full_scan_before_it_reports_a_hold(a: Person) -> None:
-    a.make(*PHOTOS)
+    a.create_files(*PHOTOS)
     async with a.opened() as folder:
         await folder.run_once()
         folder._open_pair.is_watching = True

@@ -37,7 +37,7 @@ def contents(folder: Path) -> dict[str, bytes | None]:
 def home(a: Person) -> Person:
     """A folder with some files, which are on the server."""
     a.write("vault", "secret 1")
-    a.make("notes/é.txt")
+    a.create_files("notes/é.txt")
     a.sync()
     return a
 
@@ -46,7 +46,7 @@ def home(a: Person) -> Person:
 def test_a_removable_disk_syncs_edits_and_is_recognized_after_a_remount(
     home: Person, b: Person, tmp_path: Path, kind: str
 ) -> None:
-    home.make("run.sh")
+    home.create_files("run.sh")
     (home.path / "run.sh").chmod(0o755)
     home.sync()
     with disk(kind, tmp_path / "disk") as stick:
@@ -82,7 +82,7 @@ def test_a_removable_disk_syncs_edits_and_is_recognized_after_a_remount(
 def test_entries_the_disk_cannot_store_are_reported_and_stay_on_the_server(
     a: Person, b: Person, tmp_path: Path
 ) -> None:
-    a.make("a:b", "case", "Case", "plain")
+    a.create_files("a:b", "case", "Case", "plain")
     (a.path / "link").symlink_to("plain")
     a.sync()
     with disk("exfat", tmp_path / "disk") as stick:
@@ -196,7 +196,7 @@ def test_a_second_save_within_a_second_is_uploaded_despite_disk_clock_skew(
 def test_a_name_listed_in_another_unicode_normalization_is_the_same_file(
     home: Person, there: Person, name: str
 ) -> None:
-    home.make(name)
+    home.create_files(name)
     home.sync()
     assert there.sync().problems == there.sync().problems == ()
     assert home.sync().changes == 0
@@ -215,7 +215,7 @@ def test_a_name_listed_in_another_unicode_normalization_is_the_same_file(
 
 @pytest.mark.parametrize("habit", ["no-sync"])
 def test_a_disk_without_directory_fsync_is_synced_normally(home: Person, there: Person) -> None:
-    home.make("new/folder/file", "vault")
+    home.create_files("new/folder/file", "vault")
     home.delete("notes/é.txt")
     home.sync()
     assert not there.sync().problems
@@ -230,7 +230,7 @@ def test_a_case_only_directory_rename_is_synced_in_both_directions(
     home.move("notes", "Notes")
     home.move("Notes/Deep", "Notes/deep")
     home.delete("Notes/é.txt")
-    home.make("Notes/new.txt")
+    home.create_files("Notes/new.txt")
     home.sync()
     assert not there.sync().problems
     wanted = ["Notes", "Notes/deep", "Notes/deep/b.txt", "Notes/new.txt", "vault"]
@@ -244,7 +244,7 @@ def test_a_case_only_directory_rename_is_synced_in_both_directions(
 
 @pytest.mark.parametrize("habit", ["one-case"])
 def test_directories_with_colliding_names_are_not_merged(home: Person, there: Person) -> None:
-    home.make("NOTES/é.txt", "NOTES/deep/a", "New/b", "new/deep/c")
+    home.create_files("NOTES/é.txt", "NOTES/deep/a", "New/b", "new/deep/c")
     home.sync()
     for _ in range(2):
         assert {one.path for one in there.sync().problems} == {"NOTES", "new"}
@@ -308,7 +308,7 @@ def test_a_locked_encrypted_directory_is_not_treated_as_deleted(a: Person, b: Pe
     run("sync", "--file-system", a.path)
     ioctl(a.path, REMOVE_KEY, struct.pack("II16s40x", 2, 0, key))
     assert not (secret / "plan").exists()
-    b.make("secret/new")
+    b.create_files("secret/new")
     b.delete("secret/plan")
     b.sync()
     (problem,) = a.sync().problems
@@ -328,6 +328,6 @@ def test_a_new_unreadable_directory_is_reported_from_the_first_pass(
         return Path(f"/proc/self/fd/{handle}").readlink().name == "closed"
 
     monkeypatch.setattr("aeorsync.folder.scan.scan.encryption.is_locked", is_locked)
-    a.make("closed/plan.txt")
+    a.create_files("closed/plan.txt")
     for _ in range(2):
         assert [problem.path for problem in a.sync().problems] == ["closed"]

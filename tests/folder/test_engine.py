@@ -37,7 +37,7 @@ from tests.support.people import Model
 
 
 def test_files_folders_links_modes_and_times_are_synced(a: Person, b: Person) -> None:
-    a.make("docs/hello.txt", "run")
+    a.create_files("docs/hello.txt", "run")
     (a.path / "run").chmod(0o755)
     (a.path / "empty").mkdir()
     (a.path / "link").symlink_to("docs/hello.txt")
@@ -87,7 +87,7 @@ def test_a_copy_a_touch_and_a_mode_change_transfer_no_content(a: Person, b: Pers
 def test_a_deletion_persists_although_the_creator_has_not_synced_since(
     a: Person, b: Person
 ) -> None:
-    b.make("other")
+    b.create_files("other")
     sync(b, a)
     create_and_sync(a, b, "d/x", "d/y")
     b.delete("d")
@@ -127,7 +127,7 @@ def test_a_locally_deleted_directory_is_kept_for_new_remote_files_in_it(
 ) -> None:
     create_and_sync(a, b, "d/old")
     a.delete("d")
-    b.make("d/new")
+    b.create_files("d/new")
     sync(b, a, b)
     assert a.names == ["d", "d/new"]
     assert are_equal(a, b)
@@ -143,7 +143,7 @@ def test_a_file_that_was_removed_and_restored_unchanged_can_be_edited(
     else:
         (a if how == "deleted" else b).delete("f")
     sync(b, a)
-    a.move("g", "f") if how == "moved" else a.make("f")
+    a.move("g", "f") if how == "moved" else a.create_files("f")
     a.sync()
     a.write("f", "edited")
     assert a.sync().conflicts == b.sync().conflicts == 0
@@ -171,7 +171,7 @@ def test_a_pull_only_folder_keeps_and_reports_its_local_changes(a: Person, b: Pe
     b.options = PULL
     create_and_sync(a, b, "f", "g")
     b.write("f", "edited where nobody should")
-    b.make("new")
+    b.create_files("new")
     b.delete("g")
     a.write("f", "two")
     a.sync()
@@ -189,7 +189,7 @@ def test_a_push_only_folder_downloads_nothing(a: Person, b: Person) -> None:
     b.options = PUSH
     create_and_sync(b, a, "f")
     a.write("f", "edited there")
-    a.make("new")
+    a.create_files("new")
     a.sync()
     outcome = b.sync()
     assert (outcome.downloaded, b.texts) == (0, {"f": "f"})
@@ -229,9 +229,9 @@ def test_a_mass_deletion_changes_nothing_until_it_is_allowed(a: Person, b: Perso
 
 
 def test_a_dry_run_reports_its_plan_and_changes_nothing(a: Person, b: Person) -> None:
-    a.make("there")
+    a.create_files("there")
     a.sync()
-    b.make("here")
+    b.create_files("here")
     assert b.sync(Options(dry_run=True)).is_dry
     assert {event.path for event in b.events if isinstance(event, Planned)} == {"here", "there"}
     assert b.names == ["here"]
@@ -301,9 +301,9 @@ async def test_any_pass_that_finds_a_problem_fixed_clears_only_that_problem(a: P
 def test_a_local_directory_and_a_remote_file_of_one_name_are_reported_and_kept(
     a: Person, b: Person
 ) -> None:
-    a.make("x")
+    a.create_files("x")
     a.sync()
-    b.make("x/inner")
+    b.create_files("x/inner")
     assert ProblemReason.CLASH in {problem.why for problem in b.sync().problems}
     create_and_sync(b, a, "y")
     assert (b.read("x/inner"), a.read("y")) == ("x/inner", "y")
@@ -345,7 +345,7 @@ def test_replacing_a_directory_that_got_remote_additions_is_reported_as_a_clash(
 
 
 def test_syncing_with_a_remote_path_that_is_a_file_fails(a: Person, b: Person) -> None:
-    a.make("file")
+    a.create_files("file")
     a.sync()
     b.remote += "/file"
     with pytest.raises(AeorError, match="not a folder"):

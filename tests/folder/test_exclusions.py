@@ -43,11 +43,11 @@ def test_an_unmounted_disk_inside_the_folder_deletes_nothing_for_others(
 ) -> None:
     create_and_sync(a, b, "films/one", "notes")
     with mounted(b.path / "films", source):
-        b.make("films/own")
+        b.create_files("films/own")
         (problem,) = b.sync().problems
         assert (problem.path, problem.why) == ("films", ProblemReason.SPECIAL)
         assert "sync that on its own" in problem.message
-    a.make("films/two")
+    a.create_files("films/two")
     a.sync()
     b.delete("films/one")
     for _ in range(2):
@@ -86,7 +86,7 @@ def test_a_directory_that_contains_a_mount_point_can_be_renamed(a: Person, b: Pe
 def test_a_mount_skipped_by_an_older_client_stays_excluded_when_unmounted(
     a: Person, person: PersonFactory
 ) -> None:
-    a.make("films/one")
+    a.create_files("films/one")
     a.sync()
     with Ledger(a.ledger) as ledger:
         text = "films is on another file system; sync that on its own"
@@ -132,7 +132,7 @@ def test_a_directory_replaced_by_a_symlink_to_another_disk_is_kept_for_others(
 def test_an_outside_link_that_replaces_a_directory_is_reported_once(
     a: Person, b: Person, tmp_path: Path
 ) -> None:
-    a.make("films/one")
+    a.create_files("films/one")
     a.sync()
     (tmp_path / "large").mkdir()
     (b.path / "films").symlink_to(tmp_path / "large")
@@ -160,13 +160,13 @@ def test_a_directory_replaced_by_an_internal_link_is_synced(a: Person, b: Person
 async def test_a_directory_that_replaces_an_outside_link_is_synced_immediately(
     a: Person, b: Person, tmp_path: Path
 ) -> None:
-    a.make("films/one")
+    a.create_files("films/one")
     await a.sync_async()
     (a.path / "films").rename(tmp_path / "large")
     (a.path / "films").symlink_to(tmp_path / "large")
     async with watching_all(a, b):
         b.write("films/two", "2")
-        a.make("x")
+        a.create_files("x")
         await wait_for_content(b, "x", "x")
         a.delete("films")
         (tmp_path / "large/three").write_text("3")
@@ -191,7 +191,7 @@ def test_the_data_keys_and_ledgers_of_aeorsync_are_never_uploaded(
     state, profiles = ".local/state/aeorsync/folders/ab", ".config/aeorsync/profiles.json"
     shutil.copytree(data, a.path / "data.aeorsync")
     shutil.copy(data / "signing.key", a.path / "kept.txt")
-    a.make("notes")
+    a.create_files("notes")
     a.write(f"{state}/ledger.sqlite3.lock", "")
     Ledger(a.path / state / "ledger.sqlite3").close()
     a.write(profiles, '{"profiles": {"x": {"url": "http://h"}}}')
@@ -209,7 +209,7 @@ def test_a_key_file_is_not_uploaded_over_a_synced_file_of_the_same_size(
 ) -> None:
     key = (data / "signing.key").read_text()
     a.write("draft", "x" * len(key))
-    a.make("notes", "more")
+    a.create_files("notes", "more")
     a.sync()
     a.delete("draft")
     a.write(name, key)
@@ -252,7 +252,7 @@ def test_a_data_folder_uploaded_by_an_older_client_survives_remote_deletion(
         older.setattr(internal_files, "classify_content", lambda _: None)
         older.setattr(exclusions, "find_remote_own_data", lambda *_, **__: {})
         sync(a, b)
-    a.make("data/other")
+    a.create_files("data/other")
     a.sync()
     assert paths_and_reasons(c.sync().problems) == [("data.aeorsync", ProblemReason.REMOTE_CHANGE)]
     c.look(ScanScope("remote", frozenset()))
@@ -293,7 +293,7 @@ def test_a_cloud_placeholder_is_not_uploaded_and_deletes_nothing(
     assert a.texts == {"docs/new.txt": "docs/new.txt", stand_in: text}
     # The other sync client restores its old version of the file.
     a.delete(stand_in)
-    a.make("docs/report.txt")
+    a.create_files("docs/report.txt")
     a.sync()
     assert a.texts == b.texts
 

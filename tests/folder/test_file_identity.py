@@ -69,21 +69,21 @@ def test_a_downloaded_directory_is_distinguished_from_a_recreated_one(
 
 
 def test_a_directory_that_is_emptied_and_filled_again_stays_shared(a: Person) -> None:
-    a.make("latest/monday")
+    a.create_files("latest/monday")
     a.sync()
     latest = create_public_link(a, "latest")
     (a.path / "archive").mkdir()
     a.move("latest/monday", "archive/monday")
-    a.make("latest/tuesday", "archive/private")
+    a.create_files("latest/tuesday", "archive/private")
     a.sync()
     assert (latest("tuesday"), latest("private")) == ("latest/tuesday", None)
 
 
 def test_a_link_does_not_follow_files_into_another_directory(a: Person) -> None:
-    a.make("shared/photo")
+    a.create_files("shared/photo")
     a.sync()
     shared = create_public_link(a, "shared")
-    a.make("other/private")
+    a.create_files("other/private")
     a.move("shared/photo", "other/photo")
     a.delete("shared")
     a.sync()
@@ -95,7 +95,7 @@ def test_a_rename_by_an_outdated_client_does_not_take_the_link_of_a_newer_direct
 ) -> None:
     create_and_sync(a, b, "delivery/smith")
     b.delete("delivery")
-    b.make("delivery/jones")
+    b.create_files("delivery/jones")
     b.sync()
     for_jones = create_public_link(b, "delivery")
     a.move("delivery", "done")
@@ -119,7 +119,7 @@ def test_a_link_follows_a_renamed_file_and_not_the_new_one_under_its_name(
 
 
 def test_links_follow_two_files_that_swap_names(a: Person) -> None:
-    a.make("one", "two")
+    a.create_files("one", "two")
     a.sync()
     one, two = create_public_link(a, "one"), create_public_link(a, "two")
     for path, to in (("one", "x"), ("two", "one"), ("x", "two")):
@@ -133,7 +133,7 @@ def test_links_follow_two_files_that_swap_names(a: Person) -> None:
 def test_no_commit_of_a_long_rename_lets_a_link_serve_the_new_content(
     a: Person, monkeypatch: pytest.MonkeyPatch, shared: str, to: str
 ) -> None:
-    a.make("m/first", "m/photo")
+    a.create_files("m/first", "m/photo")
     a.sync()
     visit, seen, commit = create_public_link(a, shared), [], SyncCalls.commit
 
@@ -183,7 +183,7 @@ def test_a_link_survives_a_save_with_a_pass_after_each_step(a: Person, program: 
 
 
 def test_a_link_is_suspended_when_its_file_goes_to_a_trash_directory(a: Person) -> None:
-    a.make("pay", ".trash/other")
+    a.create_files("pay", ".trash/other")
     a.sync()
     pay = create_public_link(a, "pay")
     a.move("pay", ".trash/pay")
@@ -206,20 +206,20 @@ def test_a_refilled_directory_counts_as_new_where_the_disk_cannot_tell(
     a: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(directory_ids, "_hash_directory_identity", lambda *_: 0)
-    a.make("delivery/smith")
+    a.create_files("delivery/smith")
     a.sync()
     delivery = create_public_link(a, "delivery")
-    a.make("delivery/more")
+    a.create_files("delivery/more")
     a.sync()
     assert delivery("more") == "delivery/more"
     a.delete("delivery")
-    a.make("delivery/jones")
+    a.create_files("delivery/jones")
     a.sync()
     assert delivery("jones") is None
 
 
 def test_directories_in_the_ledger_of_a_released_client_get_their_ids(a: Person) -> None:
-    a.make("delivery/photo")
+    a.create_files("delivery/photo")
     a.sync()
     delivery = create_public_link(a, "delivery")
     with Ledger(a.ledger) as ledger:
@@ -249,7 +249,7 @@ def test_a_rename_is_sent_without_origins_to_a_node_that_refuses_them(
 
 
 def test_a_restore_to_before_a_rename_brings_back_only_the_old_name(a: Person) -> None:
-    a.make("d/old")
+    a.create_files("d/old")
     a.sync()
     then = a.ask("HEAD", f"/files{a.remote}/d/old").headers["x-aeordb-updated-at"]
     a.move("d/old", "d/new")
@@ -266,7 +266,7 @@ def test_a_link_serves_no_new_files_written_through_a_node_unaware_of_it(
 ) -> None:
     with pair(tmp_path) as (here, there):
         writer = Person(tmp_path / "writer", there, "/docs", NO_DELETE_LIMIT)
-        writer.make("delivery/photo", "offer", "one", "two")
+        writer.create_files("delivery/photo", "offer", "one", "two")
         writer.sync()
         await_same_tree(here, there)
         pause(here, there, is_paused=True)
@@ -294,6 +294,6 @@ def test_a_link_follows_an_empty_directory(a: Person) -> None:
     inbox = create_public_link(a, "inbox")
     a.move("inbox", "received")
     a.sync()
-    a.make("received/scan")
+    a.create_files("received/scan")
     a.sync()
     assert inbox("scan") == "received/scan"

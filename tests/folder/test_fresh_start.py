@@ -151,7 +151,7 @@ def test_a_deleted_file_that_the_user_puts_back_is_uploaded(
     create_and_sync(a, b, "keep", "d/back")
     a.delete("d")
     sync(a, b)
-    b.make("d/back")
+    b.create_files("d/back")
     b.sync(then)
     sync(b, a)
     assert a.names == b.names == ["d", "d/back", "keep"]
@@ -161,7 +161,7 @@ def test_a_stale_copy_that_the_user_puts_back_is_uploaded(a: Person, b: Person) 
     delete_and_rename(a, b)
     delete_ledger(b)
     b.sync()
-    b.make("junk")
+    b.create_files("junk")
     sync(b, a)
     assert a.read("junk") == "junk"
 
@@ -273,7 +273,7 @@ def test_the_deletion_limit_counts_all_files_of_a_fresh_start(a: Person, b: Pers
 def test_a_stale_ignore_file_does_not_release_what_it_ignored(a, b, person) -> None:
     a.write("shop/.aeorsyncignore", ".env\n")
     create_and_sync(a, b, "keep", "shop/code")
-    b.make("shop/.env")
+    b.create_files("shop/.env")
     a.move("shop", "store")
     a.sync()
     delete_ledger(b)
@@ -314,7 +314,7 @@ def test_no_purge_notice_for_files_that_a_private_folder_blocks_from_upload(a, b
 @pytest.fixture
 def repository(a: Person, b: Person) -> Path:
     """The repository ``r`` in the folder of ``b``; ``a`` has it too."""
-    a.make("keep", "r/f")
+    a.create_files("keep", "r/f")
     for line in ("init -q --template= -b main", "add -A", "commit -qm one"):
         git(a.path / "r", line)
     sync(a, b)
@@ -337,7 +337,7 @@ def test_a_deleted_repository_does_not_return_as_its_index(
 
 
 def test_a_deleted_repository_with_new_commits_stays_whole(a, b, repository: Path) -> None:
-    b.make("r/g")
+    b.create_files("r/g")
     git(repository, "add -A")
     git(repository, "commit -qm two")
     a.delete("r")

@@ -22,7 +22,7 @@ def git(place: Path, line: str, *more: str | Path) -> str:
 
 
 def commit(who: Person, name: str) -> None:
-    who.make(name)
+    who.create_files(name)
     git(who.path, "add -A")
     git(who.path, "commit -qm", name)
 

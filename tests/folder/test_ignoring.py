@@ -58,7 +58,7 @@ def test_a_new_client_never_uploads_what_remote_ignore_files_exclude(
     a.write(IGNORE_FILE_NAME, "*.key\n")
     a.write(f"d/{IGNORE_FILE_NAME}", "secret/\n")
     a.sync()
-    b.make("my.key", "d/secret/words", "d/plain")
+    b.create_files("my.key", "d/secret/words", "d/plain")
     assert not b.sync().problems
     assert names_on_server(person, WHOLE) == {"d", "d/plain"}
     c.sync(PULL)
@@ -71,20 +71,20 @@ def test_paths_ignored_by_any_version_of_an_ignore_file_are_not_uploaded(
 ) -> None:
     a.write(IGNORE_FILE_NAME, "*.log\n")
     b.write(IGNORE_FILE_NAME, "*.key\n")
-    a.make("plain", "my.log", "my.key")
-    b.make("plain", "my.key")
+    a.create_files("plain", "my.log", "my.key")
+    b.create_files("plain", "my.key")
     for who in (b, a, b):
         assert not who.sync().failures
     assert len(a.copies) == 1
-    a.make("new.log", "new.key")
-    b.make("new.log")
+    a.create_files("new.log", "new.key")
+    b.create_files("new.log")
     sync(a, b)
     assert not {"my.key", "new.log", "new.key"} & names_on_server(person, WHOLE)
 
 
 async def test_the_watcher_applies_changed_ignore_rules_immediately(a: Person, b: Person) -> None:
     a.write(IGNORE_FILE_NAME, "build/\n")
-    a.make("build/deep/x", "docs/y")
+    a.create_files("build/deep/x", "docs/y")
     await a.sync_async()
     async with watching_all(a, b):
         a.write(IGNORE_FILE_NAME, "docs/\n")
@@ -94,7 +94,7 @@ async def test_the_watcher_applies_changed_ignore_rules_immediately(a: Person, b
         # A newly ignored file stays on both sides and is no longer synced.
         a.write("docs/y", "2")
         b.delete("docs/y")
-        b.make("build/z")
+        b.create_files("build/z")
         await wait_for_content(a, "build/z", "build/z")
     await asyncio.to_thread(sync, a, b)
     assert (a.read("docs/y"), "docs/y" in b.names) == ("2", False)
@@ -107,7 +107,7 @@ def test_files_synced_under_the_rules_of_an_older_client_are_never_deleted(
     a: Person, b: Person, person: PersonFactory
 ) -> None:
     for who, text in ((a, "a"), (b, "b")):
-        who.make("kept/x")
+        who.create_files("kept/x")
         who.write("late/x", text)
         who.sync(Options(exclude=("late",)))
         # As if the same patterns had meant `late` then, and mean `kept` now.
@@ -158,7 +158,7 @@ def test_remote_changes_in_an_unreadable_directory_wait_while_others_sync(
     a: Person, b: Person
 ) -> None:
     create_and_sync(a, b, "closed/old")
-    a.make("closed/new", "open/new")
+    a.create_files("closed/new", "open/new")
     a.delete("closed/old")
     a.sync()
     walk = SafeRoot.open_descriptor
@@ -225,7 +225,7 @@ async def test_the_watcher_uploads_included_files_in_subdirectories_immediately(
     a: Person, b: Person
 ) -> None:
     a.options = Options(include=("*.txt",))
-    a.make("docs/deep/x.txt")
+    a.create_files("docs/deep/x.txt")
     async with watching_all(a, b):
         a.write("docs/deep/x.txt", "2")
         await wait_for_content(b, "docs/deep/x.txt", "2")
@@ -236,7 +236,7 @@ def test_a_deleted_directory_is_removed_once_its_last_ignored_file_is_gone(
 ) -> None:
     a.write(IGNORE_FILE_NAME, "*.o")
     create_and_sync(a, b, "d/e/x")
-    b.make("d/e/y.o")
+    b.create_files("d/e/y.o")
     a.delete("d")
     sync(a, b)
     b.delete("d/e/y.o")
@@ -245,7 +245,7 @@ def test_a_deleted_directory_is_removed_once_its_last_ignored_file_is_gone(
 
 
 def test_lock_files_and_temporary_files_are_ignored_by_default(a: Person, b: Person) -> None:
-    a.make(".~lock.x.odt#", "~$x.docx", ".x.txt.swp", ".git/index.lock", ".git/refs/heads/x.lock")
+    a.create_files(".~lock.x.odt#", "~$x.docx", ".x.txt.swp", ".git/index.lock", ".git/refs/heads/x.lock")
     create_and_sync(a, b, "x.lock", ".aeorsync-tmp-0123abcd-s-0123456789abcdef")
     assert b.all_contents == ["x.lock"]
     a.write(IGNORE_FILE_NAME, "!*.swp\n")
@@ -257,13 +257,13 @@ async def test_the_watcher_drops_the_rules_of_a_project_that_was_moved_aside(
     a: Person, b: Person
 ) -> None:
     a.write(f"site/{IGNORE_FILE_NAME}", "public/\n")
-    a.make("site/public/old", "site/index")
+    a.create_files("site/public/old", "site/index")
     async with watching_all(a, b):
         a.move("site", "site-old")
         await wait_for_content(b, "site-old/index", "site/index")
-        a.make("site/public/first")
+        a.create_files("site/public/first")
         await wait_for_content(b, "site/public/first", "site/public/first")
-        a.make("site/public/second")
+        a.create_files("site/public/second")
         await wait_for_content(b, "site/public/second", "site/public/second")
 
 
@@ -285,7 +285,7 @@ SYSTEM_FILES = {
 def test_system_files_emacs_locks_and_browser_downloads_are_ignored_by_default(
     a: Person, b: Person
 ) -> None:
-    a.make(*SYSTEM_FILES, "film.mp4.crdownload")
+    a.create_files(*SYSTEM_FILES, "film.mp4.crdownload")
     (a.path / ".#x").symlink_to("ada@laptop.1234")
     create_and_sync(a, b, "x", "._directory/y")
     assert b.names == ["._directory", "._directory/y", "x"]
@@ -302,7 +302,7 @@ def sync_as_older_client(*people: Person) -> None:
 def test_system_files_that_are_already_synced_stay_and_never_conflict(
     a: Person, b: Person, person: PersonFactory
 ) -> None:
-    a.make("d/.DS_Store", "d/Thumbs.db")
+    a.create_files("d/.DS_Store", "d/Thumbs.db")
     sync_as_older_client(a, b)
     a.write("d/.DS_Store", "a")
     b.write("d/.DS_Store", "b")
@@ -342,7 +342,7 @@ def test_user_data_under_the_name_of_a_system_file_is_not_deleted_with_its_direc
     a: Person, b: Person, name: str, content: bytes
 ) -> None:
     create_and_sync(a, b, "d/e/x")
-    b.make("d/.DS_Store")
+    b.create_files("d/.DS_Store")
     b.write(f"d/e/{name}", content)
     a.delete("d")
     sync(a, b)
@@ -352,7 +352,7 @@ def test_user_data_under_the_name_of_a_system_file_is_not_deleted_with_its_direc
 def test_the_server_keeps_resource_forks_and_files_that_only_begin_like_them(
     a: Person, b: Person, person: PersonFactory
 ) -> None:
-    b.make("d/._notes", "d/font")
+    b.create_files("d/._notes", "d/font")
     b.write("d/._font", apple_double(20_000))
     sync_as_older_client(b)
     a.sync()

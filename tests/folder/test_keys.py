@@ -34,7 +34,7 @@ def test_a_key_limited_to_the_synced_folder_is_sufficient(
 ) -> None:
     use_restricted_key(b)
     a.write("large", big[:1_000_000])
-    a.make("d/x", "d/y")
+    a.create_files("d/x", "d/y")
     sync_without_problems(a, b)
     b.write("large", b"!" + big[:1_000_000])
     b.move("d/x", "moved")
@@ -54,7 +54,7 @@ def test_paths_a_key_may_not_write_are_reported_and_the_rest_is_uploaded(
     use_restricted_key(b, public=READING)
     create_and_sync(a, b, "public/x")
     b.write("public/x", "not allowed")
-    b.make("own")
+    b.create_files("own")
     assert paths_and_reasons(b.sync().failures) == [("public/x", ProblemReason.REFUSED)]
     a.sync()
     assert a.all_contents == ["own", "public/x"]
@@ -77,11 +77,11 @@ def test_a_read_only_key_downloads_everything_and_reports_each_local_file(
     a: Person, b: Person, big: bytes
 ) -> None:
     use_restricted_key(b, READING)
-    a.make("d/x")
+    a.create_files("d/x")
     a.sync()
     assert b.sync(PULL).failures == ()
     assert are_equal(a, b)
-    b.make("small")
+    b.create_files("small")
     b.write("large", big)
     assert paths_and_reasons(b.sync().failures) == [
         ("large", ProblemReason.REFUSED),
@@ -126,7 +126,7 @@ def test_a_denied_deletion_is_undone_and_not_applied_once_it_is_allowed(
 def test_paths_hidden_from_a_key_are_deleted_on_neither_side(
     a: Person, b: Person, *, had_it: bool
 ) -> None:
-    a.make("secret/x", "open/y")
+    a.create_files("secret/x", "open/y")
     a.sync()
     if had_it:
         use_restricted_key(b)
@@ -145,10 +145,10 @@ def test_a_read_only_node_serves_downloads_and_uploads_are_reported(
 ) -> None:
     member = f"/sync/members/{a.node.node_id}"
     create_and_sync(a, b, "old")
-    a.make("coming")
+    a.create_files("coming")
     a.sync()
     b.write("old", "edited")
-    b.make("new")
+    b.create_files("new")
     b.write("large", big[:1_000_000])
     a.ask("PATCH", member, json={"reject_local_writes": True})
     try:
@@ -167,9 +167,9 @@ def test_a_read_only_node_serves_downloads_and_uploads_are_reported(
 def test_uploads_wait_and_downloads_continue_while_too_few_nodes_are_up(
     a: Person, b: Person
 ) -> None:
-    a.make("coming")
+    a.create_files("coming")
     a.sync()
-    b.make("new")
+    b.create_files("new")
     b.consistency = "1"
     with pytest.raises(QuorumError, match="1 other node must hold this"):
         b.sync()

@@ -30,7 +30,7 @@ def yesterday(a: Person, b: Person, person: PersonFactory) -> Person:
     backup = copy_of(a, person)
     a.write("1", "new 1")
     a.delete("2")
-    a.make("made")
+    a.create_files("made")
     b.write("3", "new 3")
     b.delete("4")
     sync(a, b, a)
@@ -85,9 +85,9 @@ def test_two_machines_that_are_copies_of_each_other_lose_nothing(
     with Ledger(copy.ledger) as ledger, SafeRoot(copy.path, "00000000") as root:
         ledger.journal.root = str(root.id)
     a.write("1", "by a")
-    a.make("of a")
+    a.create_files("of a")
     copy.write("1", "by the copy")
-    copy.make("of the copy")
+    copy.create_files("of the copy")
     copy.delete("2")
     sync(a, copy, b, a)
     assert (
@@ -117,7 +117,7 @@ def test_a_missing_folder_deletes_nothing_and_resumes_at_its_new_path(
 def test_a_disk_error_is_detected_on_kernels_whose_syncfs_reports_none(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
 ) -> None:
-    a.make(*"0123456789")
+    a.create_files(*"0123456789")
     a.sync()
     monkeypatch.setattr(os, "uname", lambda: SimpleNamespace(release="5.4.0-200-generic"))
     durable.syncfs_reports_errors.cache_clear()

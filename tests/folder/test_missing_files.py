@@ -327,7 +327,7 @@ def test_a_new_file_that_reuses_the_inode_of_a_hidden_one_is_uploaded(
     a.delete("hr/x")
     a.move("hr", "renamed")
     a.write("renamed/y", "edited in place")
-    a.make("new")
+    a.create_files("new")
     with Ledger(a.ledger) as ledger:  # not every file system reuses the number at once
         was = ledger.journal.hidden.get("hr/x")
         reused = was.fingerprint._replace(inode=(a.path / "new").stat().st_ino)
@@ -350,7 +350,7 @@ HOLDING = {
 def test_after_an_option_change_only_restorable_deletions_are_synced(
     a: Person, b: Person, before: Options, *, is_older: bool
 ) -> None:
-    b.make("x", "y")
+    b.create_files("x", "y")
     b.sync()
     a.sync(before if before.delete_local and not is_older else None)
     if before.delete_local:

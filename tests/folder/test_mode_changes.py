@@ -47,7 +47,7 @@ def chmod(who: Person, bits: int, path: str = "f") -> None:
 
 
 def share_private(a: Person, b: Person) -> None:
-    a.make("f")
+    a.create_files("f")
     chmod(a, 0o600)
     sync(a, b)
 
@@ -56,7 +56,7 @@ def share_private(a: Person, b: Person) -> None:
 def test_an_edit_under_umask_077_leaves_the_mode_of_other_copies(
     a: Person, b: Person, c: Person, *, strict_upload: bool
 ) -> None:
-    b.make("f")
+    b.create_files("f")
     b.sync()
     sync_strictly(a)
     for text in ("edited", "edited again"):
@@ -67,7 +67,7 @@ def test_an_edit_under_umask_077_leaves_the_mode_of_other_copies(
 
 
 def test_a_rename_under_umask_077_leaves_the_mode_of_other_copies(a: Person, b: Person) -> None:
-    b.make("site/pages/f", "site/key", "ssh/id")
+    b.create_files("site/pages/f", "site/key", "ssh/id")
     chmod(b, 0o600, "site/key")
     chmod(b, 0o700, "ssh")
     b.sync()
@@ -195,7 +195,7 @@ def forget_permissions(ledger: Path) -> None:
 def test_permissions_are_learned_for_files_that_an_older_client_synced(
     a: Person, b: Person
 ) -> None:
-    b.make("open", "private")
+    b.create_files("open", "private")
     chmod(b, 0o600, "private")
     b.sync()
     sync_strictly(a)

@@ -52,7 +52,7 @@ def numbered(head: str, count: int) -> list[str]:
 def test_a_new_file_is_opened_once_and_the_mount_table_is_not_read_per_file(
     a: Person, b: Person, opened: list[str]
 ) -> None:
-    a.make(*numbered("folder/", 60))
+    a.create_files(*numbered("folder/", 60))
     with patch.object(mounts, "_read_mountinfo", wraps=mounts._read_mountinfo) as read:
         assert a.sync().uploaded == 61
         assert sorted(opened) == numbered("", 60)
@@ -66,9 +66,9 @@ def test_the_journal_is_read_once_for_all_passes(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a.sync()
-    b.make("of b")
+    b.create_files("of b")
     b.sync()
-    a.make("of a")
+    a.create_files("of a")
     read = record_calls(monkeypatch, Ledger, "select")
     assert a.sync().changes == 2
     assert sum("FROM notes WHERE name <" in str(text) for text in read) == 1
@@ -78,7 +78,7 @@ def test_consecutive_download_batches_share_their_fsyncs(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(pull, "MAX_BATCH_FILES", 10)
-    a.make(*numbered("f", 30))
+    a.create_files(*numbered("f", 30))
     a.sync()
     synced = record_calls(monkeypatch, SafeRoot, "sync")
     assert b.sync().downloaded == 30
@@ -219,7 +219,7 @@ def test_a_directory_rename_transfers_no_content_and_is_no_mass_deletion(
 def test_only_edited_files_are_read_in_a_renamed_directory(
     a: Person, b: Person, opened: list[str]
 ) -> None:
-    a.make(*numbered("before/", 5))
+    a.create_files(*numbered("before/", 5))
     time.sleep(2 * TIMESTAMP_RESOLUTION_NS / 1e9)
     a.sync()
     was = (a.path / "before/03").stat()
@@ -236,7 +236,7 @@ def test_only_edited_files_are_read_in_a_renamed_directory(
 def test_both_halves_of_a_move_are_in_the_same_commit(
     a: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    a.make(*numbered("before/", 15))
+    a.create_files(*numbered("before/", 15))
     a.sync()
     a.move("before", "after")
     monkeypatch.setattr(push, "MAX_CHANGES_PER_COMMIT", 10)
@@ -253,7 +253,7 @@ def test_both_halves_of_a_move_are_in_the_same_commit(
 def test_each_commit_needs_one_durable_ledger_transaction(
     a: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    a.make("file")
+    a.create_files("file")
     a.sync()
     lasting, whole = [], Ledger.transaction
 
@@ -266,7 +266,7 @@ def test_each_commit_needs_one_durable_ledger_transaction(
     monkeypatch.setattr(push, "MAX_CHANGES_PER_COMMIT", 2)
     for commits in (2, 7):
         lasting.append(0)
-        a.make(*numbered(f"new{commits}-", 2 * commits))
+        a.create_files(*numbered(f"new{commits}-", 2 * commits))
         assert a.sync().uploaded == 2 * commits
     # One durable write per commit, for its name. Its result is written with the next name.
     assert lasting[1] - lasting[0] == 5
@@ -277,7 +277,7 @@ def test_a_commit_is_recorded_during_the_next_one_even_if_that_one_fails(
 ) -> None:
     a.sync()
     monkeypatch.setattr(push, "MAX_CHANGES_PER_COMMIT", 2)
-    a.make(*numbered("file", 8))
+    a.create_files(*numbered("file", 8))
     commit, record, close = SyncCalls.commit, PassContext.record_commit, TransferManager.close
     begun = [threading.Event() for _ in range(3)]
     recorded, recorded_at_end, under_way = [], [], []
@@ -319,7 +319,7 @@ def test_no_diff_is_requested_after_uploads_unless_others_changed_something(
     a.sync()
     asked = record_calls(monkeypatch, SyncCalls, "diff")
     monkeypatch.setattr(push, "MAX_CHANGES_PER_COMMIT", 2)
-    a.make(*"01234567")
+    a.create_files(*"01234567")
     assert (a.sync().uploaded, len(asked)) == (8, 1)
     assert (a.sync().changes, len(asked)) == (0, 2)
     a.delete("1")
@@ -332,14 +332,14 @@ def test_no_diff_is_requested_after_uploads_unless_others_changed_something(
 
     async def after_another(*given: Any) -> object:
         monkeypatch.setattr(SyncCalls, "commit", whole)
-        b.make("of b")
+        b.create_files("of b")
         b.delete("3")
         await b.sync_async()
         return await whole(*given)
 
     b.sync()
     monkeypatch.setattr(SyncCalls, "commit", after_another)
-    a.make("of a")
+    a.create_files("of a")
     outcome = a.sync()
     assert (outcome.uploaded, outcome.downloaded, outcome.deleted_local) == (1, 1, 1)
     assert b.sync().downloaded == 1

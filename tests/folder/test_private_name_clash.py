@@ -5,11 +5,11 @@ from tests.folder.scenarios import Person
 
 
 def test_a_directory_that_became_private_warns_that_a_rename_uploads_it(a: Person) -> None:
-    a.make("vault/old")
+    a.create_files("vault/old")
     a.sync()
     a.ask("DELETE", f"/files{a.remote}/vault?recursive=true")
     a.ask("PUT", f"/files{a.remote}/vault", content=MARKER_CONTENT)
-    a.make("vault/new")
+    a.create_files("vault/new")
     for _ in range(2):
         [problem] = a.sync().problems
         assert "would be uploaded unencrypted" in problem.message

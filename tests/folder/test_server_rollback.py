@@ -68,7 +68,7 @@ def commit_and_lose(who: InProcessPerson, change: Callable[[], object]) -> None:
 
     The backup also knows the client's cursor, so the client gets no sign of the restore.
     """
-    who.make("x", "y")
+    who.create_files("x", "y")
     who.sync()
     who.loop.run(who.host.save())
     change()
@@ -113,7 +113,7 @@ def test_folders_converge_after_the_server_lost_a_deletion(a: Person, b: Person)
 def test_acknowledged_changes_that_the_server_lost_are_uploaded_again(
     a: Person, b: Person, host: Host, loop: asyncio.Runner, name: str
 ) -> None:
-    a.make("old", "gone")
+    a.create_files("old", "gone")
     a.sync()
     loop.run(host.save())
     a.write(name, "after")
@@ -129,7 +129,7 @@ def test_acknowledged_changes_that_the_server_lost_are_uploaded_again(
 def test_local_changes_that_an_old_server_lost_are_not_discarded(
     a: Person, host: Host, loop: asyncio.Runner, name: str
 ) -> None:
-    a.make("old")
+    a.create_files("old")
     a.sync()
     loop.run(host.save())
     a.write(name, "after")
@@ -188,7 +188,7 @@ def test_a_listing_restarts_if_the_server_is_restored_during_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("aeorsync.wire.limits.MAX_PAGE", 2)
-    b.make(*"012345")
+    b.create_files(*"012345")
     b.sync()
     b.delete("0")
     b.sync()
@@ -212,7 +212,7 @@ def test_a_listing_restarts_if_the_server_is_restored_during_it(
 def test_a_deletion_by_a_client_that_saw_the_version_is_applied_locally(
     a: Person, b: Person
 ) -> None:
-    a.make("x")
+    a.create_files("x")
     killed_after_commit(a)
     b.sync()
     b.delete("x")
@@ -224,7 +224,7 @@ def test_a_file_recreated_after_a_deletion_is_downloaded(a: Person, b: Person) -
     create_and_sync(a, b, "d/x")
     a.delete("d")
     sync(a, b)
-    b.make("d/x")
+    b.create_files("d/x")
     b.sync()
     a.sync(Options(exclude=("*.tmp",)))  # changed rules cause a new full listing
     assert a.all_contents == ["d/x"]
@@ -243,12 +243,12 @@ def test_a_write_only_key_uploads_nothing_twice(a: Person, host: Host) -> None:
 # A lagging node
 def switch_to_lagging_node(who: InProcessPerson, late: Host) -> None:
     """Edit, create and delete files that ``late`` does not receive, then switch to that node."""
-    who.make("x", "y", "gone", "d/gone")
+    who.create_files("x", "y", "gone", "d/gone")
     who.sync()
     who.loop.run(pull(late, who.host))
     who.write("x", "after")
     who.write("y", "after")
-    who.make("e/new")
+    who.create_files("e/new")
     (who.path / "empty").mkdir()
     who.delete("gone", "d")
     who.sync()
@@ -324,7 +324,7 @@ def test_a_different_cluster_is_refused_until_the_ledger_is_deleted(
     a.token = b.token = other.here.make_key()[0]
     b.write("both", "of the second")
     b.sync()
-    a.make("y")
+    a.create_files("y")
     for options in (Options(), NO_DELETE_LIMIT):
         with pytest.raises(OtherClusterError, match="another cluster"):
             a.sync(options)
@@ -359,7 +359,7 @@ def test_a_cluster_with_a_new_signing_key_is_the_same_one(
 def test_a_client_requested_full_listing_is_also_checked_for_a_rollback(
     a: Person, b: Person, hosts: Callable[..., Host]
 ) -> None:
-    a.make("x")
+    a.create_files("x")
     (a.path / "link").symlink_to("x")
     a.sync()
     a.host = b.host = hosts(2)
@@ -382,9 +382,9 @@ def test_a_lagging_node_does_not_bring_back_the_old_name_of_a_directory(
     knows_of_lag: bool,
 ) -> None:
     late = hosts(2, member=Lagging()) if knows_of_lag else hosts(2)
-    a.make("other")
+    a.create_files("other")
     for name in inside:
-        (a.path / "old" / name).mkdir(parents=True) if name[-1] == "/" else a.make(f"old/{name}")
+        (a.path / "old" / name).mkdir(parents=True) if name[-1] == "/" else a.create_files(f"old/{name}")
     a.sync()
     loop.run(pull(late, host))
     a.move("old", "new")

@@ -32,7 +32,7 @@ from tests.support.loops import until
 
 
 def test_a_run_that_never_completes_a_full_pass_does_not_report_success(a: Person) -> None:
-    a.make("new")
+    a.create_files("new")
     with patch.object(ChangeCollector, "_selection_changed", return_value=True):
         outcome = a.sync()
     assert paths_and_reasons(outcome.problems) == [("", ProblemReason.CHANGING)]
@@ -50,7 +50,7 @@ def test_a_directory_that_stays_for_ignored_files_does_not_count_as_waiting(
 ) -> None:
     b.options = Options(exclude=("*.o",))
     create_and_sync(a, b, "d/x", "kept")
-    b.make("d/x.o")
+    b.create_files("d/x.o")
     a.delete("d")
     sync(a, b)
     assert (paths_and_reasons(b.status().problems), b.status().waiting) == (
@@ -65,8 +65,8 @@ def test_a_directory_that_became_a_file_while_someone_added_to_it_is_a_clash(
 ) -> None:
     create_and_sync(a, b, "plan/one", "kept")
     a.delete("plan")
-    a.make("plan")
-    b.make("plan/two")
+    a.create_files("plan")
+    b.create_files("plan/two")
     early, late = (a, b) if first == "the file" else (b, a)
     early.sync()
     for _ in range(2):
@@ -84,10 +84,10 @@ def test_a_directory_that_became_a_file_while_someone_added_to_it_is_a_clash(
 async def test_an_unlistable_directory_stays_a_problem_when_someone_deletes_it(
     a: Person, b: Person, *, is_full: bool
 ) -> None:
-    a.make("sub/old", "sub/edited", "kept")
+    a.create_files("sub/old", "sub/edited", "kept")
     await a.sync_async()
     await b.sync_async()
-    a.make("sub/new")
+    a.create_files("sub/new")
     a.write("sub/edited", "not uploaded yet")
     inode, read = (a.path / "sub").stat().st_ino, listing.read
 
@@ -107,7 +107,7 @@ async def test_an_unlistable_directory_stays_a_problem_when_someone_deletes_it(
         async with watching_all(a):
             await b.sync_async()
             await until(lambda: not (a.path / "sub/old").exists())
-            b.make("later")
+            b.create_files("later")
             await b.sync_async()
             await wait_for_content(a, "later", "later")
             await until(
@@ -119,7 +119,7 @@ async def test_an_unlistable_directory_stays_a_problem_when_someone_deletes_it(
 
 async def test_a_problem_ends_when_its_file_is_deleted_on_the_server(a: Person) -> None:
     url, a.options = f"/files{a.remote}/theirs", PUSH
-    a.make("kept")
+    a.create_files("kept")
     await a.sync_async()
     a.ask("PUT", url, content=b"x")
     async with watching_all(a):
@@ -152,7 +152,7 @@ def _leave_partial_download(who: Person, path: str) -> str:
 
 def test_the_partial_download_of_a_newly_ignored_file_is_removed(a: Person, b: Person) -> None:
     create_and_sync(a, b, "films/old")
-    a.make("films/new")
+    a.create_files("films/new")
     a.sync()
     temp = _leave_partial_download(b, "films/new")
     b.sync(Options(exclude=("films/",)))
@@ -162,7 +162,7 @@ def test_the_partial_download_of_a_newly_ignored_file_is_removed(a: Person, b: P
 async def test_a_temporary_file_that_moved_with_its_directory_is_removed_while_watching(
     a: Person,
 ) -> None:
-    a.make("films/old")
+    a.create_files("films/old")
     async with watching_all(a):
         _leave_partial_download(a, "films/new")
         a.move("films", "movies")
@@ -175,7 +175,7 @@ def _rename_on_server(who: Person, source: str, target: str) -> None:
 
 def test_a_renamed_remote_folder_stops_the_sync_and_deletes_nothing(a: Person) -> None:
     a.options = Options()
-    a.make("one", "d/two")
+    a.create_files("one", "d/two")
     a.sync()
     _rename_on_server(a, a.remote, f"{a.remote}-renamed")
     for _ in range(2):
@@ -206,7 +206,7 @@ async def test_a_watcher_waits_while_its_remote_folder_is_gone(a: Person, then: 
         return paths_and_reasons(ended[-1].outcome.problems)
 
     a.options = Options()
-    a.make("one")
+    a.create_files("one")
     async with watching_all(a):
         _rename_on_server(a, a.remote, f"{a.remote}-renamed")
         await until(lambda: problems() == [("", ProblemReason.HELD)])
@@ -225,9 +225,9 @@ def test_a_directory_with_ignored_files_that_became_a_file_is_a_clash(
 ) -> None:
     b.options = Options(exclude=("*.o",))
     create_and_sync(a, b, "plan/one")
-    b.make("plan/one.o")
+    b.create_files("plan/one.o")
     a.delete("plan")
-    a.make("plan")
+    a.create_files("plan")
     a.sync()
     assert paths_and_reasons(b.sync().problems) == [("plan", ProblemReason.CLASH)]
     b.delete("plan")
@@ -243,7 +243,7 @@ def test_a_directory_that_contains_a_conflict_is_deleted_in_one_pass(
     a.delete("d")
     a.sync()
     if then != "deleted":
-        a.make("d")
+        a.create_files("d")
         a.sync()
     b.sync()
     assert not [event for event in b.events if isinstance(event, Problem)]
@@ -251,7 +251,7 @@ def test_a_directory_that_contains_a_conflict_is_deleted_in_one_pass(
 
 
 async def test_the_problem_of_an_unprintable_name_ends_when_it_is_renamed(a: Person) -> None:
-    a.make("bell\a")
+    a.create_files("bell\a")
     async with watching_all(a):
         a.move("bell\a", "bell")
         await until(lambda: any(isinstance(event, Mended) for event in a.events))

@@ -59,7 +59,7 @@ async def test_changes_made_while_the_watcher_starts_are_not_missed(a: Person) -
 
     async def late(watch: FolderWatcher) -> FolderWatcher:
         await asyncio.sleep(0.3)
-        a.make("late.txt")
+        a.create_files("late.txt")
         return await enter(watch)
 
     with patch.object(FolderWatcher, "__aenter__", late):
@@ -86,17 +86,17 @@ async def test_one_save_causes_one_pass_and_concurrent_remote_saves_still_arrive
     a: Person, b: Person
 ) -> None:
     async with watching_all(a, b):
-        a.make("first")
+        a.create_files("first")
         await until(lambda: has_event(a, Uploaded) and isinstance(a.events[-1], PassEnded))
         await asyncio.sleep(0.5)
         a.events.clear()
-        a.make("note")
+        a.create_files("note")
         await until(lambda: has_event(a, Uploaded) and has_event(a, PassEnded))
         await asyncio.sleep(0.5)
         assert [one.reason for one in a.events if isinstance(one, PassStarted)] == ["local"]
         for number in "012":
             a.write("note", number)
-            b.make(number)
+            b.create_files(number)
             await wait_for_content(a, number, number)
             await wait_for_content(b, "note", number)
     assert are_equal(a, b)
@@ -106,11 +106,11 @@ async def test_one_save_causes_one_pass_and_concurrent_remote_saves_still_arrive
 async def test_an_invalid_name_is_reported_until_removed_while_the_rest_syncs(
     a: Person, name: str
 ) -> None:
-    a.make("d/first")
+    a.create_files("d/first")
     async with watching_all(a):
         a.write(f"d/{name}", "x")
         await until(lambda: has_event(a, Problem))
-        a.make("d/other")
+        a.create_files("d/other")
         await wait_until_uploaded(a, "d/other")
         a.delete(f"d/{name}")
         await until(lambda: not a.folder.status().problems)
@@ -160,7 +160,7 @@ async def test_new_edits_are_uploaded_before_the_report_of_a_large_push_is_read(
 ) -> None:
     monkeypatch.setattr(session, "LARGE_PASS_PATHS", MANY)
     monkeypatch.setattr("aeorsync.folder.watch.triggers._OWN_CHANGES_DELAY_S", 1.5)
-    b.make(*(f"many/{number}" for number in range(MANY)))
+    b.create_files(*(f"many/{number}" for number in range(MANY)))
     client = RecordingClient(
         a, lambda: a.write("many/7", "edited") if is_edited else a.delete("many/7")
     )
@@ -190,10 +190,10 @@ async def test_an_unreachable_server_is_retried(a: Person, b: Person, tmp_path: 
     with NodeProcess(tmp_path / "node") as node:
         a.node = b.node = node
         async with watching_all(a, b):
-            a.make("before")
+            a.create_files("before")
             await wait_for_content(b, "before", "before")
             node.kill()
-            a.make("meanwhile")
+            a.create_files("meanwhile")
             await until(lambda: has_event(a, Offline))
             node.start()
             await wait_for_content(b, "meanwhile", "meanwhile")
@@ -202,7 +202,7 @@ async def test_an_unreachable_server_is_retried(a: Person, b: Person, tmp_path: 
 async def test_a_folder_that_vanishes_ends_the_watch_and_deletes_nothing(
     a: Person, b: Person
 ) -> None:
-    a.make("1", "2")
+    a.create_files("1", "2")
     await a.sync_async()
     async with watching_all(a, b) as (task, _):
         a.path.rename(a.path.with_name("gone"))
@@ -226,7 +226,7 @@ async def test_mass_deletions_are_held_until_released_while_other_changes_sync(
     a: Person, b: Person
 ) -> None:
     a.options, names = Options(), [f"build/{number}" for number in range(32)]
-    a.make(*names)
+    a.create_files(*names)
     await a.sync_async()
     async with watching_all(a, b):
         for name in names[:28]:
@@ -235,7 +235,7 @@ async def test_mass_deletions_are_held_until_released_while_other_changes_sync(
         await until(
             lambda: any(isinstance(e, Problem) and e.why is ProblemReason.HELD for e in a.events)
         )
-        a.make("note")
+        a.create_files("note")
         await wait_for_content(b, "note", "note")
         with Ledger(a.ledger) as ledger:
             held = list(ledger.journal.held.all())
@@ -266,7 +266,7 @@ async def hold(who: Person, *paths: str) -> None:
 
 
 async def test_a_dry_run_does_not_use_up_a_release(a: Person) -> None:
-    a.make("x", "y")
+    a.create_files("x", "y")
     await a.sync_async()
     await hold(a, "x")
     with Ledger(a.ledger) as ledger:
@@ -292,7 +292,7 @@ async def test_a_release_applies_only_to_the_deletions_that_were_held(
     a: Person, b: Person
 ) -> None:
     a.options = Options(max_delete=DeleteLimit.parse("0"))
-    a.make(*(f"{folder}/{number}" for folder in ("build", "photos") for number in range(5)))
+    a.create_files(*(f"{folder}/{number}" for folder in ("build", "photos") for number in range(5)))
     await a.sync_async()
     async with watching_all(a, b):
         a.delete("build")
@@ -309,7 +309,7 @@ async def test_a_folder_that_is_renamed_again_and_again_is_no_mass_deletion(
     a: Person, b: Person
 ) -> None:
     a.options = Options()
-    a.make(*(f"{folder}/{number}" for folder in ("name0", "other") for number in range(12)))
+    a.create_files(*(f"{folder}/{number}" for folder in ("name0", "other") for number in range(12)))
     await a.sync_async()
     async with watching_all(a, b):
         for number in range(3):

@@ -35,7 +35,7 @@ WITHHELD = [("shop/.env", ProblemReason.WITHHELD), ("shop/build", ProblemReason.
 def project(a: Person, b: Person) -> None:
     """Both have a project with its own ignore file, and ``b`` has ignored files in it."""
     a.write(RULES, ".env\nbuild/\n")
-    a.make("shop/main.js", "other")
+    a.create_files("shop/main.js", "other")
     sync(a, b)
     b.write("shop/.env", "secret")
     b.write("shop/build/deep/x", "secret")
@@ -115,7 +115,7 @@ def test_files_stay_withheld_through_saves_rebuilds_renames_and_other_rule_chang
     b.delete("shop/build")
     b.write(IGNORE_FILE_NAME, "*.log\n")
     assert paths_and_reasons(b.sync().failures) == WITHHELD[:1]
-    b.make("shop/build/new", "saved")
+    b.create_files("shop/build/new", "saved")
     b.move("saved", "shop/.env")
     b.move("shop", "attic")
     for _ in range(2):
@@ -135,7 +135,7 @@ def test_a_file_that_is_ignored_again_is_no_longer_withheld(a: Person, b: Person
 
 
 def test_an_edit_made_while_a_synced_file_was_ignored_is_withheld(a: Person, b: Person) -> None:
-    a.make("config", "same")
+    a.create_files("config", "same")
     sync(a, b)
     a.write(IGNORE_FILE_NAME, "config\nsame\n")
     sync(a, b)
@@ -201,7 +201,7 @@ async def test_a_watcher_withholds_ignored_files_and_uploads_them_once_released(
     async with watching_all(a, b):
         a.delete(RULES)
         await until(lambda: paths_and_reasons(b.folder.status().problems) == WITHHELD)
-        b.make("shop/build/deep/y", "shop/later")
+        b.create_files("shop/build/deep/y", "shop/later")
         await wait_for_content(a, "shop/later", "shop/later")
         assert leaked(a) == []
         release(b, "")
@@ -215,19 +215,19 @@ async def test_a_copied_project_is_not_uploaded_before_its_ignore_file_has_arriv
 ) -> None:
     if is_made_before:
         (a.path / "shop").mkdir()
-    a.make("other")
+    a.create_files("other")
     await a.sync_async()
     monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 600.0)
     async with watching_all(a, b):
-        a.make("shop/.env", "shop/build/x", "later")
+        a.create_files("shop/.env", "shop/build/x", "later")
         await wait_for_content(b, "later", "later")
         a.write(f"shop/sub/{IGNORE_FILE_NAME}", "*.o\n")  # causes a full pass
-        a.make("last")
+        a.create_files("last")
         await wait_for_content(b, "last", "last")
         assert [event for event in a.events if isinstance(event, Waiting)][-1].paths
         a.write(RULES, ".env\nbuild/\n")
         monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 0.1)
-        a.make("shop/main.js")
+        a.create_files("shop/main.js")
         await wait_for_content(b, "shop/main.js", "shop/main.js")
         await wait_for_content(b, RULES, ".env\nbuild/\n")
     assert leaked(a) == []
@@ -236,7 +236,7 @@ async def test_a_copied_project_is_not_uploaded_before_its_ignore_file_has_arriv
 async def test_a_renamed_directory_does_not_wait(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    a.make("old/x")
+    a.create_files("old/x")
     await a.sync_async()
     monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 600.0)
     async with watching_all(a, b):
@@ -253,7 +253,7 @@ async def test_a_renamed_directory_without_files_does_not_wait_so_its_link_follo
     monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 600.0)
     async with watching_all(a, b):
         a.move("inbox", "received")
-        a.make("later")
+        a.create_files("later")
         await wait_for_content(b, "later", "later")
     assert f'"{a.remote}/received"' in a.ask("GET", "/auth/keys").text
 
@@ -264,7 +264,7 @@ async def test_a_directory_that_never_stops_growing_is_uploaded_in_the_end(
     monkeypatch.setattr(growing_directories, "MAX_WAIT_S", 0.2)
     async with watching_all(a, b), asyncio.timeout(30):
         while not any(isinstance(event, Uploaded) for event in a.events):
-            a.make(f"frames/{len(a.names)}")
+            a.create_files(f"frames/{len(a.names)}")
             await asyncio.sleep(0.05)
         await wait_for_content(b, "frames/0", "frames/0")
 
@@ -272,7 +272,7 @@ async def test_a_directory_that_never_stops_growing_is_uploaded_in_the_end(
 def test_a_single_run_waits_for_a_directory_that_grows_during_the_run(
     a: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    a.make("shop/.env")
+    a.create_files("shop/.env")
     plan = _PlanBuilder.build
 
     def copy_on(self: _PlanBuilder) -> object:
@@ -295,7 +295,7 @@ def test_a_withheld_directory_stays_listed_when_the_server_gets_one_of_that_name
     a: Person, b: Person
 ) -> None:
     a.write(RULES, ".env\n")
-    a.make("shop/build/deep/theirs")
+    a.create_files("shop/build/deep/theirs")
     a.sync()
     assert paths_and_reasons(b.sync().failures) == WITHHELD[1:]
     assert b.read("shop/build/deep/theirs") == "shop/build/deep/theirs"
@@ -307,7 +307,7 @@ def test_withheld_files_stay_listed_when_their_directory_is_uploaded_again(
 ) -> None:
     a.delete("shop")
     sync(a, b)
-    b.make("shop/new")
+    b.create_files("shop/new")
     b.look(ScanScope("local", frozenset({"shop/new"}), remote=False))
     assert [
         one for one in paths_and_reasons(b.status().problems) if one[1] is ProblemReason.WITHHELD

@@ -53,7 +53,7 @@ def forget_commits(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_replaced_folder_is_detected_after_an_interrupted_first_pass(a: Person) -> None:
-    a.make("x")
+    a.create_files("x")
     sync_with_failure(a, FolderSync, "_store_problems")
     a.path.rename(a.path.with_name("elsewhere"))
     a.path.mkdir()
@@ -66,7 +66,7 @@ def test_an_unrecorded_download_is_deleted_if_it_was_deleted_remotely(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     create_and_sync(a, b, "old")
-    a.make("new")
+    a.create_files("new")
     a.sync()
     sync_with_failure(b, _Pull, "_record_done", REFUSED)
     assert b.read("new") == "new"
@@ -174,7 +174,7 @@ def test_changes_reverted_after_a_kill_stay_reverted(
     if restarted:
         forget_commits(monkeypatch)
     a.delete("e")
-    a.make("d/x", "d/y")
+    a.create_files("d/x", "d/y")
     sync(a, a, b)
     assert a.texts == b.texts == {"d/x": "d/x", "d/y": "d/y"}
     assert a.status().conflicts == b.status().conflicts == ()
@@ -187,7 +187,7 @@ def test_a_commit_without_response_is_recovered_before_later_changes(
     create_and_sync(a, b, "other")
     a.sync()
     again = ScanScope("retry", frozenset({"x"}), remote=False, all_pending=True)
-    a.make("x")
+    a.create_files("x")
     with nullcontext() if came else patch.object(SyncCalls, "commit"):
         sync_with_lost_response(a, again)
     b.sync()
@@ -208,9 +208,9 @@ def test_an_unsent_deletion_does_not_affect_later_changes(a: Person, b: Person, 
     a.delete("x")
     sync_with_failure(a, SyncCalls, "commit")
     if then == "a folder":
-        a.make("x/inside")
+        a.create_files("x/inside")
     elif then == "the same":
-        a.make("x")
+        a.create_files("x")
         os.utime(a.path / "x", ns=(look.st_atime_ns, look.st_mtime_ns))
     elif then == "an edit":
         a.write("x", "second")
@@ -230,9 +230,9 @@ def test_an_unsent_deletion_does_not_affect_later_changes(a: Person, b: Person, 
 def test_a_dry_run_accounts_for_a_commit_without_response(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch, act: str
 ) -> None:
-    a.make("seen")
+    a.create_files("seen")
     a.sync()
-    a.make("f")
+    a.create_files("f")
     sync_with_failure(a, PassContext, "record_commit")
     forget_commits(monkeypatch)
     a.write("f", "second") if act == "edited" else a.delete("f")
@@ -263,7 +263,7 @@ def test_a_commit_of_a_symlink_and_a_file_at_one_path_records_the_symlink() -> N
 def test_an_edit_after_an_inconclusive_response_causes_no_self_conflict(
     a: Person, error: type[Exception]
 ) -> None:
-    a.make("f")
+    a.create_files("f")
     a.sync()
     a.write("f", "second")
     sync_with_lost_response(a, error=error)
@@ -287,7 +287,7 @@ def test_an_edit_after_a_lost_response_overwrites_no_version_of_others(
 def test_commits_without_response_are_queried_in_order(
     a: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    a.make("thing/inside")
+    a.create_files("thing/inside")
     a.sync()
     a.delete("thing")
     a.write("thing", "a file now")
@@ -330,7 +330,7 @@ def test_later_changes_to_a_commit_without_response_apply_at_another_node(
 ) -> None:
     a.node = b.node = nodes[0]
     create_and_sync(a, b, "docs/old.txt")
-    a.make("docs/new.txt")
+    a.create_files("docs/new.txt")
     sync_with_lost_response(a)
     b.sync()
     INTERVENING_ACTIONS[what](b)
