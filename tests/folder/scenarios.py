@@ -67,7 +67,7 @@ class Person(Synced):
         """The sorted contents of all files and conflict copies, without their names."""
         return sorted(self.texts.values())
 
-    def ask(self, method: str, url: str, **more: Any) -> httpx.Response:
+    def root_request(self, method: str, url: str, **more: Any) -> httpx.Response:
         """Make a request with the root key, which has to succeed."""
         with self.node.client() as client:
             return client.request(method, url, **more).raise_for_status()

@@ -75,9 +75,9 @@ def test_an_edit_wins_over_a_concurrent_deletion_without_a_conflict_copy(
 ) -> None:
     create_and_sync(a, b, "f")
     url = f"/files{a.remote}/f"
-    etag = a.ask("HEAD", url).headers["etag"]
-    a.ask("PUT", url, content=b"new")
-    a.ask("DELETE", url, headers={"X-AeorSync-Base": etag})
+    etag = a.root_request("HEAD", url).headers["etag"]
+    a.root_request("PUT", url, content=b"new")
+    a.root_request("DELETE", url, headers={"X-AeorSync-Base": etag})
     sync(a, a)
     assert a.texts == {"f": "new"}
 
@@ -118,11 +118,11 @@ def test_an_edit_just_before_identical_versions_are_merged_is_kept(
         sync_pass.update_conflict_copies,
     )
     for mode in ("644", "755"):
-        a.ask("PUT", url, content=b"the same", headers=anew | {"X-AeorSync-Mode": mode})
+        a.root_request("PUT", url, content=b"the same", headers=anew | {"X-AeorSync-Mode": mode})
 
     async def show(*given: Any, **more: Any) -> None:
         monkeypatch.undo()
-        await asyncio.to_thread(a.ask, "PUT", url, content=b"unseen", headers=anew)
+        await asyncio.to_thread(a.root_request, "PUT", url, content=b"unseen", headers=anew)
         await real(*given, **more)
 
     monkeypatch.setattr(sync_pass, "update_conflict_copies", show)
@@ -305,7 +305,7 @@ def test_a_copy_edited_while_the_conflict_is_resolved_elsewhere_keeps_the_edit(
     a: Person, b: Person
 ) -> None:
     create_conflict(a, b)
-    a.ask("POST", f"/sync/dismiss{a.remote}/f.txt")
+    a.root_request("POST", f"/sync/dismiss{a.remote}/f.txt")
     a.write(a.copies[0], "by a, too late")
     sync(a, b, a)
     assert a.all_contents == b.all_contents == ["by a, too late", "by b"]
@@ -343,7 +343,7 @@ def test_a_copy_edited_concurrently_with_keep_both_becomes_a_third_version(
 
 def test_conflict_copies_follow_changes_of_the_conflict_policy(a: Person, b: Person) -> None:
     def say(conflicts: str) -> None:
-        a.ask("PUT", "/sync/policies", json={"path": a.remote, "conflicts": conflicts})
+        a.root_request("PUT", "/sync/policies", json={"path": a.remote, "conflicts": conflicts})
         assert a.sync().failures == b.sync().failures == ()
 
     create_conflict(a, b)
@@ -377,9 +377,9 @@ def test_a_remote_file_named_like_a_copy_is_not_deleted_with_the_conflict(
 ) -> None:
     create_conflict(a, b)
     (name,) = a.copies
-    a.ask("PUT", f"/files{a.remote}/{name}", content=b"by a")
+    a.root_request("PUT", f"/files{a.remote}/{name}", content=b"by a")
     c.sync()
-    a.ask("POST", f"/sync/dismiss{a.remote}/f.txt")
+    a.root_request("POST", f"/sync/dismiss{a.remote}/f.txt")
     sync(a, c)
     assert a.texts == c.texts == {"f.txt": "by b", name: "by a"}
 

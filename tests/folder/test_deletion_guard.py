@@ -68,7 +68,7 @@ def release(who: Synced, side: Side) -> None:
 
 
 def delete_on_server(who: Person, path: str, **headers: str) -> None:
-    who.ask("DELETE", f"/files{who.remote}/{path}?recursive=true", headers=headers)
+    who.root_request("DELETE", f"/files{who.remote}/{path}?recursive=true", headers=headers)
 
 
 def has_problems(who: Person) -> bool:
@@ -105,13 +105,13 @@ def test_each_side_is_held_reported_and_released_separately(a: Person) -> None:
 def test_a_restore_revokes_the_release_of_the_files_that_it_restored(a: Person) -> None:
     a.create_files(*PHOTOS)
     a.sync()
-    a.ask("POST", "/versions/snapshots", json={"name": a.remote[1:]})
+    a.root_request("POST", "/versions/snapshots", json={"name": a.remote[1:]})
     a.delete(*PHOTOS[:10])
     a.sync()
     a.delete(*PHOTOS[10:])
     assert sync_expecting_hold(a) == {Side.REMOTE: 20}
     release(a, Side.REMOTE)
-    a.ask("POST", f"/versions/restore{a.remote}", json={"snapshot": a.remote[1:]})
+    a.root_request("POST", f"/versions/restore{a.remote}", json={"snapshot": a.remote[1:]})
     assert sync_expecting_hold(a) == {Side.REMOTE: 20}
 
 
@@ -296,7 +296,7 @@ async def test_a_watcher_ends_its_hold_when_another_machine_deletes_the_same_fil
 def test_a_key_that_may_not_delete_confirms_only_for_itself(a: Person, b: Person) -> None:
     create_and_sync(a, b, *PHOTOS, *NOTES)
     rules = [{"/**": "-r--l---"}]
-    a.token = a.ask("POST", "/auth/keys", json={"rules": rules}).json()["key"]
+    a.token = a.root_request("POST", "/auth/keys", json={"rules": rules}).json()["key"]
     delete_on_server(a, "photos")
     sync_expecting_hold(a)
     release(a, Side.LOCAL)
@@ -325,10 +325,10 @@ def test_a_strict_limit_also_holds_confirmed_deletions(a: Person, b: Person, lim
 def test_the_deletions_of_a_restore_are_not_held(a: Person) -> None:
     a.create_files(*NOTES)
     a.sync()
-    a.ask("POST", "/versions/snapshots", json={"name": a.remote[1:]})
+    a.root_request("POST", "/versions/snapshots", json={"name": a.remote[1:]})
     a.create_files(*PHOTOS)
     a.sync()
-    a.ask("POST", f"/versions/restore{a.remote}", json={"snapshot": a.remote[1:]})
+    a.root_request("POST", f"/versions/restore{a.remote}", json={"snapshot": a.remote[1:]})
     a.sync()
     assert a.all_contents == NOTES
 
@@ -509,7 +509,7 @@ async def test_a_hold_ends_when_the_files_are_back(a: Person, back: str) -> None
         await until(lambda: has_problems(a))
         if back == "on the server":
             body = {"path": f"{a.remote}/photos", "recursive": True}
-            await asyncio.to_thread(a.ask, "POST", "/files/restore", json=body)
+            await asyncio.to_thread(a.root_request, "POST", "/files/restore", json=body)
         else:
             outside.rename(a.path / ("photos" if back == "here" else "pictures"))
         await until(lambda: not (has_problems(a) or a.status().problems))

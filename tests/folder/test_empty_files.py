@@ -43,6 +43,6 @@ def test_an_emptied_version_stays_in_conflict_when_the_file_is_renamed(
     a.write("f", "")
     b.write("f", "edited")
     sync(a, b)
-    a.ask("PATCH", f"/files{a.remote}/f", json={"to": f"{a.remote}/g"})
+    a.root_request("PATCH", f"/files{a.remote}/f", json={"to": f"{a.remote}/g"})
     c.sync()
     assert (c.read("g"), sorted(c.texts.values())) == ("edited", ["", "edited"])

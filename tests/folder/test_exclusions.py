@@ -257,7 +257,7 @@ def test_a_data_folder_uploaded_by_an_older_client_survives_remote_deletion(
     assert paths_and_reasons(c.sync().problems) == [("data.aeorsync", ProblemReason.REMOTE_CHANGE)]
     c.look(ScanScope("remote", frozenset()))
     assert c.names == ["data", "data/other"]
-    a.ask("DELETE", f"/files{a.remote}/data.aeorsync?recursive=true")
+    a.root_request("DELETE", f"/files{a.remote}/data.aeorsync?recursive=true")
     sync(a, b)
     assert all("data.aeorsync/signing.key" in who.names for who in (a, b))
 

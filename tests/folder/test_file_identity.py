@@ -22,7 +22,7 @@ Visit = Callable[..., str | None]
 
 def create_public_link(who: Person, path: str) -> Visit:
     """Create a public link. Return a function that reads through it (None for a 404)."""
-    made = who.ask("POST", "/auth/keys", json={"public_link": {"path": f"{who.remote}/{path}"}})
+    made = who.root_request("POST", "/auth/keys", json={"public_link": {"path": f"{who.remote}/{path}"}})
     home = f"{who.node.url}/s/{made.json()['url'].rpartition('/')[2]}"
 
     def visit(below: str = "") -> str | None:
@@ -251,12 +251,12 @@ def test_a_rename_is_sent_without_origins_to_a_node_that_refuses_them(
 def test_a_restore_to_before_a_rename_brings_back_only_the_old_name(a: Person) -> None:
     a.create_files("d/old")
     a.sync()
-    then = a.ask("HEAD", f"/files{a.remote}/d/old").headers["x-aeordb-updated-at"]
+    then = a.root_request("HEAD", f"/files{a.remote}/d/old").headers["x-aeordb-updated-at"]
     a.move("d/old", "d/new")
     a.sync()
     a.delete("d/new")
     a.sync()
-    a.ask("POST", f"/versions/restore{a.remote}/d", json={"at": int(then)})
+    a.root_request("POST", f"/versions/restore{a.remote}/d", json={"at": int(then)})
     a.sync()
     assert a.texts == {"d/old": "d/old"}
 

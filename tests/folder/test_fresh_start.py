@@ -114,7 +114,7 @@ def test_a_file_that_was_restored_and_deleted_again_stays_deleted(a: Person, b: 
 def test_deletions_from_before_a_rename_of_the_parent_stay_deleted(a: Person, b: Person) -> None:
     delete_and_rename(a, b)
     change = {"op": "move", "path": a.remote, "to": f"{a.remote}-new"}
-    a.ask("POST", "/files/batch", json={"changes": [change]})
+    a.root_request("POST", "/files/batch", json={"changes": [change]})
     for who in (a, b):
         who.remote += "-new"
         delete_ledger(who)
@@ -285,7 +285,7 @@ def test_a_stale_ignore_file_does_not_release_what_it_ignored(a, b, person) -> N
 @pytest.mark.parametrize("is_edited", [True, False])
 def test_a_purged_file_does_not_return_without_notice(a, b, *, is_edited: bool) -> None:
     create_and_sync(a, b, "keep", "secret")
-    a.ask("POST", "/system/purges", json={"path": f"{a.remote}/secret"})
+    a.root_request("POST", "/system/purges", json={"path": f"{a.remote}/secret"})
     b.write("secret", "edited") if is_edited else delete_ledger(b)
     b.sync()
     [notice] = notices(b)
@@ -296,9 +296,9 @@ def test_a_purged_file_does_not_return_without_notice(a, b, *, is_edited: bool) 
 
 def test_no_purge_notice_for_files_that_a_private_folder_blocks_from_upload(a, b) -> None:
     create_and_sync(a, b, "keep", "vault/secret")
-    a.ask("POST", "/system/purges", json={"path": f"{a.remote}/vault/secret"})
-    a.ask("DELETE", f"/files{a.remote}/vault?recursive=true")
-    a.ask("PUT", f"/files{a.remote}/vault", content=MARKER_CONTENT)
+    a.root_request("POST", "/system/purges", json={"path": f"{a.remote}/vault/secret"})
+    a.root_request("DELETE", f"/files{a.remote}/vault?recursive=true")
+    a.root_request("PUT", f"/files{a.remote}/vault", content=MARKER_CONTENT)
     delete_ledger(b)
     outcome = b.sync()
     assert (outcome.uploaded, paths_and_reasons(outcome.problems)) == (

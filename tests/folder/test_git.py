@@ -177,7 +177,7 @@ def test_git_gc_on_an_outdated_machine_rewinds_no_branch(
 @pytest.fixture
 def copy(a: Person, person: PersonFactory) -> Person:
     """An unsynced copy of the repository of ``a``. The server keeps no old versions."""
-    a.ask("PUT", "/sync/policies", json={"path": a.remote, "keep_versions": "0"})
+    a.root_request("PUT", "/sync/policies", json={"path": a.remote, "keep_versions": "0"})
     copy = person("copy")
     shutil.copytree(a.path, copy.path, dirs_exist_ok=True)
     return copy

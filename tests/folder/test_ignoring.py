@@ -364,9 +364,9 @@ def test_the_server_keeps_resource_forks_and_files_that_only_begin_like_them(
 
 def make_private_folder(who: Person, path: str) -> None:
     root, marker = f"/files{who.remote}/{path}", {"content-type": layout.MARKER_TYPE}
-    who.ask("PUT", f"{root}{layout.SUFFIX}/{IGNORE_FILE_NAME}", content=b"*\n")
-    who.ask("PUT", f"{root}{layout.SUFFIX}/{layout.KDF_FILE}", content=b"{}")
-    who.ask("PUT", root, content=layout.MARKER_CONTENT, headers=marker)
+    who.root_request("PUT", f"{root}{layout.SUFFIX}/{IGNORE_FILE_NAME}", content=b"*\n")
+    who.root_request("PUT", f"{root}{layout.SUFFIX}/{layout.KDF_FILE}", content=b"{}")
+    who.root_request("PUT", root, content=layout.MARKER_CONTENT, headers=marker)
 
 
 def test_the_renamed_parent_of_a_private_folder_leaves_nothing_under_its_old_name(
@@ -380,4 +380,4 @@ def test_the_renamed_parent_of_a_private_folder_leaves_nothing_under_its_old_nam
     assert a.sync().problems == b.sync().problems == ()
     assert a.names == b.names == renamed
     assert a.sync().changes == b.sync().changes == 0
-    assert a.ask("GET", f"/files{a.remote}/new/diary.private/{layout.KDF_FILE}").content == b"{}"
+    assert a.root_request("GET", f"/files{a.remote}/new/diary.private/{layout.KDF_FILE}").content == b"{}"

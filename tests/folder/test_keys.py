@@ -21,7 +21,7 @@ def use_restricted_key(who: Person, flags: str = ALL, **folders: str) -> None:
     """Give a user a key for their remote path only, with other permissions in some folders."""
     rules = [{f"{who.remote}/{name}/**": some} for name, some in folders.items()]
     rules += [{f"{who.remote}/**": flags}, {who.remote: flags}]
-    who.token = who.ask("POST", "/auth/keys", json={"rules": rules}).json()["key"]
+    who.token = who.root_request("POST", "/auth/keys", json={"rules": rules}).json()["key"]
 
 
 def sync_without_problems(*people: Person) -> None:
@@ -150,11 +150,11 @@ def test_a_read_only_node_serves_downloads_and_uploads_are_reported(
     b.write("old", "edited")
     b.create_files("new")
     b.write("large", big[:1_000_000])
-    a.ask("PATCH", member, json={"reject_local_writes": True})
+    a.root_request("PATCH", member, json={"reject_local_writes": True})
     try:
         failures = b.sync().failures
     finally:
-        a.ask("PATCH", member, json={"reject_local_writes": None})
+        a.root_request("PATCH", member, json={"reject_local_writes": None})
     assert b.read("coming") == "coming"
     assert paths_and_reasons(failures) == [
         (name, ProblemReason.REFUSED) for name in ("large", "new", "old")

@@ -120,7 +120,7 @@ def test_a_widened_mode_reaches_offline_clients_as_far_as_their_umask_allows(
     sync_strictly(strict)
     chmod(a, 0o644)
     a.sync()
-    reply = a.ask("PUT", f"/files{a.remote}/f", content=b"edited through the API")
+    reply = a.root_request("PUT", f"/files{a.remote}/f", content=b"edited through the API")
     sync(away, new)
     sync_strictly(strict)
     assert (mode(away), mode(new), mode(strict)) == (0o644, 0o644, 0o600)
@@ -135,8 +135,8 @@ def test_a_save_by_delete_and_create_does_not_widen_a_restricted_mode(
     a: Person, b: Person, c: Person
 ) -> None:
     share_private(a, b)
-    a.ask("DELETE", f"/files{a.remote}/f")
-    a.ask("PUT", f"/files{a.remote}/f", content=b"saved")
+    a.root_request("DELETE", f"/files{a.remote}/f")
+    a.root_request("PUT", f"/files{a.remote}/f", content=b"saved")
     b.sync()
     assert (b.read("f"), mode(b)) == ("saved", 0o600)
     b.write("f", "edited")
@@ -207,7 +207,7 @@ def test_permissions_are_learned_for_files_that_an_older_client_synced(
     chmod(b, 0o644, "private")
     sync_strictly(a)
     b.sync()
-    told = [a.ask("GET", f"/files{a.remote}/{name}").headers for name in ("open", "private")]
+    told = [a.root_request("GET", f"/files{a.remote}/{name}").headers for name in ("open", "private")]
     assert [headers["X-AeorSync-Mode"] for headers in told] == ["644", "644"]
 
 
@@ -291,11 +291,11 @@ def test_restoring_a_world_readable_version_does_not_widen_the_mode(a: Person, b
     share_private(a, b)
     chmod(a, 0o644)
     a.sync()
-    a.ask("POST", "/versions/snapshots", json={"name": f"open-{a.path.parent.name}"})
+    a.root_request("POST", "/versions/snapshots", json={"name": f"open-{a.path.parent.name}"})
     chmod(a, 0o600)
     a.write("f", "edited")
     sync(a, b)
-    a.ask(
+    a.root_request(
         "POST", f"/versions/restore{a.remote}/f", json={"snapshot": f"open-{a.path.parent.name}"}
     )
     sync(a, b)

@@ -33,8 +33,8 @@ def test_a_private_key_stays_private_on_all_machines(
     sync(a, b)
     # A user edits the file with a program that does not preserve modes.
     url = f"/files{a.remote}/ssh/key"
-    a.ask("PUT", url, content=b"edited", headers={"X-AeorSync-Mode": "644"})
-    headers = a.ask("GET", url).headers
+    a.root_request("PUT", url, content=b"edited", headers={"X-AeorSync-Mode": "644"})
+    headers = a.root_request("GET", url).headers
     assert (headers["X-AeorSync-Mode"], headers["Content-Type"]) == ("600", "text/plain")
     c.sync()
     assert modes(b) == modes(c) == wanted | {"ssh": 0o700}

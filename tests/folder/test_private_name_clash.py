@@ -7,8 +7,8 @@ from tests.folder.scenarios import Person
 def test_a_directory_that_became_private_warns_that_a_rename_uploads_it(a: Person) -> None:
     a.create_files("vault/old")
     a.sync()
-    a.ask("DELETE", f"/files{a.remote}/vault?recursive=true")
-    a.ask("PUT", f"/files{a.remote}/vault", content=MARKER_CONTENT)
+    a.root_request("DELETE", f"/files{a.remote}/vault?recursive=true")
+    a.root_request("PUT", f"/files{a.remote}/vault", content=MARKER_CONTENT)
     a.create_files("vault/new")
     for _ in range(2):
         [problem] = a.sync().problems

@@ -121,10 +121,10 @@ async def test_a_problem_ends_when_its_file_is_deleted_on_the_server(a: Person) 
     url, a.options = f"/files{a.remote}/theirs", PUSH
     a.create_files("kept")
     await a.sync_async()
-    a.ask("PUT", url, content=b"x")
+    a.root_request("PUT", url, content=b"x")
     async with watching_all(a):
         assert [one.why for one in a.folder.status().problems] == [ProblemReason.REMOTE_CHANGE]
-        a.ask("DELETE", url)
+        a.root_request("DELETE", url)
         await until(lambda: not a.folder.status().problems)
         assert any(isinstance(event, Mended) for event in a.events)
         assert a.folder.status().waiting == 0
@@ -170,7 +170,7 @@ async def test_a_temporary_file_that_moved_with_its_directory_is_removed_while_w
 
 
 def _rename_on_server(who: Person, source: str, target: str) -> None:
-    who.ask("PATCH", f"/files{source}", json={"to": target})
+    who.root_request("PATCH", f"/files{source}", json={"to": target})
 
 
 def test_a_renamed_remote_folder_stops_the_sync_and_deletes_nothing(a: Person) -> None:
@@ -184,7 +184,7 @@ def test_a_renamed_remote_folder_stops_the_sync_and_deletes_nothing(a: Person) -
     assert a.all_contents == ["d/two", "one"]
     _rename_on_server(a, f"{a.remote}-renamed", a.remote)
     assert not a.sync().problems
-    a.ask("DELETE", f"/files{a.remote}/one")
+    a.root_request("DELETE", f"/files{a.remote}/one")
     a.sync()
     assert a.all_contents == ["d/two"]
 

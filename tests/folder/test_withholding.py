@@ -43,7 +43,7 @@ def project(a: Person, b: Person) -> None:
 
 def leaked(who: Person) -> list[str]:
     """The ignored paths that the server has."""
-    listed = who.ask("POST", "/sync/diff", json={"paths": [f"{who.remote}/**"]}).json()["changes"]
+    listed = who.root_request("POST", "/sync/diff", json={"paths": [f"{who.remote}/**"]}).json()["changes"]
     paths = [one["path"] for one in (*listed["files_added"], *listed["directories_added"])]
     names = (path.removeprefix(f"{who.remote}/") for path in paths)
     return sorted(name for name in names if name.endswith(".env") or "build" in name)
@@ -249,13 +249,13 @@ async def test_a_renamed_directory_without_files_does_not_wait_so_its_link_follo
 ) -> None:
     (a.path / "inbox").mkdir()
     await a.sync_async()
-    a.ask("POST", "/auth/keys", json={"public_link": {"path": f"{a.remote}/inbox"}})
+    a.root_request("POST", "/auth/keys", json={"public_link": {"path": f"{a.remote}/inbox"}})
     monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 600.0)
     async with watching_all(a, b):
         a.move("inbox", "received")
         a.create_files("later")
         await wait_for_content(b, "later", "later")
-    assert f'"{a.remote}/received"' in a.ask("GET", "/auth/keys").text
+    assert f'"{a.remote}/received"' in a.root_request("GET", "/auth/keys").text
 
 
 async def test_a_directory_that_never_stops_growing_is_uploaded_in_the_end(
