@@ -22,7 +22,9 @@ Visit = Callable[..., str | None]
 
 def create_public_link(who: Person, path: str) -> Visit:
     """Create a public link. Return a function that reads through it (None for a 404)."""
-    made = who.root_request("POST", "/auth/keys", json={"public_link": {"path": f"{who.remote}/{path}"}})
+    made = who.root_request(
+        "POST", "/auth/keys", json={"public_link": {"path": f"{who.remote}/{path}"}}
+    )
     home = f"{who.node.url}/s/{made.json()['url'].rpartition('/')[2]}"
 
     def visit(below: str = "") -> str | None:

@@ -245,7 +245,9 @@ def test_a_deleted_directory_is_removed_once_its_last_ignored_file_is_gone(
 
 
 def test_lock_files_and_temporary_files_are_ignored_by_default(a: Person, b: Person) -> None:
-    a.create_files(".~lock.x.odt#", "~$x.docx", ".x.txt.swp", ".git/index.lock", ".git/refs/heads/x.lock")
+    a.create_files(
+        ".~lock.x.odt#", "~$x.docx", ".x.txt.swp", ".git/index.lock", ".git/refs/heads/x.lock"
+    )
     create_and_sync(a, b, "x.lock", ".aeorsync-tmp-0123abcd-s-0123456789abcdef")
     assert b.all_contents == ["x.lock"]
     a.write(IGNORE_FILE_NAME, "!*.swp\n")
@@ -380,4 +382,7 @@ def test_the_renamed_parent_of_a_private_folder_leaves_nothing_under_its_old_nam
     assert a.sync().problems == b.sync().problems == ()
     assert a.names == b.names == renamed
     assert a.sync().changes == b.sync().changes == 0
-    assert a.root_request("GET", f"/files{a.remote}/new/diary.private/{layout.KDF_FILE}").content == b"{}"
+    assert (
+        a.root_request("GET", f"/files{a.remote}/new/diary.private/{layout.KDF_FILE}").content
+        == b"{}"
+    )

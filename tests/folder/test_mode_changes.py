@@ -207,7 +207,9 @@ def test_permissions_are_learned_for_files_that_an_older_client_synced(
     chmod(b, 0o644, "private")
     sync_strictly(a)
     b.sync()
-    told = [a.root_request("GET", f"/files{a.remote}/{name}").headers for name in ("open", "private")]
+    told = [
+        a.root_request("GET", f"/files{a.remote}/{name}").headers for name in ("open", "private")
+    ]
     assert [headers["X-AeorSync-Mode"] for headers in told] == ["644", "644"]
 
 

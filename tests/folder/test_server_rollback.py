@@ -384,7 +384,9 @@ def test_a_lagging_node_does_not_bring_back_the_old_name_of_a_directory(
     late = hosts(2, member=Lagging()) if knows_of_lag else hosts(2)
     a.create_files("other")
     for name in inside:
-        (a.path / "old" / name).mkdir(parents=True) if name[-1] == "/" else a.create_files(f"old/{name}")
+        (a.path / "old" / name).mkdir(parents=True) if name[-1] == "/" else a.create_files(
+            f"old/{name}"
+        )
     a.sync()
     loop.run(pull(late, host))
     a.move("old", "new")

@@ -292,7 +292,9 @@ async def test_a_release_applies_only_to_the_deletions_that_were_held(
     a: Person, b: Person
 ) -> None:
     a.options = Options(max_delete=DeleteLimit.parse("0"))
-    a.create_files(*(f"{folder}/{number}" for folder in ("build", "photos") for number in range(5)))
+    a.create_files(
+        *(f"{folder}/{number}" for folder in ("build", "photos") for number in range(5))
+    )
     await a.sync_async()
     async with watching_all(a, b):
         a.delete("build")
@@ -309,7 +311,9 @@ async def test_a_folder_that_is_renamed_again_and_again_is_no_mass_deletion(
     a: Person, b: Person
 ) -> None:
     a.options = Options()
-    a.create_files(*(f"{folder}/{number}" for folder in ("name0", "other") for number in range(12)))
+    a.create_files(
+        *(f"{folder}/{number}" for folder in ("name0", "other") for number in range(12))
+    )
     await a.sync_async()
     async with watching_all(a, b):
         for number in range(3):

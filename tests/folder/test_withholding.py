@@ -43,7 +43,9 @@ def project(a: Person, b: Person) -> None:
 
 def leaked(who: Person) -> list[str]:
     """The ignored paths that the server has."""
-    listed = who.root_request("POST", "/sync/diff", json={"paths": [f"{who.remote}/**"]}).json()["changes"]
+    listed = who.root_request("POST", "/sync/diff", json={"paths": [f"{who.remote}/**"]}).json()[
+        "changes"
+    ]
     paths = [one["path"] for one in (*listed["files_added"], *listed["directories_added"])]
     names = (path.removeprefix(f"{who.remote}/") for path in paths)
     return sorted(name for name in names if name.endswith(".env") or "build" in name)

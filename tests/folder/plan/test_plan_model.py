@@ -101,7 +101,7 @@ class World:
         tree.update({other + tail: state for tail, state in first.items()})
         tree.update({path + tail: state for tail, state in second.items()})
 
-    def turn(self, tree: Tree, path: str) -> None:
+    def change_kind(self, tree: Tree, path: str) -> None:
         """A file becomes a folder, or a folder a file."""
         was = tree.get(path)
         self.delete(tree, path)
@@ -131,7 +131,14 @@ class World:
     def perturb(self, tree: Tree) -> None:
         deeds: tuple[Callable[[Tree, str], None], ...] = (
             *(self.write, self.write, self.link, self.delete, self.delete, self.make_folder),
-            *(self.move, self.move, self.swap, self.turn, self.touch, self.toggle_executable),
+            *(
+                self.move,
+                self.move,
+                self.swap,
+                self.change_kind,
+                self.touch,
+                self.toggle_executable,
+            ),
             self.change_case,
         )
         for _ in range(self.chance.randrange(1, 6)):
