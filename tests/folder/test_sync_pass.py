@@ -21,12 +21,12 @@ def test_only_a_fingerprint_that_is_not_racy_identifies_moved_content(
     root: SafeRoot, change: dict[str, object], found: bytes
 ) -> None:
     (root.path / "file").write_bytes(NEW)
-    look = Fingerprint.from_stat((root.path / "file").stat())
+    fingerprint = Fingerprint.from_stat((root.path / "file").stat())
     known = file_content.content_from_bytes(OLD)
-    was = replace(SyncedState(look, 0, known.hash, known.chunks), **change)
-    give = Upload("file", look, None, "", "", None, is_unread=True)
-    plan = Plan(uploads=[give], remote_deletes=[DeleteRemote("before", was, "")])
+    was = replace(SyncedState(fingerprint, 0, known.hash, known.chunks), **change)
+    upload = Upload("file", fingerprint, None, "", "", None, is_unread=True)
+    plan = Plan(uploads=[upload], remote_deletes=[DeleteRemote("before", was, "")])
     hash_possibly_moved_files(root, plan)
     assert plan.uploads == [
-        give._replace(content=file_content.content_from_bytes(found), is_unread=False)
+        upload._replace(content=file_content.content_from_bytes(found), is_unread=False)
     ]
