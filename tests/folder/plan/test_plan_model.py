@@ -36,13 +36,13 @@ class World:
         for path, state in base.items():
             self.server.put(path, state, "")
         for client in self.clients:
-            self.resolve_one_conflict(client)
+            self.sync_until_stable(client)
 
     def path(self) -> str:
         depth = self.chance.choice((1, 1, 2, 2, 3))
         return "/".join(self.chance.choice(NAMES) for _ in range(depth))
 
-    def resolve_one_conflict(self, client: Client) -> None:
+    def sync_until_stable(self, client: Client) -> None:
         for _ in range(5):
             if client.run():
                 break
