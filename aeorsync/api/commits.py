@@ -237,7 +237,7 @@ class CommitChunks:
             if names and kind is None:
                 self.first_chunks.add(names[0])
 
-    def note(self, chunks: Sequence[StoredChunk], taken: Taken) -> None:
+    def record_stored(self, chunks: Sequence[StoredChunk], taken: Taken) -> None:
         """Record the metadata of chunks that were verified and stored."""
         for chunk, plain in zip(chunks, taken.plain, strict=True):
             name = chunk.id
@@ -257,7 +257,7 @@ async def _read_framed_commit(
     memory.reserve(_PARSED_HEADER_FACTOR * len(first.payload))
     request = await blocking.run(_parse_header, first, chunks)
     _identify_request(call, request, first.payload)
-    async with ChunkReceiver(call, memory, chunks.note, flushes=False) as receiver:
+    async with ChunkReceiver(call, memory, chunks.record_stored, flushes=False) as receiver:
         await receiver.add_frames(rest)
         async for frames in batches:
             await receiver.add_frames(frames)
