@@ -260,7 +260,7 @@ async def _generate_events(
             if wakeup.keepalive is not None:
                 yield wakeup.keepalive
             if wakeup.heartbeat is not None:
-                yield reader.beat(wakeup.heartbeat)
+                yield reader.heartbeat_event(wakeup.heartbeat)
                 for event in await reader.metrics_events():
                     yield event
 
@@ -373,7 +373,7 @@ class _EventProducer:
         reason = "missed events are no longer available; list everything again"
         return self._format("reset", self._node.wall.now_ms(), {"reason": reason})
 
-    def beat(self, heartbeat: Heartbeat) -> bytes:
+    def heartbeat_event(self, heartbeat: Heartbeat) -> bytes:
         """Return the heartbeat, or a comment with the position if it is filtered out."""
         if not self._filter.accepts_pathless("heartbeat"):
             return format_position(self._current_event_id())
