@@ -375,7 +375,7 @@ async def apply_recipes(call: Call) -> Json[RecipesReply]:
                 group = wanted[at : at + _CHUNKS_PER_CALL]
                 permitted = [one for one in group if allowed.issuperset(one.bases)]
                 built = await blocking.run(_build_chunks, call.node.repository, permitted)
-                await receiver.add(list(built.values()))
+                await receiver.add_chunks(list(built.values()))
                 refused += [one.id.hex() for one in group if one.id not in built]
         return json_response(RecipesReply(receiver.created + receiver.exists, refused))
 
@@ -451,7 +451,7 @@ async def put_stretch(call: Call) -> Json[StretchReply]:
             size += sum(len(chunk.data) for chunk in chunks)
             _check_stretch_size(size)
             names += [chunk.id.hex() for chunk in chunks]
-            await receiver.add(chunks)
+            await receiver.add_chunks(chunks)
     return json_response(StretchReply(names, size))
 
 

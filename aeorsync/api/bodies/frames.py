@@ -116,7 +116,7 @@ class ChunkReceiver:
         if self._size >= _MIN_GROUP_BYTES:
             await self._store()
 
-    async def add(self, chunks: Sequence[StoredChunk]) -> None:
+    async def add_chunks(self, chunks: Sequence[StoredChunk]) -> None:
         """Like `add_frames`, for chunks that did not arrive in frames."""
         size = sum(len(chunk.data) for chunk in chunks)
         self._memory.reserve(size + _CHUNK_ID_COST * len(chunks))
