@@ -114,7 +114,7 @@ class ChunkReceiver:
             elif kind is not Kind.END:
                 raise BadRequestError("a frame does not belong among chunks")
         if self._size >= _MIN_GROUP_BYTES:
-            await self._store()
+            await self._start_storing()
 
     async def add_chunks(self, chunks: Sequence[StoredChunk]) -> None:
         """Like `add_frames`, for chunks that did not arrive in frames."""
@@ -123,7 +123,7 @@ class ChunkReceiver:
         self._size += size
         self._buffered += chunks
         if self._size >= _MIN_GROUP_BYTES:
-            await self._store()
+            await self._start_storing()
 
     async def __aenter__(self) -> Self:
         return self
@@ -136,7 +136,7 @@ class ChunkReceiver:
     ) -> None:
         if kind is None:
             try:
-                await self._store()
+                await self._start_storing()
                 await self._wait_stored()
             except AeorError:
                 await self._store_after_error()
@@ -149,7 +149,7 @@ class ChunkReceiver:
 
     async def _store_after_error(self) -> None:
         """Store the chunks that arrived whole before an error."""
-        for step in (self._wait_stored, self._store, self._wait_stored, self._flush_and_record):
+        for step in (self._wait_stored, self._start_storing, self._wait_stored, self._flush_and_record):
             with suppress(AeorError):
                 await step()
 
@@ -166,7 +166,7 @@ class ChunkReceiver:
             self.created = len(set(self._chunk_ids)) - len(before)
             self.exists = len(self._chunk_ids) - self.created
 
-    async def _store(self) -> None:
+    async def _start_storing(self) -> None:
         await self._wait_stored()
         group, self._buffered = self._buffered, []
         self._storing_size, self._size = self._size, 0
