@@ -130,7 +130,7 @@ class ReadRequest:
     headers: etag_headers.Headers
     is_head: bool
     access: rules.Access
-    share: MemoryReservation
+    memory: MemoryReservation
 
     @classmethod
     def read(cls, call: Call, raw_path: str) -> "ReadRequest":
@@ -147,7 +147,7 @@ class ReadRequest:
             headers=dict(scope["headers"]),
             is_head=scope["method"] == "HEAD",
             access=call.caller.access,
-            share=call.memory,
+            memory=call.memory,
         )
 
 
@@ -361,7 +361,7 @@ def _folder_response(
 ) -> Response:
     if request.is_head:
         return FileResponse(200, _folder_headers(node, found))
-    return list_folder(node, view, found.path, request.options, request.access, request.share)
+    return list_folder(node, view, found.path, request.options, request.access, request.memory)
 
 
 def _folder_headers(node: Node, found: ResolvedEntry) -> RawHeaders:
@@ -406,8 +406,8 @@ def _file_response(
     if part is not None:
         fields.append((b"content-range", format_content_range(start, stop, size).encode()))
     content, tree = version.content, node.tree
-    batch = SMALL_BATCH_BYTES if request.share.is_memory_low else BATCH_BYTES
-    request.share.reserve(min(stop - start, BATCHES_IN_MEMORY * (batch + limits.MAX_CHUNK)))
+    batch = SMALL_BATCH_BYTES if request.memory.is_memory_low else BATCH_BYTES
+    request.memory.reserve(min(stop - start, BATCHES_IN_MEMORY * (batch + limits.MAX_CHUNK)))
     pieces = ResumableReader(lambda at: tree.read(content, at, stop), start, batch)
     first = pieces.read_batch()
     if part is None and b"text/html" in request.headers.get(b"accept", b""):

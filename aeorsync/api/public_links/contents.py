@@ -272,7 +272,7 @@ async def send_contents(visit: Visit) -> Response:
         headers=headers,
         is_head=is_head,
         access=call.caller.access,
-        share=call.memory,
+        memory=call.memory,
     )
     try:
         response = await with_recovery(node, build_read_response, node, request)
