@@ -134,7 +134,7 @@ class NameFilter:
         """Whether a path, given as its folded components, matches."""
         return self.text in names[-1]
 
-    def rows(self, items: Iterable[tuple[bytes, bytes]], before: bytes) -> Iterator[Child]:
+    def matching_rows(self, items: Iterable[tuple[bytes, bytes]], before: bytes) -> Iterator[Child]:
         """Yield the matching entries and implicit folders.
 
         ``items`` are the live items of the tree after the key ``before``, in tree order.
@@ -329,7 +329,7 @@ def _walk_rows(
     if options.name is not None:
         items = view.walk(folder, after=start)
         before = start or paths.to_key(folder)
-        found = options.name.rows(
+        found = options.name.matching_rows(
             items if max_rows is None else limit_rows(items, max_rows), before
         )
         if is_in_private_store(view, folder):

@@ -210,7 +210,7 @@ def test_name_filter_yields_each_match_once_from_any_page_start(
 
     def found(start: bytes) -> list[bytes]:
         items = ((key, entry) for key in keys if key > start)
-        return [paths.to_key(row.path) for row in wanted.rows(items, start)]
+        return [paths.to_key(row.path) for row in wanted.matching_rows(items, start)]
 
     whole = found(b"")
     assert whole == sorted(key.encode() for key in expected)
