@@ -562,7 +562,7 @@ class _SortKeys:
     """Sort keys of either folders or other rows: all, or those that can be on the page."""
 
     order: SortOrder
-    share: MemoryReservation
+    memory: MemoryReservation
     kept: list[bytes] = field(default_factory=list)
     count: int = 0
     size: int = 0
@@ -585,7 +585,7 @@ class _SortKeys:
     def _reserve_memory(self) -> None:
         if self.order.stop is not None and not self._is_partial:
             self._is_partial = (
-                self._reserved >= MAX_SORTED_KEYS_BYTES or not self.share.try_reserve(MIB)
+                self._reserved >= MAX_SORTED_KEYS_BYTES or not self.memory.try_reserve(MIB)
             )
             if not self._is_partial:
                 self._reserved += MIB
@@ -596,7 +596,7 @@ class _SortKeys:
         if self._reserved + MIB > MAX_SORT_KEY_BYTES:
             text = "the folder has too many names for one listing; request a page with limit"
             raise TooLargeError(text)
-        self.share.reserve(MIB)
+        self.memory.reserve(MIB)
         self._reserved += MIB
 
     def _truncate(self, stop: int) -> None:
