@@ -532,7 +532,7 @@ class LargeFolderListing(Response):
             (folders if row.kind == Kind.DIRECTORY else others).add(key_of(row))
         for keys in (folders, others):
             keys.sort()
-        found, total = folders.kept + others.kept, folders.count + others.count
+        found, total = folders.keys + others.keys, folders.count + others.count
         if self._order.limit is not None and len(found) == total:
             # A client that requests one page is likely to request the next.
             self._node.files.sorted_folders.put(cache_key, found, folders.size + others.size)
@@ -563,7 +563,7 @@ class _SortKeys:
 
     order: SortOrder
     memory: MemoryReservation
-    kept: list[bytes] = field(default_factory=list)
+    keys: list[bytes] = field(default_factory=list)
     count: int = 0
     size: int = 0
     _reserved: int = 0
@@ -571,16 +571,16 @@ class _SortKeys:
 
     def add(self, key: bytes) -> None:
         self.count += 1
-        self.kept.append(key)
+        self.keys.append(key)
         self.size += len(key) + _KEY_COST
         if self.size >= self._reserved:
             self._reserve_memory()
         stop = self.order.stop
-        if self._is_partial and stop is not None and len(self.kept) > 2 * stop + _SPARE_KEYS:
+        if self._is_partial and stop is not None and len(self.keys) > 2 * stop + _SPARE_KEYS:
             self._truncate(stop)
 
     def sort(self) -> None:
-        self.kept.sort(reverse=self.order.is_descending)
+        self.keys.sort(reverse=self.order.is_descending)
 
     def _reserve_memory(self) -> None:
         if self.order.stop is not None and not self._is_partial:
@@ -601,8 +601,8 @@ class _SortKeys:
 
     def _truncate(self, stop: int) -> None:
         self.sort()
-        del self.kept[stop:]
-        self.size = sum(map(len, self.kept)) + _KEY_COST * len(self.kept)
+        del self.keys[stop:]
+        self.size = sum(map(len, self.keys)) + _KEY_COST * len(self.keys)
 
 
 class _HeldView:
