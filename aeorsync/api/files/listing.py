@@ -516,7 +516,7 @@ class LargeFolderListing(Response):
         return await self._node.limits.walks.run_continuation(serialize_batch, self._memory.owner)
 
     def _collect_page_keys(self, held: "_HeldView") -> tuple[list[bytes], int]:
-        view = held.begin()
+        view = held.open()
         cache_key = self._cache_key(view)
         keys = self._node.files.sorted_folders.get(cache_key)
         total = 0 if keys is None else len(keys)
@@ -613,7 +613,7 @@ class _HeldView:
         self._view: View | None = None
         self._until = 0.0
 
-    def begin(self) -> View:
+    def open(self) -> View:
         """Open the tree as it is now. Blocking."""
         view = self._view = self._tree.view()
         self._until = _now() + VIEW_HOLD_S
