@@ -545,7 +545,7 @@ class LargeFolderListing(Response):
         yield b'{"items":['
         before = b""
         for at in range(0, len(page), _ROWS_PER_BATCH):
-            with held.now() as view:
+            with held.current_view() as view:
                 found = (
                     _row_for_sort_key(view, key, skip) for key in page[at : at + _ROWS_PER_BATCH]
                 )
@@ -620,7 +620,7 @@ class _HeldView:
         return view
 
     @contextmanager
-    def now(self) -> Iterator[View]:
+    def current_view(self) -> Iterator[View]:
         """Yield the view to read from. Blocking."""
         if _now() > self._until:
             self.close()
