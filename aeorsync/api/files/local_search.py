@@ -83,7 +83,7 @@ class SearchRequest:
 
     words: str  # the search terms, as entered
     folder: TreePath
-    looks: SearchFields  # whether to search names, contents or both
+    fields: SearchFields  # whether to search names, contents or both
     limit: int  # maximum number of results
     access: Access
 
@@ -91,7 +91,7 @@ class SearchRequest:
         """Return the query for the index."""
         return SearchQuery(
             words=parse_query(self.words),
-            looks=self.looks,
+            looks=self.fields,
             folder=to_key(self.folder),
             access=self.access,
             allows=partial(may_find, node, self.access),

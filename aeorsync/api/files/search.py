@@ -125,7 +125,7 @@ async def search(call: Call) -> Json[SearchReply]:
     search_request = SearchRequest(
         words=query.text("q") or "",
         folder=folder,
-        looks=cast("SearchFields", query.choice("kind", SEARCH_FIELDS, "both")),
+        fields=cast("SearchFields", query.choice("kind", SEARCH_FIELDS, "both")),
         limit=min(query.integer("limit", 1) or DEFAULT_LIMIT, MAX_RESULTS),
         access=call.caller.access,
     )
@@ -155,7 +155,7 @@ async def search_for_peer(call: Call) -> Json[SearchReply]:
     search_request = SearchRequest(
         words=request.q,
         folder=paths.parse(request.folder),
-        looks=request.kind,
+        fields=request.kind,
         limit=min(max(1, request.limit), MAX_RESULTS),
         access=rules.Access((*own.layers, *peer_access.layers), peer_access.is_nobody),
     )
@@ -187,7 +187,7 @@ async def _search_all_nodes(
     body = NodeSearch(
         search_request.words,
         search_request.folder,
-        search_request.looks,
+        search_request.fields,
         search_request.limit,
         search_request.access.rule_lists,
     )
