@@ -149,7 +149,12 @@ class ChunkReceiver:
 
     async def _store_after_error(self) -> None:
         """Store the chunks that arrived whole before an error."""
-        for step in (self._wait_stored, self._start_storing, self._wait_stored, self._flush_and_record):
+        for step in (
+            self._wait_stored,
+            self._start_storing,
+            self._wait_stored,
+            self._flush_and_record,
+        ):
             with suppress(AeorError):
                 await step()
 

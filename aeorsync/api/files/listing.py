@@ -134,7 +134,9 @@ class NameFilter:
         """Whether a path, given as its folded components, matches."""
         return self.text in names[-1]
 
-    def matching_rows(self, items: Iterable[tuple[bytes, bytes]], before: bytes) -> Iterator[Child]:
+    def matching_rows(
+        self, items: Iterable[tuple[bytes, bytes]], before: bytes
+    ) -> Iterator[Child]:
         """Yield the matching entries and implicit folders.
 
         ``items`` are the live items of the tree after the key ``before``, in tree order.

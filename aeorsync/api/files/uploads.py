@@ -200,7 +200,7 @@ class UploadBody:
             self.is_ended = True
             if self._announced not in (None, self._size):
                 raise BadRequestError("the body is not as long as Content-Length says")
-            self._checksums.check()
+            self._checksums.verify()
         return data
 
     async def read_head(self, size: int) -> bytes:
@@ -444,7 +444,7 @@ class Checksums:
         for _, running, _ in self._expected:
             running.update(data)
 
-    def check(self) -> None:
+    def verify(self) -> None:
         """Reject a body that does not match a checksum. Call this after the whole body."""
         for field, running, expected in self._expected:
             if running.digest() != expected:
