@@ -67,7 +67,7 @@ T = TypeVar("T")
 
 _BATCH_BYTES = 2 * limits.MIB
 _BATCH_MIN, _BATCH_MAX = 8, 64
-"""Chunks that one thread call reads, so that it never holds more than 16 MiB of them."""
+"""Number of chunks that one thread call reads, so that it never holds more than 16 MiB."""
 _MISSING_MAX = limits.MAX_FRAME // HASH_SIZE
 _HELD, _OWN = "held", "own"
 _MAX_LOST = 1_000
@@ -318,7 +318,7 @@ async def _stream_frames(
         sought = set(lost)
         lacking = [name for name in lacking if name not in sought]
         for at in range(0, len(lost), _FETCHED):
-            # Even if this fails for some chunks, others may be here now.
+            # Even if this fails for some chunks, others may have arrived.
             part, ahead = lost[at : at + _FETCHED], lost[at + _FETCHED : at + 2 * _FETCHED]
             await node.member.content_fetcher.fetch_chunks(part, ahead)
             async for (frames,) in _batches(part, joined):
@@ -415,7 +415,7 @@ def frame(chunk: StoredChunk) -> tuple[Buffer, Buffer]:
 
 
 class StoredFrames:
-    """The frames of some chunks, and END; a `Source`."""
+    """A `BodySource` that writes the frames of some chunks, and then END."""
 
     is_light = True
 
@@ -458,7 +458,7 @@ class StoredFrames:
         return sink.write(rest)
 
     def _read_begun(self, name: bytes, sent: int) -> StoredChunk:
-        """Read a chunk of whose frame ``sent`` bytes were sent."""
+        """Read a chunk after ``sent`` bytes of its frame have been sent."""
         try:
             return self._read([name])[0]
         except LostChunkError as error:

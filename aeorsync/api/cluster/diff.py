@@ -228,7 +228,7 @@ class DiffOptions(msgspec.Struct, frozen=True):
     """The state and options that a node sends with a request for frames."""
 
     held: tuple[str, str] | None = None  # hex roots of its trees: live entries, and tombstones
-    knows: bool = False  # whether it asks for the knowledge of this node
+    knows: bool = False  # whether it requests this node's knowledge
     same: str | None = None  # its state digest, for a short reply if unchanged (`wire.brief`)
     along: str | None = None  # the first digits of its live tree's root, if it wants inline files
 
@@ -437,14 +437,14 @@ class DiffPage:
         target: Callable[[TreePath, str], str] = _unchanged_target,
         packed: bool = False,
     ) -> None:
-        """Start empty.
+        """Start an empty page.
 
         Args:
             repository: The repository, for the manifests of files.
             secret: The key of ETags; see `Node.seal_secret`.
             exact: Whether the client's state is known exactly; see `cluster.feed`.
-            bounds_chunks: Whether the chunks of the page must fit into one answer.
-            target: Returns the target that the client is told of a symlink, from path and target.
+            bounds_chunks: Whether the chunks of the page must fit into one response.
+            target: Returns the symlink target to report to the client, given path and target.
             packed: Whether the client wants chunks as raw ids.
         """
         self._repository = repository
@@ -493,7 +493,7 @@ class DiffPage:
     def add_for(self, key: bytes, entry: Entry | None, had: int) -> None:
         """Add the changes at one path for a peer whose state there is known.
 
-        ``had`` is the kind of entry that the peer has there; 0 for nothing.
+        ``peer_kind`` is the kind of entry that the peer has there, or 0 if it has none.
         """
         path = from_key(key)
         visible = None if entry is None else self._shown(path, entry)

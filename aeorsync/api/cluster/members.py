@@ -1,6 +1,7 @@
-"""``/sync/members``: lists the nodes of the cluster, and removes one for ever.
+"""``/sync/members``: lists the nodes of the cluster, and removes a node permanently.
 
-The other endpoints under ``/sync`` use `admit_caller`, `scope_of_caller` and `require_not_away`.
+The other endpoints under ``/sync`` use `register_calling_node`, `scope_of_caller` and
+`require_not_away`.
 """
 
 from collections.abc import Iterable, Mapping

@@ -277,7 +277,7 @@ class _OutputBuffer:
         return len(data)
 
     def take(self) -> bytes:
-        """Return what was written since the last call."""
+        """Return the bytes that were written since the last call."""
         taken = bytes(self._data)
         self._data.clear()
         return taken

@@ -1,7 +1,7 @@
-"""Prints the metrics of a node in the text format of Prometheus.
+"""Formats the metrics of a node in the Prometheus text format.
 
-This module is imported only when metrics are first requested, because its library takes long to
-load and would delay the start of the node.
+This module is imported only when metrics are first requested, because its library is slow to load
+and would delay the start of the node.
 """
 
 from collections.abc import Iterable, Iterator
