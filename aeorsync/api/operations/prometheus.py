@@ -122,8 +122,12 @@ def _node_families(facts: ScrapeValues) -> Iterator[Metric]:
     yield build
     verdict = facts.sync_health
     yield _gauge("healthy", "1 while data arrives from every peer.", int(verdict.is_healthy))
-    yield _gauge("unhealthy_peers", "Peers from which no data comes.", len(verdict.unhealthy))
-    yield _gauge("laggy_peers", "Peers from which data comes too slowly.", len(verdict.laggy))
+    yield _gauge(
+        "unhealthy_peers", "Peers from which no data is arriving.", len(verdict.unhealthy)
+    )
+    yield _gauge(
+        "laggy_peers", "Peers from which data is arriving too slowly.", len(verdict.laggy)
+    )
     yield _gauge("writer_queue", "Operations waiting for the writer thread.", facts.queued_writes)
     yield _gauge("event_streams", "Event streams that are open.", facts.streams)
 
