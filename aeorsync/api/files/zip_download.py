@@ -227,12 +227,12 @@ async def archive(call: Call, texts: Sequence[str], shared: TreePath | None = No
     chosen = await blocking.run(_distinct, texts)
     call.memory.reserve(_STREAM_COST)
     members = await blocking.run(_plan, call, chosen, shared)
-    made = _zip(members, BlockingFileReader(call.node))
+    pieces = _zip(members, BlockingFileReader(call.node))
     fields = {
         "Content-Disposition": format_attachment(f"{_archive_name(chosen)}.zip"),
         "X-Content-Type-Options": "nosniff",
     }
-    return StreamingResponse(stream_in_threads(made), headers=fields, media_type="application/zip")
+    return StreamingResponse(stream_in_threads(pieces), headers=fields, media_type="application/zip")
 
 
 async def check_archive_paths(call: Call, texts: Sequence[str]) -> list[TreePath]:
@@ -343,8 +343,8 @@ def _compression_level(version: Version, head: bytes) -> int:
     if version.content.size > MIB and len(zlib.compress(sample, _FAST_LEVEL)) >= len(sample):
         return _STORED
     kind = version.media_type.partition(";")[0].strip().lower()
-    is_packed = kind in _PACKED or (kind.startswith(_PACKED_TYPES) and kind != "image/svg+xml")
-    return _STORED if is_packed else _FAST_LEVEL
+    is_compressed = kind in _PACKED or (kind.startswith(_PACKED_TYPES) and kind != "image/svg+xml")
+    return _STORED if is_compressed else _FAST_LEVEL
 
 
 def _zip_timestamp(mtime_ns: int) -> datetime:
@@ -365,11 +365,11 @@ class TopLevelNames:
         if path == ROOT:
             return ""
         first = safe_name(name(path))
-        stem, dot, ending = first.rpartition(".") if "." in first[1:] else (first, "", "")
+        stem, dot, extension = first.rpartition(".") if "." in first[1:] else (first, "", "")
         chosen, number = first, 1
         while chosen.casefold() in self._taken:
             number += 1
-            chosen = f"{stem} ({number}){dot}{ending}"
+            chosen = f"{stem} ({number}){dot}{extension}"
         self._taken.add(chosen.casefold())
         return chosen
 
