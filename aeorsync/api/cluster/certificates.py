@@ -92,27 +92,27 @@ async def revoke(call: Call) -> Json[CertificateState]:
     if node_id not in await node.member.roster.members():
         raise NotFoundError(f"node {node_id} is no member of this cluster")
     revocations, now = node.member.roster.revocations, node.wall.now_ms() // 1000
-    shown = revocations.last_presented_serial(node_id)
+    serial = revocations.last_presented_serial(node_id)
     # A key created after a revocation may have a creation time in the future.
     latest = (
         revocations.revoked_until(node_id) + 1
-        if shown is None
-        else Serial.from_int(shown).key_created
+        if serial is None
+        else Serial.from_int(serial).key_created
     )
-    made = max(now, latest)
-    await blocking.run(revocations.add, [int(Serial(node_id, made, now))], call.intent)
+    key_created = max(now, latest)
+    await blocking.run(revocations.add, [int(Serial(node_id, key_created, now))], call.intent)
     names = await blocking.run(node.member.node_names)
     return json_response(_state(node, node_id, names.get(node_id)))
 
 
 def _state(node: Node, node_id: int, name: str | None) -> CertificateState:
     revocations = node.member.roster.revocations
-    shown = revocations.last_presented_serial(node_id)
+    serial = revocations.last_presented_serial(node_id)
     return CertificateState(
         node_id=node_id,
         is_self=node_id == node.member.node_id,
         name=name,
-        serial=None if shown is None else format_serial(shown),
-        signed_at=None if shown is None else Serial.from_int(shown).signed * 1000,
+        serial=None if serial is None else format_serial(serial),
+        signed_at=None if serial is None else Serial.from_int(serial).signed * 1000,
         revoked_at=revocations.revoked_at(node_id),
     )
