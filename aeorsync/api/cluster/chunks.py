@@ -187,8 +187,8 @@ async def _read_chunk_request(call: Call) -> tuple[dict[str, bytes], DeltaBases]
     if call.caller.is_peer:
         # Not counted in the memory budget, so that large uploads do not stop nodes from syncing.
         return await blocking.run(read, await call.bytes(limits.MAX_CHUNKS_BODY, lambda _: None))
-    with call.node.limits.budget.new_reservation(call.caller.quota_account) as share:
-        return await blocking.run(read, await call.bytes(limits.MAX_CHUNKS_BODY, share.reserve))
+    with call.node.limits.budget.new_reservation(call.caller.quota_account) as memory:
+        return await blocking.run(read, await call.bytes(limits.MAX_CHUNKS_BODY, memory.reserve))
 
 
 def _hex_ids(call: Call, body: bytes) -> tuple[dict[str, bytes], DeltaBases]:
@@ -219,21 +219,21 @@ def _check_count(count: int) -> None:
 
 def _count_fitting_chunks(repository: Repository, pairs: Sequence[tuple[str, bytes]]) -> int:
     """Return how many of the leading chunks fit into one response."""
-    room = PROJECTED_MAX
+    remaining = PROJECTED_MAX
     for at in range(0, len(pairs), _BATCH_MIN):
         part = pairs[at : at + _BATCH_MIN]
         sizes = {c.id: c.size for c in repository.stored_chunks([name for _, name in part])}
-        for here, (_, name) in enumerate(part):
-            room -= projected_json_size(sizes[name]) if name in sizes else 0
-            if room < 0:
-                return at + here
+        for index, (_, name) in enumerate(part):
+            remaining -= projected_json_size(sizes[name]) if name in sizes else 0
+            if remaining < 0:
+                return at + index
     return len(pairs)
 
 
 def _too_large_response(fitting: int) -> Response:
     text = "the chunks do not fit into one response; request fewer at a time"
-    refusal = ChunksRefusal(text, TooLargeError.code, fitting)
-    return json_response(refusal, TooLargeError.status)
+    body = ChunksRefusal(text, TooLargeError.code, fitting)
+    return json_response(body, TooLargeError.status)
 
 
 async def _stream_json(
@@ -304,19 +304,19 @@ async def _stream_frames(
     if len(allowed) < len(names):
         missing = [name for name in names if name not in allowed]
         shown = [name for name in names if name in allowed]
-    lacking: list[bytes] = []
+    absent: list[bytes] = []
 
     def joined(part: Sequence[bytes]) -> list[Buffer]:
-        return [b"".join(read(repository, part, lacking))]
+        return [b"".join(read(repository, part, absent))]
 
     yield HEADER
     try:
         async for (frames,) in _batches(shown, joined):
             yield bytes(frames)
-        asks = lacking and not is_held_only
-        lost = await blocking.run(_recoverable_chunks, repository, lacking) if asks else []
+        should_fetch = absent and not is_held_only
+        lost = await blocking.run(_recoverable_chunks, repository, absent) if should_fetch else []
         sought = set(lost)
-        lacking = [name for name in lacking if name not in sought]
+        absent = [name for name in absent if name not in sought]
         for at in range(0, len(lost), _FETCHED):
             # Even if this fails for some chunks, others may have arrived.
             part, ahead = lost[at : at + _FETCHED], lost[at + _FETCHED : at + 2 * _FETCHED]
@@ -327,7 +327,7 @@ async def _stream_frames(
         problem = {"error": error.message, "code": error.code}
         yield framing.encode(framing.Kind.ERROR, pack(problem))
         return
-    missing += lacking
+    missing += absent
     for at in range(0, len(missing), _MISSING_MAX):
         payload = b"".join(missing[at : at + _MISSING_MAX])
         yield framing.encode(framing.Kind.MISSING, payload)
@@ -345,7 +345,7 @@ def _frame_batch(
 
 
 def _delta_batch(
-    maker: DeltaEncoder,
+    encoder: DeltaEncoder,
     bases: DeltaBases,
     repository: Repository,
     part: Sequence[bytes],
@@ -355,7 +355,7 @@ def _delta_batch(
     found = repository.stored_chunks(part)
     held = {chunk.id for chunk in found}
     missing += [name for name in part if name not in held]
-    deltas = ((chunk, maker.make(chunk, bases.get(chunk.id, ()))) for chunk in found)
+    deltas = ((chunk, encoder.make(chunk, bases.get(chunk.id, ()))) for chunk in found)
     return [
         part
         for chunk, delta in deltas
