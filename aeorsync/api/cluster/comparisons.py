@@ -84,8 +84,8 @@ async def nodes(call: Call) -> Json[NodesReply] | Response:
             "this node gives you only a part of its tree, so trees cannot be compared; list it"
         )
     body = await call.bytes(limits.MAX_JSON)
-    names, sees_system = _read_ids(call, body)
-    if not (call.caller.is_peer or sees_system):
+    names, includes_system = _read_ids(call, body)
+    if not (call.caller.is_peer or includes_system):
         raise DeniedError("tree nodes include the system namespace; set include_system: true")
     head, found = await blocking.run(_read, call.node, names)
     if not names:
@@ -111,13 +111,13 @@ async def nodes(call: Call) -> Json[NodesReply] | Response:
 def _read_ids(call: Call, body: bytes) -> tuple[list[bytes], bool]:
     """Return the distinct ids in a body, and whether it requests the system namespace."""
     if call.request.headers.get("content-type", "").startswith(IDS_TYPE):
-        names, sees_system = parse_ids(body), False
+        names, includes_system = parse_ids(body), False
     else:
         request = call.parse(body, NodesRequest)
-        names, sees_system = [parse_hash(text) for text in request.ids], request.include_system
+        names, includes_system = [parse_hash(text) for text in request.ids], request.include_system
     if len(names) > MAX_TREE_NODES:
         raise BadRequestError(f"request at most {MAX_TREE_NODES} tree nodes at a time")
-    return list(dict.fromkeys(names)), sees_system
+    return list(dict.fromkeys(names)), includes_system
 
 
 def _read(node: Node, names: list[bytes]) -> tuple[Head, NodeBodies]:
