@@ -164,16 +164,16 @@ def _readable(text: str, access: rules.Access) -> TreePath | None:
 
 
 def _look_up(
-    repository: Repository, some: Sequence[str], access: rules.Access
+    repository: Repository, texts: Sequence[str], access: rules.Access
 ) -> tuple[list[_Deleted], list[str]]:
     """Return the deleted paths among the given ones, and the paths that did not fit."""
     found: list[_Deleted] = []
     count = 0
     with repository.view() as view:
         finder = _DeletedPaths(repository, view, access)
-        for number, text in enumerate(some):
+        for number, text in enumerate(texts):
             if count >= _VERSIONS_PER_RESPONSE:
-                return found, list(some[number:])
+                return found, list(texts[number:])
             if one := finder.find(text):
                 found.append(one)
                 count += len(one.versions)
