@@ -140,10 +140,10 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         if request.cursor is not None:
             cursor = parse_cursor(request.cursor, reader_filter.peer_scope.fingerprint)
         options = _options(call, request, reader_filter)
-        body, named = await with_recovery(
+        body, chunk_ids = await with_recovery(
             call.node, _frames, call.node.repository, cursor, reader_filter, options
         )
-        await call.node.files.chunk_access.allow_temporarily(reader_filter.effective_access, named)
+        await call.node.files.chunk_access.allow_temporarily(reader_filter.effective_access, chunk_ids)
         return await framed_response(call.request, body)
     since = _check_hex(request.since_root_hash)
     if call.caller.is_peer and request.current_root_hash is not None:
@@ -153,10 +153,10 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         public = msgspec.structs.replace(reader_filter, shows_system=False)
         states = VersionlessPullRequest(since, request.current_root_hash, host, public)
         member = call.node.member
-        told = await member.versionless.respond_to_pull(member.links.all, member.rights, states)
-        if isinstance(told, DiffReply):
-            return json_response(told)
-        since, reader_filter = told.since, told.reader_filter
+        outcome = await member.versionless.respond_to_pull(member.links.all, member.rights, states)
+        if isinstance(outcome, DiffReply):
+            return json_response(outcome)
+        since, reader_filter = outcome.since, outcome.reader_filter
     root = call.node.repository.head.root.hex()
     if since == root and reader_filter.effective_access.is_unrestricted:
         reply = DiffReply(root_hash=root, changes=Changes(), cluster=call.node.cluster)
@@ -165,11 +165,11 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         )
     page = partial(_page, call.node, since, reader_filter, request, is_peer=call.caller.is_peer)
     if call.caller.is_peer:
-        body, named = await with_recovery(call.node, page)
+        body, chunk_ids = await with_recovery(call.node, page)
     else:
-        body, named = await with_async_recovery(call.node, partial(call.run_queued, page))
+        body, chunk_ids = await with_async_recovery(call.node, partial(call.run_queued, page))
     call.memory.reserve(len(body))
-    await call.node.files.chunk_access.allow_temporarily(reader_filter.effective_access, named)
+    await call.node.files.chunk_access.allow_temporarily(reader_filter.effective_access, chunk_ids)
     return Response(body, media_type="application/json")
 
 
@@ -240,19 +240,19 @@ def _options(call: Call, request: DiffRequest, reader_filter: ReaderFilter) -> D
     query = Query.from_call(call)
     is_peer = call.caller.is_peer
     is_whole = reader_filter.wanted.accepts_everything and reader_filter.peer_scope.is_everything
-    knows = request.knowledge and is_peer and is_whole
+    wants_knowledge = request.knowledge and is_peer and is_whole
     takes_stored = is_peer and requested_encoding(call.request) is Encoding.ZSTD
     return DiffOptions(
         held=_client_root_hashes(request),
-        knows=knows,
-        same=query.text("same") if knows else None,
+        knows=wants_knowledge,
+        same=query.text("same") if wants_knowledge else None,
         along=query.text("along") if takes_stored else None,
     )
 
 
 def _client_root_hashes(request: DiffRequest) -> tuple[str, str] | None:
-    root, graves = request.current_root_hash, request.current_graves_hash
-    return None if root is None or graves is None else (root, graves)
+    root, tombstones_hash = request.current_root_hash, request.current_graves_hash
+    return None if root is None or tombstones_hash is None else (root, tombstones_hash)
 
 
 def _frames(
@@ -264,9 +264,9 @@ def _frames(
     """Return a page, and the chunks of its files if the node may fetch only some chunks."""
     # Read before the view is opened, so that the view contains everything that is known.
     known = to_vector(repository.known_versions()) if options.knows else None
-    given = reader_filter.peer_scope
-    most = None if given.is_everything else _MAX_GIVEN
-    page = read_page(repository, cursor, reader_filter, most, options.held)
+    scope = reader_filter.peer_scope
+    max_bytes = None if scope.is_everything else _MAX_GIVEN
+    page = read_page(repository, cursor, reader_filter, max_bytes, options.held)
     head, same = page.head, options.same
     known = None if page.has_more else known
     if (
@@ -276,7 +276,7 @@ def _frames(
     ):
         unchanged = UnchangedReply(head.node, repository.database_id, same=True)
         return framing.encode(framing.Kind.END, pack(unchanged)), set()
-    cursor_text = format_cursor(page.cursor, given.fingerprint)
+    cursor_text = format_cursor(page.cursor, scope.fingerprint)
     end = DiffEnd(cursor_text, page.has_more, head.root.hex(), known)
     header = DiffHeader(
         node_id=head.node,
@@ -284,10 +284,10 @@ def _frames(
         root_hash=end.root_hash,
         version=__version__,
         deltas=True,
-        sync_paths=given.sync_paths,
-        excludes=given.excludes,
+        sync_paths=scope.sync_paths,
+        excludes=scope.excludes,
         kept_back=page.has_hidden_changes,
-        said_filters=given.original_filters,
+        said_filters=scope.original_filters,
     )
     wants_inline = _wants_inline_files(options, end.root_hash)
     inline = inline_frames(repository, page.inline_candidates) if wants_inline else ()
@@ -299,7 +299,7 @@ def _frames(
             framing.encode(framing.Kind.END, pack(end)),
         )
     )
-    return body, set() if given.is_everything else chunks_in_scope(repository, page.items)
+    return body, set() if scope.is_everything else chunks_in_scope(repository, page.items)
 
 
 def _wants_inline_files(options: DiffOptions, root: str) -> bool:
@@ -490,7 +490,7 @@ class DiffPage:
             self._count_change(path)
             self._add_live(path, entry, visible, is_new=now != was)
 
-    def add_for(self, key: bytes, entry: Entry | None, had: int) -> None:
+    def add_for(self, key: bytes, entry: Entry | None, peer_kind: int) -> None:
         """Add the changes at one path for a peer whose state there is known.
 
         ``peer_kind`` is the kind of entry that the peer has there, or 0 if it has none.
@@ -498,12 +498,12 @@ class DiffPage:
         path = from_key(key)
         visible = None if entry is None else self._shown(path, entry)
         now = visible.winner.kind if visible is not None and visible.is_live else 0
-        if had and had != now:
+        if peer_kind and peer_kind != now:
             self._count_change(path)
-            self._deletions_of(had).append(PathOnly(path))
+            self._deletions_of(peer_kind).append(PathOnly(path))
         if entry is not None and visible is not None and now:
             self._count_change(path)
-            self._add_live(path, entry, visible, is_new=now != had)
+            self._add_live(path, entry, visible, is_new=now != peer_kind)
 
     def _shown(self, path: TreePath, entry: Entry) -> VisibleVersions:
         return self._repository.apply_conflict_policy(path, visible_versions(entry))
