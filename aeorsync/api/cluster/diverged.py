@@ -65,9 +65,9 @@ async def list_diverged(call: Call) -> Json[DivergedReply]:
     rights = node.member.rights.writable_paths(node.member.node_id)
     if rights == EVERYTHING:
         return json_response(DivergedReply([]))
-    passing = Filter.parse(*rights)
+    writable = Filter.parse(*rights)
     page, last = await node.limits.walks.run(
-        lambda: paging.take_page(_diverged_changes(node, passing, paging.key), lambda one: one[0])
+        lambda: paging.take_page(_diverged_changes(node, writable, paging.key), lambda one: one[0])
     )
     known = await _known_elsewhere(node, dict(page)) if page else set()
     items = [
@@ -77,12 +77,12 @@ async def list_diverged(call: Call) -> Json[DivergedReply]:
 
 
 def _diverged_changes(
-    node: Node, passing: Filter, after: bytes
+    node: Node, writable: Filter, after: bytes
 ) -> Iterator[tuple[TreePath, Version]]:
     """Yield this node's latest changes in paths where it may not write, in tree order."""
     with node.repository.view() as view:
         for key, data in merge(view.walk(after=after), view.tombstones(after=after)):
-            if key_matches_filter(passing, key):
+            if key_matches_filter(writable, key):
                 continue
             own = [one for one in decode_entry(data).versions if one.node == view.head.node]
             if own:
