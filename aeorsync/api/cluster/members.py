@@ -121,8 +121,8 @@ async def remove_member(call: Call) -> Json[MemberState]:
         permissions.reject_peer(call, "cannot remove a node")
     node = call.node
     if node_id == node.member.node_id:
-        told = await node.member.departure.request_removal()
-        return json_response(msgspec.json.decode(told, type=MemberState))
+        response = await node.member.departure.request_removal()
+        return json_response(msgspec.json.decode(response, type=MemberState))
     member = await node.member.remove_member(node_id, call.intent)
     links = _links(node)
     return json_response(
@@ -184,11 +184,11 @@ class _MemberReports(NamedTuple):
 
 def _collect_reports(node: Node, links: Iterable[int]) -> _MemberReports:
     """Collect the reports of all members. Blocking."""
-    facts = node.member.roster.facts
+    metadata = node.member.roster.facts
     with node.repository.view() as view:
         acks = Members(node.repository).acks(view)
     progress = {at: node.member.guarantees.peer_lag(at) for at in links}
-    return _MemberReports(acks, facts.all(), facts.names(), node.member.roles.all(), progress)
+    return _MemberReports(acks, metadata.all(), metadata.names(), node.member.roles.all(), progress)
 
 
 def _links(node: Node) -> dict[int, PeerState]:
@@ -199,7 +199,7 @@ def _state(
     node: Node, member: Membership, links: Mapping[int, PeerState], reports: _MemberReports
 ) -> MemberState:
     link, ack = links.get(member.node_id), reports.acks.get(member.node_id)
-    facts, role = (
+    metadata, role = (
         reports.facts.get(member.node_id),
         reports.roles.get(member.node_id, DEFAULT_ROLE),
     )
@@ -213,10 +213,10 @@ def _state(
         removed_at=member.removed_at,
         acknowledged_at=None if ack is None else ack.at,
         name=reports.names.get(member.node_id),
-        addresses=() if facts is None else facts.addresses,
-        version=None if facts is None else facts.version,
-        zone=None if facts is None else facts.zone,
-        topology=None if facts is None else facts.topology,
+        addresses=() if metadata is None else metadata.addresses,
+        version=None if metadata is None else metadata.version,
+        zone=None if metadata is None else metadata.zone,
+        topology=None if metadata is None else metadata.topology,
         is_linked=link is not None,
         presence=_presence(node, member, link),
         phi=None if link is None else link.phi,
