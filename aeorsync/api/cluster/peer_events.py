@@ -54,18 +54,18 @@ async def listen(call: Call) -> Response:
     """Stream notifications to a peer when there are changes to pull."""
     reserve_stream(call)
     query = Query.from_call(call)
-    asker = query.integer("node_id", 1) or 0
+    peer_id = query.integer("node_id", 1) or 0
     return EventStream(
-        _stream(call, asker, is_brief=query.flag("brief")), keepalive_interval(call)
+        _stream(call, peer_id, is_brief=query.flag("brief")), keepalive_interval(call)
     )
 
 
-async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[bytes, None]:
+async def _stream(call: Call, peer_id: int, *, is_brief: bool) -> AsyncGenerator[bytes, None]:
     node = call.node
     # Listen first, then read the head, so that no commit between the two is missed. A short queue
     # is enough: a listener that lags knows that there is something to pull.
     positions, writers = node.member.guarantees.positions, node.member.guarantees.writers
-    with node.bus.listen(limit=_MAX_WAITING) as listener, positions.track_listener(asker):
+    with node.bus.listen(limit=_MAX_WAITING) as listener, positions.track_listener(peer_id):
         watch = StreamWatcher(call, listener)
         head = node.repository.head
         hello = HelloEvent(
@@ -77,27 +77,27 @@ async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[b
         )
         greeting = BriefHello(head.seq) if is_brief else hello
         yield format_event("hello", _encode(greeting), str(head.seq))
-        given, asked = scope_of_caller(call), writers.position_requests
+        scope, request_count = scope_of_caller(call), writers.position_requests
         relayed: set[int] = set()
         while (wakeup := await watch.next_wakeup()) is not None:
-            before, given = given, scope_of_caller(call)
-            asked, is_new = (
+            before, scope = scope, scope_of_caller(call)
+            request_count, is_new = (
                 writers.position_requests,
-                writers.position_requests != asked or given != before,
+                writers.position_requests != request_count or scope != before,
             )
             via: tuple[int, ...] = ()
-            if not is_new and has_relevant_changes(wakeup.batch, asker, given):
-                via = batch_senders(wakeup.batch, asker)
-                is_new = not positions.pulls_directly_from(asker, via)
+            if not is_new and has_relevant_changes(wakeup.batch, peer_id, scope):
+                via = batch_senders(wakeup.batch, peer_id)
+                is_new = not positions.pulls_directly_from(peer_id, via)
                 relayed.update(via)
             if not is_new and relayed and (wakeup.keepalive or wakeup.heartbeat):
                 is_new, via = True, tuple(sorted(relayed))
             if is_new:
-                head, graves = node.repository.head, ""
+                head, tombstones_hash = node.repository.head, ""
                 if via:
-                    graves = head.graves.hex()
+                    tombstones_hash = head.graves.hex()
                 moved = RootChangedEvent(
-                    head.root.hex(), head.seq, writers.has_waiting_clients, via, graves
+                    head.root.hex(), head.seq, writers.has_waiting_clients, via, tombstones_hash
                 )
                 yield format_event("root", _encode(moved), str(head.seq))
                 relayed.clear()
