@@ -20,12 +20,12 @@ from aeorsync.wire.peers import PeerSettings
 T = TypeVar("T", bound=PeerSettings)
 
 
-def with_stored_paths(repository: Repository, terms: T) -> T:
+def with_stored_paths(repository: Repository, settings: T) -> T:
     """Return the settings of a peer connection with extended filters. Blocking."""
-    stated = {"sync_paths": terms.sync_paths, "excludes": terms.excludes}
+    stated = {"sync_paths": settings.sync_paths, "excludes": settings.excludes}
     with repository.view() as view:
         globs = {name: _completed(view, one) for name, one in stated.items() if one}
-    return msgspec.structs.replace(terms, **globs)
+    return msgspec.structs.replace(settings, **globs)
 
 
 def _completed(view: View, globs: Sequence[str]) -> list[str]:
