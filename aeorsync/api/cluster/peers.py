@@ -140,9 +140,9 @@ async def add_peer(call: Call) -> Json[PeerState]:
 )
 async def change_peer(call: Call) -> Json[PeerState]:
     """Update the settings of a peer connection."""
-    node_id, terms = _peer_id(call), await call.body(PeerPatch)
-    terms = await blocking.run(with_stored_paths, call.node.repository, terms)
-    peer = await call.node.member.change_peer(node_id, terms)
+    node_id, settings = _peer_id(call), await call.body(PeerPatch)
+    settings = await blocking.run(with_stored_paths, call.node.repository, settings)
+    peer = await call.node.member.change_peer(node_id, settings)
     return json_response((await with_peer_names(call.node, [peer]))[0])
 
 
@@ -191,8 +191,8 @@ async def join_cluster(call: Call) -> Json[JoinReply]:
         raise BadRequestError("node_url is missing")
     if name := Query.from_call(call).text("name"):
         await _reject_duplicate_name(node, name, request.node_id)
-    terms = PeerSettings(label=request.label or UNSET)
-    peer = await node.member.admit_joining_node(request.node_url, terms, request.node_id)
+    settings = PeerSettings(label=request.label or UNSET)
+    peer = await node.member.admit_joining_node(request.node_url, settings, request.node_id)
     key_id = None if call.caller.key_id is None else str(call.caller.key_id)
     record = JoinRecord(
         at=node.wall.now_ms(),
@@ -215,8 +215,8 @@ async def _reject_duplicate_name(node: Node, name: str, joining: int | None) -> 
     An offline node with the name may be the one that is now starting over, so it does not count.
     """
     facts = await blocking.run(node.member.roster.facts.all)
-    here = {peer.node_id for peer in node.member.peers() if peer.state == "active"}
-    for node_id in (here | {node.member.node_id}) & facts.keys() - {joining}:
+    active = {peer.node_id for peer in node.member.peers() if peer.state == "active"}
+    for node_id in (active | {node.member.node_id}) & facts.keys() - {joining}:
         if facts[node_id].name == name:
             text = f"node {node_id} of this cluster is called {name} already"
             raise ConflictError(f"{text}; choose another --name. Nothing was changed")
@@ -267,8 +267,8 @@ async def leave(call: Call) -> Json[LeaveReply]:
     """Report that a peer removed its connection, so that this node removes its own."""
     request = await call.body(LeaveRequest)
     member = call.node.member
-    is_meant = request.told in {None, member.node_id}
-    record = await member.forget_peer(request.node_id) if is_meant else None
+    is_for_this_node = request.told in {None, member.node_id}
+    record = await member.forget_peer(request.node_id) if is_for_this_node else None
     return json_response(LeaveReply(removed=record is not None))
 
 
@@ -284,17 +284,17 @@ async def wake(call: Call) -> Json[WakeReply]:
 
 def _caller_address(call: Call) -> str | None:
     """Return the base URL at which the calling node can be reached; None if it is not known."""
-    stated, client = call.request.headers.get(CALLER_URL_HEADER), call.request.client
-    if not stated:
+    advertised, client = call.request.headers.get(CALLER_URL_HEADER), call.request.client
+    if not advertised:
         return None
     try:
         # A URL without a host means the address that the request came from.
-        is_whole = urlsplit(stated).hostname is not None
+        is_whole = urlsplit(advertised).hostname is not None
         seen = ip_address("::" if client is None else client.host)
         host = getattr(seen, "ipv4_mapped", None) or seen
         if not is_whole and (host.is_unspecified or host.is_link_local):
             return None
-        return parse_address(stated if is_whole else replace_host(stated, str(host)))
+        return parse_address(advertised if is_whole else replace_host(advertised, str(host)))
     except (ValueError, BadRequestError):
         return None
 
