@@ -176,8 +176,8 @@ def _placement(node: Node, present: frozenset[int], path: TreePath | None) -> Pl
         folders.setdefault(rule, []).append(to_glob(folder))
     partitions = range(PARTITIONS)
     if path is not None:
-        here = node.repository.policies.at(path)
-        rule, partition = (here.copies, here.zones), partition_of(path)
+        policy = node.repository.policies.at(path)
+        rule, partition = (policy.copies, policy.zones), partition_of(path)
         folders, partitions = {rule: folders[rule]}, range(partition, partition + 1)
     complete = (present | {node.member.node_id}) - placement.nodes
     failed = sorted(placement.failed)  # read before the moves, which must not be older
@@ -213,11 +213,11 @@ def _folder(
 
 def _is_here(node: Node, path: TreePath) -> bool | None:
     with node.repository.view() as view:
-        sight = view.visible_at(path)
-    if sight is None or sight.winner.kind != Kind.FILE:
+        visible = view.visible_at(path)
+    if visible is None or visible.winner.kind != Kind.FILE:
         return None
     try:
-        return not node.repository.chunks_to_fetch([sight.winner.content])[0]
+        return not node.repository.chunks_to_fetch([visible.winner.content])[0]
     except CorruptError:
         return False
 
