@@ -143,8 +143,8 @@ async def change_policy(call: Call) -> Json[PolicyState]:
     if request.conflicts is not UNSET:
         settings["conflicts"] = _conflicts(request.conflicts)
     if request.writers is not UNSET:
-        there = sorted(await call.node.member.roster.current_ids())
-        known = {node: nodes.names.get(node) for node in (call.node.member.node_id, *there)}
+        present = sorted(await call.node.member.roster.current_ids())
+        known = {node: nodes.names.get(node) for node in (call.node.member.node_id, *present)}
         settings["writers"] = _resolve_writer_ids(request.writers, known)
     if request.copies is not UNSET:
         copies = request.copies
@@ -181,11 +181,11 @@ async def remove_policy(call: Call) -> Json[PolicyRemoved]:
 async def _nodes(call: Call) -> _Nodes:
     """Return node names and zones. Removed nodes are marked, since names can be reused."""
     names = await blocking.run(call.node.member.node_names)
-    facts = await blocking.run(call.node.member.roster.facts.all)
-    gone = await call.node.member.roster.removed_ids()
+    metadata = await blocking.run(call.node.member.roster.facts.all)
+    removed = await call.node.member.roster.removed_ids()
     return _Nodes(
-        {node: f"{name} (removed)" if node in gone else name for node, name in names.items()},
-        {fact.zone for node, fact in facts.items() if node not in gone},
+        {node: f"{name} (removed)" if node in removed else name for node, name in names.items()},
+        {fact.zone for node, fact in metadata.items() if node not in removed},
     )
 
 
@@ -217,13 +217,13 @@ def _resolve_writer_ids(
         return None
     found: list[int] = []
     for one in requested:
-        fits = [node for node, name in known.items() if str(one) in {str(node), name}]
-        if len(fits) != 1:
-            what = "no node of the cluster is" if not fits else f"{len(fits)} nodes are"
+        matches = [node for node, name in known.items() if str(one) in {str(node), name}]
+        if len(matches) != 1:
+            what = "no node of the cluster is" if not matches else f"{len(matches)} nodes are"
             nodes = ", ".join(str(name or node) for node, name in known.items())
             text = f"{what} called {one!r:.100}; there are {nodes:.500}; nothing was changed"
             raise BadRequestError(text)
-        found += fits
+        found += matches
     return tuple(sorted(set(found)))
 
 
