@@ -196,11 +196,11 @@ def _diverged(node: Node, some: Iterable[str]) -> list[str]:
     rights = node.member.rights.writable_paths(node.member.node_id)
     if rights == EVERYTHING:
         return []
-    passing, found = Filter.parse(*rights), []
+    writable, found = Filter.parse(*rights), []
     with node.repository.view() as view:
         for path in some:
             key = to_key(paths.parse(path))
-            entry = None if key_matches_filter(passing, key) else view.entry(key)
+            entry = None if key_matches_filter(writable, key) else view.entry(key)
             if entry is not None and visible_versions(entry).winner.node == view.head.node:
                 found.append(path)
     return found
@@ -279,8 +279,8 @@ def version_status(
     knowledge. A version stands only if readers see it under the ``policy`` of its path.
     """
     if entry is not None:
-        sight = policy.apply_conflict_policy(visible_versions(entry))
-        if any(version.dot == dot for version in (sight.winner, *sight.losers)):
+        visible = policy.apply_conflict_policy(visible_versions(entry))
+        if any(version.dot == dot for version in (visible.winner, *visible.losers)):
             return VersionStatus.STANDS
         # It was replaced, or a concurrent version is shown in its place.
         if covers(entry.context, dot):
