@@ -148,20 +148,20 @@ def _show(call: Call, paging: Paging, positions: FeedPositions) -> HistoryReply:
         raise _no_history_error(path)
     head = positions.mask_root(found.head.hex())
     # Cursors from servers that listed versions only on the first page have no second part.
-    step_mark, _, past_mark = paging.after.partition("/")
-    older = (step for step in found.steps if not step_mark or _step_sort_key(step) < step_mark)
+    step_cursor, _, past_cursor = paging.after.partition("/")
+    older = (step for step in found.steps if not step_cursor or _step_sort_key(step) < step_cursor)
     page, last_step = paging.take_page(older, _step_sort_key)
-    past = (one for one in found.past if not paging.after or _version_sort_key(one) < past_mark)
+    past = (one for one in found.past if not paging.after or _version_sort_key(one) < past_cursor)
     versions, last_past = paging.take_page(past, _version_sort_key)
     rows = [_row(call, head, step) for step in page]
-    given_up = [_kept(call, one) for one in versions]
+    past_versions = [_kept(call, one) for one in versions]
     unseen = [_snapshot_label(call, one) for one in found.unseen]
-    following = None
+    cursor = None
     if last_step or last_past:
-        following = f"{last_step or _NO_MORE}/{last_past or _NO_MORE}"
+        cursor = f"{last_step or _NO_MORE}/{last_past or _NO_MORE}"
     earlier = [EarlierPath(move.source, move.when_ms) for move in found.moves]
     moves = earlier or UNSET, found.moved_to or UNSET
-    return HistoryReply(path.removeprefix("/"), rows, unseen, given_up, following, *moves)
+    return HistoryReply(path.removeprefix("/"), rows, unseen, past_versions, cursor, *moves)
 
 
 def _kept(call: Call, one: PastVersion) -> Kept:
