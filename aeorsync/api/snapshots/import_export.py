@@ -146,9 +146,9 @@ async def diff(call: Call) -> Response:
     return await _send(call, "patch", snapshot=query.text("to") or None, base=base)
 
 
-async def _send(call: Call, word: str, *, snapshot: str | None, base: str | None) -> Response:
+async def _send(call: Call, file_stem: str, *, snapshot: str | None, base: str | None) -> Response:
     node = call.node
-    made = exporting.stream_archive(
+    pieces = exporting.stream_archive(
         node.repository,
         now_ms=node.wall.now_ms(),
         snapshot=snapshot,
@@ -159,10 +159,10 @@ async def _send(call: Call, word: str, *, snapshot: str | None, base: str | None
         await blocking.run(_require_holders, node)
     # Generating the first pieces raises all client errors, and most other errors, before the
     # response starts.
-    first = await blocking.run(next_batch, made)
-    fields = {"Content-Disposition": f'attachment; filename="{word}.aeorsync"'}
+    first = await blocking.run(next_batch, pieces)
+    fields = {"Content-Disposition": f'attachment; filename="{file_stem}.aeorsync"'}
     return StreamingResponse(
-        stream_in_threads(_prepend(first, made)),
+        stream_in_threads(_prepend(first, pieces)),
         headers=fields,
         media_type="application/octet-stream",
     )
@@ -245,15 +245,15 @@ async def import_(call: Call) -> Json[ImportReply]:
 
 async def _receive(call: Call, path: Path) -> None:
     """Write the body to a file."""
-    room = call.node.repository.store.disk_space
+    disk_space = call.node.repository.store.disk_space
     call.memory.reserve(2 * _PIECE)
     length = call.request.headers.get("content-length", "")
-    await blocking.run(room.require, int(length) if length.isdecimal() else 0)
+    await blocking.run(disk_space.require, int(length) if length.isdecimal() else 0)
     await blocking.run(partial(path.parent.mkdir, exist_ok=True, mode=0o700))
-    size, waiting = 0, bytearray()
+    size, buffer = 0, bytearray()
 
     def write(data: bytes) -> None:
-        room.claim_bytes(len(data))
+        disk_space.claim_bytes(len(data))
         file.write(data)
 
     file = await blocking.run(path.open, "xb")
@@ -262,11 +262,11 @@ async def _receive(call: Call, path: Path) -> None:
             size += len(piece)
             if size > limits.MAX_BODY:
                 raise TooLargeError(f"a file is at most {limits.MAX_BODY} bytes")
-            waiting += piece
-            if len(waiting) >= _PIECE:
-                await blocking.run(write, bytes(waiting))
-                waiting.clear()
-        await blocking.run(write, bytes(waiting))
+            buffer += piece
+            if len(buffer) >= _PIECE:
+                await blocking.run(write, bytes(buffer))
+                buffer.clear()
+        await blocking.run(write, bytes(buffer))
     except ClientDisconnect as error:
         raise BadRequestError("the body was cut off; nothing was changed") from error
     finally:
