@@ -233,9 +233,9 @@ async def restore_at(
             with node.repository.view() as view:
                 earliest = earliest_restore_time(view, path, when_ms, found, access)
             reply = build_reply(listed, rest, None, limit or _MAX_LISTED)
-            facts = {"content_checked": is_checked or UNSET, "earliest": earliest or UNSET}
+            extra = {"content_checked": is_checked or UNSET, "earliest": earliest or UNSET}
             unversioned = _unversioned(call, path) or UNSET
-            return msgspec.structs.replace(reply, **facts, unversioned=unversioned)
+            return msgspec.structs.replace(reply, **extra, unversioned=unversioned)
 
         return json_response(await call.run_queued(preview))
     if is_all_missing:
@@ -249,8 +249,8 @@ async def restore_at(
 
     def reply(done: tuple[list[PathDifference], int]) -> Json[MomentReply]:
         restored, before = done
-        all_of_it = _in_order([*restored, *unknown])
-        return json_response(build_reply(all_of_it, all_of_it, before, _MAX_LISTED))
+        listed_changes = _in_order([*restored, *unknown])
+        return json_response(build_reply(listed_changes, listed_changes, before, _MAX_LISTED))
 
     ready = await call.run_queued(partial(node.repository.run_detached, operation, call.intent))
     return await call.commit(lambda by: node.repository.commit(ready, by, alone=True), reply)
@@ -301,16 +301,16 @@ def _reply(
     )
 
 
-def _change(then: PathDifference) -> MomentChange:
-    if then.was is None:
-        return MomentChange(path=then.path, change="gone")
+def _change(difference: PathDifference) -> MomentChange:
+    if difference.was is None:
+        return MomentChange(path=difference.path, change="gone")
     return MomentChange(
-        path=then.path,
-        change="back" if then.now is None else "older",
-        version=then.was.id,
-        size=then.was.content.size,
-        written_at=then.written,
-        kind=Kind(then.was.kind).name.lower(),
-        was_at=then.was_at,
-        others=[version.id for version in then.others],
+        path=difference.path,
+        change="back" if difference.now is None else "older",
+        version=difference.was.id,
+        size=difference.was.content.size,
+        written_at=difference.written,
+        kind=Kind(difference.was.kind).name.lower(),
+        was_at=difference.was_at,
+        others=[version.id for version in difference.others],
     )
