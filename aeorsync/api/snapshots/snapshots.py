@@ -205,7 +205,7 @@ async def make_snapshot(call: Call) -> Json[SnapshotReply]:
 
     def make_reply(made: tuple[Snapshot, bool]) -> Json[SnapshotReply]:
         snapshot, is_known = made
-        reply = _reply(snapshot, snapshot.root, is_here=True, is_duplicate=is_known)
+        reply = _reply(snapshot, snapshot.root, is_available=True, is_duplicate=is_known)
         return json_response(reply, 200 if is_known else 201)
 
     making = partial(snapshots.make_snapshot, name=name, metadata=request.metadata)
@@ -298,7 +298,7 @@ async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply
     path = call.path
     request = await call.body(SourceRequest)
     moment = None if request.at is None else str(request.at)
-    word, text = _one_of(
+    field, text = _one_of(
         id=request.id, snapshot=request.snapshot, version=request.version, at=moment
     )
     if not request.dry_run and (request.limit is not None or request.check_content):
@@ -315,7 +315,7 @@ async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply
         )
     if request.dry_run or request.after is not None:
         raise BadRequestError("dry_run requires at; nothing was changed")
-    if path != ROOT and word == "version":
+    if path != ROOT and field == "version":
         reply = await restore_past_version(call, path, text)
         if reply is not None:
             return reply
@@ -323,7 +323,7 @@ async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply
         raise DeniedError("Root access required")
     if path == ROOT:
         raise BadRequestError("name a path, or restore everything by POST /versions/restore")
-    if word != "version":
+    if field != "version":
         snapshot = await blocking.run(revision.find_snapshot, call.node, text)
         return await _restore_from(call, path, snapshot.trees, from_snapshot=snapshot.name)
     if revision.VERSION_ID.match(text):
@@ -336,10 +336,10 @@ async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply
 
 def _one_of(**fields: str | None) -> tuple[str, str]:
     """Return the name and value of the single field that specifies the source."""
-    given = [(word, text) for word, text in fields.items() if text]
+    given = [(field, text) for field, text in fields.items() if text]
     if len(given) != 1:
         words = " or ".join((", ".join([*fields][:-1]), [*fields][-1]))
-        many = f"; {' and '.join(word for word, _ in given)} were sent" if given else ""
+        many = f"; {' and '.join(field for field, _ in given)} were sent" if given else ""
         raise BadRequestError(
             f"say what to bring back by {words}, by one of them{many}; nothing was changed"
         )
@@ -397,7 +397,7 @@ async def _restore(
 
 def _list(node: Node, positions: FeedPositions) -> list[SnapshotReply]:
     return [
-        _reply(one, positions.mask_root(one.root), is_here=node.repository.has_trees(one.trees))
+        _reply(one, positions.mask_root(one.root), is_available=node.repository.has_trees(one.trees))
         for one in snapshots.snapshots(node.repository)
     ]
 
@@ -412,12 +412,12 @@ async def fetch_snapshot(node: Node, text: str) -> Snapshot:
 
 def _size(node: Node, path: TreePath, trees: tuple[bytes, bytes]) -> int:
     with node.repository.view() as view:
-        sight = view.for_trees(*trees).visible_at(path)
-    return 0 if sight is None else sight.winner.content.size
+        visible = view.for_trees(*trees).visible_at(path)
+    return 0 if visible is None else visible.winner.content.size
 
 
 def _reply(
-    snapshot: Snapshot, root: str, *, is_here: bool, is_duplicate: bool = False
+    snapshot: Snapshot, root: str, *, is_available: bool, is_duplicate: bool = False
 ) -> SnapshotReply:
     return SnapshotReply(
         id=snapshot.id,
@@ -426,6 +426,6 @@ def _reply(
         created_at=snapshot.created_at,
         metadata={**snapshot.metadata, "type": snapshot.kind},
         node_id=snapshot.node,
-        available=is_here,
+        available=is_available,
         duplicate=is_duplicate,
     )
