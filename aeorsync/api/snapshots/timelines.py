@@ -63,8 +63,8 @@ def _timeline(call: Call, limit: int, before: int | None) -> Timeline:
         raise NotFoundError(f"no directory is known at {path}")
     oldest = None if page.has_more or not page.groups else page.groups[-1]
     entries = [_entry(call, group, is_oldest=group is oldest) for group in page.groups]
-    following = entries[-1].began_at if page.has_more else None
-    return Timeline(path=path, entries=entries, next=following)
+    cursor = entries[-1].began_at if page.has_more else None
+    return Timeline(path=path, entries=entries, next=cursor)
 
 
 def _entry(call: Call, group: ChangeGroup, *, is_oldest: bool) -> TimelineEntry:
