@@ -63,16 +63,16 @@ async def gc(call: Call) -> Json[GcReply]:
     """
     query = Query.from_call(call)
     days = query.integer("backup_days", 0)
-    how = GcArgs(
+    args = GcArgs(
         dry_run=query.flag("dry_run"),
         deleted=query.flag("deleted"),
         backup_days=BACKUP_DAYS if days is None else days,
     )
     wall = call.node.wall
     began = wall.monotonic()
-    found = await collect(call.node, how)
+    found = await collect(call.node, args)
     reply = GcReply(
-        **gc_summary(found, how, wall.monotonic() - began),
+        **gc_summary(found, args, wall.monotonic() - began),
         garbage_chunks=found.chunks,
         garbage_nodes=found.nodes,
         freed_bytes=found.freed_bytes,
