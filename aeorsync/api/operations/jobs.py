@@ -85,30 +85,30 @@ def announce_placement(node: Node, digest: str, moves: Moves) -> None:
     """Publish an event about content placement and this node's progress with it."""
     placement = node.repository.placement
     away = {"failed": sorted(placement.failed), "leaving": sorted(placement.leaving)}
-    facts = {"digest": digest, "is_complete": moves.is_complete, "lacking": moves.lacking}
-    publish_event(node, "placement_changed", {**facts, **away})
+    progress_fields = {"digest": digest, "is_complete": moves.is_complete, "lacking": moves.lacking}
+    publish_event(node, "placement_changed", {**progress_fields, **away})
 
 
 async def collect(
     node: Node,
-    how: GcArgs,
+    args: GcArgs,
     progress: Progress = ignore_progress,
     check: Callable[[], None] = lambda: None,
 ) -> CollectionResult:
     """Collect garbage, and send events about it."""
-    dry_run = how.dry_run
+    dry_run = args.dry_run
     began = node.wall.monotonic()
     if not dry_run:
         publish_event(node, "gc_started", {"dry_run": False})
     released = await node.member.confirmations.find_releasable_files()
-    run = partial(node.files.collector.run, **msgspec.structs.asdict(how), released=released)
+    run = partial(node.files.collector.run, **msgspec.structs.asdict(args), released=released)
     found = await blocking.run(run, progress=progress, check=check)
     if not dry_run:
-        publish_event(node, "gc_completed", gc_summary(found, how, node.wall.monotonic() - began))
+        publish_event(node, "gc_completed", gc_summary(found, args, node.wall.monotonic() - began))
     return found
 
 
-def gc_summary(found: CollectionResult, how: GcArgs, seconds: float) -> dict[str, Any]:
+def gc_summary(found: CollectionResult, args: GcArgs, seconds: float) -> dict[str, Any]:
     """Return the collection statistics shared by the event and the response."""
     return {
         "versions_scanned": found.versions,
@@ -116,7 +116,7 @@ def gc_summary(found: CollectionResult, how: GcArgs, seconds: float) -> dict[str
         "garbage_entries": found.chunks + found.nodes,
         "reclaimed_bytes": found.chunk_bytes,
         "duration_ms": round(seconds * 1000),
-        "dry_run": how.dry_run,
+        "dry_run": args.dry_run,
     }
 
 
@@ -202,7 +202,7 @@ def runner(node: Node) -> TaskRunner:
 
 async def open_task_queue(node: Node) -> None:
     """Load the tasks and the schedule of a node, and start accepting tasks."""
-    book = await blocking.run(TaskStore, node.repository, node.wall.now_ms())
+    store = await blocking.run(TaskStore, node.repository, node.wall.now_ms())
     cron = await blocking.run(ScheduleStore, node.repository)
 
     def tell(task: Task) -> None:
@@ -211,4 +211,4 @@ async def open_task_queue(node: Node) -> None:
         item = {"id": task.id, "task_type": task.task_type, "status": task.status}
         publish_event(node, kind, {"tasks": [item]})
 
-    node.tasks.open(book, cron, node.wall, tell)
+    node.tasks.open(store, cron, node.wall, tell)
