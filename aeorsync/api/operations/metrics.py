@@ -61,7 +61,7 @@ async def show_metrics(call: Call) -> Response:
     permissions.require_node_access(call)
     node = call.node
     peers = node.member.peers()
-    facts = ScrapeValues(
+    values = ScrapeValues(
         node_id=node.member.node_id,
         now_ms=node.wall.now_ms(),
         peers=peers,
@@ -75,28 +75,28 @@ async def show_metrics(call: Call) -> Response:
         moves=node.member.rebalancer.moves,
         search=None if node.search is None else await blocking.run(node.search.state),
     )
-    text = await blocking.run(_render, node, facts)
+    text = await blocking.run(_render, node, values)
     return Response(text, headers={"Cache-Control": "no-store", "Content-Type": MEDIA_TYPE})
 
 
 def _progress(member: Member, peers: list[PeerState]) -> dict[int, PeerLag]:
     """Return the replication progress of each peer that reports it. Blocking."""
-    told = ((peer.node_id, member.guarantees.peer_lag(peer.node_id)) for peer in peers)
-    return {node_id: progress for node_id, progress in told if progress is not None}
+    reported = ((peer.node_id, member.guarantees.peer_lag(peer.node_id)) for peer in peers)
+    return {node_id: progress for node_id, progress in reported if progress is not None}
 
 
-def _render(node: Node, facts: ScrapeValues) -> bytes:
+def _render(node: Node, values: ScrapeValues) -> bytes:
     from aeorsync.api.operations.prometheus import render  # noqa: PLC0415 - see there
 
-    return render(node.counters, facts, node.repository, node.wall)
+    return render(node.counters, values, node.repository, node.wall)
 
 
 @routes.add("GET", "/sync/health")
 async def show_health(call: Call) -> Json[SyncHealthReply]:
     """Check whether this node is in sync with its peers."""
-    verdict = _node_sync_health(call.node)
+    health = _node_sync_health(call.node)
     return json_response(
-        SyncHealthReply(verdict.is_healthy, verdict.unhealthy, verdict.laggy, verdict.mean_lag_ms)
+        SyncHealthReply(health.is_healthy, health.unhealthy, health.laggy, health.mean_lag_ms)
     )
 
 
