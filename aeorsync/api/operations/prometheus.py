@@ -68,26 +68,26 @@ def _counter_families(counters: Counters) -> Iterator[Metric]:
         latency = HistogramMetricFamily(
             "aeorsync_http_request_seconds", "Time until the response started.", labels=("method",)
         )
-        for method, spread in counters.latency.items():
-            latency.add_metric((method,), spread.buckets(), spread.sum)
+        for method, histogram in counters.latency.items():
+            latency.add_metric((method,), histogram.buckets(), histogram.sum)
         yield latency
     yield from ProcessCollector(namespace="aeorsync", registry=None).collect()
 
 
 def render(
-    counters: Counters, facts: ScrapeValues, repository: Repository, wall: WallClock
+    counters: Counters, values: ScrapeValues, repository: Repository, wall: WallClock
 ) -> bytes:
     """Return all metrics in the text format. Blocking."""
     with repository.view() as view:
         entries = view.count()
     families = (
-        *_node_families(facts),
-        *_peer_families(facts),
-        *_replication_families(facts),
-        *_cycle_families(facts),
+        *_node_families(values),
+        *_peer_families(values),
+        *_replication_families(values),
+        *_cycle_families(values),
         *_store_families(counters.store_sizes(repository, wall), entries),
-        *_placement_families(facts.moves, repository),
-        *_search_families(facts.search),
+        *_placement_families(values.moves, repository),
+        *_search_families(values.search),
         _gauge(
             "room_bytes",
             "Bytes still available for files.",
@@ -108,33 +108,33 @@ class _StaticCollector(Collector):
         return self._families
 
 
-def _gauge(name: str, about: str, value: float) -> GaugeMetricFamily:
-    return GaugeMetricFamily(f"aeorsync_{name}", about, value=value)
+def _gauge(name: str, description: str, value: float) -> GaugeMetricFamily:
+    return GaugeMetricFamily(f"aeorsync_{name}", description, value=value)
 
 
-def _node_families(facts: ScrapeValues) -> Iterator[Metric]:
+def _node_families(values: ScrapeValues) -> Iterator[Metric]:
     build = GaugeMetricFamily(
         "aeorsync_build_info",
         "Always 1. The labels give the node id and software version.",
         labels=("node", "version"),
     )
-    build.add_metric((str(facts.node_id), __version__), 1)
+    build.add_metric((str(values.node_id), __version__), 1)
     yield build
-    verdict = facts.sync_health
-    yield _gauge("healthy", "1 while data arrives from every peer.", int(verdict.is_healthy))
+    health = values.sync_health
+    yield _gauge("healthy", "1 while data arrives from every peer.", int(health.is_healthy))
     yield _gauge(
-        "unhealthy_peers", "Peers from which no data is arriving.", len(verdict.unhealthy)
+        "unhealthy_peers", "Peers from which no data is arriving.", len(health.unhealthy)
     )
     yield _gauge(
-        "laggy_peers", "Peers from which data is arriving too slowly.", len(verdict.laggy)
+        "laggy_peers", "Peers from which data is arriving too slowly.", len(health.laggy)
     )
-    yield _gauge("writer_queue", "Operations waiting for the writer thread.", facts.queued_writes)
-    yield _gauge("event_streams", "Event streams that are open.", facts.streams)
+    yield _gauge("writer_queue", "Operations waiting for the writer thread.", values.queued_writes)
+    yield _gauge("event_streams", "Event streams that are open.", values.streams)
 
 
-def _peer_families(facts: ScrapeValues) -> Iterator[Metric]:
-    def family(name: str, about: str, *labels: str) -> GaugeMetricFamily:
-        return GaugeMetricFamily(f"aeorsync_peer_{name}", about, labels=("peer", *labels))
+def _peer_families(values: ScrapeValues) -> Iterator[Metric]:
+    def family(name: str, description: str, *labels: str) -> GaugeMetricFamily:
+        return GaugeMetricFamily(f"aeorsync_peer_{name}", description, labels=("peer", *labels))
 
     info = family("info", "Always 1. The label gives the name of the peer.", "name")
     state = family("state", "1 for the current state of the peer connection.", "state")
@@ -149,17 +149,17 @@ def _peer_families(facts: ScrapeValues) -> Iterator[Metric]:
     awaited = family(
         "awaited_bytes", "Space needed for the peer's smallest file that did not fit on this node."
     )
-    for number, peer in {peer.node_id: peer for peer in facts.peers}.items():
+    for number, peer in {peer.node_id: peer for peer in values.peers}.items():
         name = (str(number),)
-        info.add_metric((*name, peer.label or facts.names.get(number) or peer.address), 1)
+        info.add_metric((*name, peer.label or values.names.get(number) or peer.address), 1)
         shown = peer.state if peer.enabled else ConnectionState.PAUSED.value
         for word in ConnectionState:
             state.add_metric((*name, word.value), int(word.value == shown))
-        for here in _PRESENCES:
-            presence.add_metric((*name, here.value), int(here is peer.presence))
+        for availability in _PRESENCES:
+            presence.add_metric((*name, availability.value), int(availability is peer.presence))
         phi.add_metric(name, peer.phi)
         if peer.enabled:
-            lag.add_metric(name, lag_ms(peer, facts.now_ms) / 1000)
+            lag.add_metric(name, lag_ms(peer, values.now_ms) / 1000)
         failures.add_metric(name, peer.sync_status.consecutive_failures)
         awaited.add_metric(name, peer.awaited_bytes)
         if peer.clock_offset_ms is not None:
@@ -169,14 +169,14 @@ def _peer_families(facts: ScrapeValues) -> Iterator[Metric]:
     yield from (info, state, presence, phi, lag, failures, offset, trip, awaited)
 
 
-def _replication_families(facts: ScrapeValues) -> Iterator[Metric]:
+def _replication_families(values: ScrapeValues) -> Iterator[Metric]:
     """Yield the peers' progress in replicating local writes, under TopGun's metric names."""
-    verdict, waiting = facts.sync_health, facts.waiting_clients
-    yield _gauge("replication_healthy", "The same as aeorsync_healthy.", int(verdict.is_healthy))
+    health, waiting = values.sync_health, values.waiting_clients
+    yield _gauge("replication_healthy", "The same as aeorsync_healthy.", int(health.is_healthy))
     yield _gauge(
         "replication_unhealthy_nodes",
         "The same as aeorsync_unhealthy_peers.",
-        len(verdict.unhealthy),
+        len(health.unhealthy),
     )
     yield _gauge("replication_pending_acks", "Writes whose clients wait for other nodes.", waiting)
     queue = GaugeMetricFamily(
@@ -187,13 +187,13 @@ def _replication_families(facts: ScrapeValues) -> Iterator[Metric]:
     lag = GaugeMetricFamily(
         "aeorsync_replication_lag_ms", "Age of the oldest unacknowledged change.", labels=("node",)
     )
-    for number, progress in facts.progress.items():
+    for number, progress in values.progress.items():
         queue.add_metric((str(number),), progress.queue_size)
         lag.add_metric((str(number),), progress.lag_ms)
     yield from (queue, lag)
 
 
-def _cycle_families(facts: ScrapeValues) -> Iterator[Metric]:
+def _cycle_families(values: ScrapeValues) -> Iterator[Metric]:
     labels = ("peer", "direction")
     cycles = CounterMetricFamily(
         "aeorsync_cycles", "Cycles that ended, by result.", labels=(*labels, "result")
@@ -204,9 +204,9 @@ def _cycle_families(facts: ScrapeValues) -> Iterator[Metric]:
     files = CounterMetricFamily(
         "aeorsync_transferred_files", "Files changed by cycles.", labels=labels
     )
-    linked = {peer.node_id for peer in facts.peers}
+    linked = {peer.node_id for peer in values.peers}
     known = {(number, direction): CycleTotals() for number in linked for direction in DIRECTIONS}
-    for (number, direction), sums in {**known, **facts.cycle_totals}.items():
+    for (number, direction), sums in {**known, **values.cycle_totals}.items():
         if number in linked:
             name = (str(number), direction)
             for result in _RESULTS:
