@@ -161,7 +161,7 @@ async def collect_stats(node: Node) -> StatsReply:
     # Only the event loop may read these.
     cycles, peers = list(node.sync_stats.sums.values()), node.member.peers()
     repository, now_ms, streams = node.repository, node.wall.now_ms(), node.bus.listener_count
-    verdict = sync_health(peers, now_ms, node.started_ms)
+    health = sync_health(peers, now_ms, node.started_ms)
 
     def read() -> StatsReply:
         from aeorsync.api.operations.prometheus import sums  # noqa: PLC0415 - see there
@@ -205,9 +205,9 @@ async def collect_stats(node: Node) -> StatsReply:
             ),
             health=HealthFacts(
                 status=disk_status(disk_used_fraction(node.folder)),
-                in_step=verdict.is_healthy,
-                unhealthy_peers=len(verdict.unhealthy),
-                laggy_peers=len(verdict.laggy),
+                in_step=health.is_healthy,
+                unhealthy_peers=len(health.unhealthy),
+                laggy_peers=len(health.laggy),
             ),
             memory=Memory(
                 resident_bytes=int(counted.get("aeorsync_process_resident_memory_bytes", 0)),
@@ -221,11 +221,11 @@ async def collect_stats(node: Node) -> StatsReply:
 async def recent_stats(node: Node) -> StatsReply:
     """Return statistics that may be a few seconds old, shared by all event streams."""
     now = node.wall.monotonic()
-    made = _recent.get(node.bus)
-    if made is None or not 0 <= now - made[0] < _RECENT_S:
+    cached = _recent.get(node.bus)
+    if cached is None or not 0 <= now - cached[0] < _RECENT_S:
         # Cache the task, not its result, because all streams request it at the same moment.
-        made = _recent[node.bus] = now, asyncio.create_task(collect_stats(node))
-    return await asyncio.shield(made[1])
+        cached = _recent[node.bus] = now, asyncio.create_task(collect_stats(node))
+    return await asyncio.shield(cached[1])
 
 
 @routes.add("POST", "/system/repair")
