@@ -239,7 +239,7 @@ async def add_item(call: Call) -> Json[CronReply]:
         enabled=request.enabled,
     )
     check_job(item.task_type, item.args)
-    await call.node.tasks.update_schedule(lambda book: book.add(item))
+    await call.node.tasks.update_schedule(lambda store: store.add(item))
     return json_response(_to_cron_reply(call.node, item), 201)
 
 
@@ -257,11 +257,11 @@ async def change_item(call: Call) -> Json[CronReply]:
     fields = {name: getattr(request, name) for name in CronChange.__struct_fields__}
     changes = {name: value for name, value in fields.items() if value is not UNSET}
 
-    def change(book: ScheduleStore) -> CronItem:
-        item = msgspec.structs.replace(book.get(_id(call)), **changes)
+    def change(store: ScheduleStore) -> CronItem:
+        item = msgspec.structs.replace(store.get(_id(call)), **changes)
         if changes.keys() & {"task_type", "args"}:  # older versions accepted unknown arguments
             check_job(item.task_type, item.args)
-        book.update(item)
+        store.update(item)
         return item
 
     return json_response(_to_cron_reply(call.node, await call.node.tasks.update_schedule(change)))
@@ -277,7 +277,7 @@ async def change_item(call: Call) -> Json[CronReply]:
 async def remove_item(call: Call) -> Json[CronRemoved]:
     """Delete a scheduled task."""
     item_id = _id(call)
-    await call.node.tasks.update_schedule(lambda book: book.remove(item_id))
+    await call.node.tasks.update_schedule(lambda store: store.remove(item_id))
     return json_response(CronRemoved(item_id, deleted=True))
 
 
@@ -306,6 +306,6 @@ def _to_task_reply(node: Node, task: Task) -> TaskReply:
 
 
 def _to_cron_reply(node: Node, item: CronItem) -> CronReply:
-    is_done = item.enabled and (item.task_type != "gc" or bool(node.gc_interval))
-    next_run_at = next_run_ms(item.schedule, node.wall.now_ms()) if is_done else None
+    will_run = item.enabled and (item.task_type != "gc" or bool(node.gc_interval))
+    next_run_at = next_run_ms(item.schedule, node.wall.now_ms()) if will_run else None
     return CronReply(**msgspec.structs.asdict(item), next_run_at=next_run_at)
