@@ -119,7 +119,7 @@ class _Plan:
     view: View
     caller: Caller
     share: MemoryReservation
-    shared: TreePath | None  # see `archive`
+    link_folder: TreePath | None  # see `archive`
     members: list[_Member] = field(default_factory=list)
 
     def add(self, path: TreePath, top: str) -> None:
@@ -148,8 +148,8 @@ class _Plan:
             below = below if is_folder else key + b"\0"
             if path.startswith(HIDDEN_PREFIX) or not self._shows(path, is_folder=is_folder):
                 continue
-            if self.shared is not None and is_hidden_from_link(
-                self.view, self.shared, path, version
+            if self.link_folder is not None and is_hidden_from_link(
+                self.view, self.link_folder, path, version
             ):
                 continue
             inner = safe_name(f"{top}{path[cut:]}".lstrip("/"))
@@ -162,9 +162,9 @@ class _Plan:
     def _take_entry(self, name: str, path: TreePath, data: bytes | None, version: Version) -> None:
         if version.kind != Kind.SYMLINK:
             self._take(name, data)
-        elif self.shared is None:
+        elif self.link_folder is None:
             self._take(name, data, version.target)
-        elif (to := paths.resolve_link(path, version.target)) and paths.is_inside(to, self.shared):
+        elif (to := paths.resolve_link(path, version.target)) and paths.is_inside(to, self.link_folder):
             self._take(name, data, posixpath.relpath(to, paths.parent(path)))
 
     def _take(self, name: str, data: bytes | None, target: str | None = None) -> None:
