@@ -146,7 +146,7 @@ class _Plan:
             version = visible_versions(decode_entry(data)).winner
             is_folder = version.kind == Kind.DIRECTORY
             below = below if is_folder else key + b"\0"
-            if path.startswith(HIDDEN_PREFIX) or not self._shows(path, is_folder=is_folder):
+            if path.startswith(HIDDEN_PREFIX) or not self._is_visible(path, is_folder=is_folder):
                 continue
             if self.link_folder is not None and is_hidden_from_link(
                 self.view, self.link_folder, path, version
@@ -155,7 +155,7 @@ class _Plan:
             inner = safe_name(f"{top}{path[cut:]}".lstrip("/"))
             self._take_entry(inner + "/" * is_folder, path, data, version)
 
-    def _shows(self, path: TreePath, *, is_folder: bool) -> bool:
+    def _is_visible(self, path: TreePath, *, is_folder: bool) -> bool:
         access = self.caller.access
         return access.may_list(path) if is_folder else access.may(path, Op.READ)
 
