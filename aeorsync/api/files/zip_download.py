@@ -129,7 +129,7 @@ class _Plan:
             raise not_found_error(path)
         data = None if found.entry is None else encode_entry(found.entry)
         if found.visible is not None and found.kind != Kind.DIRECTORY:
-            self._take_entry(top, path, data, found.visible.winner)
+            self._add_entry(top, path, data, found.visible.winner)
             return
         if top:
             self._take(top + "/", data)
@@ -153,13 +153,13 @@ class _Plan:
             ):
                 continue
             inner = safe_name(f"{top}{path[cut:]}".lstrip("/"))
-            self._take_entry(inner + "/" * is_folder, path, data, version)
+            self._add_entry(inner + "/" * is_folder, path, data, version)
 
     def _is_visible(self, path: TreePath, *, is_folder: bool) -> bool:
         access = self.caller.access
         return access.may_list(path) if is_folder else access.may(path, Op.READ)
 
-    def _take_entry(self, name: str, path: TreePath, data: bytes | None, version: Version) -> None:
+    def _add_entry(self, name: str, path: TreePath, data: bytes | None, version: Version) -> None:
         if version.kind != Kind.SYMLINK:
             self._take(name, data)
         elif self.link_folder is None:
