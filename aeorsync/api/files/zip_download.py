@@ -132,7 +132,7 @@ class _Plan:
             self._add_entry(top, path, data, found.visible.winner)
             return
         if top:
-            self._take(top + "/", data)
+            self._add_member(top + "/", data)
         self._add_inside(path, top)
 
     def _add_inside(self, folder: TreePath, top: str) -> None:
@@ -161,13 +161,13 @@ class _Plan:
 
     def _add_entry(self, name: str, path: TreePath, data: bytes | None, version: Version) -> None:
         if version.kind != Kind.SYMLINK:
-            self._take(name, data)
+            self._add_member(name, data)
         elif self.link_folder is None:
-            self._take(name, data, version.target)
+            self._add_member(name, data, version.target)
         elif (to := paths.resolve_link(path, version.target)) and paths.is_inside(to, self.link_folder):
-            self._take(name, data, posixpath.relpath(to, paths.parent(path)))
+            self._add_member(name, data, posixpath.relpath(to, paths.parent(path)))
 
-    def _take(self, name: str, data: bytes | None, target: str | None = None) -> None:
+    def _add_member(self, name: str, data: bytes | None, target: str | None = None) -> None:
         self.share.reserve(_MEMBER_COST + 2 * len(name) + len(data or b"") + len(target or ""))
         self.members.append(_Member(name, data, target))
         if len(self.members) > limits.MAX_DOWNLOAD_ENTRIES:
