@@ -276,7 +276,7 @@ class _OutputBuffer:
         self._data += data
         return len(data)
 
-    def take(self) -> bytes:
+    def drain(self) -> bytes:
         """Return the bytes that were written since the last call."""
         taken = bytes(self._data)
         self._data.clear()
@@ -297,12 +297,12 @@ def _zip(members: list[_Member], reader: BlockingFileReader) -> Generator[bytes,
             with archive.open(info, "w") as file:
                 for piece in content:
                     file.write(piece)
-                    yield unsent.take()
-            yield unsent.take()
+                    yield unsent.drain()
+            yield unsent.drain()
             # Two files may have the same name here (`safe_name`), which `zipfile` would warn
             # about.
             archive.NameToInfo.clear()
-    yield unsent.take()
+    yield unsent.drain()
 
 
 def _member(member: _Member, reader: BlockingFileReader) -> tuple[ZipInfo, Iterable[bytes]]:
