@@ -259,7 +259,7 @@ def _plan(call: Call, chosen: list[TreePath], shared: TreePath | None = None) ->
     with call.node.tree.view() as view:
         plan = _Plan(view, call.caller, call.memory, shared)
         for path in chosen:
-            plan.add(path, names.top(path))
+            plan.add(path, names.assign_name(path))
     # Omit a symlink with the same name as a folder, or files would be extracted through it.
     taken = parent_folders(member.name for member in plan.members)
     symlinks = [m for m in plan.members if m.target is not None and fold_case(m.name) not in taken]
@@ -357,7 +357,7 @@ class TopLevelNames:
     def __init__(self) -> None:
         self._taken: set[str] = set()
 
-    def top(self, path: TreePath) -> str:
+    def assign_name(self, path: TreePath) -> str:
         """Return the top-level name of a requested path, or an empty string for the root.
 
         Names are unique ignoring case, because some file systems are case-insensitive.

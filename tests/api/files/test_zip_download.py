@@ -189,7 +189,7 @@ NAMES = st.text(alphabet="ab.\\:C/ é", min_size=1, max_size=8)
 def test_names_at_the_top_do_not_clash() -> None:
     names = TopLevelNames()
     paths = ["/a/x.txt", "/b/x.txt", "/c/X.TXT", "/.hidden", "/d/.hidden", "/", "/e/x"]
-    tops = [names.top(TreePath(path)) for path in paths]
+    tops = [names.assign_name(TreePath(path)) for path in paths]
     assert tops == ["x.txt", "x (2).txt", "X (3).TXT", ".hidden", ".hidden (2)", "", "x"]
 
 
