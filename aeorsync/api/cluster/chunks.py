@@ -306,12 +306,12 @@ async def _stream_frames(
         shown = [name for name in names if name in allowed]
     absent: list[bytes] = []
 
-    def joined(part: Sequence[bytes]) -> list[Buffer]:
+    def read_joined(part: Sequence[bytes]) -> list[Buffer]:
         return [b"".join(read(repository, part, absent))]
 
     yield HEADER
     try:
-        async for (frames,) in _batches(shown, joined):
+        async for (frames,) in _batches(shown, read_joined):
             yield bytes(frames)
         should_fetch = absent and not is_held_only
         lost = await blocking.run(_recoverable_chunks, repository, absent) if should_fetch else []
@@ -321,7 +321,7 @@ async def _stream_frames(
             # Even if this fails for some chunks, others may have arrived.
             part, ahead = lost[at : at + _FETCHED], lost[at + _FETCHED : at + 2 * _FETCHED]
             await node.member.content_fetcher.fetch_chunks(part, ahead)
-            async for (frames,) in _batches(part, joined):
+            async for (frames,) in _batches(part, read_joined):
                 yield bytes(frames)
     except AeorError as error:
         problem = {"error": error.message, "code": error.code}
