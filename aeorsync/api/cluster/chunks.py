@@ -453,11 +453,11 @@ class StoredFrames:
         sent = sink.send_file(head, at.file.descriptor, at.at, at.stored)
         rest = b""
         if sent < len(head) + at.stored:
-            rest = b"".join(frame(self._read_begun(name, sent)))[sent:]
+            rest = b"".join(frame(self._read_partly_sent(name, sent)))[sent:]
         self._at += 1
         return sink.write(rest)
 
-    def _read_begun(self, name: bytes, sent: int) -> StoredChunk:
+    def _read_partly_sent(self, name: bytes, sent: int) -> StoredChunk:
         """Read a chunk after ``sent`` bytes of its frame have been sent."""
         try:
             return self._read([name])[0]
