@@ -460,7 +460,7 @@ class StoredFrames:
     def _read_partly_sent(self, name: bytes, sent: int) -> StoredChunk:
         """Read a chunk after ``sent`` bytes of its frame have been sent."""
         try:
-            return self._read([name])[0]
+            return self._read_chunks([name])[0]
         except LostChunkError as error:
             if not sent:
                 raise
@@ -473,11 +473,11 @@ class StoredFrames:
             size += self._ranges[self._names[stop]].stored
             stop += 1
         names = self._names[self._at : stop]
-        parts = [part for chunk in self._read(names) for part in frame(chunk)]
+        parts = [part for chunk in self._read_chunks(names) for part in frame(chunk)]
         self._at = stop
         return [sink.write(part) for part in parts][-1]
 
-    def _read(self, names: Sequence[bytes]) -> list[StoredChunk]:
+    def _read_chunks(self, names: Sequence[bytes]) -> list[StoredChunk]:
         """Read chunks from their current location.
 
         Raises:
