@@ -119,15 +119,15 @@ class _DeletedPaths:
     def _tombstones(self, path: TreePath) -> Iterator[tuple[TreePath, Version]]:
         """Yield the deletions at a path, and at the paths that it would have had earlier."""
         directory = paths.parent(path)
-        if last := self._deletion(path):
+        if last := self._tombstone_at(path):
             yield path, last
         for earlier, moved_ms in self._earlier_paths(directory).items():
             at = paths.join(earlier, paths.name(path))
-            last = self._deletion(at) if self._access.may(at, Op.READ) else None
+            last = self._tombstone_at(at) if self._access.may(at, Op.READ) else None
             if last is not None and last.updated <= moved_ms:
                 yield at, last
 
-    def _deletion(self, path: TreePath) -> Version | None:
+    def _tombstone_at(self, path: TreePath) -> Version | None:
         directory = paths.parent(path)
         if directory not in self._has_tombstones:
             # This spares a new directory one lookup for each of its files.
