@@ -227,7 +227,7 @@ def _check_hex(since: str | None) -> str | None:
 class DiffOptions(msgspec.Struct, frozen=True):
     """The state and options that a node sends with a request for frames."""
 
-    held: tuple[str, str] | None = None  # hex roots of its trees: live entries, and tombstones
+    root_hashes: tuple[str, str] | None = None  # hex roots of its trees: live entries, and tombstones
     knows: bool = False  # whether it requests this node's knowledge
     same: str | None = None  # its state digest, for a short reply if unchanged (`wire.brief`)
     along: str | None = None  # the first digits of its live tree's root, if it wants inline files
@@ -243,7 +243,7 @@ def _options(call: Call, request: DiffRequest, reader_filter: ReaderFilter) -> D
     wants_knowledge = request.knowledge and is_peer and is_whole
     takes_stored = is_peer and requested_encoding(call.request) is Encoding.ZSTD
     return DiffOptions(
-        held=_client_root_hashes(request),
+        root_hashes=_client_root_hashes(request),
         knows=wants_knowledge,
         same=query.text("same") if wants_knowledge else None,
         along=query.text("along") if takes_stored else None,
@@ -266,7 +266,7 @@ def _frames(
     known = to_vector(repository.known_versions()) if options.knows else None
     scope = reader_filter.peer_scope
     max_bytes = None if scope.is_everything else _MAX_GIVEN
-    page = read_page(repository, cursor, reader_filter, max_bytes, options.held)
+    page = read_page(repository, cursor, reader_filter, max_bytes, options.root_hashes)
     head, same = page.head, options.same
     known = None if page.has_more else known
     if (
