@@ -228,7 +228,7 @@ class DiffOptions(msgspec.Struct, frozen=True):
     """The state and options that a node sends with a request for frames."""
 
     root_hashes: tuple[str, str] | None = None  # hex roots of its trees: live entries, and tombstones
-    knows: bool = False  # whether it requests this node's knowledge
+    wants_knowledge: bool = False  # whether it requests this node's knowledge
     same: str | None = None  # its state digest, for a short reply if unchanged (`wire.brief`)
     along: str | None = None  # the first digits of its live tree's root, if it wants inline files
 
@@ -244,7 +244,7 @@ def _options(call: Call, request: DiffRequest, reader_filter: ReaderFilter) -> D
     takes_stored = is_peer and requested_encoding(call.request) is Encoding.ZSTD
     return DiffOptions(
         root_hashes=_client_root_hashes(request),
-        knows=wants_knowledge,
+        wants_knowledge=wants_knowledge,
         same=query.text("same") if wants_knowledge else None,
         along=query.text("along") if takes_stored else None,
     )
@@ -263,7 +263,7 @@ def _frames(
 ) -> tuple[bytes, set[bytes]]:
     """Return a page, and the chunks of its files if the node may fetch only some chunks."""
     # Read before the view is opened, so that the view contains everything that is known.
-    known = to_vector(repository.known_versions()) if options.knows else None
+    known = to_vector(repository.known_versions()) if options.wants_knowledge else None
     scope = reader_filter.peer_scope
     max_bytes = None if scope.is_everything else _MAX_GIVEN
     page = read_page(repository, cursor, reader_filter, max_bytes, options.root_hashes)

@@ -65,11 +65,11 @@ class Wire:
         )
         place = None if cursor is None else parse_cursor(cursor)
         roots = None if held is None else (held[0].hex(), held[1].hex())
-        wishes = diff.DiffOptions(knows=bool(knowledge))
+        wishes = diff.DiffOptions(wants_knowledge=bool(knowledge))
         if roots is not None and place is None:
             wishes = diff.DiffOptions(roots, bool(knowledge))
         elif roots is not None:
-            wishes = diff.DiffOptions(knows=bool(knowledge), along=roots[0][:ROOT_PREFIX_DIGITS])
+            wishes = diff.DiffOptions(wants_knowledge=bool(knowledge), along=roots[0][:ROOT_PREFIX_DIGITS])
         frames = Decoder().feed(diff._frames(self._server, place, sieve, wishes)[0])
         along = [frame for frame in frames if frame.kind is Kind.CHUNK]
         told = [encode(*frame) for frame in frames if frame.kind is not Kind.CHUNK]

@@ -117,11 +117,11 @@ class Wire:
         place = None if cursor is None else parse_cursor(cursor, self._given.fingerprint)
         roots = None if held is None else (held[0].hex(), held[1].hex())
         knows = bool(knowledge) and self._given.is_everything
-        wishes = diff.DiffOptions(knows=knows)
+        wishes = diff.DiffOptions(wants_knowledge=knows)
         if roots is not None and place is None:
             wishes = diff.DiffOptions(roots, knows)
         elif roots is not None:
-            wishes = diff.DiffOptions(knows=knows, along=roots[0][:ROOT_PREFIX_DIGITS])
+            wishes = diff.DiffOptions(wants_knowledge=knows, along=roots[0][:ROOT_PREFIX_DIGITS])
         body = self._carry(lambda: diff._frames(self._server, place, sieve, wishes)[0])
         frames = Decoder().feed(body)
         return DiffPage(
