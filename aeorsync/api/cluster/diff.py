@@ -229,7 +229,7 @@ class DiffOptions(msgspec.Struct, frozen=True):
 
     root_hashes: tuple[str, str] | None = None  # hex roots of its trees: live entries, and tombstones
     wants_knowledge: bool = False  # whether it requests this node's knowledge
-    same: str | None = None  # its state digest, for a short reply if unchanged (`wire.brief`)
+    state_digest: str | None = None  # its state digest, for a short reply if unchanged (`wire.brief`)
     along: str | None = None  # the first digits of its live tree's root, if it wants inline files
 
 
@@ -245,7 +245,7 @@ def _options(call: Call, request: DiffRequest, reader_filter: ReaderFilter) -> D
     return DiffOptions(
         root_hashes=_client_root_hashes(request),
         wants_knowledge=wants_knowledge,
-        same=query.text("same") if wants_knowledge else None,
+        state_digest=query.text("same") if wants_knowledge else None,
         along=query.text("along") if takes_stored else None,
     )
 
@@ -267,7 +267,7 @@ def _frames(
     scope = reader_filter.peer_scope
     max_bytes = None if scope.is_everything else _MAX_GIVEN
     page = read_page(repository, cursor, reader_filter, max_bytes, options.root_hashes)
-    head, same = page.head, options.same
+    head, same = page.head, options.state_digest
     known = None if page.has_more else known
     if (
         page.cursor == cursor
