@@ -230,7 +230,7 @@ class DiffOptions(msgspec.Struct, frozen=True):
     root_hashes: tuple[str, str] | None = None  # hex roots of its trees: live entries, and tombstones
     wants_knowledge: bool = False  # whether it requests this node's knowledge
     state_digest: str | None = None  # its state digest, for a short reply if unchanged (`wire.brief`)
-    along: str | None = None  # the first digits of its live tree's root, if it wants inline files
+    inline_root_prefix: str | None = None  # the first digits of its live tree's root, if it wants inline files
 
 
 _NONE = DiffOptions()
@@ -246,7 +246,7 @@ def _options(call: Call, request: DiffRequest, reader_filter: ReaderFilter) -> D
         root_hashes=_client_root_hashes(request),
         wants_knowledge=wants_knowledge,
         state_digest=query.text("same") if wants_knowledge else None,
-        along=query.text("along") if takes_stored else None,
+        inline_root_prefix=query.text("along") if takes_stored else None,
     )
 
 
@@ -304,7 +304,7 @@ def _frames(
 
 def _wants_inline_files(options: DiffOptions, root: str) -> bool:
     """Whether a node wants inline files, and may lack some because its tree differs from ours."""
-    theirs = options.along
+    theirs = options.inline_root_prefix
     return theirs is not None and not (
         len(theirs) == ROOT_PREFIX_DIGITS and root.startswith(theirs)
     )
