@@ -318,7 +318,7 @@ class _PageStart:
     """The position at which a JSON page starts."""
 
     position: FeedPosition
-    full: bool  # whether the page is part of a full listing, not of a difference
+    is_full_listing: bool  # whether the page is part of a full listing, not of a difference
     begins: bool = False  # whether the listing begins with this page
 
 
@@ -327,9 +327,9 @@ def _find_page_start(
 ) -> _PageStart:
     position = None if since is None else _parse_position(repository, since, positions)
     if position is not None and can_resume_from(position.cursor, head, repository):
-        return _PageStart(position, full=position.cursor.phase != 0)
+        return _PageStart(position, is_full_listing=position.cursor.phase != 0)
     return _PageStart(
-        FeedPosition(initial_cursor(repository, head), exact=True), full=True, begins=True
+        FeedPosition(initial_cursor(repository, head), exact=True), is_full_listing=True, begins=True
     )
 
 
@@ -391,7 +391,7 @@ def _page(
                 break
     position = FeedPosition(cursor, exact=is_caught_up(cursor, head))
     token = _token(position, head, positions)
-    reply = page.reply(token, more=not position.exact, full=base.full, begins=base.begins)
+    reply = page.reply(token, more=not position.exact, full=base.is_full_listing, begins=base.begins)
     reply = msgspec.structs.replace(
         reply, cluster=node.cluster, policies=_policies_digest(node, reader_filter)
     )
