@@ -319,7 +319,7 @@ class _PageStart:
 
     position: FeedPosition
     is_full_listing: bool  # whether the page is part of a full listing, not of a difference
-    begins: bool = False  # whether the listing begins with this page
+    is_first_page: bool = False  # whether the listing begins with this page
 
 
 def _find_page_start(
@@ -329,7 +329,7 @@ def _find_page_start(
     if position is not None and can_resume_from(position.cursor, head, repository):
         return _PageStart(position, is_full_listing=position.cursor.phase != 0)
     return _PageStart(
-        FeedPosition(initial_cursor(repository, head), exact=True), is_full_listing=True, begins=True
+        FeedPosition(initial_cursor(repository, head), exact=True), is_full_listing=True, is_first_page=True
     )
 
 
@@ -391,7 +391,7 @@ def _page(
                 break
     position = FeedPosition(cursor, exact=is_caught_up(cursor, head))
     token = _token(position, head, positions)
-    reply = page.reply(token, more=not position.exact, full=base.is_full_listing, begins=base.begins)
+    reply = page.reply(token, more=not position.exact, full=base.is_full_listing, begins=base.is_first_page)
     reply = msgspec.structs.replace(
         reply, cluster=node.cluster, policies=_policies_digest(node, reader_filter)
     )
