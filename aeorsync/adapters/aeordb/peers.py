@@ -285,7 +285,7 @@ class _PageFiller:
             self._in_sync.append(key)
             return
         self._sent[key] = state
-        self._page.add_for(key, entry, 0 if observed is None else observed.kind)
+        self._page.add_for_known_state(key, entry, 0 if observed is None else observed.kind)
 
     def record_sent_states(self, now_ms: int) -> int:
         """Record the states that the page sends, and return the response number."""

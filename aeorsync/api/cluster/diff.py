@@ -490,7 +490,7 @@ class DiffPage:
             self._count_change(path)
             self._add_live(path, entry, visible, is_new=now != was)
 
-    def add_for(self, key: bytes, entry: Entry | None, peer_kind: int) -> None:
+    def add_for_known_state(self, key: bytes, entry: Entry | None, peer_kind: int) -> None:
         """Add the changes at one path for a peer whose state there is known.
 
         ``peer_kind`` is the kind of entry that the peer has there, or 0 if it has none.
