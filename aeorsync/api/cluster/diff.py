@@ -478,7 +478,7 @@ class DiffPage:
             return
         path = from_key(step.key)
         entry = step.entry
-        visible = None if entry is None else self._shown(path, entry)
+        visible = None if entry is None else self._visible_versions(path, entry)
         now = visible.winner.kind if visible is not None and visible.is_live else 0
         was = 0
         if step.span is not None:
@@ -496,7 +496,7 @@ class DiffPage:
         ``peer_kind`` is the kind of entry that the peer has there, or 0 if it has none.
         """
         path = from_key(key)
-        visible = None if entry is None else self._shown(path, entry)
+        visible = None if entry is None else self._visible_versions(path, entry)
         now = visible.winner.kind if visible is not None and visible.is_live else 0
         if peer_kind and peer_kind != now:
             self._count_change(path)
@@ -505,7 +505,7 @@ class DiffPage:
             self._count_change(path)
             self._add_live(path, entry, visible, is_new=now != peer_kind)
 
-    def _shown(self, path: TreePath, entry: Entry) -> VisibleVersions:
+    def _visible_versions(self, path: TreePath, entry: Entry) -> VisibleVersions:
         return self._repository.apply_conflict_policy(path, visible_versions(entry))
 
     @property
