@@ -550,7 +550,7 @@ class DiffPage:
         match Kind(visible.winner.kind):
             case Kind.FILE:
                 files = changes.files_added if is_new else changes.files_modified
-                files.append(self._file(path, entry, visible))
+                files.append(self._describe_file(path, entry, visible))
             case Kind.SYMLINK:
                 links = changes.symlinks_added if is_new else changes.symlinks_modified
                 links.append(self._link(path, entry, visible))
@@ -558,7 +558,7 @@ class DiffPage:
                 # A folder has no content, so it changes only by versions in conflict with it.
                 changes.directories_added.append(self._folder(path, entry, visible))
 
-    def _file(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> FileAdded:
+    def _describe_file(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> FileAdded:
         version = visible.winner
         names = []
         for _, name, size in self._repository.references(version.content):
