@@ -553,7 +553,7 @@ class DiffPage:
                 files.append(self._describe_file(path, entry, visible))
             case Kind.SYMLINK:
                 links = changes.symlinks_added if is_new else changes.symlinks_modified
-                links.append(self._link(path, entry, visible))
+                links.append(self._describe_symlink(path, entry, visible))
             case Kind.DIRECTORY:
                 # A folder has no content, so it changes only by versions in conflict with it.
                 changes.directories_added.append(self._folder(path, entry, visible))
@@ -590,7 +590,7 @@ class DiffPage:
             losers=self._losers(path, entry, visible),
         )
 
-    def _link(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> LinkAdded:
+    def _describe_symlink(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> LinkAdded:
         version = visible.winner
         return LinkAdded(
             path=path,
