@@ -556,7 +556,7 @@ class DiffPage:
                 links.append(self._describe_symlink(path, entry, visible))
             case Kind.DIRECTORY:
                 # A folder has no content, so it changes only by versions in conflict with it.
-                changes.directories_added.append(self._folder(path, entry, visible))
+                changes.directories_added.append(self._describe_folder(path, entry, visible))
 
     def _describe_file(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> FileAdded:
         version = visible.winner
@@ -605,7 +605,7 @@ class DiffPage:
             losers=self._losers(path, entry, visible),
         )
 
-    def _folder(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> FolderAdded:
+    def _describe_folder(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> FolderAdded:
         return FolderAdded(
             path=path,
             mtime_ns=visible.winner.mtime,
