@@ -586,7 +586,7 @@ class DiffPage:
             version=version.id,
             updated_at=version.updated,
             mtime_ns=version.mtime,
-            base=self._base(path, entry, visible),
+            base=self._winner_etag(path, entry, visible),
             losers=self._losers(path, entry, visible),
         )
 
@@ -601,7 +601,7 @@ class DiffPage:
             version=version.id,
             updated_at=version.updated,
             mtime_ns=version.mtime,
-            base=self._base(path, entry, visible),
+            base=self._winner_etag(path, entry, visible),
             losers=self._losers(path, entry, visible),
         )
 
@@ -610,11 +610,11 @@ class DiffPage:
             path=path,
             mtime_ns=visible.winner.mtime,
             mode=f"{visible.winner.mode:o}",
-            base=self._base(path, entry, visible),
+            base=self._winner_etag(path, entry, visible),
             losers=self._losers(path, entry, visible),
         )
 
-    def _base(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> str | None:
+    def _winner_etag(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> str | None:
         """Return the ETag that covers the winner but not its losers; None without losers."""
         if not visible.losers:
             return None
