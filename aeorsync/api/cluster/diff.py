@@ -587,7 +587,7 @@ class DiffPage:
             updated_at=version.updated,
             mtime_ns=version.mtime,
             base=self._winner_etag(path, entry, visible),
-            losers=self._losers(path, entry, visible),
+            losers=self._describe_losers(path, entry, visible),
         )
 
     def _describe_symlink(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> LinkAdded:
@@ -602,7 +602,7 @@ class DiffPage:
             updated_at=version.updated,
             mtime_ns=version.mtime,
             base=self._winner_etag(path, entry, visible),
-            losers=self._losers(path, entry, visible),
+            losers=self._describe_losers(path, entry, visible),
         )
 
     def _describe_folder(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> FolderAdded:
@@ -611,7 +611,7 @@ class DiffPage:
             mtime_ns=visible.winner.mtime,
             mode=f"{visible.winner.mode:o}",
             base=self._winner_etag(path, entry, visible),
-            losers=self._losers(path, entry, visible),
+            losers=self._describe_losers(path, entry, visible),
         )
 
     def _winner_etag(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> str | None:
@@ -620,7 +620,7 @@ class DiffPage:
             return None
         return self._etag_of(path, entry, lambda it: it not in visible.losers)
 
-    def _losers(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> list[Loser]:
+    def _describe_losers(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> list[Loser]:
         return [self._loser(path, entry, version) for version in visible.losers]
 
     def _loser(self, path: TreePath, entry: Entry, version: Version) -> Loser:
