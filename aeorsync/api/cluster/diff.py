@@ -621,9 +621,9 @@ class DiffPage:
         return self._etag_of(path, entry, lambda it: it not in visible.losers)
 
     def _describe_losers(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> list[Loser]:
-        return [self._loser(path, entry, version) for version in visible.losers]
+        return [self._describe_loser(path, entry, version) for version in visible.losers]
 
-    def _loser(self, path: TreePath, entry: Entry, version: Version) -> Loser:
+    def _describe_loser(self, path: TreePath, entry: Entry, version: Version) -> Loser:
         is_file = version.kind == Kind.FILE and not version.deleted
         content = version.content
         names: list[bytes] = []
