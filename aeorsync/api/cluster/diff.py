@@ -618,7 +618,7 @@ class DiffPage:
         """Return the ETag that covers the winner but not its losers; None without losers."""
         if not visible.losers:
             return None
-        return self._etag_of(path, entry, lambda it: it not in visible.losers)
+        return self._etag_of_versions(path, entry, lambda it: it not in visible.losers)
 
     def _describe_losers(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> list[Loser]:
         return [self._describe_loser(path, entry, version) for version in visible.losers]
@@ -633,7 +633,7 @@ class DiffPage:
         self._weight += _CHANGE_WEIGHT + _CHUNK_WEIGHT * len(names)
         return Loser(
             version=version.id,
-            etag=self._etag_of(path, entry, lambda it: is_same_state(it, version)),
+            etag=self._etag_of_versions(path, entry, lambda it: is_same_state(it, version)),
             kind=Kind(version.kind).name.lower(),
             deleted=version.deleted,
             size=content.size if is_file else 0,
@@ -648,7 +648,7 @@ class DiffPage:
             updated_at=version.updated,
         )
 
-    def _etag_of(self, path: TreePath, entry: Entry, wanted: Callable[[Version], bool]) -> str:
+    def _etag_of_versions(self, path: TreePath, entry: Entry, wanted: Callable[[Version], bool]) -> str:
         """Return the ETag that covers some of the versions at a path."""
         return self._etag(path, Entry(tuple(filter(wanted, entry.versions))))
 
