@@ -196,7 +196,7 @@ async def restore_at(
     if not access.may_list(path):
         permissions.require(call, path, Op.READ)
 
-    def look() -> tuple[list[Snapshot], list[PathDifference], list[TreePath]]:
+    def find_differences() -> tuple[list[Snapshot], list[PathDifference], list[TreePath]]:
         around = snapshots_around(node.repository, when_ms)
         with node.repository.view() as view:
             found = differences_since(view, path, when_ms, access, around)
@@ -205,7 +205,7 @@ async def restore_at(
             reject_private_restore(view, path)
             return around, *without_private(view, found)
 
-    around, found, private = await call.run_queued(look)
+    around, found, private = await call.run_queued(find_differences)
     files = [was.content for one in found for was in one.versions if was.kind == Kind.FILE]
     is_checked = check_content or not is_dry
     absent = frozenset(await fetch_missing_contents(node, lambda: files) if is_checked else ())
