@@ -40,12 +40,12 @@ async def change(call: Call) -> Json[Lifecycle]:
     """Update the snapshot retention settings."""
     request = await call.body(LifecycleChange)
 
-    def changed(old: Lifecycle) -> Lifecycle:
+    def apply_changes(old: Lifecycle) -> Lifecycle:
         kept = _apply_set_fields(old.snapshot_retention, request.snapshot_retention)
         return _apply_set_fields(old, request, snapshot_retention=kept)
 
     return await call.commit(
-        lambda by: write_lifecycle(call.node.repository, changed, by), json_response
+        lambda by: write_lifecycle(call.node.repository, apply_changes, by), json_response
     )
 
 
