@@ -205,10 +205,10 @@ async def open_task_queue(node: Node) -> None:
     store = await blocking.run(TaskStore, node.repository, node.wall.now_ms())
     cron = await blocking.run(ScheduleStore, node.repository)
 
-    def tell(task: Task) -> None:
+    def publish_status(task: Task) -> None:
         words = {"pending": "created", "running": "started"}
         kind = f"tasks_{words.get(task.status, task.status)}"
         item = {"id": task.id, "task_type": task.task_type, "status": task.status}
         publish_event(node, kind, {"tasks": [item]})
 
-    node.tasks.open(store, cron, node.wall, tell)
+    node.tasks.open(store, cron, node.wall, publish_status)
