@@ -63,7 +63,7 @@ from aeorsync.wire import limits
 from aeorsync.wire.headers import format_attachment
 from aeorsync.wire.limits import MIB
 
-_LINK: Final = stat.S_IFLNK | 0o777
+_SYMLINK_MODE: Final = stat.S_IFLNK | 0o777
 _IMPLIED: Final = stat.S_IFDIR | 0o755
 """The mode of an implicit folder, which has no permission bits of its own."""
 _IS_FOLDER: Final = 0x10
@@ -332,7 +332,7 @@ def _mode(version: Version | None) -> int:
     if version is None:
         return _IMPLIED
     if version.kind == Kind.SYMLINK:
-        return _LINK
+        return _SYMLINK_MODE
     kind = stat.S_IFDIR if version.kind == Kind.DIRECTORY else stat.S_IFREG
     return kind | version.mode
 
