@@ -64,7 +64,7 @@ from aeorsync.wire.headers import format_attachment
 from aeorsync.wire.limits import MIB
 
 _SYMLINK_MODE: Final = stat.S_IFLNK | 0o777
-_IMPLIED: Final = stat.S_IFDIR | 0o755
+_IMPLICIT_FOLDER_MODE: Final = stat.S_IFDIR | 0o755
 """The mode of an implicit folder, which has no permission bits of its own."""
 _IS_FOLDER: Final = 0x10
 """The attribute that marks a folder for MS-DOS and Windows."""
@@ -330,7 +330,7 @@ def _member(member: _Member, reader: BlockingFileReader) -> tuple[ZipInfo, Itera
 def _mode(version: Version | None) -> int:
     """Return the file type and permission bits, as in ``st_mode``."""
     if version is None:
-        return _IMPLIED
+        return _IMPLICIT_FOLDER_MODE
     if version.kind == Kind.SYMLINK:
         return _SYMLINK_MODE
     kind = stat.S_IFDIR if version.kind == Kind.DIRECTORY else stat.S_IFREG
