@@ -66,7 +66,7 @@ from aeorsync.wire.limits import MIB
 _SYMLINK_MODE: Final = stat.S_IFLNK | 0o777
 _IMPLICIT_FOLDER_MODE: Final = stat.S_IFDIR | 0o755
 """The mode of an implicit folder, which has no permission bits of its own."""
-_IS_FOLDER: Final = 0x10
+_DOS_FOLDER_ATTRIBUTE: Final = 0x10
 """The attribute that marks a folder for MS-DOS and Windows."""
 _UNIX_TIME: Final = struct.Struct("<2sHBl")
 """Extra field with the time in UTC; the usual time field has no time zone."""
@@ -314,7 +314,7 @@ def _member(member: _Member, reader: BlockingFileReader) -> tuple[ZipInfo, Itera
     info.external_attr = _mode(version) << 16
     info.compress_type = ZIP_DEFLATED
     if version is None or version.kind == Kind.DIRECTORY:
-        info.external_attr |= _IS_FOLDER
+        info.external_attr |= _DOS_FOLDER_ATTRIBUTE
         return info, ()
     if member.target is not None:
         return info, (member.target.encode(),)
