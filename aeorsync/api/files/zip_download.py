@@ -73,7 +73,7 @@ _UNIX_TIME: Final = struct.Struct("<2sHBl")
 # The range of times in a ZIP archive: from 1980 on, and until 2038 in the extra field.
 _MIN_TIMESTAMP_S: Final = 315_619_200
 _MAX_TIMESTAMP_S: Final = 2_147_385_600
-_NS: Final = 1_000_000_000
+_NS_PER_S: Final = 1_000_000_000
 _MEMBER_COST: Final = 1000
 """Memory per entry in the plan and the index, excluding its name and data."""
 _STREAM_COST: Final = 10 * MIB
@@ -348,7 +348,7 @@ def _compression_level(version: Version, head: bytes) -> int:
 
 
 def _zip_timestamp(mtime_ns: int) -> datetime:
-    return datetime.fromtimestamp(min(max(mtime_ns // _NS, _MIN_TIMESTAMP_S), _MAX_TIMESTAMP_S), UTC)
+    return datetime.fromtimestamp(min(max(mtime_ns // _NS_PER_S, _MIN_TIMESTAMP_S), _MAX_TIMESTAMP_S), UTC)
 
 
 class TopLevelNames:
