@@ -79,7 +79,7 @@ _MEMBER_COST: Final = 1000
 _STREAM_COST: Final = 10 * MIB
 """Memory for bytes that are being compressed and sent."""
 _FAST_LEVEL: Final = 1
-_STORED: Final = 0
+_NO_COMPRESSION: Final = 0
 _SAMPLE: Final = 65_536  # bytes of a large file that are test-compressed
 _PACKED_TYPES: Final = ("image/", "video/", "audio/", "font/woff")
 _PACKED: Final = frozenset(
@@ -341,10 +341,10 @@ def _compression_level(version: Version, head: bytes) -> int:
     """Return the compression level: 0 if the type or a sample shows there is no gain."""
     sample = head[:_SAMPLE]
     if version.content.size > MIB and len(zlib.compress(sample, _FAST_LEVEL)) >= len(sample):
-        return _STORED
+        return _NO_COMPRESSION
     kind = version.media_type.partition(";")[0].strip().lower()
     is_compressed = kind in _PACKED or (kind.startswith(_PACKED_TYPES) and kind != "image/svg+xml")
-    return _STORED if is_compressed else _FAST_LEVEL
+    return _NO_COMPRESSION if is_compressed else _FAST_LEVEL
 
 
 def _zip_timestamp(mtime_ns: int) -> datetime:
