@@ -80,7 +80,7 @@ _STREAM_COST: Final = 10 * MIB
 """Memory for bytes that are being compressed and sent."""
 _FAST_LEVEL: Final = 1
 _NO_COMPRESSION: Final = 0
-_SAMPLE: Final = 65_536  # bytes of a large file that are test-compressed
+_SAMPLE_BYTES: Final = 65_536  # bytes of a large file that are test-compressed
 _PACKED_TYPES: Final = ("image/", "video/", "audio/", "font/woff")
 _PACKED: Final = frozenset(
     f"application/{name}"
@@ -339,7 +339,7 @@ def _mode(version: Version | None) -> int:
 
 def _compression_level(version: Version, head: bytes) -> int:
     """Return the compression level: 0 if the type or a sample shows there is no gain."""
-    sample = head[:_SAMPLE]
+    sample = head[:_SAMPLE_BYTES]
     if version.content.size > MIB and len(zlib.compress(sample, _FAST_LEVEL)) >= len(sample):
         return _NO_COMPRESSION
     kind = version.media_type.partition(";")[0].strip().lower()
