@@ -81,7 +81,7 @@ _STREAM_COST: Final = 10 * MIB
 _FAST_LEVEL: Final = 1
 _NO_COMPRESSION: Final = 0
 _SAMPLE_BYTES: Final = 65_536  # bytes of a large file that are test-compressed
-_PACKED_TYPES: Final = ("image/", "video/", "audio/", "font/woff")
+_COMPRESSED_PREFIXES: Final = ("image/", "video/", "audio/", "font/woff")
 _PACKED: Final = frozenset(
     f"application/{name}"
     for name in ("gzip", "zip", "zstd", "x-bzip2", "x-xz", "x-compress", "x-brotli", "pdf")
@@ -343,7 +343,7 @@ def _compression_level(version: Version, head: bytes) -> int:
     if version.content.size > MIB and len(zlib.compress(sample, _FAST_LEVEL)) >= len(sample):
         return _NO_COMPRESSION
     kind = version.media_type.partition(";")[0].strip().lower()
-    is_compressed = kind in _PACKED or (kind.startswith(_PACKED_TYPES) and kind != "image/svg+xml")
+    is_compressed = kind in _PACKED or (kind.startswith(_COMPRESSED_PREFIXES) and kind != "image/svg+xml")
     return _NO_COMPRESSION if is_compressed else _FAST_LEVEL
 
 
