@@ -82,7 +82,7 @@ _FAST_LEVEL: Final = 1
 _NO_COMPRESSION: Final = 0
 _SAMPLE_BYTES: Final = 65_536  # bytes of a large file that are test-compressed
 _COMPRESSED_PREFIXES: Final = ("image/", "video/", "audio/", "font/woff")
-_PACKED: Final = frozenset(
+_COMPRESSED_TYPES: Final = frozenset(
     f"application/{name}"
     for name in ("gzip", "zip", "zstd", "x-bzip2", "x-xz", "x-compress", "x-brotli", "pdf")
 ) | {"application/x-7z-compressed", "application/vnd.rar", "application/java-archive"}
@@ -343,7 +343,7 @@ def _compression_level(version: Version, head: bytes) -> int:
     if version.content.size > MIB and len(zlib.compress(sample, _FAST_LEVEL)) >= len(sample):
         return _NO_COMPRESSION
     kind = version.media_type.partition(";")[0].strip().lower()
-    is_compressed = kind in _PACKED or (kind.startswith(_COMPRESSED_PREFIXES) and kind != "image/svg+xml")
+    is_compressed = kind in _COMPRESSED_TYPES or (kind.startswith(_COMPRESSED_PREFIXES) and kind != "image/svg+xml")
     return _NO_COMPRESSION if is_compressed else _FAST_LEVEL
 
 
