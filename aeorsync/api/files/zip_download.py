@@ -88,7 +88,7 @@ _COMPRESSED_TYPES: Final = frozenset(
 ) | {"application/x-7z-compressed", "application/vnd.rar", "application/java-archive"}
 
 
-_DRIVE = re.compile(r"\A([A-Za-z]):")
+_DRIVE_LETTER = re.compile(r"\A([A-Za-z]):")
 
 routes = Routes()
 
@@ -376,7 +376,7 @@ class TopLevelNames:
 
 def safe_name(relative: str) -> str:
     """Convert a relative tree path to a name that is safe in an archive."""
-    return _DRIVE.sub(r"\1_", relative.replace("\\", "_"))
+    return _DRIVE_LETTER.sub(r"\1_", relative.replace("\\", "_"))
 
 
 def parent_folders(names: Iterable[str]) -> set[str]:
