@@ -113,7 +113,7 @@ class _Member:
 
 
 @dataclass(slots=True)
-class _Plan:
+class _ArchivePlan:
     """Collects the entries of the archive."""
 
     view: View
@@ -257,7 +257,7 @@ def _plan(call: Call, chosen: list[TreePath], shared: TreePath | None = None) ->
     """Return every entry of the archive. Blocking."""
     names = TopLevelNames()
     with call.node.tree.view() as view:
-        plan = _Plan(view, call.caller, call.memory, shared)
+        plan = _ArchivePlan(view, call.caller, call.memory, shared)
         for path in chosen:
             plan.add(path, names.assign_name(path))
     # Omit a symlink with the same name as a folder, or files would be extracted through it.
