@@ -104,7 +104,7 @@ class DownloadRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 @dataclass(frozen=True, slots=True)
-class _Member:
+class _ArchiveMember:
     """An archive entry. ``data`` is the encoded tree entry, or None for an implicit folder."""
 
     name: str
@@ -120,7 +120,7 @@ class _ArchivePlan:
     caller: Caller
     share: MemoryReservation
     link_folder: TreePath | None  # see `archive`
-    members: list[_Member] = field(default_factory=list)
+    members: list[_ArchiveMember] = field(default_factory=list)
 
     def add(self, path: TreePath, top: str) -> None:
         """Add the entry at a path, and everything below it, under the name ``top``."""
@@ -169,7 +169,7 @@ class _ArchivePlan:
 
     def _add_member(self, name: str, data: bytes | None, target: str | None = None) -> None:
         self.share.reserve(_MEMBER_COST + 2 * len(name) + len(data or b"") + len(target or ""))
-        self.members.append(_Member(name, data, target))
+        self.members.append(_ArchiveMember(name, data, target))
         if len(self.members) > limits.MAX_DOWNLOAD_ENTRIES:
             text = f"an archive has at most {limits.MAX_DOWNLOAD_ENTRIES} entries; select fewer"
             raise TooLargeError(text)
@@ -253,7 +253,7 @@ def _archive_name(chosen: list[TreePath]) -> str:
     return safe_name(paths.name(one)) or "files"
 
 
-def _plan(call: Call, chosen: list[TreePath], shared: TreePath | None = None) -> list[_Member]:
+def _plan(call: Call, chosen: list[TreePath], shared: TreePath | None = None) -> list[_ArchiveMember]:
     """Return every entry of the archive. Blocking."""
     names = TopLevelNames()
     with call.node.tree.view() as view:
@@ -289,7 +289,7 @@ class _OutputBuffer:
         """Do nothing; `zipfile` leaves it open."""
 
 
-def _zip(members: list[_Member], reader: BlockingFileReader) -> Generator[bytes, None, None]:
+def _zip(members: list[_ArchiveMember], reader: BlockingFileReader) -> Generator[bytes, None, None]:
     unsent = _OutputBuffer()
     with ZipFile(unsent, "w") as archive:
         for member in members:
@@ -305,7 +305,7 @@ def _zip(members: list[_Member], reader: BlockingFileReader) -> Generator[bytes,
     yield unsent.drain()
 
 
-def _member(member: _Member, reader: BlockingFileReader) -> tuple[ZipInfo, Iterable[bytes]]:
+def _member(member: _ArchiveMember, reader: BlockingFileReader) -> tuple[ZipInfo, Iterable[bytes]]:
     """Return the header of an entry in the archive, and its bytes."""
     version = None if member.data is None else visible_versions(decode_entry(member.data)).winner
     time = _zip_timestamp(0 if version is None else version.mtime)
