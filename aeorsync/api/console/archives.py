@@ -73,4 +73,4 @@ async def send_archive(call: Call) -> Response:
     )
     if chosen is None:
         raise NotFoundError("this address is too old, or of another key; choose the files again")
-    return await zip_download.archive(call, chosen)
+    return await zip_download.archive_response(call, chosen)

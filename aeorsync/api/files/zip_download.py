@@ -119,7 +119,7 @@ class _ArchivePlan:
     view: View
     caller: Caller
     share: MemoryReservation
-    link_folder: TreePath | None  # see `archive`
+    link_folder: TreePath | None  # see `archive_response`
     members: list[_ArchiveMember] = field(default_factory=list)
 
     def add(self, path: TreePath, top: str) -> None:
@@ -190,7 +190,7 @@ async def download(call: Call) -> Response:
     request = await call.body(DownloadRequest)
     if not request.paths:
         raise BadRequestError("paths must not be empty")
-    return await archive(call, request.paths)
+    return await archive_response(call, request.paths)
 
 
 @routes.add(
@@ -214,10 +214,10 @@ async def download(call: Call) -> Response:
 )
 async def download_by_url(call: Call) -> Response:
     """Download a ZIP archive. Without `path`, this URL refers to the file `/download`."""
-    return await archive(call, Query.from_call(call).all_values("path"))
+    return await archive_response(call, Query.from_call(call).all_values("path"))
 
 
-async def archive(call: Call, texts: Sequence[str], shared: TreePath | None = None) -> Response:
+async def archive_response(call: Call, texts: Sequence[str], shared: TreePath | None = None) -> Response:
     """Return a response that streams the given files and folders as a ZIP archive.
 
     ``shared`` is the folder of a public link, whose visitors must not learn any path outside it.
@@ -236,7 +236,7 @@ async def archive(call: Call, texts: Sequence[str], shared: TreePath | None = No
 
 
 async def check_archive_paths(call: Call, texts: Sequence[str]) -> list[TreePath]:
-    """Return the paths of an archive, raising any error that `archive` would raise now."""
+    """Return the paths of an archive, raising any error that `archive_response` would raise now."""
     chosen = await blocking.run(_distinct, texts)
     await blocking.run(_plan, call, chosen)
     return chosen

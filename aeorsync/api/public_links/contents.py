@@ -23,7 +23,7 @@ from aeorsync.api.files import resolve
 from aeorsync.api.files.downloads import ReadRequest, build_read_response
 from aeorsync.api.files.listing import HIDDEN_PREFIX, ListingOptions
 from aeorsync.api.files.resolve import ResolvedEntry
-from aeorsync.api.files.zip_download import archive
+from aeorsync.api.files.zip_download import archive_response
 from aeorsync.api.public_links.visits import Visit, count_download, not_shared_error
 from aeorsync.api.request.paging import Paging, tree_key_of
 from aeorsync.api.request.parameters import Query
@@ -303,7 +303,7 @@ def _is_resumed(response: Response) -> bool:
 
 async def _download_archive(visit: Visit, found: ResolvedEntry) -> Response:
     try:
-        return await archive(visit.call, [found.path], shared=TreePath(visit.link.path))
+        return await archive_response(visit.call, [found.path], shared=TreePath(visit.link.path))
     except NotFoundError as error:
         raise not_shared_error() from error
 
