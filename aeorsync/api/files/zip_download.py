@@ -224,7 +224,7 @@ async def archive_response(call: Call, texts: Sequence[str], shared: TreePath | 
     Symlinks that point outside it are omitted, and the others get the shortest relative target.
     Private folders are omitted too.
     """
-    chosen = await blocking.run(_distinct, texts)
+    chosen = await blocking.run(_distinct_paths, texts)
     call.memory.reserve(_STREAM_COST)
     members = await blocking.run(_plan, call, chosen, shared)
     pieces = _zip(members, BlockingFileReader(call.node))
@@ -237,12 +237,12 @@ async def archive_response(call: Call, texts: Sequence[str], shared: TreePath | 
 
 async def check_archive_paths(call: Call, texts: Sequence[str]) -> list[TreePath]:
     """Return the paths of an archive, raising any error that `archive_response` would raise now."""
-    chosen = await blocking.run(_distinct, texts)
+    chosen = await blocking.run(_distinct_paths, texts)
     await blocking.run(_plan, call, chosen)
     return chosen
 
 
-def _distinct(texts: Sequence[str]) -> list[TreePath]:
+def _distinct_paths(texts: Sequence[str]) -> list[TreePath]:
     return list(dict.fromkeys(map(paths.parse, texts)))
 
 
