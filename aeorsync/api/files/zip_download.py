@@ -226,7 +226,7 @@ async def archive_response(call: Call, texts: Sequence[str], shared: TreePath | 
     """
     chosen = await blocking.run(_distinct_paths, texts)
     call.memory.reserve(_STREAM_COST)
-    members = await blocking.run(_plan, call, chosen, shared)
+    members = await blocking.run(_plan_archive, call, chosen, shared)
     pieces = _zip(members, BlockingFileReader(call.node))
     fields = {
         "Content-Disposition": format_attachment(f"{_archive_name(chosen)}.zip"),
@@ -238,7 +238,7 @@ async def archive_response(call: Call, texts: Sequence[str], shared: TreePath | 
 async def check_archive_paths(call: Call, texts: Sequence[str]) -> list[TreePath]:
     """Return the paths of an archive, raising any error that `archive_response` would raise now."""
     chosen = await blocking.run(_distinct_paths, texts)
-    await blocking.run(_plan, call, chosen)
+    await blocking.run(_plan_archive, call, chosen)
     return chosen
 
 
@@ -253,7 +253,7 @@ def _archive_name(chosen: list[TreePath]) -> str:
     return safe_name(paths.name(one)) or "files"
 
 
-def _plan(call: Call, chosen: list[TreePath], shared: TreePath | None = None) -> list[_ArchiveMember]:
+def _plan_archive(call: Call, chosen: list[TreePath], shared: TreePath | None = None) -> list[_ArchiveMember]:
     """Return every entry of the archive. Blocking."""
     names = TopLevelNames()
     with call.node.tree.view() as view:
