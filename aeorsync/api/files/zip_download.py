@@ -227,7 +227,7 @@ async def archive_response(call: Call, texts: Sequence[str], shared: TreePath | 
     chosen = await blocking.run(_distinct_paths, texts)
     call.memory.reserve(_STREAM_COST)
     members = await blocking.run(_plan_archive, call, chosen, shared)
-    pieces = _zip(members, BlockingFileReader(call.node))
+    pieces = _generate_zip(members, BlockingFileReader(call.node))
     fields = {
         "Content-Disposition": format_attachment(f"{_archive_name(chosen)}.zip"),
         "X-Content-Type-Options": "nosniff",
@@ -289,7 +289,7 @@ class _OutputBuffer:
         """Do nothing; `zipfile` leaves it open."""
 
 
-def _zip(members: list[_ArchiveMember], reader: BlockingFileReader) -> Generator[bytes, None, None]:
+def _generate_zip(members: list[_ArchiveMember], reader: BlockingFileReader) -> Generator[bytes, None, None]:
     unsent = _OutputBuffer()
     with ZipFile(unsent, "w") as archive:
         for member in members:
