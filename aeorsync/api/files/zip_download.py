@@ -293,7 +293,7 @@ def _generate_zip(members: list[_ArchiveMember], reader: BlockingFileReader) -> 
     unsent = _OutputBuffer()
     with ZipFile(unsent, "w") as archive:
         for member in members:
-            info, content = _member(member, reader)
+            info, content = _member_header_and_data(member, reader)
             with archive.open(info, "w") as file:
                 for piece in content:
                     file.write(piece)
@@ -305,7 +305,7 @@ def _generate_zip(members: list[_ArchiveMember], reader: BlockingFileReader) -> 
     yield unsent.drain()
 
 
-def _member(member: _ArchiveMember, reader: BlockingFileReader) -> tuple[ZipInfo, Iterable[bytes]]:
+def _member_header_and_data(member: _ArchiveMember, reader: BlockingFileReader) -> tuple[ZipInfo, Iterable[bytes]]:
     """Return the header of an entry in the archive, and its bytes."""
     version = None if member.data is None else visible_versions(decode_entry(member.data)).winner
     time = _zip_timestamp(0 if version is None else version.mtime)
