@@ -311,7 +311,7 @@ def _member_header_and_data(member: _ArchiveMember, reader: BlockingFileReader) 
     time = _zip_timestamp(0 if version is None else version.mtime)
     info = ZipInfo(member.name, time.timetuple()[:6])
     info.extra = _UNIX_TIME.pack(b"UT", 5, 1, int(time.timestamp()))
-    info.external_attr = _mode(version) << 16
+    info.external_attr = _st_mode(version) << 16
     info.compress_type = ZIP_DEFLATED
     if version is None or version.kind == Kind.DIRECTORY:
         info.external_attr |= _DOS_FOLDER_ATTRIBUTE
@@ -327,7 +327,7 @@ def _member_header_and_data(member: _ArchiveMember, reader: BlockingFileReader) 
     return info, chain((head,), pieces)
 
 
-def _mode(version: Version | None) -> int:
+def _st_mode(version: Version | None) -> int:
     """Return the file type and permission bits, as in ``st_mode``."""
     if version is None:
         return _IMPLICIT_FOLDER_MODE
