@@ -39,7 +39,7 @@ class AbsenceReply(msgspec.Struct, frozen=True):
     parameters=(IDEMPOTENCY_KEY,),
     is_local=True,
 )
-async def decide(call: Call) -> Json[AbsenceReply]:
+async def resolve_absence(call: Call) -> Json[AbsenceReply]:
     """Delete or keep the files that other nodes deleted while this node was offline."""
     permissions.reject_peer(call, "cannot decide this")
     request = await call.body(AbsenceRequest)
