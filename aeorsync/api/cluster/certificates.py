@@ -18,7 +18,7 @@ from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.remote.ca_bootstrap import CA_CERTIFICATE_PATH
 from aeorsync.runtime import blocking
 
-MEDIA = "application/x-x509-ca-cert"
+CA_MEDIA_TYPE = "application/x-x509-ca-cert"
 """Browsers offer to install a certificate with this media type."""
 
 routes = Routes()
@@ -57,11 +57,11 @@ class CertificatesReply(ListReply, frozen=True):
     items: list[CertificateState]
 
 
-@routes.add("GET", CA_CERTIFICATE_PATH, access=Access.OPEN, media=(MEDIA,))
+@routes.add("GET", CA_CERTIFICATE_PATH, access=Access.OPEN, media=(CA_MEDIA_TYPE,))
 async def show_authority(call: Call) -> Response:
     """Download the cluster's CA certificate, for clients to trust."""
     authority = await blocking.run(get_cluster_ca, call.node.signing_key)
-    return Response(authority.certificate, media_type=MEDIA)
+    return Response(authority.certificate, media_type=CA_MEDIA_TYPE)
 
 
 @routes.add("GET", "/sync/certificates", parameters=PAGING_PARAMETERS)
