@@ -83,7 +83,7 @@ async def list_certificates(call: Call) -> Json[CertificatesReply]:
     errors=(ConflictError, NotFoundError),
     parameters=(IDEMPOTENCY_KEY,),
 )
-async def revoke(call: Call) -> Json[CertificateState]:
+async def revoke_certificate(call: Call) -> Json[CertificateState]:
     """Revoke a member's certificate, which excludes the member until it has a new key."""
     permissions.reject_peer(call, "cannot revoke a certificate")
     node_id, node = parse_id(call.request.path_params["node_id"]), call.node
