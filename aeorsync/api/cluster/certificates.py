@@ -72,7 +72,7 @@ async def list_certificates(call: Call) -> Json[CertificatesReply]:
     names = await blocking.run(node.member.node_names)
     reply = CertificatesReply(
         fingerprint=(await blocking.run(get_cluster_ca, node.signing_key)).fingerprint,
-        items=[_state(node, one, names.get(one)) for one in sorted(known)],
+        items=[_certificate_state(node, one, names.get(one)) for one in sorted(known)],
     )
     return list_response(call, reply, lambda one: one.node_id)
 
@@ -102,10 +102,10 @@ async def revoke_certificate(call: Call) -> Json[CertificateState]:
     key_created = max(now, latest)
     await blocking.run(revocations.add, [int(Serial(node_id, key_created, now))], call.intent)
     names = await blocking.run(node.member.node_names)
-    return json_response(_state(node, node_id, names.get(node_id)))
+    return json_response(_certificate_state(node, node_id, names.get(node_id)))
 
 
-def _state(node: Node, node_id: int, name: str | None) -> CertificateState:
+def _certificate_state(node: Node, node_id: int, name: str | None) -> CertificateState:
     revocations = node.member.roster.revocations
     serial = revocations.last_presented_serial(node_id)
     return CertificateState(
