@@ -68,7 +68,7 @@ T = TypeVar("T")
 _BATCH_BYTES = 2 * limits.MIB
 _BATCH_MIN, _BATCH_MAX = 8, 64
 """Number of chunks that one thread call reads, so that it never holds more than 16 MiB."""
-_MISSING_MAX = limits.MAX_FRAME // HASH_SIZE
+_MAX_IDS_PER_FRAME = limits.MAX_FRAME // HASH_SIZE
 _HELD, _OWN = "held", "own"
 _MAX_LOST = 1_000
 _FETCHED = 64
@@ -328,8 +328,8 @@ async def _stream_frames(
         yield framing.encode(framing.Kind.ERROR, pack(problem))
         return
     missing += absent
-    for at in range(0, len(missing), _MISSING_MAX):
-        payload = b"".join(missing[at : at + _MISSING_MAX])
+    for at in range(0, len(missing), _MAX_IDS_PER_FRAME):
+        payload = b"".join(missing[at : at + _MAX_IDS_PER_FRAME])
         yield framing.encode(framing.Kind.MISSING, payload)
     yield END
 
