@@ -69,7 +69,7 @@ _BATCH_BYTES = 2 * limits.MIB
 _BATCH_MIN, _BATCH_MAX = 8, 64
 """Number of chunks that one thread call reads, so that it never holds more than 16 MiB."""
 _MAX_IDS_PER_FRAME = limits.MAX_FRAME // HASH_SIZE
-_HELD_MODE, _OWN = "held", "own"
+_HELD_MODE, _OWN_MODE = "held", "own"
 _MAX_LOST = 1_000
 _FETCHED = 64
 """Number of chunks fetched from other nodes at a time on behalf of a caller."""
@@ -114,7 +114,7 @@ class ChunksRefusal(msgspec.Struct, frozen=True):
         ENCODING_PARAMETER,
         Parameter(
             CHUNKS_HEADER,
-            {"enum": ["checked", _HELD_MODE, _OWN]},
+            {"enum": ["checked", _HELD_MODE, _OWN_MODE]},
             "For framed responses only. `checked` verifies each chunk before it is sent. "
             "`held` also fetches nothing from other nodes. `own` neither fetches nor "
             "verifies.",
@@ -160,7 +160,7 @@ async def chunks(call: Call) -> Json[ChunksReply] | Response:
             names,
             allowed,
             read,
-            is_held_only=call.request.headers.get(CHUNKS_HEADER, "") in {_HELD_MODE, _OWN},
+            is_held_only=call.request.headers.get(CHUNKS_HEADER, "") in {_HELD_MODE, _OWN_MODE},
         )
         return await framed_response(call.request, frames)
     shown = set(allowed)
@@ -283,7 +283,7 @@ def _select_reader(request: Request, repository: Repository, bases: DeltaBases) 
     """Return the function that reads chunks in the requested form."""
     if requested_encoding(request) is not Encoding.ZSTD:
         return _plain_batch  # checks them, too
-    if request.headers.get(CHUNKS_HEADER, "") not in {"", _OWN}:
+    if request.headers.get(CHUNKS_HEADER, "") not in {"", _OWN_MODE}:
         return _checked_batch
     if any(bases.values()):
         return partial(_delta_batch, DeltaEncoder(repository), bases)
