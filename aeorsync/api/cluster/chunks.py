@@ -70,7 +70,7 @@ _BATCH_MIN, _BATCH_MAX = 8, 64
 """Number of chunks that one thread call reads, so that it never holds more than 16 MiB."""
 _MAX_IDS_PER_FRAME = limits.MAX_FRAME // HASH_SIZE
 _HELD_MODE, _OWN_MODE = "held", "own"
-_MAX_LOST = 1_000
+_MAX_RECOVERED_CHUNKS = 1_000
 _FETCHED = 64
 """Number of chunks fetched from other nodes at a time on behalf of a caller."""
 _NAME = re.compile(rf"[0-9A-Fa-f]{{{HASH_SIZE * 2}}}").fullmatch
@@ -391,7 +391,7 @@ def _recoverable_chunks(repository: Repository, names: Sequence[bytes]) -> list[
     """Return the missing chunks that other nodes may have: lost here, or stored only there."""
     if repository.placement.is_limited:
         return list(names)
-    return [name for name in names if repository.lost_chunks.is_lost(name)][:_MAX_LOST]
+    return [name for name in names if repository.lost_chunks.is_lost(name)][:_MAX_RECOVERED_CHUNKS]
 
 
 async def _batches(
