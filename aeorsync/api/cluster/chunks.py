@@ -71,7 +71,7 @@ _BATCH_MIN, _BATCH_MAX = 8, 64
 _MAX_IDS_PER_FRAME = limits.MAX_FRAME // HASH_SIZE
 _HELD_MODE, _OWN_MODE = "held", "own"
 _MAX_RECOVERED_CHUNKS = 1_000
-_FETCHED = 64
+_FETCH_BATCH_SIZE = 64
 """Number of chunks fetched from other nodes at a time on behalf of a caller."""
 _NAME = re.compile(rf"[0-9A-Fa-f]{{{HASH_SIZE * 2}}}").fullmatch
 _encode = msgspec.json.Encoder().encode
@@ -243,7 +243,7 @@ async def _stream_json(
     separator = b""
     sent = 0
     is_limited = await blocking.run(lambda: node.repository.placement.is_limited)
-    step = _FETCHED if is_limited else max(1, len(pairs))
+    step = _FETCH_BATCH_SIZE if is_limited else max(1, len(pairs))
     for at in range(0, len(pairs), step):
         some = pairs[at : at + step]
         if is_limited:
@@ -317,9 +317,9 @@ async def _stream_frames(
         lost = await blocking.run(_recoverable_chunks, repository, absent) if should_fetch else []
         sought = set(lost)
         absent = [name for name in absent if name not in sought]
-        for at in range(0, len(lost), _FETCHED):
+        for at in range(0, len(lost), _FETCH_BATCH_SIZE):
             # Even if this fails for some chunks, others may have arrived.
-            part, ahead = lost[at : at + _FETCHED], lost[at + _FETCHED : at + 2 * _FETCHED]
+            part, ahead = lost[at : at + _FETCH_BATCH_SIZE], lost[at + _FETCH_BATCH_SIZE : at + 2 * _FETCH_BATCH_SIZE]
             await node.member.content_fetcher.fetch_chunks(part, ahead)
             async for (frames,) in _batches(part, read_joined):
                 yield bytes(frames)
