@@ -73,7 +73,7 @@ _HELD_MODE, _OWN_MODE = "held", "own"
 _MAX_RECOVERED_CHUNKS = 1_000
 _FETCH_BATCH_SIZE = 64
 """Number of chunks fetched from other nodes at a time on behalf of a caller."""
-_NAME = re.compile(rf"[0-9A-Fa-f]{{{HASH_SIZE * 2}}}").fullmatch
+_is_hex_chunk_id = re.compile(rf"[0-9A-Fa-f]{{{HASH_SIZE * 2}}}").fullmatch
 _encode = msgspec.json.Encoder().encode
 
 
@@ -195,7 +195,7 @@ def _hex_ids(call: Call, body: bytes) -> tuple[dict[str, bytes], DeltaBases]:
     """Parse hex chunk ids, keyed by their text. Invalid ids count as unknown chunks."""
     hashes = call.parse(body, ChunksRequest).hashes
     _check_count(len(hashes))
-    return {text: parse_hash(text) for text in hashes if _NAME(text)}, {}
+    return {text: parse_hash(text) for text in hashes if _is_hex_chunk_id(text)}, {}
 
 
 def _raw_ids(body: bytes) -> tuple[dict[str, bytes], DeltaBases]:
