@@ -80,7 +80,7 @@ _encode = msgspec.json.Encoder().encode
 # In frames
 
 
-_Read = Callable[[Repository, Sequence[bytes], list[bytes]], list[Buffer]]
+_FrameReader = Callable[[Repository, Sequence[bytes], list[bytes]], list[Buffer]]
 """Returns the frames of some chunks, in parts, and adds missing chunks to the given list."""
 
 
@@ -279,7 +279,7 @@ def _plain(repository: Repository, chunk: StoredChunk) -> bytes | memoryview | N
     return None
 
 
-def _select_reader(request: Request, repository: Repository, bases: DeltaBases) -> _Read:
+def _select_reader(request: Request, repository: Repository, bases: DeltaBases) -> _FrameReader:
     """Return the function that reads chunks in the requested form."""
     if requested_encoding(request) is not Encoding.ZSTD:
         return _plain_batch  # checks them, too
@@ -294,7 +294,7 @@ async def _stream_frames(
     node: Node,
     names: Sequence[bytes],
     allowed: Collection[bytes],
-    read: _Read,
+    read: _FrameReader,
     *,
     is_held_only: bool,
 ) -> AsyncIterator[bytes]:
