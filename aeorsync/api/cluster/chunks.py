@@ -84,7 +84,7 @@ _FrameReader = Callable[[Repository, Sequence[bytes], list[bytes]], list[Buffer]
 """Returns the frames of some chunks, in parts, and adds missing chunks to the given list."""
 
 
-HEADER: Final = framing.encode(framing.Kind.HEADER, pack({}))
+HEADER_FRAME: Final = framing.encode(framing.Kind.HEADER, pack({}))
 END: Final = framing.encode(framing.Kind.END, pack({}))
 _BATCH: Final = 2 * MIB
 """Minimum number of bytes read at a time if no thread can write to the socket."""
@@ -309,7 +309,7 @@ async def _stream_frames(
     def read_joined(part: Sequence[bytes]) -> list[Buffer]:
         return [b"".join(read(repository, part, absent))]
 
-    yield HEADER
+    yield HEADER_FRAME
     try:
         async for (frames,) in _batches(shown, read_joined):
             yield bytes(frames)
@@ -505,11 +505,11 @@ def stored_chunks_response(node: Node, names: Sequence[bytes]) -> FileResponse |
         return None
     frames = StoredFrames(node.repository, {name: ranges[name] for name in names})
     first = frames.new_batch()
-    first.write(HEADER)
+    first.write(HEADER_FRAME)
     if frames.length < MIB:
         frames.write_to(first)
     fields = [
         (b"content-type", FRAMES_TYPE.encode()),
-        (b"content-length", b"%d" % (len(HEADER) + frames.length)),
+        (b"content-length", b"%d" % (len(HEADER_FRAME) + frames.length)),
     ]
     return FileResponse(200, fields, first.unsent, None if frames.is_ended else frames, node)
