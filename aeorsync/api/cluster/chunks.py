@@ -85,7 +85,7 @@ _FrameReader = Callable[[Repository, Sequence[bytes], list[bytes]], list[Buffer]
 
 
 HEADER_FRAME: Final = framing.encode(framing.Kind.HEADER, pack({}))
-END: Final = framing.encode(framing.Kind.END, pack({}))
+END_FRAME: Final = framing.encode(framing.Kind.END, pack({}))
 _BATCH: Final = 2 * MIB
 """Minimum number of bytes read at a time if no thread can write to the socket."""
 _MAX_CHUNKS_PER_READ: Final = 400
@@ -331,7 +331,7 @@ async def _stream_frames(
     for at in range(0, len(missing), _MAX_IDS_PER_FRAME):
         payload = b"".join(missing[at : at + _MAX_IDS_PER_FRAME])
         yield framing.encode(framing.Kind.MISSING, payload)
-    yield END
+    yield END_FRAME
 
 
 def _frame_batch(
@@ -427,7 +427,7 @@ class StoredFrames:
         self._at = 0
         heads = len(ranges) * (framing.HEAD_SIZE + framing.CHUNK_HEAD_SIZE)
         # Bytes of all frames.
-        self.length = sum(at.stored for at in ranges.values()) + heads + len(END)
+        self.length = sum(at.stored for at in ranges.values()) + heads + len(END_FRAME)
         self.is_ended = False
 
     def write_to(self, sink: ByteSink) -> None:
@@ -435,7 +435,7 @@ class StoredFrames:
         wants_more = True
         while wants_more and not self.is_ended:
             if self._at == len(self._names):
-                sink.write(END)
+                sink.write(END_FRAME)
                 self.is_ended = True
             elif isinstance(sink, SocketWriter):
                 wants_more = self._send_next(sink)
