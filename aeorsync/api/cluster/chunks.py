@@ -86,7 +86,7 @@ _FrameReader = Callable[[Repository, Sequence[bytes], list[bytes]], list[Buffer]
 
 HEADER_FRAME: Final = framing.encode(framing.Kind.HEADER, pack({}))
 END_FRAME: Final = framing.encode(framing.Kind.END, pack({}))
-_BATCH: Final = 2 * MIB
+_MIN_READ_BYTES: Final = 2 * MIB
 """Minimum number of bytes read at a time if no thread can write to the socket."""
 _MAX_CHUNKS_PER_READ: Final = 400
 """Maximum number of chunks read at a time in that case."""
@@ -444,7 +444,7 @@ class StoredFrames:
 
     def new_batch(self) -> BatchSink:
         """See `Source`."""
-        return BatchSink(_BATCH)
+        return BatchSink(_MIN_READ_BYTES)
 
     def _send_next(self, sink: SocketWriter) -> bool:
         name = self._names[self._at]
@@ -469,7 +469,7 @@ class StoredFrames:
 
     def _read_next(self, sink: ByteSink) -> bool:
         size, stop = 0, self._at
-        while size < _BATCH and stop < min(len(self._names), self._at + _MAX_CHUNKS_PER_READ):
+        while size < _MIN_READ_BYTES and stop < min(len(self._names), self._at + _MAX_CHUNKS_PER_READ):
             size += self._ranges[self._names[stop]].stored
             stop += 1
         names = self._names[self._at : stop]
