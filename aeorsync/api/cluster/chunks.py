@@ -95,7 +95,7 @@ _log = get_logger(__name__)
 routes = Routes()
 
 
-class ChunksRefusal(msgspec.Struct, frozen=True):
+class ChunksTooLargeBody(msgspec.Struct, frozen=True):
     """The error for a request whose chunks do not fit into one response."""
 
     error: str
@@ -232,7 +232,7 @@ def _count_fitting_chunks(repository: Repository, pairs: Sequence[tuple[str, byt
 
 def _too_large_response(fitting: int) -> Response:
     text = "the chunks do not fit into one response; request fewer at a time"
-    body = ChunksRefusal(text, TooLargeError.code, fitting)
+    body = ChunksTooLargeBody(text, TooLargeError.code, fitting)
     return json_response(body, TooLargeError.status)
 
 
