@@ -128,7 +128,7 @@ class ChunksTooLargeBody(msgspec.Struct, frozen=True):
         ),
     ),
 )
-async def chunks(call: Call) -> Json[ChunksReply] | Response:
+async def download_chunks(call: Call) -> Json[ChunksReply] | Response:
     """Download chunks by id."""
     permissions.require_login(call)
     wanted, bases = await _read_chunk_request(call)
