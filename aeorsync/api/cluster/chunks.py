@@ -181,7 +181,7 @@ async def _read_chunk_request(call: Call) -> tuple[dict[str, bytes], DeltaBases]
     given = call.request.headers.get("content-type", "")
     read: Callable[[bytes], tuple[dict[str, bytes], DeltaBases]] = partial(_hex_ids, call)
     if given.startswith(WANTS_TYPE):
-        read = _wants
+        read = _ids_with_delta_bases
     elif given.startswith(IDS_TYPE):
         read = _raw_ids
     if call.caller.is_peer:
@@ -203,7 +203,7 @@ def _raw_ids(body: bytes) -> tuple[dict[str, bytes], DeltaBases]:
     return {name.hex(): name for name in parse_ids(body)}, {}
 
 
-def _wants(body: bytes) -> tuple[dict[str, bytes], DeltaBases]:
+def _ids_with_delta_bases(body: bytes) -> tuple[dict[str, bytes], DeltaBases]:
     _check_count(len(body) // HASH_SIZE)
     bases = parse_wants(body)
     return {name.hex(): name for name in bases}, bases
