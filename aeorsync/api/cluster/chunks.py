@@ -194,22 +194,22 @@ async def _read_chunk_request(call: Call) -> tuple[dict[str, bytes], DeltaBases]
 def _hex_ids(call: Call, body: bytes) -> tuple[dict[str, bytes], DeltaBases]:
     """Parse hex chunk ids, keyed by their text. Invalid ids count as unknown chunks."""
     hashes = call.parse(body, ChunksRequest).hashes
-    _check_count(len(hashes))
+    _check_chunk_count(len(hashes))
     return {text: parse_hash(text) for text in hashes if _is_hex_chunk_id(text)}, {}
 
 
 def _raw_ids(body: bytes) -> tuple[dict[str, bytes], DeltaBases]:
-    _check_count(len(body) // HASH_SIZE)
+    _check_chunk_count(len(body) // HASH_SIZE)
     return {name.hex(): name for name in parse_ids(body)}, {}
 
 
 def _ids_with_delta_bases(body: bytes) -> tuple[dict[str, bytes], DeltaBases]:
-    _check_count(len(body) // HASH_SIZE)
+    _check_chunk_count(len(body) // HASH_SIZE)
     bases = parse_wants(body)
     return {name.hex(): name for name in bases}, bases
 
 
-def _check_count(count: int) -> None:
+def _check_chunk_count(count: int) -> None:
     if count > limits.MAX_CHUNK_HASHES:
         raise BadRequestError(f"request at most {limits.MAX_CHUNK_HASHES} chunks at a time")
 
