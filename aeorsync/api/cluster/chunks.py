@@ -262,13 +262,13 @@ def _encode_batch(repository: Repository, part: Sequence[tuple[str, bytes]]) -> 
     held = {c.id: c for c in repository.stored_chunks([name for _, name in part])}
     encoded = []
     for text, name in part:
-        plain = _plain(repository, held[name]) if name in held else None
+        plain = _verified_bytes(repository, held[name]) if name in held else None
         if plain is not None:
             encoded.append(_encode(ChunkData(text, bytes(plain), len(plain))))
     return encoded
 
 
-def _plain(repository: Repository, chunk: StoredChunk) -> bytes | memoryview | None:
+def _verified_bytes(repository: Repository, chunk: StoredChunk) -> bytes | memoryview | None:
     """Return the checked bytes of a chunk; if it is damaged, log that and return None."""
     try:
         return unpack(chunk)
@@ -369,7 +369,7 @@ def _plain_batch(
     held = {chunk.id: chunk for chunk in repository.stored_chunks(part)}
     frames: list[Buffer] = []
     for name in part:
-        plain = _plain(repository, held[name]) if name in held else None
+        plain = _verified_bytes(repository, held[name]) if name in held else None
         if plain is None:
             missing.append(name)
         else:
