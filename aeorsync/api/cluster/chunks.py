@@ -151,7 +151,7 @@ async def download_chunks(call: Call) -> Json[ChunksReply] | Response:
         )
     if wants_frames(call.request):
         read = _select_reader(call.request, repository, bases)
-        if read is _frame_batch and len(allowed) == len(names):
+        if read is _read_stored_frames and len(allowed) == len(names):
             stored = await blocking.run(stored_chunks_response, call.node, names)
             if stored is not None:
                 return stored
@@ -287,7 +287,7 @@ def _select_reader(request: Request, repository: Repository, bases: DeltaBases) 
         return _checked_batch
     if any(bases.values()):
         return partial(_delta_batch, DeltaEncoder(repository), bases)
-    return _frame_batch
+    return _read_stored_frames
 
 
 async def _stream_frames(
@@ -334,7 +334,7 @@ async def _stream_frames(
     yield END_FRAME
 
 
-def _frame_batch(
+def _read_stored_frames(
     repository: Repository, part: Sequence[bytes], missing: list[bytes]
 ) -> list[Buffer]:
     found = repository.stored_chunks(part)
@@ -384,7 +384,7 @@ def _checked_batch(
     for name in part:
         with suppress(LostChunkError):
             repository.plain_chunk(name)
-    return _frame_batch(repository, part, missing)
+    return _read_stored_frames(repository, part, missing)
 
 
 def _recoverable_chunks(repository: Repository, names: Sequence[bytes]) -> list[bytes]:
