@@ -286,7 +286,7 @@ def _select_reader(request: Request, repository: Repository, bases: DeltaBases) 
     if request.headers.get(CHUNKS_HEADER, "") not in {"", _OWN_MODE}:
         return _checked_batch
     if any(bases.values()):
-        return partial(_delta_batch, DeltaEncoder(repository), bases)
+        return partial(_read_delta_frames, DeltaEncoder(repository), bases)
     return _read_stored_frames
 
 
@@ -344,7 +344,7 @@ def _read_stored_frames(
     return [part for chunk in found for part in frame(chunk)]
 
 
-def _delta_batch(
+def _read_delta_frames(
     encoder: DeltaEncoder,
     bases: DeltaBases,
     repository: Repository,
