@@ -282,7 +282,7 @@ def _verified_bytes(repository: Repository, chunk: StoredChunk) -> bytes | memor
 def _select_reader(request: Request, repository: Repository, bases: DeltaBases) -> _FrameReader:
     """Return the function that reads chunks in the requested form."""
     if requested_encoding(request) is not Encoding.ZSTD:
-        return _plain_batch  # checks them, too
+        return _read_plain_frames  # checks them, too
     if request.headers.get(CHUNKS_HEADER, "") not in {"", _OWN_MODE}:
         return _checked_batch
     if any(bases.values()):
@@ -363,7 +363,7 @@ def _read_delta_frames(
     ]
 
 
-def _plain_batch(
+def _read_plain_frames(
     repository: Repository, part: Sequence[bytes], missing: list[bytes]
 ) -> list[Buffer]:
     held = {chunk.id: chunk for chunk in repository.stored_chunks(part)}
