@@ -284,7 +284,7 @@ def _select_reader(request: Request, repository: Repository, bases: DeltaBases) 
     if requested_encoding(request) is not Encoding.ZSTD:
         return _read_plain_frames  # checks them, too
     if request.headers.get(CHUNKS_HEADER, "") not in {"", _OWN_MODE}:
-        return _checked_batch
+        return _read_verified_frames
     if any(bases.values()):
         return partial(_read_delta_frames, DeltaEncoder(repository), bases)
     return _read_stored_frames
@@ -377,7 +377,7 @@ def _read_plain_frames(
     return frames
 
 
-def _checked_batch(
+def _read_verified_frames(
     repository: Repository, part: Sequence[bytes], missing: list[bytes]
 ) -> list[Buffer]:
     """Check chunks, then read them as they are stored; damaged ones are missing."""
