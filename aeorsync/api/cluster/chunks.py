@@ -248,7 +248,7 @@ async def _stream_json(
         some = pairs[at : at + step]
         if is_limited:
             await node.member.content_fetcher.fetch_chunks([name for _, name in some])
-        async for encoded in _batches(some, lambda part: _encode_batch(node.repository, part)):
+        async for encoded in _read_in_batches(some, lambda part: _encode_batch(node.repository, part)):
             if encoded:
                 yield separator + b",".join(encoded)
                 separator = b","
@@ -311,7 +311,7 @@ async def _stream_frames(
 
     yield HEADER_FRAME
     try:
-        async for (frames,) in _batches(shown, read_joined):
+        async for (frames,) in _read_in_batches(shown, read_joined):
             yield bytes(frames)
         should_fetch = absent and not is_held_only
         lost = await blocking.run(_recoverable_chunks, repository, absent) if should_fetch else []
@@ -321,7 +321,7 @@ async def _stream_frames(
             # Even if this fails for some chunks, others may have arrived.
             part, ahead = lost[at : at + _FETCH_BATCH_SIZE], lost[at + _FETCH_BATCH_SIZE : at + 2 * _FETCH_BATCH_SIZE]
             await node.member.content_fetcher.fetch_chunks(part, ahead)
-            async for (frames,) in _batches(part, read_joined):
+            async for (frames,) in _read_in_batches(part, read_joined):
                 yield bytes(frames)
     except AeorError as error:
         problem = {"error": error.message, "code": error.code}
@@ -394,7 +394,7 @@ def _recoverable_chunks(repository: Repository, names: Sequence[bytes]) -> list[
     return [name for name in names if repository.lost_chunks.is_lost(name)][:_MAX_RECOVERED_CHUNKS]
 
 
-async def _batches(
+async def _read_in_batches(
     items: Sequence[T], read: Callable[[Sequence[T]], Sequence[Buffer]]
 ) -> AsyncIterator[Sequence[Buffer]]:
     """Read ``items`` in threads, about `_BATCH_BYTES` at a time."""
