@@ -341,7 +341,7 @@ def _read_stored_frames(
     if len(found) < len(part):
         held = {chunk.id for chunk in found}
         missing += [name for name in part if name not in held]
-    return [part for chunk in found for part in frame(chunk)]
+    return [part for chunk in found for part in chunk_frame_parts(chunk)]
 
 
 def _read_delta_frames(
@@ -359,7 +359,7 @@ def _read_delta_frames(
     return [
         part
         for chunk, delta in deltas
-        for part in (frame(chunk) if delta is None else (encode_delta(delta),))
+        for part in (chunk_frame_parts(chunk) if delta is None else (encode_delta(delta),))
     ]
 
 
@@ -408,7 +408,7 @@ async def _read_in_batches(
         count = max(_BATCH_MIN, min(fitting, _BATCH_MAX))
 
 
-def frame(chunk: StoredChunk) -> tuple[Buffer, Buffer]:
+def chunk_frame_parts(chunk: StoredChunk) -> tuple[Buffer, Buffer]:
     """Return the frame of a chunk in two parts: the head, and the bytes as stored."""
     codec = framing.Codec(chunk.codec)
     return framing.encode_chunk_head(chunk.id, codec, chunk.size, len(chunk.data)), chunk.data
@@ -453,7 +453,7 @@ class StoredFrames:
         sent = sink.send_file(head, at.file.descriptor, at.at, at.stored)
         rest = b""
         if sent < len(head) + at.stored:
-            rest = b"".join(frame(self._read_partly_sent(name, sent)))[sent:]
+            rest = b"".join(chunk_frame_parts(self._read_partly_sent(name, sent)))[sent:]
         self._at += 1
         return sink.write(rest)
 
@@ -473,7 +473,7 @@ class StoredFrames:
             size += self._ranges[self._names[stop]].stored
             stop += 1
         names = self._names[self._at : stop]
-        parts = [part for chunk in self._read_chunks(names) for part in frame(chunk)]
+        parts = [part for chunk in self._read_chunks(names) for part in chunk_frame_parts(chunk)]
         self._at = stop
         return [sink.write(part) for part in parts][-1]
 
