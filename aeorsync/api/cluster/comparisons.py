@@ -53,7 +53,7 @@ from aeorsync.wire.tree_nodes import (
     RepairReply,
 )
 
-_MAX_BODY = limits.MAX_FRAME - 64
+_MAX_TREE_NODE_BYTES = limits.MAX_FRAME - 64
 """Bytes of the largest tree node that fits into a frame."""
 _FRAME_BYTES = 512 * limits.KIB
 _pack = msgspec.msgpack.Encoder().encode
@@ -127,7 +127,7 @@ def _read(node: Node, names: list[bytes]) -> tuple[Head, NodeBodies]:
         node.files.comparison_views.put(view)
         return view.head, NodeBodies({}, [], [])
     found = repository.trees.read_encoded_nodes(names, MAX_RESPONSE_BYTES)
-    large = [name for name, body in found.found.items() if len(body) > _MAX_BODY]
+    large = [name for name, body in found.found.items() if len(body) > _MAX_TREE_NODE_BYTES]
     for name in large:
         del found.found[name]
     return repository.head, NodeBodies(found.found, [*found.missing, *large], found.rest)
