@@ -74,7 +74,7 @@ routes = Routes()
         ),
     ),
 )
-async def nodes(call: Call) -> Json[NodesReply] | Response:
+async def download_tree_nodes(call: Call) -> Json[NodesReply] | Response:
     """Download Merkle tree nodes by id."""
     check_reader(call.caller)
     await require_not_away(call)
