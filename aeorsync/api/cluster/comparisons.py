@@ -87,7 +87,7 @@ async def download_tree_nodes(call: Call) -> Json[NodesReply] | Response:
     names, includes_system = _read_ids(call, body)
     if not (call.caller.is_peer or includes_system):
         raise DeniedError("tree nodes include the system namespace; set include_system: true")
-    head, found = await blocking.run(_read, call.node, names)
+    head, found = await blocking.run(_read_tree_nodes, call.node, names)
     if not names:
         asyncio.get_running_loop().call_later(
             HOLD_S + 1, call.node.files.comparison_views.close_expired
@@ -120,7 +120,7 @@ def _read_ids(call: Call, body: bytes) -> tuple[list[bytes], bool]:
     return list(dict.fromkeys(names)), includes_system
 
 
-def _read(node: Node, names: list[bytes]) -> tuple[Head, NodeBodies]:
+def _read_tree_nodes(node: Node, names: list[bytes]) -> tuple[Head, NodeBodies]:
     repository = node.repository
     if not names:
         view = repository.view()
