@@ -93,7 +93,7 @@ async def download_tree_nodes(call: Call) -> Json[NodesReply] | Response:
             HOLD_S + 1, call.node.files.comparison_views.close_expired
         )
     if wants_frames(call.request):
-        frames = await blocking.run(_frames, call.node, head, found)
+        frames = await blocking.run(_encode_node_frames, call.node, head, found)
         return Response(frames, media_type=FRAMES_TYPE)
     return json_response(
         NodesReply(
@@ -133,7 +133,7 @@ def _read_tree_nodes(node: Node, names: list[bytes]) -> tuple[Head, NodeBodies]:
     return repository.head, NodeBodies(found.found, [*found.missing, *large], found.rest)
 
 
-def _frames(node: Node, head: Head, found: NodeBodies) -> bytes:
+def _encode_node_frames(node: Node, head: Head, found: NodeBodies) -> bytes:
     header = NodesHeader(
         head.node,
         node.repository.database_id,
