@@ -160,7 +160,7 @@ def _encode_node_frames(node: Node, head: Head, found: NodeBodies) -> bytes:
 
 
 @routes.add("POST", "/sync/holding", request=HoldingRequest)
-async def holding(call: Call) -> Json[HoldingReply]:
+async def confirm_stored_files(call: Call) -> Json[HoldingReply]:
     """Confirm which files this node stores, after reading and verifying them."""
     request = await call.body(HoldingRequest, limits.MAX_BLOBS_JSON)
     if max(len(request.files), len(request.trees)) > MAX_PER_REQUEST:
