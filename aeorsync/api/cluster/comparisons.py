@@ -194,7 +194,7 @@ async def fetch_past_versions(call: Call) -> Json[FetchPastReply]:
         Parameter("peer", {"type": "integer"}, "Node id of a single peer. Defaults to all peers."),
     ),
 )
-async def repair(call: Call) -> Json[RepairReply]:
+async def repair_from_peers(call: Call) -> Json[RepairReply]:
     """Compare trees with the peers now, pull the differences, and report the result."""
     peer = Query.from_call(call).integer("peer", 1)
     repaired = await call.node.member.repair(peer)
