@@ -44,7 +44,7 @@ class StopReply(msgspec.Struct, frozen=True):
         ),
     ),
 )
-async def trigger(call: Call) -> Json[TriggerReport]:
+async def trigger_sync(call: Call) -> Json[TriggerReport]:
     """Run a sync cycle with one or all peers now, and report the result."""
     query = Query.from_call(call)
     direction = query.text("direction") or "pull"
