@@ -66,7 +66,7 @@ async def trigger_sync(call: Call) -> Json[TriggerReport]:
         Parameter("peer", {"type": "integer"}, "Node id of a single peer. Defaults to all peers."),
     ),
 )
-async def stop(call: Call) -> Json[StopReply]:
+async def stop_sync(call: Call) -> Json[StopReply]:
     """Stop the running sync cycles with one or all peers. Data already received is kept."""
     query = Query.from_call(call)
     return json_response(StopReply(call.node.member.stop_cycles(query.integer("peer", 1))))
