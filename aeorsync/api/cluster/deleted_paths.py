@@ -48,7 +48,7 @@ from aeorsync.wire.trash import (
 
 _VERSIONS_PER_PATH: Final = 100
 _VERSIONS_PER_RESPONSE: Final = 2_000
-_SEAL_BYTES: Final = 8 * limits.KIB
+_PRIVATE_HEADER_BYTES: Final = 8 * limits.KIB
 """Bytes read from a file in a private folder: enough for the header of the longest path."""
 
 routes = Routes()
@@ -223,7 +223,7 @@ def _first_bytes(repository: Repository, content: Content) -> bytes:
     """Return the start of a file, within its first chunk, or empty bytes if that is missing."""
     with suppress(CorruptError):
         first = next((size for _, size in check_references(content.refs)), 0)
-        return b"".join(repository.read(content, 0, min(first, _SEAL_BYTES)))
+        return b"".join(repository.read(content, 0, min(first, _PRIVATE_HEADER_BYTES)))
     return b""
 
 
