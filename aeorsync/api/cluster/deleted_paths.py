@@ -54,7 +54,7 @@ _PRIVATE_HEADER_BYTES: Final = 8 * limits.KIB
 routes = Routes()
 
 
-class _Deleted(NamedTuple):
+class _DeletedPathVersions(NamedTuple):
     item: DeletedPath
     versions: list[Version]
 
@@ -90,7 +90,7 @@ class _DeletedPaths:
         self._earlier: dict[TreePath, dict[TreePath, int]] = {ROOT: {}}
         self._has_tombstones: dict[TreePath, bool] = {}
 
-    def find(self, text: str) -> _Deleted | None:
+    def find(self, text: str) -> _DeletedPathVersions | None:
         """Return the retained versions of a path.
 
         None if it is hidden, or not deleted or purged.
@@ -108,13 +108,13 @@ class _DeletedPaths:
             latest = sorted(kept, key=lambda one: one.until, reverse=True)[:_VERSIONS_PER_PATH]
             item = DeletedPath(text, at, is_directory, last.is_purge or is_history_purged)
             if self._view.live_entry(path) is None:
-                return _Deleted(item, [one.version for one in latest])
+                return _DeletedPathVersions(item, [one.version for one in latest])
         if not is_history_purged:
             return None
         is_purged = (
             not self._purged.isdisjoint(ancestors) or self._view.live_entry(path) is not None
         )
-        return _Deleted(DeletedPath(text, path, is_purged=True), []) if is_purged else None
+        return _DeletedPathVersions(DeletedPath(text, path, is_purged=True), []) if is_purged else None
 
     def _tombstones(self, path: TreePath) -> Iterator[tuple[TreePath, Version]]:
         """Yield the deletions at a path, and at the paths that it would have had earlier."""
@@ -165,9 +165,9 @@ def _readable(text: str, access: rules.Access) -> TreePath | None:
 
 def _look_up(
     repository: Repository, texts: Sequence[str], access: rules.Access
-) -> tuple[list[_Deleted], list[str]]:
+) -> tuple[list[_DeletedPathVersions], list[str]]:
     """Return the deleted paths among the given ones, and the paths that did not fit."""
-    found: list[_Deleted] = []
+    found: list[_DeletedPathVersions] = []
     count = 0
     with repository.view() as view:
         finder = _DeletedPaths(repository, view, access)
@@ -202,7 +202,7 @@ async def _fetch_missing_contents(node: Node, versions: Sequence[Version]) -> No
 
 def _reply(
     repository: Repository,
-    found: Sequence[_Deleted],
+    found: Sequence[_DeletedPathVersions],
     wanted: Mapping[str, Version],
     remaining: list[str],
 ) -> TrashReply:
