@@ -62,7 +62,7 @@ class _DeletedPathVersions(NamedTuple):
 @routes.add(
     "POST", "/sync/trash", access=Access.SYNC, request=TrashRequest, sees=Revisions.CURRENT
 )
-async def deleted_paths(call: Call) -> Json[TrashReply]:
+async def check_deleted_paths(call: Call) -> Json[TrashReply]:
     """Check which paths were deleted, and which of their versions can be restored."""
     permissions.require_login(call)
     await require_not_away(call)
