@@ -77,7 +77,7 @@ async def check_deleted_paths(call: Call) -> Json[TrashReply]:
     return json_response(await blocking.run(_reply, repository, found, wanted, remaining))
 
 
-class _DeletedPaths:
+class _DeletedPathFinder:
     """Finds deleted paths in one view, also under the earlier names of their directories."""
 
     def __init__(self, repository: Repository, view: View, access: rules.Access) -> None:
@@ -170,7 +170,7 @@ def _look_up(
     found: list[_DeletedPathVersions] = []
     count = 0
     with repository.view() as view:
-        finder = _DeletedPaths(repository, view, access)
+        finder = _DeletedPathFinder(repository, view, access)
         for number, text in enumerate(texts):
             if count >= _VERSIONS_PER_RESPONSE:
                 return found, list(texts[number:])
