@@ -95,7 +95,7 @@ class _DeletedPathFinder:
 
         None if it is hidden, or not deleted or purged.
         """
-        path = _readable(text, self._access)
+        path = _readable_path(text, self._access)
         if path is None or path == ROOT:
             return None
         # The record of a purge outlasts its tombstones.
@@ -155,7 +155,7 @@ class _DeletedPathFinder:
         return self._earlier[directory]
 
 
-def _readable(text: str, access: rules.Access) -> TreePath | None:
+def _readable_path(text: str, access: rules.Access) -> TreePath | None:
     """Return a path if the caller may read it. A disk may have names that no node accepts."""
     with suppress(BadRequestError, NotFoundError):
         path = paths.parse(text)
@@ -187,7 +187,7 @@ def _find_versions(
         return {
             text: version
             for text, version_id in versions.items()
-            if (path := _readable(text, access))
+            if (path := _readable_path(text, access))
             and (version := find_past_version(view, path, version_id))
         }
 
