@@ -70,7 +70,7 @@ async def check_deleted_paths(call: Call) -> Json[TrashReply]:
     if len(request.paths) + len(request.versions) > MAX_PATHS:
         raise TooLargeError(f"a request may list at most {MAX_PATHS} paths")
     repository, access = call.node.repository, call.caller.access
-    found, remaining = await blocking.run(_look_up, repository, request.paths, access)
+    found, remaining = await blocking.run(_find_deleted_paths, repository, request.paths, access)
     wanted = await blocking.run(_find_versions, repository, request.versions, access)
     sealed = [one for each in found for one in each.versions[:1] if one.media_type == SEALED_TYPE]
     await _fetch_missing_contents(call.node, [*sealed, *wanted.values()])
@@ -163,7 +163,7 @@ def _readable_path(text: str, access: rules.Access) -> TreePath | None:
     return None
 
 
-def _look_up(
+def _find_deleted_paths(
     repository: Repository, texts: Sequence[str], access: rules.Access
 ) -> tuple[list[_DeletedPathVersions], list[str]]:
     """Return the deleted paths among the given ones, and the paths that did not fit."""
