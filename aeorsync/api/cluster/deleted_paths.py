@@ -74,7 +74,7 @@ async def check_deleted_paths(call: Call) -> Json[TrashReply]:
     wanted = await blocking.run(_find_versions, repository, request.versions, access)
     sealed = [one for each in found for one in each.versions[:1] if one.media_type == SEALED_TYPE]
     await _fetch_missing_contents(call.node, [*sealed, *wanted.values()])
-    return json_response(await blocking.run(_reply, repository, found, wanted, remaining))
+    return json_response(await blocking.run(_trash_reply, repository, found, wanted, remaining))
 
 
 class _DeletedPathFinder:
@@ -200,7 +200,7 @@ async def _fetch_missing_contents(node: Node, versions: Sequence[Version]) -> No
             await node.member.snapshot_trees.fetch_contents(contents)
 
 
-def _reply(
+def _trash_reply(
     repository: Repository,
     found: Sequence[_DeletedPathVersions],
     wanted: Mapping[str, Version],
