@@ -208,7 +208,7 @@ def _trash_reply(
 ) -> TrashReply:
     for item, versions in found:
         item.versions.extend(_describe_version(repository, one) for one in versions)
-    restorable = [path for path, one in wanted.items() if _has_bytes(repository, one)]
+    restorable = [path for path, one in wanted.items() if _is_restorable(repository, one)]
     return TrashReply([one.item for one in found], restorable, remaining)
 
 
@@ -227,7 +227,7 @@ def _first_bytes(repository: Repository, content: Content) -> bytes:
     return b""
 
 
-def _has_bytes(repository: Repository, version: Version) -> bool:
+def _is_restorable(repository: Repository, version: Version) -> bool:
     with suppress(CorruptError):
         return version.kind != Kind.FILE or not repository.touch_file_chunks([version.content])[0]
     return False
