@@ -87,7 +87,7 @@ from aeorsync.wire.sync import (
     pack,
 )
 
-_HEX = frozenset("0123456789abcdefABCDEF")
+_HEX_DIGITS = frozenset("0123456789abcdefABCDEF")
 _MAX_NODE = 1 << 64
 _MAX_GIVEN = 16 * limits.GIB
 """Maximum total file size of a page for a node that receives only some paths. The chunks of the
@@ -214,7 +214,7 @@ def _requesting_node(call: Call, request: DiffRequest) -> int:
 def _check_hex(since: str | None) -> str | None:
     if since is None:
         return None
-    if len(since) % 2 or not _HEX.issuperset(since):
+    if len(since) % 2 or not _HEX_DIGITS.issuperset(since):
         raise BadRequestError("since_root_hash is not hexadecimal")
     if len(since) > 2 * limits.MAX_HEADER:
         raise TooLargeError("since_root_hash is too long")
