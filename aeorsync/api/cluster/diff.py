@@ -88,7 +88,7 @@ from aeorsync.wire.sync import (
 )
 
 _HEX_DIGITS = frozenset("0123456789abcdefABCDEF")
-_MAX_NODE = 1 << 64
+_MAX_NODE_ID = 1 << 64
 _MAX_GIVEN = 16 * limits.GIB
 """Maximum total file size of a page for a node that receives only some paths. The chunks of the
 files are recorded, so that the node may fetch them."""
@@ -206,7 +206,7 @@ def _requesting_node(call: Call, request: DiffRequest) -> int:
     text = call.request.headers.get(NODE_HEADER)
     if text is None:
         return request.node_id or 0
-    if not (text.isascii() and text.isdigit()) or len(text) > len(str(_MAX_NODE)):
+    if not (text.isascii() and text.isdigit()) or len(text) > len(str(_MAX_NODE_ID)):
         raise BadRequestError(f"{NODE_HEADER} is not a node id")
     return int(text)
 
