@@ -89,7 +89,7 @@ from aeorsync.wire.sync import (
 
 _HEX_DIGITS = frozenset("0123456789abcdefABCDEF")
 _MAX_NODE_ID = 1 << 64
-_MAX_GIVEN = 16 * limits.GIB
+_MAX_FILTERED_PAGE_BYTES = 16 * limits.GIB
 """Maximum total file size of a page for a node that receives only some paths. The chunks of the
 files are recorded, so that the node may fetch them."""
 _encode = msgspec.json.Encoder().encode
@@ -265,7 +265,7 @@ def _frames(
     # Read before the view is opened, so that the view contains everything that is known.
     known = to_vector(repository.known_versions()) if options.wants_knowledge else None
     scope = reader_filter.peer_scope
-    max_bytes = None if scope.is_everything else _MAX_GIVEN
+    max_bytes = None if scope.is_everything else _MAX_FILTERED_PAGE_BYTES
     page = read_page(repository, cursor, reader_filter, max_bytes, options.root_hashes)
     head, same = page.head, options.state_digest
     known = None if page.has_more else known
