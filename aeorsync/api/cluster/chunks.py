@@ -28,7 +28,7 @@ from aeorsync.api.bodies.frames import (
     wants_frames,
 )
 from aeorsync.api.bodies.streaming import BatchSink, FileResponse
-from aeorsync.api.cluster.diff import PROJECTED_MAX, projected_json_size
+from aeorsync.api.cluster.diff import MAX_CHUNKS_JSON_BYTES, projected_json_size
 from aeorsync.api.cluster.members import scope_of_caller
 from aeorsync.api.request import permissions
 from aeorsync.api.state.node import Caller, Node
@@ -167,7 +167,7 @@ async def download_chunks(call: Call) -> Json[ChunksReply] | Response:
     pairs = [(text, name) for text, name in wanted.items() if name in shown]
     # A versionless peer requests all chunks at once, and would retry a rejection forever.
     is_bounded = not call.caller.is_peer
-    if is_bounded and len(pairs) * projected_json_size(limits.MAX_CHUNK) > PROJECTED_MAX:
+    if is_bounded and len(pairs) * projected_json_size(limits.MAX_CHUNK) > MAX_CHUNKS_JSON_BYTES:
         fitting = await blocking.run(_count_fitting_chunks, repository, pairs)
         if fitting < len(pairs):
             return _too_large_response(fitting)
@@ -219,7 +219,7 @@ def _check_chunk_count(count: int) -> None:
 
 def _count_fitting_chunks(repository: Repository, pairs: Sequence[tuple[str, bytes]]) -> int:
     """Return how many of the leading chunks fit into one response."""
-    remaining = PROJECTED_MAX
+    remaining = MAX_CHUNKS_JSON_BYTES
     for at in range(0, len(pairs), _BATCH_MIN):
         part = pairs[at : at + _BATCH_MIN]
         sizes = {c.id: c.size for c in repository.stored_chunks([name for _, name in part])}

@@ -95,7 +95,7 @@ files are recorded, so that the node may fetch them."""
 _encode = msgspec.json.Encoder().encode
 
 
-PROJECTED_MAX = 512 * limits.MIB
+MAX_CHUNKS_JSON_BYTES = 512 * limits.MIB
 """Maximum JSON size of one response of ``/sync/chunks``, as `projected_json_size` computes it."""
 _PAGE_WEIGHT = 16 * limits.MIB
 _CHANGE_WEIGHT = 512
@@ -470,7 +470,7 @@ class DiffPage:
             return True
         # Chunks average at least 16 KiB, except for files with a single chunk.
         size = visible_versions(step.entry).winner.content.size
-        return self._chunk_weight + projected_json_size(size) + size // 128 <= PROJECTED_MAX
+        return self._chunk_weight + projected_json_size(size) + size // 128 <= MAX_CHUNKS_JSON_BYTES
 
     def add(self, step: FeedStep) -> None:
         """Add the changes at one path; a step without a path adds nothing."""
