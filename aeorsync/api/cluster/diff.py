@@ -97,7 +97,7 @@ _encode = msgspec.json.Encoder().encode
 
 MAX_CHUNKS_JSON_BYTES = 512 * limits.MIB
 """Maximum JSON size of one response of ``/sync/chunks``, as `projected_json_size` computes it."""
-_PAGE_WEIGHT = 16 * limits.MIB
+_MAX_PAGE_BYTES = 16 * limits.MIB
 _CHANGE_WEIGHT = 512
 _CHUNK_WEIGHT = 2 * 67
 
@@ -422,7 +422,7 @@ def _unchanged_target(_path: TreePath, target: str) -> str:
 class DiffPage:
     """Collects changes until the page is full.
 
-    A page ends after `limits.MAX_PAGE` changes or about `_PAGE_WEIGHT` bytes. A versionless peer
+    A page ends after `limits.MAX_PAGE` changes or about `_MAX_PAGE_BYTES` bytes. A versionless peer
     fetches all chunks of a page in one request, so a page for a peer also ends when its chunks
     would not fit into one response. A single file may exceed all these limits.
     """
@@ -464,7 +464,7 @@ class DiffPage:
         """Whether a path may be added; otherwise the page ends before it."""
         if not self._count or step.key is None:
             return True
-        if self._count >= limits.MAX_PAGE or self._weight >= _PAGE_WEIGHT:
+        if self._count >= limits.MAX_PAGE or self._weight >= _MAX_PAGE_BYTES:
             return False
         if not self._bounds_chunks or step.entry is None:
             return True
