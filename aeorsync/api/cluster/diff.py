@@ -98,7 +98,7 @@ _encode = msgspec.json.Encoder().encode
 MAX_CHUNKS_JSON_BYTES = 512 * limits.MIB
 """Maximum JSON size of one response of ``/sync/chunks``, as `projected_json_size` computes it."""
 _MAX_PAGE_BYTES = 16 * limits.MIB
-_CHANGE_WEIGHT = 512
+_BYTES_PER_CHANGE = 512
 _CHUNK_WEIGHT = 2 * 67
 
 routes = Routes()
@@ -532,7 +532,7 @@ class DiffPage:
 
     def _count_change(self, path: TreePath) -> None:
         self._count += 1
-        self._weight += _CHANGE_WEIGHT + len(path)
+        self._weight += _BYTES_PER_CHANGE + len(path)
 
     def _deletions_of(self, kind: int) -> list[PathOnly]:
         match Kind(kind):
@@ -630,7 +630,7 @@ class DiffPage:
         if is_file:
             names += (name for _, name, _ in self._repository.references(content))
         self._loser_chunks.update(names)
-        self._weight += _CHANGE_WEIGHT + _CHUNK_WEIGHT * len(names)
+        self._weight += _BYTES_PER_CHANGE + _CHUNK_WEIGHT * len(names)
         return Loser(
             version=version.id,
             etag=self._etag_of_versions(path, entry, lambda it: is_same_state(it, version)),
