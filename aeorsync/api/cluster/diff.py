@@ -99,7 +99,7 @@ MAX_CHUNKS_JSON_BYTES = 512 * limits.MIB
 """Maximum JSON size of one response of ``/sync/chunks``, as `projected_json_size` computes it."""
 _MAX_PAGE_BYTES = 16 * limits.MIB
 _BYTES_PER_CHANGE = 512
-_CHUNK_WEIGHT = 2 * 67
+_BYTES_PER_CHUNK_ID = 2 * 67
 
 routes = Routes()
 
@@ -566,7 +566,7 @@ class DiffPage:
             if name not in self._chunks:
                 self._chunks[name] = name.hex()
                 self._chunk_weight += projected_json_size(size)
-        self._weight += _CHUNK_WEIGHT * len(names)
+        self._weight += _BYTES_PER_CHUNK_ID * len(names)
         return FileAdded(
             path=path,
             hash=identity_of(path, version),
@@ -630,7 +630,7 @@ class DiffPage:
         if is_file:
             names += (name for _, name, _ in self._repository.references(content))
         self._loser_chunks.update(names)
-        self._weight += _BYTES_PER_CHANGE + _CHUNK_WEIGHT * len(names)
+        self._weight += _BYTES_PER_CHANGE + _BYTES_PER_CHUNK_ID * len(names)
         return Loser(
             version=version.id,
             etag=self._etag_of_versions(path, entry, lambda it: is_same_state(it, version)),
