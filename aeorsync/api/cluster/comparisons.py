@@ -21,7 +21,7 @@ from starlette.responses import Response
 
 from aeorsync import __version__
 from aeorsync.api.bodies.frames import wants_frames
-from aeorsync.api.cluster.diff import check_reader
+from aeorsync.api.cluster.diff import require_full_tree_access
 from aeorsync.api.cluster.members import admit_caller, require_not_away, scope_of_caller
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
@@ -76,7 +76,7 @@ routes = Routes()
 )
 async def download_tree_nodes(call: Call) -> Json[NodesReply] | Response:
     """Download Merkle tree nodes by id."""
-    check_reader(call.caller)
+    require_full_tree_access(call.caller)
     await require_not_away(call)
     await admit_caller(call)
     if not scope_of_caller(call).is_everything:

@@ -128,7 +128,7 @@ routes = Routes()
 async def diff(call: Call) -> Json[DiffReply] | Response:
     """Get the changes since an earlier response."""
     if wants_frames(call.request):
-        check_reader(call.caller)
+        require_full_tree_access(call.caller)
     permissions.require_login(call)
     request = await call.body(DiffRequest)
     reader_filter = _reader_filter(call, request)
@@ -173,7 +173,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
     return Response(body, media_type="application/json")
 
 
-def check_reader(caller: Caller) -> None:
+def require_full_tree_access(caller: Caller) -> None:
     """Reject a caller that may not read the whole tree."""
     if not (caller.is_root or caller.is_peer):
         raise DeniedError("only root and the nodes of the cluster may sync the whole tree")
