@@ -145,7 +145,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         )
         await call.node.files.chunk_access.allow_temporarily(reader_filter.effective_access, chunk_ids)
         return await framed_response(call.request, body)
-    since = _check_hex(request.since_root_hash)
+    since = _validate_since_hash(request.since_root_hash)
     if call.caller.is_peer and request.current_root_hash is not None:
         # Only versionless peers send such a request. They must not receive this node's system
         # namespace, which they would treat as their own.
@@ -211,7 +211,7 @@ def _requesting_node(call: Call, request: DiffRequest) -> int:
     return int(text)
 
 
-def _check_hex(since: str | None) -> str | None:
+def _validate_since_hash(since: str | None) -> str | None:
     if since is None:
         return None
     if len(since) % 2 or not _HEX_DIGITS.issuperset(since):
