@@ -233,7 +233,7 @@ class DiffOptions(msgspec.Struct, frozen=True):
     inline_root_prefix: str | None = None  # the first digits of its live tree's root, if it wants inline files
 
 
-_NONE = DiffOptions()
+_NO_OPTIONS = DiffOptions()
 
 
 def _options(call: Call, request: DiffRequest, reader_filter: ReaderFilter) -> DiffOptions:
@@ -259,7 +259,7 @@ def _frames(
     repository: Repository,
     cursor: Cursor | None,
     reader_filter: ReaderFilter,
-    options: DiffOptions = _NONE,
+    options: DiffOptions = _NO_OPTIONS,
 ) -> tuple[bytes, set[bytes]]:
     """Return a page, and the chunks of its files if the node may fetch only some chunks."""
     # Read before the view is opened, so that the view contains everything that is known.
