@@ -139,7 +139,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         cursor = None
         if request.cursor is not None:
             cursor = parse_cursor(request.cursor, reader_filter.peer_scope.fingerprint)
-        options = _options(call, request, reader_filter)
+        options = _read_diff_options(call, request, reader_filter)
         body, chunk_ids = await with_recovery(
             call.node, _frames, call.node.repository, cursor, reader_filter, options
         )
@@ -236,7 +236,7 @@ class DiffOptions(msgspec.Struct, frozen=True):
 _NO_OPTIONS = DiffOptions()
 
 
-def _options(call: Call, request: DiffRequest, reader_filter: ReaderFilter) -> DiffOptions:
+def _read_diff_options(call: Call, request: DiffRequest, reader_filter: ReaderFilter) -> DiffOptions:
     query = Query.from_call(call)
     is_peer = call.caller.is_peer
     is_whole = reader_filter.wanted.accepts_everything and reader_filter.peer_scope.is_everything
