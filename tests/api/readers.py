@@ -139,7 +139,7 @@ class FrameReader:
     def turn(self) -> DiffEnd:
         """Request and apply one page."""
         cursor = None if self.cursor is None else parse_cursor(self.cursor)
-        _, items, end = read_frames(diff._frames(self.repository, cursor, self.sieve)[0])
+        _, items, end = read_frames(diff._framed_page(self.repository, cursor, self.sieve)[0])
         for key, data in items:
             self.entries[key] = decode_entry(data)
             self.told.append(key)

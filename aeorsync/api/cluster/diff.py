@@ -141,7 +141,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
             cursor = parse_cursor(request.cursor, reader_filter.peer_scope.fingerprint)
         options = _read_diff_options(call, request, reader_filter)
         body, chunk_ids = await with_recovery(
-            call.node, _frames, call.node.repository, cursor, reader_filter, options
+            call.node, _framed_page, call.node.repository, cursor, reader_filter, options
         )
         await call.node.files.chunk_access.allow_temporarily(reader_filter.effective_access, chunk_ids)
         return await framed_response(call.request, body)
@@ -255,7 +255,7 @@ def _client_root_hashes(request: DiffRequest) -> tuple[str, str] | None:
     return None if root is None or tombstones_hash is None else (root, tombstones_hash)
 
 
-def _frames(
+def _framed_page(
     repository: Repository,
     cursor: Cursor | None,
     reader_filter: ReaderFilter,

@@ -70,7 +70,7 @@ class Wire:
             wishes = diff.DiffOptions(roots, bool(knowledge))
         elif roots is not None:
             wishes = diff.DiffOptions(wants_knowledge=bool(knowledge), inline_root_prefix=roots[0][:ROOT_PREFIX_DIGITS])
-        frames = Decoder().feed(diff._frames(self._server, place, sieve, wishes)[0])
+        frames = Decoder().feed(diff._framed_page(self._server, place, sieve, wishes)[0])
         along = [frame for frame in frames if frame.kind is Kind.CHUNK]
         told = [encode(*frame) for frame in frames if frame.kind is not Kind.CHUNK]
         header, items, end = read_frames(b"".join(told))

@@ -122,7 +122,7 @@ class Wire:
             wishes = diff.DiffOptions(roots, knows)
         elif roots is not None:
             wishes = diff.DiffOptions(wants_knowledge=knows, inline_root_prefix=roots[0][:ROOT_PREFIX_DIGITS])
-        body = self._carry(lambda: diff._frames(self._server, place, sieve, wishes)[0])
+        body = self._carry(lambda: diff._framed_page(self._server, place, sieve, wishes)[0])
         frames = Decoder().feed(body)
         return DiffPage(
             _decode(frames[0].payload, type=DiffHeader),
