@@ -349,7 +349,7 @@ def _parse_position(
     return None
 
 
-def _token(position: FeedPosition, head: Head, positions: FeedPositions) -> str:
+def _position_token(position: FeedPosition, head: Head, positions: FeedPositions) -> str:
     if not positions.access.is_unrestricted:
         return positions.encrypt_position(position)
     return head.root.hex() if position.exact else format_hex(position.cursor)
@@ -390,7 +390,7 @@ def _page(
             if positions.access.is_unrestricted or is_caught_up(cursor, head):
                 break
     position = FeedPosition(cursor, exact=is_caught_up(cursor, head))
-    token = _token(position, head, positions)
+    token = _position_token(position, head, positions)
     reply = page.reply(token, more=not position.exact, full=base.is_full_listing, begins=base.is_first_page)
     reply = msgspec.structs.replace(
         reply, cluster=node.cluster, policies=_policies_digest(node, reader_filter)
