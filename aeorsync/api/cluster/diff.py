@@ -163,7 +163,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         return json_response(
             msgspec.structs.replace(reply, policies=_policies_digest(call.node, reader_filter))
         )
-    page = partial(_page, call.node, since, reader_filter, request, is_peer=call.caller.is_peer)
+    page = partial(_json_page, call.node, since, reader_filter, request, is_peer=call.caller.is_peer)
     if call.caller.is_peer:
         body, chunk_ids = await with_recovery(call.node, page)
     else:
@@ -355,7 +355,7 @@ def _position_token(position: FeedPosition, head: Head, positions: FeedPositions
     return head.root.hex() if position.exact else format_hex(position.cursor)
 
 
-def _page(
+def _json_page(
     node: Node,
     since: str | None,
     reader_filter: ReaderFilter,
