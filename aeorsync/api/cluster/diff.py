@@ -520,7 +520,7 @@ class DiffPage:
         ``full`` page is part of a complete listing, and ``begins`` marks its first page.
         """
         for name in Changes.__struct_fields__:
-            getattr(self._changes, name).sort(key=_path)
+            getattr(self._changes, name).sort(key=_path_of_change)
         return DiffReply(
             root_hash=token,
             changes=self._changes,
@@ -656,5 +656,5 @@ class DiffPage:
         return format_etag(etags.make_etag(self._secret, path, entry.context))
 
 
-def _path(change: FileAdded | LinkAdded | FolderAdded | PathOnly) -> str:
+def _path_of_change(change: FileAdded | LinkAdded | FolderAdded | PathOnly) -> str:
     return change.path
