@@ -25,7 +25,7 @@ from aeorsync.core.write_permissions import EVERYTHING
 from aeorsync.errors import AeorError, UnavailableError
 from aeorsync.wire.sync import Held, SeenReply
 
-_ROWS: Final = 1000
+_PAGE_SIZE: Final = 1000
 
 routes = Routes()
 
@@ -61,7 +61,7 @@ class DivergedReply(msgspec.Struct, frozen=True):
 async def list_diverged(call: Call) -> Json[DivergedReply]:
     """List local changes that are not replicated because this node may not write there."""
     node = call.node
-    paging = Paging.read(Query.from_call(call), _ROWS, _ROWS)
+    paging = Paging.read(Query.from_call(call), _PAGE_SIZE, _PAGE_SIZE)
     rights = node.member.rights.writable_paths(node.member.node_id)
     if rights == EVERYTHING:
         return json_response(DivergedReply([]))
