@@ -69,7 +69,7 @@ async def list_diverged(call: Call) -> Json[DivergedReply]:
     page, last = await node.limits.walks.run(
         lambda: paging.take_page(_diverged_changes(node, writable, paging.key), lambda one: one[0])
     )
-    known = await _known_elsewhere(node, dict(page)) if page else set()
+    known = await _paths_seen_by_peers(node, dict(page)) if page else set()
     items = [
         DivergedPath(path, one.deleted, one.updated) for path, one in page if path not in known
     ]
@@ -89,7 +89,7 @@ def _diverged_changes(
                 yield from_key(key), max(own, key=lambda one: one.stamp)
 
 
-async def _known_elsewhere(node: Node, versions: dict[TreePath, Version]) -> set[str]:
+async def _paths_seen_by_peers(node: Node, versions: dict[TreePath, Version]) -> set[str]:
     """Return the paths whose version another node has, or has had."""
     held: dict[str, Held] = {
         path: Held(version.id, etag_headers.version_etag(node, path, version))
