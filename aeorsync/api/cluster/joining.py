@@ -13,7 +13,7 @@ routes = Routes()
 
 
 @routes.add("POST", "/sync/joining", request=JoiningRequest, errors=(ConflictError,))
-async def join_another(call: Call) -> Json[JoiningReply]:
+async def join_other_cluster(call: Call) -> Json[JoiningReply]:
     """Join the cluster of another node, keeping all files and keys."""
     request = await call.body(JoiningRequest)
     return json_response(await joiner_of(call).join(request))
