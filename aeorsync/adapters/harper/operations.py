@@ -32,7 +32,7 @@ from aeorsync.adapters.harper.bodies import (
     ShowCluster,
     Subscription,
 )
-from aeorsync.api.cluster.joining import joiner_of
+from aeorsync.api.cluster.joining import require_joiner
 from aeorsync.api.cluster.peers import peer_states
 from aeorsync.api.request.credentials import read_password
 from aeorsync.api.state.node import Node
@@ -156,7 +156,7 @@ async def _connect(call: Call, operation: ClusterNodeTerms, terms: PeerSettings)
             sync_paths=terms.sync_paths,
             direction=terms.direction,
         )
-        node_id = (await joiner_of(call).join(request, is_host=True)).node_id
+        node_id = (await require_joiner(call).join(request, is_host=True)).node_id
     elif known is None:
         raise BadRequestError(
             f"{name:.80} is not a node of this cluster: authorization needs one of its root "

@@ -16,10 +16,10 @@ routes = Routes()
 async def join_other_cluster(call: Call) -> Json[JoiningReply]:
     """Join the cluster of another node, keeping all files and keys."""
     request = await call.body(JoiningRequest)
-    return json_response(await joiner_of(call).join(request))
+    return json_response(await require_joiner(call).join(request))
 
 
-def joiner_of(call: Call) -> ClusterJoiner:
+def require_joiner(call: Call) -> ClusterJoiner:
     """Return the service that joins clusters, after checking that the caller is no peer."""
     permissions.reject_peer(call, "cannot make a node join")
     if call.node.joiner is None:
