@@ -130,7 +130,7 @@ async def remove_member(call: Call) -> Json[MemberState]:
     )
 
 
-async def admit_caller(call: Call) -> None:
+async def register_calling_node(call: Call) -> None:
     """Record the calling node as a member, before it gets any data."""
     node_id = caller_node_id(call.request.scope)
     if call.caller.is_peer and node_id is not None:

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 import msgspec
 from starlette.requests import ClientDisconnect
 
-from aeorsync.api.cluster.members import admit_caller, require_not_away
+from aeorsync.api.cluster.members import register_calling_node, require_not_away
 from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.push import read_offer
 from aeorsync.errors import BadRequestError, ConflictError, StaleError, TooLargeError
@@ -36,7 +36,7 @@ routes = Routes()
 async def accept_offer(call: Call) -> Json[OfferReply]:
     """Accept a page of entries from a peer, or list the chunks that are needed first."""
     await require_not_away(call)
-    await admit_caller(call)
+    await register_calling_node(call)
     offer = await read_offer(_frames(call, MAX_FRAME))
     node = call.node
     sender = offer.header.node_id

@@ -14,7 +14,7 @@ from typing import Final, cast
 
 import msgspec
 
-from aeorsync.api.cluster.members import admit_caller, scope_of_caller
+from aeorsync.api.cluster.members import register_calling_node, scope_of_caller
 from aeorsync.api.cluster.peers import peer_states
 from aeorsync.api.files.local_search import (
     MAX_RESULTS,
@@ -145,7 +145,7 @@ async def search(call: Call) -> Json[SearchReply]:
 @routes.add("POST", "/sync/search", request=NodeSearch, errors=(NotFoundError,))
 async def search_for_peer(call: Call) -> Json[SearchReply]:
     """Search files on behalf of a client of another node."""
-    await admit_caller(call)
+    await register_calling_node(call)
     request = await call.body(NodeSearch)
     index = _require_search_index(call.node)
     peer_access = scope_of_caller(call).access
