@@ -28,7 +28,7 @@ from aeorsync.api.bodies.frames import (
     wants_frames,
 )
 from aeorsync.api.bodies.streaming import with_async_recovery, with_recovery
-from aeorsync.api.cluster.members import register_calling_node, note_pull, require_not_away, scope_of_caller
+from aeorsync.api.cluster.members import register_calling_node, record_caller_pull, require_not_away, scope_of_caller
 from aeorsync.api.request import permissions
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.positions import FeedPosition, FeedPositions
@@ -135,7 +135,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
     await require_not_away(call)
     await register_calling_node(call)
     if wants_frames(call.request):
-        note_pull(call)
+        record_caller_pull(call)
         cursor = None
         if request.cursor is not None:
             cursor = parse_cursor(request.cursor, reader_filter.peer_scope.fingerprint)

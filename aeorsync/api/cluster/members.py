@@ -137,7 +137,7 @@ async def register_calling_node(call: Call) -> None:
         await call.node.member.roster.admit(node_id)
 
 
-def note_pull(call: Call) -> None:
+def record_caller_pull(call: Call) -> None:
     """Record that the calling node pulls from this one, so that nothing has to be pushed to it."""
     node_id = caller_node_id(call.request.scope)
     if (
