@@ -99,7 +99,7 @@ async def list_members(call: Call) -> Json[MembersReply]:
     """List the members of the cluster."""
     node = call.node
     known = await node.member.roster.members()
-    links = _links(node)
+    links = _peer_states_by_id(node)
     reports = await blocking.run(_collect_reports, node, links)
     reply = MembersReply([_state(node, member, links, reports) for member in known.values()])
     return list_response(call, reply, lambda one: one.node_id)
@@ -124,7 +124,7 @@ async def remove_member(call: Call) -> Json[MemberState]:
         response = await node.member.departure.request_removal()
         return json_response(msgspec.json.decode(response, type=MemberState))
     member = await node.member.remove_member(node_id, call.intent)
-    links = _links(node)
+    links = _peer_states_by_id(node)
     return json_response(
         _state(node, member, links, await blocking.run(_collect_reports, node, links))
     )
@@ -191,7 +191,7 @@ def _collect_reports(node: Node, links: Iterable[int]) -> _MemberReports:
     return _MemberReports(acks, metadata.all(), metadata.names(), node.member.roles.all(), progress)
 
 
-def _links(node: Node) -> dict[int, PeerState]:
+def _peer_states_by_id(node: Node) -> dict[int, PeerState]:
     return {peer.node_id: peer for peer in node.member.peers()}
 
 
