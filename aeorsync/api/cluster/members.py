@@ -101,7 +101,7 @@ async def list_members(call: Call) -> Json[MembersReply]:
     known = await node.member.roster.members()
     links = _peer_states_by_id(node)
     reports = await blocking.run(_collect_reports, node, links)
-    reply = MembersReply([_state(node, member, links, reports) for member in known.values()])
+    reply = MembersReply([_member_state(node, member, links, reports) for member in known.values()])
     return list_response(call, reply, lambda one: one.node_id)
 
 
@@ -126,7 +126,7 @@ async def remove_member(call: Call) -> Json[MemberState]:
     member = await node.member.remove_member(node_id, call.intent)
     links = _peer_states_by_id(node)
     return json_response(
-        _state(node, member, links, await blocking.run(_collect_reports, node, links))
+        _member_state(node, member, links, await blocking.run(_collect_reports, node, links))
     )
 
 
@@ -195,7 +195,7 @@ def _peer_states_by_id(node: Node) -> dict[int, PeerState]:
     return {peer.node_id: peer for peer in node.member.peers()}
 
 
-def _state(
+def _member_state(
     node: Node, member: Membership, links: Mapping[int, PeerState], reports: _MemberReports
 ) -> MemberState:
     link, ack = links.get(member.node_id), reports.acks.get(member.node_id)
