@@ -29,7 +29,7 @@ from aeorsync.cluster.feed import batch_senders, has_relevant_changes
 from aeorsync.wire.brief import BriefHello
 from aeorsync.wire.peers import HelloEvent, RootChangedEvent
 
-_MAX_WAITING = 16
+_MAX_QUEUED_COMMITS = 16
 _encode = msgspec.json.Encoder().encode
 
 routes = Routes()
@@ -65,7 +65,7 @@ async def _stream(call: Call, peer_id: int, *, is_brief: bool) -> AsyncGenerator
     # Listen first, then read the head, so that no commit between the two is missed. A short queue
     # is enough: a listener that lags knows that there is something to pull.
     positions, writers = node.member.guarantees.positions, node.member.guarantees.writers
-    with node.bus.listen(limit=_MAX_WAITING) as listener, positions.track_listener(peer_id):
+    with node.bus.listen(limit=_MAX_QUEUED_COMMITS) as listener, positions.track_listener(peer_id):
         watch = StreamWatcher(call, listener)
         head = node.repository.head
         hello = HelloEvent(
