@@ -50,7 +50,7 @@ routes = Routes()
         Parameter("brief", {"type": "boolean"}, "Whether the hello event contains only seq."),
     ),
 )
-async def listen(call: Call) -> Response:
+async def stream_peer_events(call: Call) -> Response:
     """Stream notifications to a peer when there are changes to pull."""
     reserve_stream(call)
     query = Query.from_call(call)
