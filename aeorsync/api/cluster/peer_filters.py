@@ -24,11 +24,11 @@ def with_stored_paths(repository: Repository, settings: T) -> T:
     """Return the settings of a peer connection with extended filters. Blocking."""
     stated = {"sync_paths": settings.sync_paths, "excludes": settings.excludes}
     with repository.view() as view:
-        globs = {name: _completed(view, one) for name, one in stated.items() if one}
+        globs = {name: _extend_globs(view, one) for name, one in stated.items() if one}
     return msgspec.structs.replace(settings, **globs)
 
 
-def _completed(view: View, globs: Sequence[str]) -> list[str]:
+def _extend_globs(view: View, globs: Sequence[str]) -> list[str]:
     others = dict.fromkeys(other for glob in globs for other in _stored_as(view, glob))
     return [*globs, *(other for other in others if other not in globs)]
 
