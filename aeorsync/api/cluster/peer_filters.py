@@ -29,11 +29,11 @@ def with_stored_paths(repository: Repository, settings: T) -> T:
 
 
 def _extend_globs(view: View, globs: Sequence[str]) -> list[str]:
-    others = dict.fromkeys(other for glob in globs for other in _stored_as(view, glob))
+    others = dict.fromkeys(other for glob in globs for other in _equivalent_globs(view, glob))
     return [*globs, *(other for other in others if other not in globs)]
 
 
-def _stored_as(view: View, glob: str) -> Iterator[str]:
+def _equivalent_globs(view: View, glob: str) -> Iterator[str]:
     """Yield further globs for a glob that names a path, or everything in a folder."""
     if not is_literal_path(glob.removesuffix("/**")):
         return
