@@ -54,7 +54,7 @@ from aeorsync.wire.peers import (
     WakeRequest,
 )
 
-AUDIT = join(SYSTEM, "join-audit")
+JOIN_AUDIT_FOLDER = join(SYSTEM, "join-audit")
 _UNSAFE = re.compile(r"[^0-9A-Za-z.:_-]")
 _NODE_ID = re.compile(r"[0-9]{1,20}\Z")
 
@@ -223,7 +223,7 @@ async def _reject_duplicate_name(node: Node, name: str, joining: int | None) -> 
 
 
 async def _write_join_record(call: Call, record: JoinRecord) -> None:
-    path = join(AUDIT, f"{record.at}-{_UNSAFE.sub('_', record.address)}.json")
+    path = join(JOIN_AUDIT_FOLDER, f"{record.at}-{_UNSAFE.sub('_', record.address)}.json")
     data = msgspec.json.format(msgspec.json.encode(record))
     repository = call.node.repository
     content = await blocking.run(repository.store_bytes, data)
