@@ -55,7 +55,7 @@ from aeorsync.wire.peers import (
 )
 
 JOIN_AUDIT_FOLDER = join(SYSTEM, "join-audit")
-_UNSAFE = re.compile(r"[^0-9A-Za-z.:_-]")
+_UNSAFE_NAME_CHARACTERS = re.compile(r"[^0-9A-Za-z.:_-]")
 _NODE_ID = re.compile(r"[0-9]{1,20}\Z")
 
 routes = Routes()
@@ -223,7 +223,7 @@ async def _reject_duplicate_name(node: Node, name: str, joining: int | None) -> 
 
 
 async def _write_join_record(call: Call, record: JoinRecord) -> None:
-    path = join(JOIN_AUDIT_FOLDER, f"{record.at}-{_UNSAFE.sub('_', record.address)}.json")
+    path = join(JOIN_AUDIT_FOLDER, f"{record.at}-{_UNSAFE_NAME_CHARACTERS.sub('_', record.address)}.json")
     data = msgspec.json.format(msgspec.json.encode(record))
     repository = call.node.repository
     content = await blocking.run(repository.store_bytes, data)
