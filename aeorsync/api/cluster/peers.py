@@ -138,7 +138,7 @@ async def add_peer(call: Call) -> Json[PeerState]:
     parameters=(IDEMPOTENCY_KEY,),
     is_local=True,
 )
-async def change_peer(call: Call) -> Json[PeerState]:
+async def update_peer(call: Call) -> Json[PeerState]:
     """Update the settings of a peer connection."""
     node_id, settings = _peer_id(call), await call.body(PeerPatch)
     settings = await blocking.run(with_stored_paths, call.node.repository, settings)
