@@ -179,7 +179,7 @@ async def remove_peer(call: Call) -> Json[RemovedReply]:
         ),
     ),
 )
-async def join_cluster(call: Call) -> Json[JoinReply]:
+async def admit_joining_node(call: Call) -> Json[JoinReply]:
     """Admit a node to the cluster. The node receives the signing key and becomes a peer."""
     node = call.node
     permissions.reject_peer(call, "cannot join")
