@@ -263,7 +263,7 @@ async def compare_clocks(call: Call) -> Json[ClockReply] | Response:
 
 
 @routes.add("POST", "/sync/leave", request=LeaveRequest)
-async def leave(call: Call) -> Json[LeaveReply]:
+async def handle_peer_disconnect(call: Call) -> Json[LeaveReply]:
     """Report that a peer removed its connection, so that this node removes its own."""
     request = await call.body(LeaveRequest)
     member = call.node.member
