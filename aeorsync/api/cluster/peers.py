@@ -273,7 +273,7 @@ async def handle_peer_disconnect(call: Call) -> Json[LeaveReply]:
 
 
 @routes.add("POST", "/sync/wake", request=WakeRequest, status=202)
-async def wake(call: Call) -> Json[WakeReply]:
+async def handle_wakeup(call: Call) -> Json[WakeReply]:
     """Report that a peer has new changes, so that this node pulls from it."""
     request = await call.body(WakeRequest)
     address = _caller_address(call) if call.caller.is_peer else None
