@@ -43,7 +43,7 @@ async def show_leaving(call: Call) -> Json[LeavingState]:
 
 
 @routes.add("PUT", "/sync/leaving", errors=(ConflictError,), parameters=(IDEMPOTENCY_KEY,))
-async def leave(call: Call) -> Json[LeavingState]:
+async def start_leaving(call: Call) -> Json[LeavingState]:
     """Start leaving the cluster. Other nodes fetch all data that only this node has."""
     permissions.reject_peer(call, "cannot make a node leave")
     await call.node.member.departure.begin(call.intent)
