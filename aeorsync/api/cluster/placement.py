@@ -51,7 +51,7 @@ async def start_leaving(call: Call) -> Json[LeavingState]:
 
 
 @routes.add("DELETE", "/sync/leaving", parameters=(IDEMPOTENCY_KEY,))
-async def stay(call: Call) -> Json[LeavingState]:
+async def cancel_leaving(call: Call) -> Json[LeavingState]:
     """Cancel leaving the cluster."""
     permissions.reject_peer(call, "cannot make a node stay")
     await call.node.member.departure.cancel(call.intent)
