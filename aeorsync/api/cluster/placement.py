@@ -163,11 +163,11 @@ async def show_placement(call: Call) -> Json[PlacementReply]:
     text = Query.from_call(call).text("path")
     path = None if text is None else parse(text)
     present = await call.node.member.roster.current_ids()
-    reply = await blocking.run(_placement, call.node, present, path)
+    reply = await blocking.run(_placement_reply, call.node, present, path)
     return list_response(call, reply, lambda one: one.folders[0])
 
 
-def _placement(node: Node, present: frozenset[int], path: TreePath | None) -> PlacementReply:
+def _placement_reply(node: Node, present: frozenset[int], path: TreePath | None) -> PlacementReply:
     """Build the response. Blocking."""
     names = node.member.node_names()
     placement = node.repository.placement
