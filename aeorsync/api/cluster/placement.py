@@ -187,7 +187,7 @@ def _placement_reply(node: Node, present: frozenset[int], path: TreePath | None)
         failed=failed,
         leaving=sorted(placement.leaving),
         complete=sorted(complete),
-        is_here=None if path is None else _is_here(node, path),
+        is_here=None if path is None else _is_stored_locally(node, path),
     )
 
 
@@ -211,7 +211,7 @@ def _folder_placement(
     return FolderPlacement(folders, copies or "all", list(zones), found.digest, shares, partitions)
 
 
-def _is_here(node: Node, path: TreePath) -> bool | None:
+def _is_stored_locally(node: Node, path: TreePath) -> bool | None:
     with node.repository.view() as view:
         visible = view.visible_at(path)
     if visible is None or visible.winner.kind != Kind.FILE:
