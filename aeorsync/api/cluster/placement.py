@@ -231,7 +231,7 @@ def _is_stored_locally(node: Node, path: TreePath) -> bool | None:
         ),
     ),
 )
-async def show_work(call: Call) -> Json[WorkReply]:
+async def show_placement_progress(call: Call) -> Json[WorkReply]:
     """Get the data that each node still has to fetch, and which nodes are leaving.
 
     This queries the other nodes.
