@@ -2,7 +2,7 @@
 
 import msgspec
 
-from aeorsync.api.cluster.placement import work_of_all
+from aeorsync.api.cluster.placement import progress_of_all_nodes
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import parse_id
 from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
@@ -39,7 +39,7 @@ async def show_orphans(call: Call) -> Json[OrphansReply]:
     found = await blocking.run(find_orphans, node.repository, node_id)
     names = await blocking.run(member.node_names)
     name = names.get(node_id) or f"node {node_id}"
-    lacking = sum(one.moves.lacking for one in await work_of_all(node) if one.node_id != node_id)
+    lacking = sum(one.moves.lacking for one in await progress_of_all_nodes(node) if one.node_id != node_id)
     lines = describe_orphans(found, name)
     if lacking:
         lines.append(

@@ -238,10 +238,10 @@ async def show_placement_progress(call: Call) -> Json[WorkReply]:
     """
     if Query.from_call(call).flag("own"):
         return json_response(WorkReply([_own_work(call.node)]))
-    return json_response(WorkReply(await work_of_all(call.node)))
+    return json_response(WorkReply(await progress_of_all_nodes(call.node)))
 
 
-async def work_of_all(node: Node) -> list[NodeWork]:
+async def progress_of_all_nodes(node: Node) -> list[NodeWork]:
     """Return the placement progress of all reachable nodes that support placement."""
     links = active_aeorsync_connections(node.member.links.all.values())
     reported = await asyncio.gather(*map(_work_of, links))
