@@ -237,7 +237,7 @@ async def show_placement_progress(call: Call) -> Json[WorkReply]:
     This queries the other nodes.
     """
     if Query.from_call(call).flag("own"):
-        return json_response(WorkReply([_own_work(call.node)]))
+        return json_response(WorkReply([_local_progress(call.node)]))
     return json_response(WorkReply(await progress_of_all_nodes(call.node)))
 
 
@@ -245,10 +245,10 @@ async def progress_of_all_nodes(node: Node) -> list[NodeWork]:
     """Return the placement progress of all reachable nodes that support placement."""
     links = active_aeorsync_connections(node.member.links.all.values())
     reported = await asyncio.gather(*map(_work_of, links))
-    return [_own_work(node), *(one for some in reported for one in some)]
+    return [_local_progress(node), *(one for some in reported for one in some)]
 
 
-def _own_work(node: Node) -> NodeWork:
+def _local_progress(node: Node) -> NodeWork:
     return NodeWork(node.member.node_id, node.member.rebalancer.moves, node.member.departure.state)
 
 
