@@ -244,7 +244,7 @@ async def show_placement_progress(call: Call) -> Json[WorkReply]:
 async def progress_of_all_nodes(node: Node) -> list[NodeWork]:
     """Return the placement progress of all reachable nodes that support placement."""
     links = active_aeorsync_connections(node.member.links.all.values())
-    reported = await asyncio.gather(*map(_work_of, links))
+    reported = await asyncio.gather(*map(_query_peer_progress, links))
     return [_local_progress(node), *(one for some in reported for one in some)]
 
 
@@ -252,7 +252,7 @@ def _local_progress(node: Node) -> NodeWork:
     return NodeWork(node.member.node_id, node.member.rebalancer.moves, node.member.departure.state)
 
 
-async def _work_of(link: PeerConnection) -> list[NodeWork]:
+async def _query_peer_progress(link: PeerConnection) -> list[NodeWork]:
     """Return another node's progress, or nothing if it times out or runs an older version."""
     if link.remote is None:
         return []
