@@ -29,7 +29,7 @@ from aeorsync.core.thinning import MAX_KEEP_S
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime import blocking
 
-_ONE_COPY: Final = "each file there is on one node only: if its disk breaks, the file is lost"
+_ONE_COPY_WARNING: Final = "each file there is on one node only: if its disk breaks, the file is lost"
 
 routes = Routes()
 
@@ -231,7 +231,7 @@ def _warnings(policy: Policy, nodes: _Nodes, table: PolicyTable) -> Iterator[str
     if policy.conflicts == "newest" and policy.folder in table.private_roots:
         yield "newest has no effect here: nodes cannot resolve conflicts in a private folder"
     if policy.copies == 1:
-        yield _ONE_COPY
+        yield _ONE_COPY_WARNING
     for zone in policy.zones or ():
         if zone not in nodes.zones:
             yield f"no node is in the zone {zone}; a node says where it is by --zone"
