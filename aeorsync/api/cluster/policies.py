@@ -34,7 +34,7 @@ _ONE_COPY_WARNING: Final = "each file there is on one node only: if its disk bre
 routes = Routes()
 
 
-class _Nodes(NamedTuple):
+class _NodeNamesAndZones(NamedTuple):
     """The names of the cluster's nodes by id, and the zones that contain a node."""
 
     names: Mapping[int, str]
@@ -178,12 +178,12 @@ async def remove_policy(call: Call) -> Json[PolicyRemoved]:
     return json_response(PolicyRemoved(removed=True, path=to_glob(folder)))
 
 
-async def _nodes(call: Call) -> _Nodes:
+async def _nodes(call: Call) -> _NodeNamesAndZones:
     """Return node names and zones. Removed nodes are marked, since names can be reused."""
     names = await blocking.run(call.node.member.node_names)
     metadata = await blocking.run(call.node.member.roster.facts.all)
     removed = await call.node.member.roster.removed_ids()
-    return _Nodes(
+    return _NodeNamesAndZones(
         {node: f"{name} (removed)" if node in removed else name for node, name in names.items()},
         {fact.zone for node, fact in metadata.items() if node not in removed},
     )
@@ -227,7 +227,7 @@ def _resolve_writer_ids(
     return tuple(sorted(set(found)))
 
 
-def _warnings(policy: Policy, nodes: _Nodes, table: PolicyTable) -> Iterator[str]:
+def _warnings(policy: Policy, nodes: _NodeNamesAndZones, table: PolicyTable) -> Iterator[str]:
     if policy.conflicts == "newest" and policy.folder in table.private_roots:
         yield "newest has no effect here: nodes cannot resolve conflicts in a private folder"
     if policy.copies == 1:
@@ -237,7 +237,7 @@ def _warnings(policy: Policy, nodes: _Nodes, table: PolicyTable) -> Iterator[str
             yield f"no node is in the zone {zone}; a node says where it is by --zone"
 
 
-def _state(policy: Policy, nodes: _Nodes, table: PolicyTable) -> PolicyState:
+def _state(policy: Policy, nodes: _NodeNamesAndZones, table: PolicyTable) -> PolicyState:
     writers = None if policy.writers is None else list(policy.writers)
     names = nodes.names
     return PolicyState(
