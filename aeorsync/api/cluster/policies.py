@@ -117,7 +117,7 @@ class PolicyRemoved(msgspec.Struct, frozen=True):
 async def list_policies(call: Call) -> Json[PoliciesReply]:
     """List the folder policies."""
     policies = call.node.repository.policies
-    table, nodes = await blocking.run(lambda: policies.table), await _nodes(call)
+    table, nodes = await blocking.run(lambda: policies.table), await _node_names_and_zones(call)
     items = [_state(policy, nodes, table) for policy in table.configured.values()]
     reply = PoliciesReply(items, unreadable=len(policies.unreadable))
     return list_response(call, reply, lambda one: one.path)
@@ -135,7 +135,7 @@ async def change_policy(call: Call) -> Json[PolicyState]:
     permissions.reject_peer(call, "cannot change policies")
     request = await call.body(PolicyRequest)
     folder = parse_folder(request.path)
-    nodes = await _nodes(call)
+    nodes = await _node_names_and_zones(call)
     settings: dict[str, object] = {}
     if request.consistency is not UNSET:
         level = request.consistency
@@ -178,7 +178,7 @@ async def remove_policy(call: Call) -> Json[PolicyRemoved]:
     return json_response(PolicyRemoved(removed=True, path=to_glob(folder)))
 
 
-async def _nodes(call: Call) -> _NodeNamesAndZones:
+async def _node_names_and_zones(call: Call) -> _NodeNamesAndZones:
     """Return node names and zones. Removed nodes are marked, since names can be reused."""
     names = await blocking.run(call.node.member.node_names)
     metadata = await blocking.run(call.node.member.roster.facts.all)
