@@ -141,7 +141,7 @@ async def change_policy(call: Call) -> Json[PolicyState]:
         level = request.consistency
         settings["consistency"] = None if level is None else str(parse_level(str(level)))
     if request.conflicts is not UNSET:
-        settings["conflicts"] = _conflicts(request.conflicts)
+        settings["conflicts"] = _conflict_policy_value(request.conflicts)
     if request.writers is not UNSET:
         present = sorted(await call.node.member.roster.current_ids())
         known = {node: nodes.names.get(node) for node in (call.node.member.node_id, *present)}
@@ -189,7 +189,7 @@ async def _node_names_and_zones(call: Call) -> _NodeNamesAndZones:
     )
 
 
-def _conflicts(text: str | None) -> Conflicts | None:
+def _conflict_policy_value(text: str | None) -> Conflicts | None:
     if text is None:
         return None
     if text == "keep":
