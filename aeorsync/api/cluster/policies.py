@@ -152,7 +152,7 @@ async def change_policy(call: Call) -> Json[PolicyState]:
     if request.zones is not UNSET:
         settings["zones"] = None if request.zones is None else parse_zones(request.zones)
     if request.keep_versions is not UNSET:
-        settings["keep_versions"] = _keep_versions(request.keep_versions)
+        settings["keep_versions"] = _retention_seconds(request.keep_versions)
     if not settings:
         text = "specify a setting: consistency, conflicts, writers, copies, zones or keep_versions"
         raise BadRequestError(text)
@@ -199,7 +199,7 @@ def _conflict_policy_value(text: str | None) -> Conflicts | None:
     raise BadRequestError("conflicts must be keep or newest; nothing was changed")
 
 
-def _keep_versions(text: str | None) -> int | None:
+def _retention_seconds(text: str | None) -> int | None:
     seconds = None if text is None else parse_duration(text)
     if text is not None and (seconds is None or seconds > MAX_KEEP_S):
         raise BadRequestError(
