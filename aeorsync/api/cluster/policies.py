@@ -227,7 +227,7 @@ def _resolve_writer_ids(
     return tuple(sorted(set(found)))
 
 
-def _warnings(policy: Policy, nodes: _NodeNamesAndZones, table: PolicyTable) -> Iterator[str]:
+def _policy_warnings(policy: Policy, nodes: _NodeNamesAndZones, table: PolicyTable) -> Iterator[str]:
     if policy.conflicts == "newest" and policy.folder in table.private_roots:
         yield "newest has no effect here: nodes cannot resolve conflicts in a private folder"
     if policy.copies == 1:
@@ -248,7 +248,7 @@ def _state(policy: Policy, nodes: _NodeNamesAndZones, table: PolicyTable) -> Pol
         writer_names=None if writers is None else [names.get(one) or str(one) for one in writers],
         copies=policy.copies,
         zones=None if policy.zones is None else list(policy.zones),
-        warnings=list(_warnings(policy, nodes, table)),
+        warnings=list(_policy_warnings(policy, nodes, table)),
         keep_versions=(
             None if policy.keep_versions is None else duration_text(policy.keep_versions)
         ),
