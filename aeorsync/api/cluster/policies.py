@@ -118,7 +118,7 @@ async def list_policies(call: Call) -> Json[PoliciesReply]:
     """List the folder policies."""
     policies = call.node.repository.policies
     table, nodes = await blocking.run(lambda: policies.table), await _node_names_and_zones(call)
-    items = [_state(policy, nodes, table) for policy in table.configured.values()]
+    items = [_policy_state(policy, nodes, table) for policy in table.configured.values()]
     reply = PoliciesReply(items, unreadable=len(policies.unreadable))
     return list_response(call, reply, lambda one: one.path)
 
@@ -158,7 +158,7 @@ async def change_policy(call: Call) -> Json[PolicyState]:
         raise BadRequestError(text)
     policies = call.node.repository.policies
     policy = await blocking.await_result(policies.update(folder, settings, call.intent))
-    return json_response(_state(policy, nodes, await blocking.run(lambda: policies.table)))
+    return json_response(_policy_state(policy, nodes, await blocking.run(lambda: policies.table)))
 
 
 @routes.add(
@@ -237,7 +237,7 @@ def _policy_warnings(policy: Policy, nodes: _NodeNamesAndZones, table: PolicyTab
             yield f"no node is in the zone {zone}; a node says where it is by --zone"
 
 
-def _state(policy: Policy, nodes: _NodeNamesAndZones, table: PolicyTable) -> PolicyState:
+def _policy_state(policy: Policy, nodes: _NodeNamesAndZones, table: PolicyTable) -> PolicyState:
     writers = None if policy.writers is None else list(policy.writers)
     names = nodes.names
     return PolicyState(
