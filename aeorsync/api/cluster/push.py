@@ -20,7 +20,7 @@ from aeorsync.wire.sync import (
     FRAMES_TYPE,
 )
 
-_CHUNK_FRAME = MAX_CHUNK + KIB
+_MAX_CHUNK_FRAME = MAX_CHUNK + KIB
 _TYPE = Parameter("Content-Type", {"type": "string"}, f"{FRAMES_TYPE}, always.", "header")
 
 routes = Routes()
@@ -56,7 +56,7 @@ async def accept_offer(call: Call) -> Json[OfferReply]:
 )
 async def accept_chunks(call: Call) -> Json[OfferedChunksReply]:
     """Accept the chunks that the response to an offer requested."""
-    frames = _frames(call, _CHUNK_FRAME)
+    frames = _frames(call, _MAX_CHUNK_FRAME)
     return json_response(
         await call.node.push_receiver.receive_chunks(call.node.repository, frames)
     )
