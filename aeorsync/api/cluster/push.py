@@ -21,7 +21,7 @@ from aeorsync.wire.sync import (
 )
 
 _MAX_CHUNK_FRAME = MAX_CHUNK + KIB
-_TYPE = Parameter("Content-Type", {"type": "string"}, f"{FRAMES_TYPE}, always.", "header")
+_CONTENT_TYPE_HEADER = Parameter("Content-Type", {"type": "string"}, f"{FRAMES_TYPE}, always.", "header")
 
 routes = Routes()
 
@@ -30,7 +30,7 @@ routes = Routes()
     "POST",
     "/sync/offer",
     errors=(ConflictError, TooLargeError),
-    parameters=(_TYPE,),
+    parameters=(_CONTENT_TYPE_HEADER,),
     takes_bytes=True,
 )
 async def accept_offer(call: Call) -> Json[OfferReply]:
@@ -52,7 +52,7 @@ async def accept_offer(call: Call) -> Json[OfferReply]:
 
 
 @routes.add(
-    "POST", "/sync/offer/chunks", errors=(StaleError,), parameters=(_TYPE,), takes_bytes=True
+    "POST", "/sync/offer/chunks", errors=(StaleError,), parameters=(_CONTENT_TYPE_HEADER,), takes_bytes=True
 )
 async def accept_chunks(call: Call) -> Json[OfferedChunksReply]:
     """Accept the chunks that the response to an offer requested."""
