@@ -37,7 +37,7 @@ async def accept_offer(call: Call) -> Json[OfferReply]:
     """Accept a page of entries from a peer, or list the chunks that are needed first."""
     await require_not_away(call)
     await register_calling_node(call)
-    offer = await read_offer(_frames(call, MAX_FRAME))
+    offer = await read_offer(_read_frames(call, MAX_FRAME))
     node = call.node
     sender = offer.header.node_id
     policy = node.member.push_policy(sender)
@@ -56,13 +56,13 @@ async def accept_offer(call: Call) -> Json[OfferReply]:
 )
 async def accept_chunks(call: Call) -> Json[OfferedChunksReply]:
     """Accept the chunks that the response to an offer requested."""
-    frames = _frames(call, _MAX_CHUNK_FRAME)
+    frames = _read_frames(call, _MAX_CHUNK_FRAME)
     return json_response(
         await call.node.push_receiver.receive_chunks(call.node.repository, frames)
     )
 
 
-async def _frames(call: Call, max_frame: int) -> AsyncIterator[list[Frame]]:
+async def _read_frames(call: Call, max_frame: int) -> AsyncIterator[list[Frame]]:
     decoder = Decoder(max_frame)
     try:
         async for piece in call.request.stream():
