@@ -71,7 +71,7 @@ from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
 from aeorsync.wire.sync import DeletionsReply, DeletionsRequest, Held, SeenReply, SeenRequest
 
-_BITS = 64
+_DOT_FIELD_BITS = 64
 _PULL_TIMEOUT_S = 3.0
 """Longest time, in seconds, that a client waits while this node pulls from its peers."""
 
@@ -311,5 +311,5 @@ def _verify_held_version(
         vector = base_vector(node, path, held.etag)
     except (ValueError, BadRequestError):
         return None
-    is_right = held.version == f"{dot[0]:x}-{dot[1]:x}" and max(dot) < 1 << _BITS
+    is_right = held.version == f"{dot[0]:x}-{dot[1]:x}" and max(dot) < 1 << _DOT_FIELD_BITS
     return (dot, vector) if is_right and dot in vector else None
