@@ -88,7 +88,7 @@ class VersionStatus(Enum):
 
 
 @routes.add("POST", "/sync/seen", access=Access.SYNC, request=SeenRequest, sees=Revisions.CURRENT)
-async def seen(call: Call) -> Json[SeenReply]:
+async def get_version_statuses(call: Call) -> Json[SeenReply]:
     """Get the status of versions that a client holds."""
     permissions.require_login(call)
     await require_not_away(call)
