@@ -128,7 +128,7 @@ async def get_version_statuses(call: Call) -> Json[SeenReply]:
     parameters=(IDEMPOTENCY_KEY,),
     sees=Revisions.CURRENT,
 )
-async def deletions(call: Call) -> Json[DeletionsReply]:
+async def query_deletions(call: Call) -> Json[DeletionsReply]:
     """Get when versions were deleted, and optionally confirm the deletions."""
     permissions.require_login(call)
     request = await call.body(DeletionsRequest, limits.MAX_BLOBS_JSON)
