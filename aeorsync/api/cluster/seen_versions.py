@@ -138,7 +138,7 @@ async def query_deletions(call: Call) -> Json[DeletionsReply]:
 
     def find() -> tuple[DeletionsReply, dict[bytes, Entry | None]]:
         with node.repository.view() as view:
-            found = list(_deletions(node, view, request.versions, access))
+            found = list(_find_deletions(node, view, request.versions, access))
             allowed = (key for text, key, _ in found if access.may(paths.parse(text), Op.DELETE))
             entries = {key: view.entry(key) for key in allowed} if request.confirm else {}
         return DeletionsReply({text: deletion.updated for text, _, deletion in found}), entries
@@ -157,7 +157,7 @@ async def query_deletions(call: Call) -> Json[DeletionsReply]:
     )
 
 
-def _deletions(
+def _find_deletions(
     node: Node, view: View, versions: Mapping[str, Held], access: rules.Access
 ) -> Iterator[tuple[str, bytes, Version]]:
     """Yield the path, tree key and deletions of each version whose path is deleted now."""
@@ -177,7 +177,7 @@ def _confirmed_deletions(
 ) -> list[str]:
     """Return the paths whose versions were deleted with a confirmation."""
     with node.repository.view() as view:
-        records, found = ConfirmationReader(view), _deletions(node, view, versions, access)
+        records, found = ConfirmationReader(view), _find_deletions(node, view, versions, access)
         return sorted({text for text, key, one in found if records.is_confirmed(key, one.dot)})
 
 
