@@ -110,7 +110,7 @@ async def get_version_statuses(call: Call) -> Json[SeenReply]:
     waits = pending_paths(behind, node.member.peers(), node.wall.now_ms(), ahead)
     if not call.is_from_node:  # nodes querying each other would loop forever
         left = {path: request.versions[path] for path in behind if path not in waits}
-        waits += await _kept_back(node, left)
+        waits += await _paths_withheld_by_peers(node, left)
     unknown = (path for path in request.versions if path not in statuses)
     hidden = [path for path in unknown if not _may_anything(access, path)]
     diverged = await blocking.run(_diverged, node, (*stands, *past))
@@ -181,7 +181,7 @@ def _confirmed_deletions(
         return sorted({text for text, key, one in found if records.is_confirmed(key, one.dot)})
 
 
-async def _kept_back(node: Node, versions: Mapping[str, Held]) -> list[str]:
+async def _paths_withheld_by_peers(node: Node, versions: Mapping[str, Held]) -> list[str]:
     """Return the paths whose state is on a peer that may not replicate it by any route."""
     found: set[str] = set()
     for remote in node.member.dial_restricted_peers() if versions else ():
