@@ -113,7 +113,7 @@ async def get_version_statuses(call: Call) -> Json[SeenReply]:
         waits += await _paths_withheld_by_peers(node, left)
     unknown = (path for path in request.versions if path not in statuses)
     hidden = [path for path in unknown if not _may_anything(access, path)]
-    diverged = await blocking.run(_diverged, node, (*stands, *past))
+    diverged = await blocking.run(_diverged_paths, node, (*stands, *past))
     older = await blocking.run(_superseded_paths, node, request.contents, access)
     ended = {path: request.versions[path] for path in past}
     confirmed = await blocking.run(_confirmed_deletions, node, ended, access) if ended else []
@@ -191,7 +191,7 @@ async def _paths_withheld_by_peers(node: Node, versions: Mapping[str, Held]) -> 
     return sorted(found & versions.keys())
 
 
-def _diverged(node: Node, some: Iterable[str]) -> list[str]:
+def _diverged_paths(node: Node, some: Iterable[str]) -> list[str]:
     """Return the paths that were changed last on this node where it may not write."""
     rights = node.member.rights.writable_paths(node.member.node_id)
     if rights == EVERYTHING:
