@@ -112,7 +112,7 @@ async def get_version_statuses(call: Call) -> Json[SeenReply]:
         left = {path: request.versions[path] for path in behind if path not in waits}
         waits += await _paths_withheld_by_peers(node, left)
     unknown = (path for path in request.versions if path not in statuses)
-    hidden = [path for path in unknown if not _may_anything(access, path)]
+    hidden = [path for path in unknown if not _has_any_permission(access, path)]
     diverged = await blocking.run(_diverged_paths, node, (*stands, *past))
     older = await blocking.run(_superseded_paths, node, request.contents, access)
     ended = {path: request.versions[path] for path in past}
@@ -230,7 +230,7 @@ def _is_retained(node: Node, view: View, path: paths.TreePath, name: str) -> boo
     return False
 
 
-def _may_anything(access: rules.Access, path: str) -> bool:
+def _has_any_permission(access: rules.Access, path: str) -> bool:
     """Whether a caller has any permission on a path. This reveals nothing about the entry."""
     return any(access.may(paths.parse(path), op) for op in Op)
 
