@@ -98,12 +98,12 @@ async def get_version_statuses(call: Call) -> Json[SeenReply]:
     access = call.caller.access
     node = call.node
     statuses = await blocking.run(_statuses, node, request.versions, access)
-    if _not_caught_up(request.versions, statuses) and node.member.peers():
+    if _paths_not_caught_up(request.versions, statuses) and node.member.peers():
         with suppress(TimeoutError):
             async with asyncio.timeout(_PULL_TIMEOUT_S):
                 await node.member.trigger_sync()
         statuses = await blocking.run(_statuses, node, request.versions, access)
-    behind = _not_caught_up(request.versions, statuses)
+    behind = _paths_not_caught_up(request.versions, statuses)
     stands, past, _, ahead = (
         [path for path in statuses if statuses[path] is status] for status in VersionStatus
     )
@@ -235,7 +235,7 @@ def _has_any_permission(access: rules.Access, path: str) -> bool:
     return any(access.may(paths.parse(path), op) for op in Op)
 
 
-def _not_caught_up(
+def _paths_not_caught_up(
     versions: Mapping[str, Held], statuses: Mapping[str, VersionStatus]
 ) -> list[str]:
     """Return the paths where this node has not seen everything that the client has."""
