@@ -97,12 +97,12 @@ async def get_version_statuses(call: Call) -> Json[SeenReply]:
         raise TooLargeError(f"one request asks about at most {limits.MAX_PAGE} versions")
     access = call.caller.access
     node = call.node
-    statuses = await blocking.run(_statuses, node, request.versions, access)
+    statuses = await blocking.run(_version_statuses, node, request.versions, access)
     if _paths_not_caught_up(request.versions, statuses) and node.member.peers():
         with suppress(TimeoutError):
             async with asyncio.timeout(_PULL_TIMEOUT_S):
                 await node.member.trigger_sync()
-        statuses = await blocking.run(_statuses, node, request.versions, access)
+        statuses = await blocking.run(_version_statuses, node, request.versions, access)
     behind = _paths_not_caught_up(request.versions, statuses)
     stands, past, _, ahead = (
         [path for path in statuses if statuses[path] is status] for status in VersionStatus
@@ -247,7 +247,7 @@ def _paths_not_caught_up(
     ]
 
 
-def _statuses(
+def _version_statuses(
     node: Node, versions: Mapping[str, Held], access: rules.Access
 ) -> dict[str, VersionStatus]:
     # Read before the view is opened, so that the view contains everything that is known.
