@@ -93,7 +93,7 @@ class AbandonedReply(msgspec.Struct, frozen=True):
     errors=(NotFoundError, ConflictError),
     parameters=(IDEMPOTENCY_KEY,),
 )
-async def make_fork(call: Call) -> Json[ForkReply]:
+async def create_fork(call: Call) -> Json[ForkReply]:
     """Create a fork of the current tree or of a snapshot."""
     request = await call.body(ForkRequest)
     name = snapshots.check_name(request.name)
