@@ -121,7 +121,7 @@ async def list_forks(call: Call) -> Json[ForksReply]:
     errors=(NotFoundError, ConflictError),
     parameters=(IDEMPOTENCY_KEY,),
 )
-async def promote(call: Call) -> Json[PromotedReply]:
+async def promote_fork(call: Call) -> Json[PromotedReply]:
     """Apply a fork's changes to the tree, and remove the fork."""
 
     def operation(repository: Repository, draft: Draft) -> PromotedReply:
