@@ -145,7 +145,7 @@ async def promote_fork(call: Call) -> Json[PromotedReply]:
     errors=(NotFoundError, ConflictError),
     parameters=(IDEMPOTENCY_KEY,),
 )
-async def abandon(call: Call) -> Json[AbandonedReply]:
+async def abandon_fork(call: Call) -> Json[AbandonedReply]:
     """Delete a fork and discard its changes."""
     return await commit_alone(
         call,
