@@ -111,7 +111,7 @@ async def list_forks(call: Call) -> Json[ForksReply]:
     permissions.require_login(call)
     found = []
     if call.caller.access.may_know_exists(ROOT):
-        found = await blocking.run(_list, call.node, permissions.feed_positions_for(call))
+        found = await blocking.run(_list_fork_replies, call.node, permissions.feed_positions_for(call))
     return list_response(call, ForksReply(found), lambda one: one.id)
 
 
@@ -154,7 +154,7 @@ async def abandon_fork(call: Call) -> Json[AbandonedReply]:
     )
 
 
-def _list(node: Node, positions: FeedPositions) -> list[ForkReply]:
+def _list_fork_replies(node: Node, positions: FeedPositions) -> list[ForkReply]:
     return [_reply(node, fork, positions) for fork in snapshots.forks(node.repository)]
 
 
