@@ -100,7 +100,7 @@ async def create_fork(call: Call) -> Json[ForkReply]:
 
     def operation(repository: Repository, draft: Draft) -> ForkReply:
         fork = snapshots.make_fork(repository, draft, name, request.base or "")
-        return _reply(call.node, fork, permissions.feed_positions_for(call))
+        return _fork_reply(call.node, fork, permissions.feed_positions_for(call))
 
     return await commit_alone(call, operation, lambda made: json_response(made, 201))
 
@@ -155,10 +155,10 @@ async def abandon_fork(call: Call) -> Json[AbandonedReply]:
 
 
 def _list_fork_replies(node: Node, positions: FeedPositions) -> list[ForkReply]:
-    return [_reply(node, fork, positions) for fork in snapshots.forks(node.repository)]
+    return [_fork_reply(node, fork, positions) for fork in snapshots.forks(node.repository)]
 
 
-def _reply(node: Node, fork: Fork, positions: FeedPositions) -> ForkReply:
+def _fork_reply(node: Node, fork: Fork, positions: FeedPositions) -> ForkReply:
     return ForkReply(
         name=fork.name,
         root_hash=positions.mask_root(fork.root),
