@@ -29,7 +29,7 @@ from aeorsync.storage.snapshots.history import HistoryStep, history
 from aeorsync.storage.tree.snapshot_records import Snapshot
 from aeorsync.wire.conflicts import Author, Kept
 
-_DEFAULT, _MAX_LIMIT = 200, 1000
+_DEFAULT_LIMIT, _MAX_LIMIT = 200, 1000
 _NO_MORE = "-"
 """The cursor that marks the end. All other cursors start with a digit or a letter."""
 
@@ -122,14 +122,14 @@ class HistoryReply(msgspec.Struct, frozen=True):
         Parameter(
             "limit",
             {"type": "integer", "minimum": 1, "maximum": _MAX_LIMIT},
-            f"Maximum number of rows. Defaults to {_DEFAULT}.",
+            f"Maximum number of rows. Defaults to {_DEFAULT_LIMIT}.",
         ),
     ),
     sees=Revisions.CURRENT,
 )
 async def show_history(call: Call) -> Json[HistoryReply]:
     """Get the version history of a path, newest first."""
-    paging = Paging.read(Query.from_call(call), _DEFAULT, _MAX_LIMIT)
+    paging = Paging.read(Query.from_call(call), _DEFAULT_LIMIT, _MAX_LIMIT)
     path = call.path
     permissions.require(call, path, Op.READ, _no_history_error(path).message)
     return json_response(
