@@ -30,7 +30,7 @@ from aeorsync.storage.tree.snapshot_records import Snapshot
 from aeorsync.wire.conflicts import Author, Kept
 
 _DEFAULT_LIMIT, _MAX_LIMIT = 200, 1000
-_NO_MORE = "-"
+_END_CURSOR = "-"
 """The cursor that marks the end. All other cursors start with a digit or a letter."""
 
 routes = Routes()
@@ -158,7 +158,7 @@ def _show(call: Call, paging: Paging, positions: FeedPositions) -> HistoryReply:
     unseen = [_snapshot_label(call, one) for one in found.unseen]
     cursor = None
     if last_step or last_past:
-        cursor = f"{last_step or _NO_MORE}/{last_past or _NO_MORE}"
+        cursor = f"{last_step or _END_CURSOR}/{last_past or _END_CURSOR}"
     earlier = [EarlierPath(move.source, move.when_ms) for move in found.moves]
     moves = earlier or UNSET, found.moved_to or UNSET
     return HistoryReply(path.removeprefix("/"), rows, unseen, past_versions, cursor, *moves)
