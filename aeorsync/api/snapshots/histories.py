@@ -133,7 +133,7 @@ async def show_history(call: Call) -> Json[HistoryReply]:
     path = call.path
     permissions.require(call, path, Op.READ, _no_history_error(path).message)
     return json_response(
-        await blocking.run(_show, call, paging, permissions.feed_positions_for(call))
+        await blocking.run(_history_reply, call, paging, permissions.feed_positions_for(call))
     )
 
 
@@ -141,7 +141,7 @@ def _no_history_error(path: TreePath) -> NotFoundError:
     return NotFoundError(f"nothing is known of {path}")
 
 
-def _show(call: Call, paging: Paging, positions: FeedPositions) -> HistoryReply:
+def _history_reply(call: Call, paging: Paging, positions: FeedPositions) -> HistoryReply:
     node, path = call.node, call.path
     found = history(node.repository, path, call.caller.access)
     if not (found.steps or found.unseen or found.past):
