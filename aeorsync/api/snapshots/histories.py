@@ -153,7 +153,7 @@ def _history_reply(call: Call, paging: Paging, positions: FeedPositions) -> Hist
     page, last_step = paging.take_page(older, _step_sort_key)
     past = (one for one in found.past if not paging.after or _version_sort_key(one) < past_cursor)
     versions, last_past = paging.take_page(past, _version_sort_key)
-    rows = [_row(call, head, step) for step in page]
+    rows = [_history_row(call, head, step) for step in page]
     past_versions = [_kept(call, one) for one in versions]
     unseen = [_snapshot_label(call, one) for one in found.unseen]
     cursor = None
@@ -190,7 +190,7 @@ def _snapshot_label(call: Call, snapshot: Snapshot) -> str:
     return snapshot.name if call.caller.access.may_know_exists(ROOT) else snapshot.id
 
 
-def _row(call: Call, head: str, step: HistoryStep) -> HistoryRow:
+def _history_row(call: Call, head: str, step: HistoryStep) -> HistoryRow:
     node, path = call.node, call.path
     version, snapshot = step.version, step.snapshot
     name, at = (
