@@ -52,7 +52,7 @@ from aeorsync.storage.transfer import exporting
 from aeorsync.storage.transfer.importing import ImportResult, import_archive
 from aeorsync.wire import limits
 
-FOLDER: Final = "incoming"
+IMPORT_FOLDER: Final = "incoming"
 """Name of the folder for files that are being imported. It is emptied at each start."""
 _PIECE: Final = limits.MIB
 
@@ -220,7 +220,7 @@ async def import_(call: Call) -> Json[ImportReply]:
         )
     if call.node.folder is None:
         raise UnavailableError("this node has no data folder to store the import in")
-    path = call.node.folder / FOLDER / randomness.token_hex(8)
+    path = call.node.folder / IMPORT_FOLDER / randomness.token_hex(8)
     try:
         try:
             await _receive(call, path)
@@ -313,4 +313,4 @@ async def promote(call: Call) -> Json[HeadReply]:
 
 def remove_unfinished_imports(folder: Path) -> None:
     """Delete files that were being imported when the node stopped. Blocking."""
-    shutil.rmtree(folder / FOLDER, ignore_errors=True)
+    shutil.rmtree(folder / IMPORT_FOLDER, ignore_errors=True)
