@@ -54,7 +54,7 @@ from aeorsync.wire import limits
 
 IMPORT_FOLDER: Final = "incoming"
 """Name of the folder for files that are being imported. It is emptied at each start."""
-_PIECE: Final = limits.MIB
+_WRITE_SIZE: Final = limits.MIB
 
 _SNAPSHOT = Parameter("snapshot", {"type": "string"}, "Name or id of a snapshot.")
 routes = Routes()
@@ -246,7 +246,7 @@ async def import_(call: Call) -> Json[ImportReply]:
 async def _receive(call: Call, path: Path) -> None:
     """Write the body to a file."""
     disk_space = call.node.repository.store.disk_space
-    call.memory.reserve(2 * _PIECE)
+    call.memory.reserve(2 * _WRITE_SIZE)
     length = call.request.headers.get("content-length", "")
     await blocking.run(disk_space.require, int(length) if length.isdecimal() else 0)
     await blocking.run(partial(path.parent.mkdir, exist_ok=True, mode=0o700))
@@ -263,7 +263,7 @@ async def _receive(call: Call, path: Path) -> None:
             if size > limits.MAX_BODY:
                 raise TooLargeError(f"a file is at most {limits.MAX_BODY} bytes")
             buffer += piece
-            if len(buffer) >= _PIECE:
+            if len(buffer) >= _WRITE_SIZE:
                 await blocking.run(write, bytes(buffer))
                 buffer.clear()
         await blocking.run(write, bytes(buffer))
