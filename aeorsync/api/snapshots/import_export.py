@@ -1,4 +1,4 @@
-"""`/versions/export`, `diff`, `import`, `promote`: exports and imports a tree as a file.
+"""`/versions/export`, `export_patch`, `import`, `promote`: exports and imports a tree as a file.
 
 The file has the format of `aeorsync export` (``docs/formats.md``) and is generated as it is sent.
 It is complete only with its last frame, and an import rejects a file without that frame.
@@ -135,7 +135,7 @@ async def export(call: Call) -> Response:
     media=("application/octet-stream",),
     tells=(ATTACHMENT,),
 )
-async def diff(call: Call) -> Response:
+async def export_patch(call: Call) -> Response:
     """Export the difference between two trees as a patch file."""
     query = Query.from_call(call)
     base = query.text("from")
