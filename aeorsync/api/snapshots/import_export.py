@@ -117,7 +117,7 @@ async def export(call: Call) -> Response:
     """Export the current tree or a snapshot as a file."""
     query = Query.from_call(call)
     name = query.text("snapshot") or query.text("hash") or None
-    return await _send(call, "export", snapshot=name, base=None)
+    return await _export_response(call, "export", snapshot=name, base=None)
 
 
 @routes.add(
@@ -143,10 +143,10 @@ async def export_patch(call: Call) -> Response:
         raise BadRequestError(
             "from must name the base snapshot, which the importer must already have in full"
         )
-    return await _send(call, "patch", snapshot=query.text("to") or None, base=base)
+    return await _export_response(call, "patch", snapshot=query.text("to") or None, base=base)
 
 
-async def _send(call: Call, file_stem: str, *, snapshot: str | None, base: str | None) -> Response:
+async def _export_response(call: Call, file_stem: str, *, snapshot: str | None, base: str | None) -> Response:
     node = call.node
     pieces = exporting.stream_archive(
         node.repository,
