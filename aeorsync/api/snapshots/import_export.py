@@ -156,7 +156,7 @@ async def _export_response(call: Call, file_stem: str, *, snapshot: str | None, 
         borrow=BlockingFileReader(node).fetch_chunks,
     )
     if node.repository.placement.is_limited:
-        await blocking.run(_require_holders, node)
+        await blocking.run(_require_holders_reachable, node)
     # Generating the first pieces raises all client errors, and most other errors, before the
     # response starts.
     first = await blocking.run(next_batch, pieces)
@@ -168,7 +168,7 @@ async def _export_response(call: Call, file_stem: str, *, snapshot: str | None, 
     )
 
 
-def _require_holders(node: Node) -> None:
+def _require_holders_reachable(node: Node) -> None:
     """Check that every file stored only on other nodes is on a reachable node. Blocking."""
     links = active_aeorsync_connections(node.member.links.all.values())
     reached = {link.record.node_id for link in links} | {node.member.node_id}
