@@ -223,7 +223,7 @@ async def import_(call: Call) -> Json[ImportReply]:
     path = call.node.folder / IMPORT_FOLDER / randomness.token_hex(8)
     try:
         try:
-            await _receive(call, path)
+            await _save_body_to_file(call, path)
         except OSError as error:
             raise disk_write_error(error) from error
         found = await blocking.run(_import, call.node, path, system=system)
@@ -243,7 +243,7 @@ async def import_(call: Call) -> Json[ImportReply]:
     return json_response(reply)
 
 
-async def _receive(call: Call, path: Path) -> None:
+async def _save_body_to_file(call: Call, path: Path) -> None:
     """Write the body to a file."""
     disk_space = call.node.repository.store.disk_space
     call.memory.reserve(2 * _WRITE_SIZE)
