@@ -226,7 +226,7 @@ async def import_(call: Call) -> Json[ImportReply]:
             await _save_body_to_file(call, path)
         except OSError as error:
             raise disk_write_error(error) from error
-        found = await blocking.run(_import, call.node, path, system=system)
+        found = await blocking.run(_import_file, call.node, path, system=system)
     finally:
         await blocking.run(path.unlink, missing_ok=True)
     reply = ImportReply(
@@ -273,7 +273,7 @@ async def _save_body_to_file(call: Call, path: Path) -> None:
         await blocking.run_shielded(file.close)  # flushes, which may fail on a full disk
 
 
-def _import(node: Node, path: Path, *, system: bool) -> ImportResult:
+def _import_file(node: Node, path: Path, *, system: bool) -> ImportResult:
     try:
         return import_archive(node.repository, path, system=system)
     except BadRequestError as error:
