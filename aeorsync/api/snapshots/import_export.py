@@ -1,4 +1,4 @@
-"""`/versions/export`, `export_patch`, `import`, `promote`: exports and imports a tree as a file.
+"""`/versions/export`, `export_patch`, `import`, `restore_by_root_hash`: exports and imports a tree as a file.
 
 The file has the format of `aeorsync export` (``docs/formats.md``) and is generated as it is sent.
 It is complete only with its last frame, and an import rejects a file without that frame.
@@ -293,7 +293,7 @@ def _import_file(node: Node, path: Path, *, system: bool) -> ImportResult:
         Parameter("hash", {"type": "string"}, "Root hash of a snapshot."),
     ),
 )
-async def promote(call: Call) -> Json[HeadReply]:
+async def restore_by_root_hash(call: Call) -> Json[HeadReply]:
     """Restore the whole tree to a snapshot, identified by its root hash."""
     root = (Query.from_call(call).text("hash") or "").lower()
     if not root or not revision.is_root_hash(root):
