@@ -234,7 +234,7 @@ async def restore_at(
                 earliest = earliest_restore_time(view, path, when_ms, found, access)
             reply = build_reply(listed, rest, None, limit or _MAX_LISTED)
             extra = {"content_checked": is_checked or UNSET, "earliest": earliest or UNSET}
-            unversioned = _unversioned(call, path) or UNSET
+            unversioned = _short_retention_paths(call, path) or UNSET
             return msgspec.structs.replace(reply, **extra, unversioned=unversioned)
 
         return json_response(await call.run_queued(preview))
@@ -256,7 +256,7 @@ async def restore_at(
     return await call.commit(lambda by: node.repository.commit(ready, by, alone=True), reply)
 
 
-def _unversioned(call: Call, path: TreePath) -> list[str]:
+def _short_retention_paths(call: Call, path: TreePath) -> list[str]:
     """Return the path, or else its subfolders, where replaced versions expire quickly."""
     repository, access = call.node.repository, call.caller.access
 
