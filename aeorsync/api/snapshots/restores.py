@@ -224,7 +224,7 @@ async def restore_at(
         def preview() -> MomentReply:
             changes = [] if is_all_missing else possible
             # Without the check, clients use this to read history, so they need every difference.
-            listed = _in_order([*changes, *unknown]) if is_checked else found
+            listed = _sorted_by_path([*changes, *unknown]) if is_checked else found
             rest = (
                 [one for one in listed if to_key(one.path) > tree_key_of(after)]
                 if after
@@ -249,7 +249,7 @@ async def restore_at(
 
     def reply(done: tuple[list[PathDifference], int]) -> Json[MomentReply]:
         restored, before = done
-        listed_changes = _in_order([*restored, *unknown])
+        listed_changes = _sorted_by_path([*restored, *unknown])
         return json_response(build_reply(listed_changes, listed_changes, before, _MAX_LISTED))
 
     ready = await call.run_queued(partial(node.repository.run_detached, operation, call.intent))
@@ -269,7 +269,7 @@ def _short_retention_paths(call: Call, path: TreePath) -> list[str]:
     return [one for one in inside if is_unversioned(one) and access.may(one, Op.READ)]
 
 
-def _in_order(found: Sequence[PathDifference]) -> list[PathDifference]:
+def _sorted_by_path(found: Sequence[PathDifference]) -> list[PathDifference]:
     return sorted(found, key=lambda one: to_key(one.path))
 
 
