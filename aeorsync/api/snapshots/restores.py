@@ -291,7 +291,7 @@ def _moment_reply(
         path=path,
         at=when_ms,
         changed=changed,
-        changes=[_change(one) for one in page if one.is_known],
+        changes=[_moment_change(one) for one in page if one.is_known],
         unknown=[one.path for one in page if not one.is_known],
         before=before,
         stays=len(found) - changed,
@@ -301,7 +301,7 @@ def _moment_reply(
     )
 
 
-def _change(difference: PathDifference) -> MomentChange:
+def _moment_change(difference: PathDifference) -> MomentChange:
     if difference.was is None:
         return MomentChange(path=difference.path, change="gone")
     return MomentChange(
