@@ -30,7 +30,7 @@ class LifecycleChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 @routes.add("GET", "/system/lifecycle")
-async def show(call: Call) -> Json[Lifecycle]:
+async def show_lifecycle(call: Call) -> Json[Lifecycle]:
     """Get the snapshot retention settings."""
     return json_response(await blocking.run(read_lifecycle, call.node.repository))
 
