@@ -36,7 +36,7 @@ async def show_lifecycle(call: Call) -> Json[Lifecycle]:
 
 
 @routes.add("PUT", "/system/lifecycle", request=LifecycleChange, parameters=(IDEMPOTENCY_KEY,))
-async def change(call: Call) -> Json[Lifecycle]:
+async def update_lifecycle(call: Call) -> Json[Lifecycle]:
     """Update the snapshot retention settings."""
     request = await call.body(LifecycleChange)
 
