@@ -19,7 +19,7 @@ from aeorsync.storage.snapshots.forks import ForkView
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.responses import Difference
 
-_Rows = Iterable[tuple[bytes, bytes | None, bytes | None]]
+_DiffRows = Iterable[tuple[bytes, bytes | None, bytes | None]]
 """Keys with their old and new entries."""
 routes = Routes()
 
@@ -79,12 +79,12 @@ def _show_fork(node: Node, name: str, paging: Paging) -> ChangesSinceReply:
         return _page(view.changes(paging.key), paging)
 
 
-def _page(rows: _Rows, paging: Paging) -> ChangesSinceReply:
+def _page(rows: _DiffRows, paging: Paging) -> ChangesSinceReply:
     page, last = paging.take_page(_changes(rows), lambda change: change.path)
     return ChangesSinceReply(page, last)
 
 
-def _changes(rows: _Rows) -> Iterator[ChangeSince]:
+def _changes(rows: _DiffRows) -> Iterator[ChangeSince]:
     for key, old, new in rows:
         if is_system_key(key):
             continue
