@@ -50,7 +50,7 @@ async def show_changes(call: Call) -> Json[ChangesSinceReply]:
     """List the changes since a snapshot."""
     paging = Paging.read(Query.from_call(call))
     name = call.request.path_params["id_or_name"]
-    return json_response(await blocking.run(_show, call.node, name, paging))
+    return json_response(await blocking.run(_changes_since_snapshot, call.node, name, paging))
 
 
 @routes.add(
@@ -66,7 +66,7 @@ async def show_changes_of_fork(call: Call) -> Json[ChangesSinceReply]:
     return json_response(await blocking.run(_show_fork, call.node, name, paging))
 
 
-def _show(node: Node, name: str, paging: Paging) -> ChangesSinceReply:
+def _changes_since_snapshot(node: Node, name: str, paging: Paging) -> ChangesSinceReply:
     then = find_snapshot(node, name).trees[0]
     with node.repository.view() as view:
         read = view.cache.read
