@@ -63,7 +63,7 @@ async def show_changes_of_fork(call: Call) -> Json[ChangesSinceReply]:
     """List the changes in a fork."""
     paging = Paging.read(Query.from_call(call))
     name = call.request.path_params["name"]
-    return json_response(await blocking.run(_show_fork, call.node, name, paging))
+    return json_response(await blocking.run(_changes_in_fork, call.node, name, paging))
 
 
 def _changes_since_snapshot(node: Node, name: str, paging: Paging) -> ChangesSinceReply:
@@ -73,7 +73,7 @@ def _changes_since_snapshot(node: Node, name: str, paging: Paging) -> ChangesSin
         return _page(diff(then, view.head.root, read, read, paging.key), paging)
 
 
-def _show_fork(node: Node, name: str, paging: Paging) -> ChangesSinceReply:
+def _changes_in_fork(node: Node, name: str, paging: Paging) -> ChangesSinceReply:
     fork = find_fork(node, name)
     with ForkView(node.repository.view(), fork) as view:
         return _page(view.changes(paging.key), paging)
