@@ -70,16 +70,16 @@ def _changes_since_snapshot(node: Node, name: str, paging: Paging) -> ChangesSin
     then = find_snapshot(node, name).trees[0]
     with node.repository.view() as view:
         read = view.cache.read
-        return _page(diff(then, view.head.root, read, read, paging.key), paging)
+        return _changes_page(diff(then, view.head.root, read, read, paging.key), paging)
 
 
 def _changes_in_fork(node: Node, name: str, paging: Paging) -> ChangesSinceReply:
     fork = find_fork(node, name)
     with ForkView(node.repository.view(), fork) as view:
-        return _page(view.changes(paging.key), paging)
+        return _changes_page(view.changes(paging.key), paging)
 
 
-def _page(rows: _DiffRows, paging: Paging) -> ChangesSinceReply:
+def _changes_page(rows: _DiffRows, paging: Paging) -> ChangesSinceReply:
     page, last = paging.take_page(_changes(rows), lambda change: change.path)
     return ChangesSinceReply(page, last)
 
