@@ -80,11 +80,11 @@ def _changes_in_fork(node: Node, name: str, paging: Paging) -> ChangesSinceReply
 
 
 def _changes_page(rows: _DiffRows, paging: Paging) -> ChangesSinceReply:
-    page, last = paging.take_page(_changes(rows), lambda change: change.path)
+    page, last = paging.take_page(_describe_changes(rows), lambda change: change.path)
     return ChangesSinceReply(page, last)
 
 
-def _changes(rows: _DiffRows) -> Iterator[ChangeSince]:
+def _describe_changes(rows: _DiffRows) -> Iterator[ChangeSince]:
     for key, old, new in rows:
         if is_system_key(key):
             continue
