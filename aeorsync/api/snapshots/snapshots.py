@@ -197,7 +197,7 @@ async def commit_alone(
     errors=(ConflictError,),
     parameters=(IDEMPOTENCY_KEY,),
 )
-async def make_snapshot(call: Call) -> Json[SnapshotReply]:
+async def create_snapshot(call: Call) -> Json[SnapshotReply]:
     """Create a named snapshot of the current tree."""
     request = await call.body(SnapshotRequest)
     name = snapshots.check_name(request.name)
