@@ -12,7 +12,7 @@ import msgspec
 from aeorsync.api.request import permissions
 from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.request.positions import FeedPositions
-from aeorsync.api.snapshots.snapshots import commit_alone
+from aeorsync.api.snapshots.snapshots import commit_snapshot_operation
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Access, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
@@ -102,7 +102,7 @@ async def create_fork(call: Call) -> Json[ForkReply]:
         fork = snapshots.make_fork(repository, draft, name, request.base or "")
         return _fork_reply(call.node, fork, permissions.feed_positions_for(call))
 
-    return await commit_alone(call, operation, lambda made: json_response(made, 201))
+    return await commit_snapshot_operation(call, operation, lambda made: json_response(made, 201))
 
 
 @routes.add("GET", "/versions/forks", access=Access.USER, parameters=PAGING_PARAMETERS)
@@ -136,7 +136,7 @@ async def promote_fork(call: Call) -> Json[PromotedReply]:
             private=[*promoted.private],
         )
 
-    return await commit_alone(call, operation, json_response)
+    return await commit_snapshot_operation(call, operation, json_response)
 
 
 @routes.add(
@@ -147,7 +147,7 @@ async def promote_fork(call: Call) -> Json[PromotedReply]:
 )
 async def abandon_fork(call: Call) -> Json[AbandonedReply]:
     """Delete a fork and discard its changes."""
-    return await commit_alone(
+    return await commit_snapshot_operation(
         call,
         partial(snapshots.abandon_fork, text=call.request.path_params["name"]),
         lambda fork: json_response(AbandonedReply(abandoned=True, name=fork.name)),

@@ -22,7 +22,7 @@ from aeorsync.api.bodies.streaming import BlockingFileReader, next_batch, stream
 from aeorsync.api.operations.jobs import publish_event
 from aeorsync.api.request import revision
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.snapshots.snapshots import commit_alone, fetch_snapshot
+from aeorsync.api.snapshots.snapshots import commit_snapshot_operation, fetch_snapshot
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
     ATTACHMENT,
@@ -308,7 +308,7 @@ async def restore_by_root_hash(call: Call) -> Json[HeadReply]:
             HeadReply("promoted", root, restored.before, restored.changed, private or UNSET)
         )
 
-    return await commit_alone(call, partial(restore.restore_tree, snapshot=snapshot), make_reply)
+    return await commit_snapshot_operation(call, partial(restore.restore_tree, snapshot=snapshot), make_reply)
 
 
 def remove_unfinished_imports(folder: Path) -> None:

@@ -180,7 +180,7 @@ class RestoredTreeReply(msgspec.Struct, frozen=True):
     private: list[str] | UnsetType = UNSET
 
 
-async def commit_alone(
+async def commit_snapshot_operation(
     call: Call, operation: Callable[[Repository, Draft], T], reply: Callable[[T], Reply]
 ) -> Reply:
     """Commit an operation that may create snapshots or forks; see `Call.commit`."""
@@ -209,7 +209,7 @@ async def create_snapshot(call: Call) -> Json[SnapshotReply]:
         return json_response(reply, 200 if is_known else 201)
 
     making = partial(snapshots.make_snapshot, name=name, metadata=request.metadata)
-    return await commit_alone(call, making, make_reply)
+    return await commit_snapshot_operation(call, making, make_reply)
 
 
 @routes.add("GET", "/versions/snapshots", access=Access.USER, parameters=PAGING_PARAMETERS)
@@ -232,7 +232,7 @@ async def list_snapshots(call: Call) -> Json[SnapshotsReply]:
 async def rename_snapshot(call: Call) -> Json[RenamedSnapshotReply]:
     """Rename a snapshot."""
     name = snapshots.check_name((await call.body(NameRequest)).name)
-    return await commit_alone(
+    return await commit_snapshot_operation(
         call,
         partial(snapshots.rename_snapshot, text=call.request.path_params["id_or_name"], name=name),
         lambda was: json_response(
@@ -249,7 +249,7 @@ async def rename_snapshot(call: Call) -> Json[RenamedSnapshotReply]:
 )
 async def delete_snapshot(call: Call) -> Json[DeletedSnapshotReply]:
     """Delete a snapshot on all nodes."""
-    return await commit_alone(
+    return await commit_snapshot_operation(
         call,
         partial(snapshots.delete_snapshot, text=call.request.path_params["id_or_name"]),
         lambda was: json_response(DeletedSnapshotReply(deleted=True, id=was.id, name=was.name)),
@@ -268,7 +268,7 @@ async def restore_tree(call: Call) -> Json[RestoredTreeReply]:
     """Restore the whole tree to a snapshot."""
     request = await call.body(WhichRequest)
     snapshot = await fetch_snapshot(call.node, _one_of(id=request.id, name=request.name)[1])
-    return await commit_alone(
+    return await commit_snapshot_operation(
         call,
         partial(restore.restore_tree, snapshot=snapshot),
         lambda restored: json_response(
@@ -392,7 +392,7 @@ async def _restore(
             private=[*restored.private] or UNSET,
         )
 
-    return await commit_alone(call, operation, json_response)
+    return await commit_snapshot_operation(call, operation, json_response)
 
 
 def _list(node: Node, positions: FeedPositions) -> list[SnapshotReply]:
