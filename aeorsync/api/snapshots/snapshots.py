@@ -267,7 +267,7 @@ async def delete_snapshot(call: Call) -> Json[DeletedSnapshotReply]:
 async def restore_tree(call: Call) -> Json[RestoredTreeReply]:
     """Restore the whole tree to a snapshot."""
     request = await call.body(WhichRequest)
-    snapshot = await fetch_snapshot(call.node, _one_of(id=request.id, name=request.name)[1])
+    snapshot = await fetch_snapshot(call.node, _single_source_field(id=request.id, name=request.name)[1])
     return await commit_snapshot_operation(
         call,
         partial(restore.restore_tree, snapshot=snapshot),
@@ -298,7 +298,7 @@ async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply
     path = call.path
     request = await call.body(SourceRequest)
     moment = None if request.at is None else str(request.at)
-    field, text = _one_of(
+    field, text = _single_source_field(
         id=request.id, snapshot=request.snapshot, version=request.version, at=moment
     )
     if not request.dry_run and (request.limit is not None or request.check_content):
@@ -334,7 +334,7 @@ async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply
     return await _restore_from(call, path, trees, from_version=text)
 
 
-def _one_of(**fields: str | None) -> tuple[str, str]:
+def _single_source_field(**fields: str | None) -> tuple[str, str]:
     """Return the name and value of the single field that specifies the source."""
     given = [(field, text) for field, text in fields.items() if text]
     if len(given) != 1:
