@@ -325,13 +325,13 @@ async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply
         raise BadRequestError("name a path, or restore everything by POST /versions/restore")
     if field != "version":
         snapshot = await blocking.run(revision.find_snapshot, call.node, text)
-        return await _restore_from(call, path, snapshot.trees, from_snapshot=snapshot.name)
+        return await _restore_from_tree(call, path, snapshot.trees, from_snapshot=snapshot.name)
     if revision.VERSION_ID.match(text):
         return await _restore_version(call, path, text)
     if not revision.is_root_hash(text):
         raise BadRequestError("version must be the id of a version, or a hash")
     trees = await blocking.run(revision.find_root, call.node, text)
-    return await _restore_from(call, path, trees, from_version=text)
+    return await _restore_from_tree(call, path, trees, from_version=text)
 
 
 def _single_source_field(**fields: str | None) -> tuple[str, str]:
@@ -346,7 +346,7 @@ def _single_source_field(**fields: str | None) -> tuple[str, str]:
     return given[0]
 
 
-async def _restore_from(
+async def _restore_from_tree(
     call: Call, path: TreePath, trees: tuple[bytes, bytes], **source: str
 ) -> Json[RestoredPathReply]:
     await require_contents(
