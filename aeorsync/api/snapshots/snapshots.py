@@ -354,7 +354,7 @@ async def _restore_from_tree(
     )
     size = await blocking.run(_size, call.node, path, trees)
     restoring = partial(restore.restore_path, path=path, trees=trees)
-    return await _restore(call, restoring, size, **source)
+    return await _commit_restore(call, restoring, size, **source)
 
 
 async def _restore_version(call: Call, path: TreePath, version_id: str) -> Json[RestoredPathReply]:
@@ -365,10 +365,10 @@ async def _restore_version(call: Call, path: TreePath, version_id: str) -> Json[
     await require_contents(call.node, lambda: [version.content])
     restoring = partial(restore.restore_version, path=path, version=version)
     name = UNSET if snapshot is None else snapshot.name
-    return await _restore(call, restoring, version.content.size, name, version_id)
+    return await _commit_restore(call, restoring, version.content.size, name, version_id)
 
 
-async def _restore(
+async def _commit_restore(
     call: Call,
     restoring: Callable[[Repository, Draft], RestoreResult],
     size: int,
