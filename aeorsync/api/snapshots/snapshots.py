@@ -218,7 +218,7 @@ async def list_snapshots(call: Call) -> Json[SnapshotsReply]:
     permissions.require_login(call)
     found = []
     if call.caller.access.may_know_exists(ROOT):
-        found = await blocking.run(_list, call.node, permissions.feed_positions_for(call))
+        found = await blocking.run(_list_snapshot_replies, call.node, permissions.feed_positions_for(call))
     return list_response(call, SnapshotsReply(found), lambda one: one.id)
 
 
@@ -395,7 +395,7 @@ async def _commit_restore(
     return await commit_snapshot_operation(call, operation, json_response)
 
 
-def _list(node: Node, positions: FeedPositions) -> list[SnapshotReply]:
+def _list_snapshot_replies(node: Node, positions: FeedPositions) -> list[SnapshotReply]:
     return [
         _reply(one, positions.mask_root(one.root), is_available=node.repository.has_trees(one.trees))
         for one in snapshots.snapshots(node.repository)
