@@ -352,7 +352,7 @@ async def _restore_from_tree(
     await require_contents(
         call.node, lambda: restore.contents_at(call.node.repository, path, trees)
     )
-    size = await blocking.run(_size, call.node, path, trees)
+    size = await blocking.run(_size_in_tree, call.node, path, trees)
     restoring = partial(restore.restore_path, path=path, trees=trees)
     return await _commit_restore(call, restoring, size, **source)
 
@@ -410,7 +410,7 @@ async def fetch_snapshot(node: Node, text: str) -> Snapshot:
     return snapshot
 
 
-def _size(node: Node, path: TreePath, trees: tuple[bytes, bytes]) -> int:
+def _size_in_tree(node: Node, path: TreePath, trees: tuple[bytes, bytes]) -> int:
     with node.repository.view() as view:
         visible = view.for_trees(*trees).visible_at(path)
     return 0 if visible is None else visible.winner.content.size
