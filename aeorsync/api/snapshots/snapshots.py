@@ -205,7 +205,7 @@ async def create_snapshot(call: Call) -> Json[SnapshotReply]:
 
     def make_reply(made: tuple[Snapshot, bool]) -> Json[SnapshotReply]:
         snapshot, is_known = made
-        reply = _reply(snapshot, snapshot.root, is_available=True, is_duplicate=is_known)
+        reply = _snapshot_reply(snapshot, snapshot.root, is_available=True, is_duplicate=is_known)
         return json_response(reply, 200 if is_known else 201)
 
     making = partial(snapshots.make_snapshot, name=name, metadata=request.metadata)
@@ -397,7 +397,7 @@ async def _commit_restore(
 
 def _list_snapshot_replies(node: Node, positions: FeedPositions) -> list[SnapshotReply]:
     return [
-        _reply(one, positions.mask_root(one.root), is_available=node.repository.has_trees(one.trees))
+        _snapshot_reply(one, positions.mask_root(one.root), is_available=node.repository.has_trees(one.trees))
         for one in snapshots.snapshots(node.repository)
     ]
 
@@ -416,7 +416,7 @@ def _size_in_tree(node: Node, path: TreePath, trees: tuple[bytes, bytes]) -> int
     return 0 if visible is None else visible.winner.content.size
 
 
-def _reply(
+def _snapshot_reply(
     snapshot: Snapshot, root: str, *, is_available: bool, is_duplicate: bool = False
 ) -> SnapshotReply:
     return SnapshotReply(
