@@ -23,7 +23,7 @@ from aeorsync.storage.snapshots.directory_timeline import timeline_page
 from aeorsync.wire.timeline import Timeline, TimelineEntry
 
 _DEFAULT_LIMIT, _MAX_LIMIT = 20, 1000
-_EXAMPLES: Final = 3
+_MAX_EXAMPLES: Final = 3
 _MAX_AUTHORS: Final = 10
 
 routes = Routes()
@@ -79,7 +79,7 @@ def _entry(call: Call, group: ChangeGroup, *, is_oldest: bool) -> TimelineEntry:
     marks = Counter([one.author for one in changes]).most_common(_MAX_AUTHORS)
     authors = (call.node.files.authors.of_mark(mark) for mark, _ in marks)
     harmed = (one for one in changes if one.harm) if group.damage else iter(changes)
-    keys = dict.fromkeys(one.key for one in islice(harmed, _EXAMPLES * _EXAMPLES))
+    keys = dict.fromkeys(one.key for one in islice(harmed, _MAX_EXAMPLES * _MAX_EXAMPLES))
     return TimelineEntry(
         began_at=group.start_ms,
         ended_at=changes[-1].when,
@@ -91,5 +91,5 @@ def _entry(call: Call, group: ChangeGroup, *, is_oldest: bool) -> TimelineEntry:
         deleted=count("deleted"),
         restored=count("restored"),
         damage=group.damage,
-        examples=[from_key(key) for key in islice(keys, _EXAMPLES)],
+        examples=[from_key(key) for key in islice(keys, _MAX_EXAMPLES)],
     )
