@@ -52,10 +52,10 @@ async def show_timeline(call: Call) -> Json[Timeline]:
     query = Query.from_call(call)
     before = query.integer("before", 0)
     limit = min(query.integer("limit", 1) or _DEFAULT_LIMIT, _MAX_LIMIT)
-    return json_response(await call.run_queued(lambda: _timeline(call, limit, before)))
+    return json_response(await call.run_queued(lambda: _build_timeline(call, limit, before)))
 
 
-def _timeline(call: Call, limit: int, before: int | None) -> Timeline:
+def _build_timeline(call: Call, limit: int, before: int | None) -> Timeline:
     path, access = call.path, call.caller.access
     with call.node.repository.view() as view:
         page = timeline_page(view, path, access, limit, before, check=raise_if_cancelled)
