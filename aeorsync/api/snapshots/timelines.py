@@ -62,12 +62,12 @@ def _build_timeline(call: Call, limit: int, before: int | None) -> Timeline:
     if page is None:
         raise NotFoundError(f"no directory is known at {path}")
     oldest = None if page.has_more or not page.groups else page.groups[-1]
-    entries = [_entry(call, group, is_oldest=group is oldest) for group in page.groups]
+    entries = [_timeline_entry(call, group, is_oldest=group is oldest) for group in page.groups]
     cursor = entries[-1].began_at if page.has_more else None
     return Timeline(path=path, entries=entries, next=cursor)
 
 
-def _entry(call: Call, group: ChangeGroup, *, is_oldest: bool) -> TimelineEntry:
+def _timeline_entry(call: Call, group: ChangeGroup, *, is_oldest: bool) -> TimelineEntry:
     changes = group.changes
     actions = {one.action for one in changes}
 
