@@ -56,7 +56,7 @@ class GcReply(msgspec.Struct, frozen=True):
         ),
     ),
 )
-async def gc(call: Call) -> Json[GcReply]:
+async def run_gc(call: Call) -> Json[GcReply]:
     """Collect garbage.
 
     The response is sent when the collection has finished.
