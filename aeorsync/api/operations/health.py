@@ -24,7 +24,7 @@ async def health(call: Call) -> Json[HealthReply]:
 
 @routes.add("HEAD", "/system/ready", access=Access.OPEN)
 @routes.add("GET", "/system/ready", access=Access.OPEN)
-async def ready(call: Call) -> Json[ReadyReply]:
+async def check_readiness(call: Call) -> Json[ReadyReply]:
     """Check readiness: 503 while the node starts, stops, lacks data or is excluded.
 
     During startup and shutdown, `api.web.startup_gate` responds. After a 503, load balancers
