@@ -2,7 +2,7 @@
 
 import msgspec
 
-from aeorsync.api.operations.jobs import GcArgs, collect, gc_summary
+from aeorsync.api.operations.jobs import GcArgs, collect_garbage, gc_summary
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, json_response
 from aeorsync.errors import BusyError, CorruptError
@@ -70,7 +70,7 @@ async def run_gc(call: Call) -> Json[GcReply]:
     )
     wall = call.node.wall
     began = wall.monotonic()
-    found = await collect(call.node, args)
+    found = await collect_garbage(call.node, args)
     reply = GcReply(
         **gc_summary(found, args, wall.monotonic() - began),
         garbage_chunks=found.chunks,

@@ -89,7 +89,7 @@ def announce_placement(node: Node, digest: str, moves: Moves) -> None:
     publish_event(node, "placement_changed", {**progress_fields, **away})
 
 
-async def collect(
+async def collect_garbage(
     node: Node,
     args: GcArgs,
     progress: Progress = ignore_progress,
@@ -153,7 +153,7 @@ async def verify_and_repair(node: Node, control: TaskControl) -> dict[str, Any]:
 
 
 async def _gc(node: Node, args: GcArgs, control: TaskControl) -> dict[str, Any]:
-    return asdict(await collect(node, args, control.report_progress, control.raise_if_cancelled))
+    return asdict(await collect_garbage(node, args, control.report_progress, control.raise_if_cancelled))
 
 
 async def _cleanup(node: Node, _args: NoArgs, _control: TaskControl) -> dict[str, Any]:
