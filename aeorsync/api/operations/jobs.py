@@ -152,7 +152,7 @@ async def verify_and_repair(node: Node, control: TaskControl) -> dict[str, Any]:
     }
 
 
-async def _gc(node: Node, args: GcArgs, control: TaskControl) -> dict[str, Any]:
+async def _gc_job(node: Node, args: GcArgs, control: TaskControl) -> dict[str, Any]:
     return asdict(await collect_garbage(node, args, control.report_progress, control.raise_if_cancelled))
 
 
@@ -174,7 +174,7 @@ async def _reindex(_node: Node, _args: ReindexArgs, _control: TaskControl) -> di
 
 _Job = Callable[[Node, Any, TaskControl], Awaitable[dict[str, Any]]]
 JOBS: Final[dict[str, tuple[type[msgspec.Struct], _Job]]] = {
-    "gc": (GcArgs, _gc),
+    "gc": (GcArgs, _gc_job),
     "cleanup": (NoArgs, _cleanup),
     "snapshot": (NoArgs, _snapshot),
     "verify": (NoArgs, lambda node, _args, control: verify_and_repair(node, control)),
