@@ -156,7 +156,7 @@ async def _gc_job(node: Node, args: GcArgs, control: TaskControl) -> dict[str, A
     return asdict(await collect_garbage(node, args, control.report_progress, control.raise_if_cancelled))
 
 
-async def _cleanup(node: Node, _args: NoArgs, _control: TaskControl) -> dict[str, Any]:
+async def _cleanup_job(node: Node, _args: NoArgs, _control: TaskControl) -> dict[str, Any]:
     return dict(msgspec.to_builtins(await clean_up(node)))
 
 
@@ -175,7 +175,7 @@ async def _reindex(_node: Node, _args: ReindexArgs, _control: TaskControl) -> di
 _Job = Callable[[Node, Any, TaskControl], Awaitable[dict[str, Any]]]
 JOBS: Final[dict[str, tuple[type[msgspec.Struct], _Job]]] = {
     "gc": (GcArgs, _gc_job),
-    "cleanup": (NoArgs, _cleanup),
+    "cleanup": (NoArgs, _cleanup_job),
     "snapshot": (NoArgs, _snapshot),
     "verify": (NoArgs, lambda node, _args, control: verify_and_repair(node, control)),
     "reindex": (ReindexArgs, _reindex),
