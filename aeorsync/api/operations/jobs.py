@@ -160,7 +160,7 @@ async def _cleanup_job(node: Node, _args: NoArgs, _control: TaskControl) -> dict
     return dict(msgspec.to_builtins(await clean_up(node)))
 
 
-async def _snapshot(node: Node, _args: NoArgs, _control: TaskControl) -> dict[str, Any]:
+async def _snapshot_job(node: Node, _args: NoArgs, _control: TaskControl) -> dict[str, Any]:
     repository = node.repository
     made = await blocking.await_result(
         snapshots.commit(repository, partial(snapshots.scheduled_snapshot, repository))
@@ -176,7 +176,7 @@ _Job = Callable[[Node, Any, TaskControl], Awaitable[dict[str, Any]]]
 JOBS: Final[dict[str, tuple[type[msgspec.Struct], _Job]]] = {
     "gc": (GcArgs, _gc_job),
     "cleanup": (NoArgs, _cleanup_job),
-    "snapshot": (NoArgs, _snapshot),
+    "snapshot": (NoArgs, _snapshot_job),
     "verify": (NoArgs, lambda node, _args, control: verify_and_repair(node, control)),
     "reindex": (ReindexArgs, _reindex),
 }
