@@ -168,7 +168,7 @@ async def _snapshot_job(node: Node, _args: NoArgs, _control: TaskControl) -> dic
     return {"snapshot": None if made is None else made.name}
 
 
-async def _reindex(_node: Node, _args: ReindexArgs, _control: TaskControl) -> dict[str, Any]:
+async def _reindex_job(_node: Node, _args: ReindexArgs, _control: TaskControl) -> dict[str, Any]:
     return {"indexes": 0, "note": "this node keeps no indexes, so there was nothing to do"}
 
 
@@ -178,7 +178,7 @@ JOBS: Final[dict[str, tuple[type[msgspec.Struct], _Job]]] = {
     "cleanup": (NoArgs, _cleanup_job),
     "snapshot": (NoArgs, _snapshot_job),
     "verify": (NoArgs, lambda node, _args, control: verify_and_repair(node, control)),
-    "reindex": (ReindexArgs, _reindex),
+    "reindex": (ReindexArgs, _reindex_job),
 }
 
 
