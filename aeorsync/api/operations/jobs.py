@@ -189,7 +189,7 @@ def check_job(task_type: str, args: dict[str, Any]) -> None:
     convert_json(args, JOBS[task_type][0], "args.")
 
 
-def runner(node: Node) -> TaskRunner:
+def make_task_runner(node: Node) -> TaskRunner:
     """Return the function that runs the tasks of a node."""
 
     async def run(task: Task, control: TaskControl) -> dict[str, Any]:

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from aeorsync.api.operations import jobs
-from aeorsync.api.operations.jobs import open_task_queue, runner
+from aeorsync.api.operations.jobs import open_task_queue, make_task_runner
 from aeorsync.errors import FullError
 from aeorsync.runtime import resources
 from aeorsync.runtime.concurrency.supervisor import Supervisor
@@ -35,7 +35,7 @@ def call(call: Browser, loop: asyncio.Runner) -> Iterator[Browser]:
     """A node that runs its task queue."""
     call.run(open_task_queue(call.here.node))
     supervisor = Supervisor(base=0.001, cap=0.01)
-    serve = partial(call.here.node.tasks.serve, runner(call.here.node))
+    serve = partial(call.here.node.tasks.serve, make_task_runner(call.here.node))
     loop.get_loop().call_soon(supervisor.start, "tasks", serve)
     yield call
     call.run(supervisor.stop("tasks"))

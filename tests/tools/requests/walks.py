@@ -18,7 +18,7 @@ from typing import Any, Final
 import httpx
 import msgspec
 
-from aeorsync.api.operations.jobs import open_task_queue, runner
+from aeorsync.api.operations.jobs import open_task_queue, make_task_runner
 from aeorsync.api.web import openapi
 from aeorsync.cluster.member import Member
 from aeorsync.core.auth.api_keys import KeyRule
@@ -91,7 +91,7 @@ async def _node(folder: Path) -> Any:
         object.__setattr__(outer.node, "member", member)
         await member.start()
         await open_task_queue(outer.node)
-        board = asyncio.create_task(outer.node.tasks.serve(runner(outer.node)))
+        board = asyncio.create_task(outer.node.tasks.serve(make_task_runner(outer.node)))
         try:
             yield outer
         finally:
