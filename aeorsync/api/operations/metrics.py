@@ -67,7 +67,7 @@ async def show_metrics(call: Call) -> Response:
         peers=peers,
         names=await blocking.run(node.member.node_names),
         waiting_clients=len(node.member.guarantees.writers.waiting),
-        progress=await blocking.run(_progress, node.member, peers),
+        progress=await blocking.run(_peer_progress, node.member, peers),
         cycle_totals=dict(node.sync_stats.sums),
         sync_health=_node_sync_health(node),
         queued_writes=node.repository.queued_operations,
@@ -79,7 +79,7 @@ async def show_metrics(call: Call) -> Response:
     return Response(text, headers={"Cache-Control": "no-store", "Content-Type": MEDIA_TYPE})
 
 
-def _progress(member: Member, peers: list[PeerState]) -> dict[int, PeerLag]:
+def _peer_progress(member: Member, peers: list[PeerState]) -> dict[int, PeerLag]:
     """Return the replication progress of each peer that reports it. Blocking."""
     reported = ((peer.node_id, member.guarantees.peer_lag(peer.node_id)) for peer in peers)
     return {node_id: progress for node_id, progress in reported if progress is not None}
