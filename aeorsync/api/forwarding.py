@@ -36,7 +36,7 @@ from aeorsync.wire.headers import (
 
 _LEADER_ONLY_HANDLERS: Final = (
     commits.get_commit_response,
-    metrics.show_health,
+    metrics.show_sync_health,
     metrics.show_history,
     sessions.sign_in,  # sign-in links are held by one process
 )

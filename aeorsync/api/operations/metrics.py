@@ -92,7 +92,7 @@ def _render(node: Node, values: ScrapeValues) -> bytes:
 
 
 @routes.add("GET", "/sync/health")
-async def show_health(call: Call) -> Json[SyncHealthReply]:
+async def show_sync_health(call: Call) -> Json[SyncHealthReply]:
     """Check whether this node is in sync with its peers."""
     health = _node_sync_health(call.node)
     return json_response(
