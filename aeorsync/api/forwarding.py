@@ -37,7 +37,7 @@ from aeorsync.wire.headers import (
 _LEADER_ONLY_HANDLERS: Final = (
     commits.get_commit_response,
     metrics.show_sync_health,
-    metrics.show_history,
+    metrics.list_sync_cycles,
     sessions.sign_in,  # sign-in links are held by one process
 )
 """Handlers in the modules of `_ANY_PROCESS_ENDPOINTS` that need more than the store."""

@@ -122,7 +122,7 @@ def _node_sync_health(node: Node) -> SyncHealth:
         ),
     ),
 )
-async def show_history(call: Call) -> Json[CyclesReply]:
+async def list_sync_cycles(call: Call) -> Json[CyclesReply]:
     """List past sync cycles with each peer, newest first."""
     query = Query.from_call(call)
     limit = query.integer("limit", 1, DEFAULT_LIMIT) or DEFAULT_LIMIT
