@@ -30,7 +30,7 @@ from aeorsync.storage.records.sync_history import DIRECTIONS, STATUSES
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoreSizes
 
-_RESULTS: Final = tuple(status for status in STATUSES if status != "running")
+_CYCLE_RESULTS: Final = tuple(status for status in STATUSES if status != "running")
 
 _PRESENCES: Final = (Availability.ACTIVE, Availability.SUSPECTED, Availability.FAILED)
 
@@ -209,7 +209,7 @@ def _cycle_families(values: ScrapeValues) -> Iterator[Metric]:
     for (number, direction), sums in {**known, **values.cycle_totals}.items():
         if number in linked:
             name = (str(number), direction)
-            for result in _RESULTS:
+            for result in _CYCLE_RESULTS:
                 cycles.add_metric((*name, result), sums.cycles.get(result, 0))
             size.add_metric(name, sums.bytes)
             files.add_metric(name, sums.files)
