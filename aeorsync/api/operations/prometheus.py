@@ -35,7 +35,7 @@ _CYCLE_RESULTS: Final = tuple(status for status in STATUSES if status != "runnin
 _PRESENCES: Final = (Availability.ACTIVE, Availability.SUSPECTED, Availability.FAILED)
 
 
-def sums(counters: Counters) -> dict[str, float]:
+def counter_totals(counters: Counters) -> dict[str, float]:
     """Return the series of `_counter_families` by name, each summed over all labels. Blocking."""
     found: dict[str, float] = {}
     for family in _counter_families(counters):

@@ -164,10 +164,10 @@ async def collect_stats(node: Node) -> StatsReply:
     health = sync_health(peers, now_ms, node.started_ms)
 
     def read() -> StatsReply:
-        from aeorsync.api.operations.prometheus import sums  # noqa: PLC0415 - see there
+        from aeorsync.api.operations.prometheus import counter_totals  # noqa: PLC0415 - see there
 
         held = node.counters.store_sizes(repository, node.wall)
-        counted = sums(node.counters)
+        counted = counter_totals(node.counters)
         disk = None if node.folder is None else shutil.disk_usage(node.folder)
         with repository.view() as view:
             entries, system_entries = view.count(), view.count_system()
