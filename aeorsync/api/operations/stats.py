@@ -25,7 +25,7 @@ from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.snapshots import snapshots
 from aeorsync.wire.tree_nodes import RepairReply
 
-_RECENT_S: Final = 10.0
+_STATS_CACHE_S: Final = 10.0
 
 routes = Routes()
 
@@ -222,7 +222,7 @@ async def recent_stats(node: Node) -> StatsReply:
     """Return statistics that may be a few seconds old, shared by all event streams."""
     now = node.wall.monotonic()
     cached = _recent.get(node.bus)
-    if cached is None or not 0 <= now - cached[0] < _RECENT_S:
+    if cached is None or not 0 <= now - cached[0] < _STATS_CACHE_S:
         # Cache the task, not its result, because all streams request it at the same moment.
         cached = _recent[node.bus] = now, asyncio.create_task(collect_stats(node))
     return await asyncio.shield(cached[1])
