@@ -144,7 +144,7 @@ class MendReply(msgspec.Struct, frozen=True):
     duration_ms: int
 
 
-_recent: "WeakKeyDictionary[Bus[Committed], tuple[float, asyncio.Task[StatsReply]]]" = (
+_cached_stats: "WeakKeyDictionary[Bus[Committed], tuple[float, asyncio.Task[StatsReply]]]" = (
     WeakKeyDictionary()
 )
 
@@ -221,10 +221,10 @@ async def collect_stats(node: Node) -> StatsReply:
 async def recent_stats(node: Node) -> StatsReply:
     """Return statistics that may be a few seconds old, shared by all event streams."""
     now = node.wall.monotonic()
-    cached = _recent.get(node.bus)
+    cached = _cached_stats.get(node.bus)
     if cached is None or not 0 <= now - cached[0] < _STATS_CACHE_S:
         # Cache the task, not its result, because all streams request it at the same moment.
-        cached = _recent[node.bus] = now, asyncio.create_task(collect_stats(node))
+        cached = _cached_stats[node.bus] = now, asyncio.create_task(collect_stats(node))
     return await asyncio.shield(cached[1])
 
 
