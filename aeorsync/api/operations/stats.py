@@ -150,7 +150,7 @@ _cached_stats: "WeakKeyDictionary[Bus[Committed], tuple[float, asyncio.Task[Stat
 
 
 @routes.add("GET", "/system/stats", access=Access.USER)
-async def show(call: Call) -> Json[StatsReply]:
+async def show_stats(call: Call) -> Json[StatsReply]:
     """Get the statistics of the node."""
     permissions.require_node_access(call)
     return json_response(await collect_stats(call.node))
