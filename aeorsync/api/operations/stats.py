@@ -229,7 +229,7 @@ async def recent_stats(node: Node) -> StatsReply:
 
 
 @routes.add("POST", "/system/repair")
-async def repair(call: Call) -> Json[MendReply]:
+async def repair_store(call: Call) -> Json[MendReply]:
     """Check the store for damage and repair it from peers."""
     node = call.node
     began = node.wall.monotonic()
