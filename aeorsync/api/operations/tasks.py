@@ -15,7 +15,7 @@ from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.runtime import randomness
 from aeorsync.storage.records.tasks import CronItem, ScheduleStore, Task
 
-_MAX_ARGS = 64 * 1024
+_MAX_ARGS_BYTES = 64 * 1024
 routes = Routes()
 
 
@@ -287,7 +287,7 @@ def _id(call: Call) -> str:
 
 async def _args(call: Call, shape: type[msgspec.Struct]) -> dict[str, Any]:
     """Return the arguments in the body; none if it is empty."""
-    data = await call.bytes(_MAX_ARGS)
+    data = await call.bytes(_MAX_ARGS_BYTES)
     return dict(msgspec.to_builtins(call.parse(data, shape))) if data.strip() else {}
 
 
