@@ -172,7 +172,7 @@ async def cancel_task(call: Call) -> Json[TaskCancelled]:
     parameters=(IDEMPOTENCY_KEY,),
     is_local=True,
 )
-async def begin_gc(call: Call) -> Json[TaskBegun]:
+async def start_gc_task(call: Call) -> Json[TaskBegun]:
     """Collect garbage in the background."""
     return await _submit_task(call, "gc", await _args(call, GcArgs))
 
