@@ -184,7 +184,7 @@ async def start_gc_task(call: Call) -> Json[TaskBegun]:
     parameters=(IDEMPOTENCY_KEY,),
     is_local=True,
 )
-async def begin_verify(call: Call) -> Json[TaskBegun]:
+async def start_verify_task(call: Call) -> Json[TaskBegun]:
     """Check the store for damage in the background and repair it from peers."""
     return await _submit_task(call, "verify", {})
 
