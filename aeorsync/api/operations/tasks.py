@@ -197,7 +197,7 @@ async def start_verify_task(call: Call) -> Json[TaskBegun]:
     parameters=(IDEMPOTENCY_KEY,),
     is_local=True,
 )
-async def begin_reindex(call: Call) -> Json[TaskBegun]:
+async def start_reindex_task(call: Call) -> Json[TaskBegun]:
     """Start a reindex task, which does nothing because there is nothing to index."""
     return await _submit_task(call, "reindex", await _args(call, ReindexArgs))
 
