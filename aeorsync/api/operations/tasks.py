@@ -203,7 +203,7 @@ async def start_reindex_task(call: Call) -> Json[TaskBegun]:
 
 
 @routes.add("POST", "/system/tasks/cleanup", parameters=(IDEMPOTENCY_KEY,), is_local=True)
-async def clean(call: Call) -> Json[Cleaned]:
+async def run_cleanup(call: Call) -> Json[Cleaned]:
     """Remove expired snapshots, login sessions and keys.
 
     The response is sent when the cleanup has finished.
