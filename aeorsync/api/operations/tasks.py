@@ -212,7 +212,7 @@ async def run_cleanup(call: Call) -> Json[Cleaned]:
 
 
 @routes.add("GET", "/system/cron", parameters=PAGING_PARAMETERS)
-async def list_items(call: Call) -> Json[CronListing]:
+async def list_scheduled_tasks(call: Call) -> Json[CronListing]:
     """List the scheduled tasks."""
     items = call.node.tasks.schedule.all()
     reply = CronListing([_to_cron_reply(call.node, item) for item in items])
