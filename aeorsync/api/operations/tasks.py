@@ -228,7 +228,7 @@ async def list_scheduled_tasks(call: Call) -> Json[CronListing]:
     parameters=(IDEMPOTENCY_KEY,),
     is_local=True,
 )
-async def add_item(call: Call) -> Json[CronReply]:
+async def add_scheduled_task(call: Call) -> Json[CronReply]:
     """Schedule a task."""
     request = await call.body(CronRequest)
     item = CronItem(
