@@ -251,7 +251,7 @@ async def add_scheduled_task(call: Call) -> Json[CronReply]:
     parameters=(IDEMPOTENCY_KEY,),
     is_local=True,
 )
-async def change_item(call: Call) -> Json[CronReply]:
+async def update_scheduled_task(call: Call) -> Json[CronReply]:
     """Update a scheduled task."""
     request = await call.body(CronChange)
     fields = {name: getattr(request, name) for name in CronChange.__struct_fields__}
