@@ -274,7 +274,7 @@ async def update_scheduled_task(call: Call) -> Json[CronReply]:
     parameters=(IDEMPOTENCY_KEY,),
     is_local=True,
 )
-async def remove_item(call: Call) -> Json[CronRemoved]:
+async def remove_scheduled_task(call: Call) -> Json[CronRemoved]:
     """Delete a scheduled task."""
     item_id = _id(call)
     await call.node.tasks.update_schedule(lambda store: store.remove(item_id))
