@@ -148,7 +148,7 @@ async def list_tasks(call: Call) -> Json[TasksReply]:
 @routes.add("GET", "/system/tasks/{id}", errors=(NotFoundError,))
 async def show_task(call: Call) -> Json[TaskReply]:
     """Get a task."""
-    return json_response(_to_task_reply(call.node, call.node.tasks.get(_id(call))))
+    return json_response(_to_task_reply(call.node, call.node.tasks.get(_id_from_url(call))))
 
 
 @routes.add(
@@ -160,7 +160,7 @@ async def show_task(call: Call) -> Json[TaskReply]:
 )
 async def cancel_task(call: Call) -> Json[TaskCancelled]:
     """Cancel a pending or running task."""
-    task = await call.node.tasks.cancel(_id(call))
+    task = await call.node.tasks.cancel(_id_from_url(call))
     return json_response(TaskCancelled(task.id, task.status))
 
 
@@ -258,7 +258,7 @@ async def update_scheduled_task(call: Call) -> Json[CronReply]:
     changes = {name: value for name, value in fields.items() if value is not UNSET}
 
     def change(store: ScheduleStore) -> CronItem:
-        item = msgspec.structs.replace(store.get(_id(call)), **changes)
+        item = msgspec.structs.replace(store.get(_id_from_url(call)), **changes)
         if changes.keys() & {"task_type", "args"}:  # older versions accepted unknown arguments
             check_job(item.task_type, item.args)
         store.update(item)
@@ -276,12 +276,12 @@ async def update_scheduled_task(call: Call) -> Json[CronReply]:
 )
 async def remove_scheduled_task(call: Call) -> Json[CronRemoved]:
     """Delete a scheduled task."""
-    item_id = _id(call)
+    item_id = _id_from_url(call)
     await call.node.tasks.update_schedule(lambda store: store.remove(item_id))
     return json_response(CronRemoved(item_id, deleted=True))
 
 
-def _id(call: Call) -> str:
+def _id_from_url(call: Call) -> str:
     return str(call.request.scope["path_params"]["id"])
 
 
