@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 
-from aeorsync.api.operations.jobs import announce_placement, open_task_queue, make_task_runner
+from aeorsync.api.operations.jobs import announce_placement, make_task_runner, open_task_queue
 from aeorsync.api.state.node import Node
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.members.version_cleanup import process_purges_periodically

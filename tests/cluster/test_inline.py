@@ -35,7 +35,9 @@ def along(repository: Repository, root: str | None, since: int | None = 0) -> li
     """Return the inline chunks of a diff after ``since``, for a reader with ``root``."""
     place = None if since is None else Cursor(repository.epoch, since)
     sieve = ReaderFilter(shows_system=True, includes_tombstones=True)
-    return chunks_in(diff._framed_page(repository, place, sieve, diff.DiffOptions(inline_root_prefix=root))[0])
+    return chunks_in(
+        diff._framed_page(repository, place, sieve, diff.DiffOptions(inline_root_prefix=root))[0]
+    )
 
 
 @pytest.fixture

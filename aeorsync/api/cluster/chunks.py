@@ -248,7 +248,9 @@ async def _stream_json(
         some = pairs[at : at + step]
         if is_limited:
             await node.member.content_fetcher.fetch_chunks([name for _, name in some])
-        async for encoded in _read_in_batches(some, lambda part: _encode_batch(node.repository, part)):
+        async for encoded in _read_in_batches(
+            some, lambda part: _encode_batch(node.repository, part)
+        ):
             if encoded:
                 yield separator + b",".join(encoded)
                 separator = b","
@@ -319,7 +321,10 @@ async def _stream_frames(
         absent = [name for name in absent if name not in sought]
         for at in range(0, len(lost), _FETCH_BATCH_SIZE):
             # Even if this fails for some chunks, others may have arrived.
-            part, ahead = lost[at : at + _FETCH_BATCH_SIZE], lost[at + _FETCH_BATCH_SIZE : at + 2 * _FETCH_BATCH_SIZE]
+            part, ahead = (
+                lost[at : at + _FETCH_BATCH_SIZE],
+                lost[at + _FETCH_BATCH_SIZE : at + 2 * _FETCH_BATCH_SIZE],
+            )
             await node.member.content_fetcher.fetch_chunks(part, ahead)
             async for (frames,) in _read_in_batches(part, read_joined):
                 yield bytes(frames)
@@ -469,7 +474,9 @@ class StoredFrames:
 
     def _read_next(self, sink: ByteSink) -> bool:
         size, stop = 0, self._at
-        while size < _MIN_READ_BYTES and stop < min(len(self._names), self._at + _MAX_CHUNKS_PER_READ):
+        while size < _MIN_READ_BYTES and stop < min(
+            len(self._names), self._at + _MAX_CHUNKS_PER_READ
+        ):
             size += self._ranges[self._names[stop]].stored
             stop += 1
         names = self._names[self._at : stop]

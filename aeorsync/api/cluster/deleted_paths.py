@@ -114,7 +114,11 @@ class _DeletedPathFinder:
         is_purged = (
             not self._purged.isdisjoint(ancestors) or self._view.live_entry(path) is not None
         )
-        return _DeletedPathVersions(DeletedPath(text, path, is_purged=True), []) if is_purged else None
+        return (
+            _DeletedPathVersions(DeletedPath(text, path, is_purged=True), [])
+            if is_purged
+            else None
+        )
 
     def _tombstones(self, path: TreePath) -> Iterator[tuple[TreePath, Version]]:
         """Yield the deletions at a path, and at the paths that it would have had earlier."""

@@ -28,7 +28,12 @@ from aeorsync.api.bodies.frames import (
     wants_frames,
 )
 from aeorsync.api.bodies.streaming import with_async_recovery, with_recovery
-from aeorsync.api.cluster.members import register_calling_node, record_caller_pull, require_not_away, scope_of_caller
+from aeorsync.api.cluster.members import (
+    record_caller_pull,
+    register_calling_node,
+    require_not_away,
+    scope_of_caller,
+)
 from aeorsync.api.request import permissions
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.positions import FeedPosition, FeedPositions
@@ -143,7 +148,9 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         body, chunk_ids = await with_recovery(
             call.node, _framed_page, call.node.repository, cursor, reader_filter, options
         )
-        await call.node.files.chunk_access.allow_temporarily(reader_filter.effective_access, chunk_ids)
+        await call.node.files.chunk_access.allow_temporarily(
+            reader_filter.effective_access, chunk_ids
+        )
         return await framed_response(call.request, body)
     since = _validate_since_hash(request.since_root_hash)
     if call.caller.is_peer and request.current_root_hash is not None:
@@ -163,7 +170,9 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         return json_response(
             msgspec.structs.replace(reply, policies=_policies_digest(call.node, reader_filter))
         )
-    page = partial(_json_page, call.node, since, reader_filter, request, is_peer=call.caller.is_peer)
+    page = partial(
+        _json_page, call.node, since, reader_filter, request, is_peer=call.caller.is_peer
+    )
     if call.caller.is_peer:
         body, chunk_ids = await with_recovery(call.node, page)
     else:
@@ -227,16 +236,24 @@ def _validate_since_hash(since: str | None) -> str | None:
 class DiffOptions(msgspec.Struct, frozen=True):
     """The state and options that a node sends with a request for frames."""
 
-    root_hashes: tuple[str, str] | None = None  # hex roots of its trees: live entries, and tombstones
+    root_hashes: tuple[str, str] | None = (
+        None  # hex roots of its trees: live entries, and tombstones
+    )
     wants_knowledge: bool = False  # whether it requests this node's knowledge
-    state_digest: str | None = None  # its state digest, for a short reply if unchanged (`wire.brief`)
-    inline_root_prefix: str | None = None  # the first digits of its live tree's root, if it wants inline files
+    state_digest: str | None = (
+        None  # its state digest, for a short reply if unchanged (`wire.brief`)
+    )
+    inline_root_prefix: str | None = (
+        None  # the first digits of its live tree's root, if it wants inline files
+    )
 
 
 _NO_OPTIONS = DiffOptions()
 
 
-def _read_diff_options(call: Call, request: DiffRequest, reader_filter: ReaderFilter) -> DiffOptions:
+def _read_diff_options(
+    call: Call, request: DiffRequest, reader_filter: ReaderFilter
+) -> DiffOptions:
     query = Query.from_call(call)
     is_peer = call.caller.is_peer
     is_whole = reader_filter.wanted.accepts_everything and reader_filter.peer_scope.is_everything
@@ -329,7 +346,9 @@ def _find_page_start(
     if position is not None and can_resume_from(position.cursor, head, repository):
         return _PageStart(position, is_full_listing=position.cursor.phase != 0)
     return _PageStart(
-        FeedPosition(initial_cursor(repository, head), exact=True), is_full_listing=True, is_first_page=True
+        FeedPosition(initial_cursor(repository, head), exact=True),
+        is_full_listing=True,
+        is_first_page=True,
     )
 
 
@@ -391,7 +410,9 @@ def _json_page(
                 break
     position = FeedPosition(cursor, exact=is_caught_up(cursor, head))
     token = _position_token(position, head, positions)
-    reply = page.reply(token, more=not position.exact, full=base.is_full_listing, begins=base.is_first_page)
+    reply = page.reply(
+        token, more=not position.exact, full=base.is_full_listing, begins=base.is_first_page
+    )
     reply = msgspec.structs.replace(
         reply, cluster=node.cluster, policies=_policies_digest(node, reader_filter)
     )
@@ -422,9 +443,9 @@ def _unchanged_target(_path: TreePath, target: str) -> str:
 class DiffPage:
     """Collects changes until the page is full.
 
-    A page ends after `limits.MAX_PAGE` changes or about `_MAX_PAGE_BYTES` bytes. A versionless peer
-    fetches all chunks of a page in one request, so a page for a peer also ends when its chunks
-    would not fit into one response. A single file may exceed all these limits.
+    A page ends after `limits.MAX_PAGE` changes or about `_MAX_PAGE_BYTES` bytes. A versionless
+    peer fetches all chunks of a page in one request, so a page for a peer also ends when its
+    chunks would not fit into one response. A single file may exceed all these limits.
     """
 
     def __init__(
@@ -470,7 +491,9 @@ class DiffPage:
             return True
         # Chunks average at least 16 KiB, except for files with a single chunk.
         size = visible_versions(step.entry).winner.content.size
-        return self._chunk_weight + projected_json_size(size) + size // 128 <= MAX_CHUNKS_JSON_BYTES
+        return (
+            self._chunk_weight + projected_json_size(size) + size // 128 <= MAX_CHUNKS_JSON_BYTES
+        )
 
     def add(self, step: FeedStep) -> None:
         """Add the changes at one path; a step without a path adds nothing."""
@@ -590,7 +613,9 @@ class DiffPage:
             losers=self._describe_losers(path, entry, visible),
         )
 
-    def _describe_symlink(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> LinkAdded:
+    def _describe_symlink(
+        self, path: TreePath, entry: Entry, visible: VisibleVersions
+    ) -> LinkAdded:
         version = visible.winner
         return LinkAdded(
             path=path,
@@ -605,7 +630,9 @@ class DiffPage:
             losers=self._describe_losers(path, entry, visible),
         )
 
-    def _describe_folder(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> FolderAdded:
+    def _describe_folder(
+        self, path: TreePath, entry: Entry, visible: VisibleVersions
+    ) -> FolderAdded:
         return FolderAdded(
             path=path,
             mtime_ns=visible.winner.mtime,
@@ -620,7 +647,9 @@ class DiffPage:
             return None
         return self._etag_of_versions(path, entry, lambda it: it not in visible.losers)
 
-    def _describe_losers(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> list[Loser]:
+    def _describe_losers(
+        self, path: TreePath, entry: Entry, visible: VisibleVersions
+    ) -> list[Loser]:
         return [self._describe_loser(path, entry, version) for version in visible.losers]
 
     def _describe_loser(self, path: TreePath, entry: Entry, version: Version) -> Loser:
@@ -648,7 +677,9 @@ class DiffPage:
             updated_at=version.updated,
         )
 
-    def _etag_of_versions(self, path: TreePath, entry: Entry, wanted: Callable[[Version], bool]) -> str:
+    def _etag_of_versions(
+        self, path: TreePath, entry: Entry, wanted: Callable[[Version], bool]
+    ) -> str:
         """Return the ETag that covers some of the versions at a path."""
         return self._etag(path, Entry(tuple(filter(wanted, entry.versions))))
 

@@ -101,7 +101,9 @@ async def list_members(call: Call) -> Json[MembersReply]:
     known = await node.member.roster.members()
     links = _peer_states_by_id(node)
     reports = await blocking.run(_collect_reports, node, links)
-    reply = MembersReply([_member_state(node, member, links, reports) for member in known.values()])
+    reply = MembersReply(
+        [_member_state(node, member, links, reports) for member in known.values()]
+    )
     return list_response(call, reply, lambda one: one.node_id)
 
 
@@ -188,7 +190,9 @@ def _collect_reports(node: Node, links: Iterable[int]) -> _MemberReports:
     with node.repository.view() as view:
         acks = Members(node.repository).acks(view)
     progress = {at: node.member.guarantees.peer_lag(at) for at in links}
-    return _MemberReports(acks, metadata.all(), metadata.names(), node.member.roles.all(), progress)
+    return _MemberReports(
+        acks, metadata.all(), metadata.names(), node.member.roles.all(), progress
+    )
 
 
 def _peer_states_by_id(node: Node) -> dict[int, PeerState]:

@@ -39,7 +39,9 @@ async def show_orphans(call: Call) -> Json[OrphansReply]:
     found = await blocking.run(find_orphans, node.repository, node_id)
     names = await blocking.run(member.node_names)
     name = names.get(node_id) or f"node {node_id}"
-    lacking = sum(one.moves.lacking for one in await progress_of_all_nodes(node) if one.node_id != node_id)
+    lacking = sum(
+        one.moves.lacking for one in await progress_of_all_nodes(node) if one.node_id != node_id
+    )
     lines = describe_orphans(found, name)
     if lacking:
         lines.append(

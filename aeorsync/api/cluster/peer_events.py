@@ -56,11 +56,14 @@ async def stream_peer_events(call: Call) -> Response:
     query = Query.from_call(call)
     peer_id = query.integer("node_id", 1) or 0
     return EventStream(
-        _generate_peer_events(call, peer_id, is_brief=query.flag("brief")), keepalive_interval(call)
+        _generate_peer_events(call, peer_id, is_brief=query.flag("brief")),
+        keepalive_interval(call),
     )
 
 
-async def _generate_peer_events(call: Call, peer_id: int, *, is_brief: bool) -> AsyncGenerator[bytes, None]:
+async def _generate_peer_events(
+    call: Call, peer_id: int, *, is_brief: bool
+) -> AsyncGenerator[bytes, None]:
     node = call.node
     # Listen first, then read the head, so that no commit between the two is missed. A short queue
     # is enough: a listener that lags knows that there is something to pull.

@@ -223,7 +223,9 @@ async def _reject_duplicate_name(node: Node, name: str, joining: int | None) -> 
 
 
 async def _write_join_record(call: Call, record: JoinRecord) -> None:
-    path = join(JOIN_AUDIT_FOLDER, f"{record.at}-{_UNSAFE_NAME_CHARACTERS.sub('_', record.address)}.json")
+    path = join(
+        JOIN_AUDIT_FOLDER, f"{record.at}-{_UNSAFE_NAME_CHARACTERS.sub('_', record.address)}.json"
+    )
     data = msgspec.json.format(msgspec.json.encode(record))
     repository = call.node.repository
     content = await blocking.run(repository.store_bytes, data)

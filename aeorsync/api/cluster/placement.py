@@ -182,7 +182,10 @@ def _placement_reply(node: Node, present: frozenset[int], path: TreePath | None)
     complete = (present | {node.member.node_id}) - placement.nodes
     failed = sorted(placement.failed)  # read before the moves, which must not be older
     return PlacementReply(
-        [_folder_placement(placement, rule, some, names, partitions) for rule, some in folders.items()],
+        [
+            _folder_placement(placement, rule, some, names, partitions)
+            for rule, some in folders.items()
+        ],
         node.member.rebalancer.moves,
         failed=failed,
         leaving=sorted(placement.leaving),

@@ -29,7 +29,9 @@ from aeorsync.core.thinning import MAX_KEEP_S
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime import blocking
 
-_ONE_COPY_WARNING: Final = "each file there is on one node only: if its disk breaks, the file is lost"
+_ONE_COPY_WARNING: Final = (
+    "each file there is on one node only: if its disk breaks, the file is lost"
+)
 
 routes = Routes()
 
@@ -227,7 +229,9 @@ def _resolve_writer_ids(
     return tuple(sorted(set(found)))
 
 
-def _policy_warnings(policy: Policy, nodes: _NodeNamesAndZones, table: PolicyTable) -> Iterator[str]:
+def _policy_warnings(
+    policy: Policy, nodes: _NodeNamesAndZones, table: PolicyTable
+) -> Iterator[str]:
     if policy.conflicts == "newest" and policy.folder in table.private_roots:
         yield "newest has no effect here: nodes cannot resolve conflicts in a private folder"
     if policy.copies == 1:

@@ -21,7 +21,9 @@ from aeorsync.wire.sync import (
 )
 
 _MAX_CHUNK_FRAME = MAX_CHUNK + KIB
-_CONTENT_TYPE_HEADER = Parameter("Content-Type", {"type": "string"}, f"{FRAMES_TYPE}, always.", "header")
+_CONTENT_TYPE_HEADER = Parameter(
+    "Content-Type", {"type": "string"}, f"{FRAMES_TYPE}, always.", "header"
+)
 
 routes = Routes()
 
@@ -52,7 +54,11 @@ async def accept_offer(call: Call) -> Json[OfferReply]:
 
 
 @routes.add(
-    "POST", "/sync/offer/chunks", errors=(StaleError,), parameters=(_CONTENT_TYPE_HEADER,), takes_bytes=True
+    "POST",
+    "/sync/offer/chunks",
+    errors=(StaleError,),
+    parameters=(_CONTENT_TYPE_HEADER,),
+    takes_bytes=True,
 )
 async def accept_chunks(call: Call) -> Json[OfferedChunksReply]:
     """Accept the chunks that the response to an offer requested."""

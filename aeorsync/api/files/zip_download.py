@@ -164,7 +164,9 @@ class _ArchivePlan:
             self._add_member(name, data)
         elif self.link_folder is None:
             self._add_member(name, data, version.target)
-        elif (to := paths.resolve_link(path, version.target)) and paths.is_inside(to, self.link_folder):
+        elif (to := paths.resolve_link(path, version.target)) and paths.is_inside(
+            to, self.link_folder
+        ):
             self._add_member(name, data, posixpath.relpath(to, paths.parent(path)))
 
     def _add_member(self, name: str, data: bytes | None, target: str | None = None) -> None:
@@ -217,7 +219,9 @@ async def download_by_url(call: Call) -> Response:
     return await archive_response(call, Query.from_call(call).all_values("path"))
 
 
-async def archive_response(call: Call, texts: Sequence[str], shared: TreePath | None = None) -> Response:
+async def archive_response(
+    call: Call, texts: Sequence[str], shared: TreePath | None = None
+) -> Response:
     """Return a response that streams the given files and folders as a ZIP archive.
 
     ``shared`` is the folder of a public link, whose visitors must not learn any path outside it.
@@ -232,7 +236,9 @@ async def archive_response(call: Call, texts: Sequence[str], shared: TreePath | 
         "Content-Disposition": format_attachment(f"{_archive_name(chosen)}.zip"),
         "X-Content-Type-Options": "nosniff",
     }
-    return StreamingResponse(stream_in_threads(pieces), headers=fields, media_type="application/zip")
+    return StreamingResponse(
+        stream_in_threads(pieces), headers=fields, media_type="application/zip"
+    )
 
 
 async def check_archive_paths(call: Call, texts: Sequence[str]) -> list[TreePath]:
@@ -253,7 +259,9 @@ def _archive_name(chosen: list[TreePath]) -> str:
     return safe_name(paths.name(one)) or "files"
 
 
-def _plan_archive(call: Call, chosen: list[TreePath], shared: TreePath | None = None) -> list[_ArchiveMember]:
+def _plan_archive(
+    call: Call, chosen: list[TreePath], shared: TreePath | None = None
+) -> list[_ArchiveMember]:
     """Return every entry of the archive. Blocking."""
     names = TopLevelNames()
     with call.node.tree.view() as view:
@@ -289,7 +297,9 @@ class _OutputBuffer:
         """Do nothing; `zipfile` leaves it open."""
 
 
-def _generate_zip(members: list[_ArchiveMember], reader: BlockingFileReader) -> Generator[bytes, None, None]:
+def _generate_zip(
+    members: list[_ArchiveMember], reader: BlockingFileReader
+) -> Generator[bytes, None, None]:
     unsent = _OutputBuffer()
     with ZipFile(unsent, "w") as archive:
         for member in members:
@@ -305,7 +315,9 @@ def _generate_zip(members: list[_ArchiveMember], reader: BlockingFileReader) -> 
     yield unsent.drain()
 
 
-def _member_header_and_data(member: _ArchiveMember, reader: BlockingFileReader) -> tuple[ZipInfo, Iterable[bytes]]:
+def _member_header_and_data(
+    member: _ArchiveMember, reader: BlockingFileReader
+) -> tuple[ZipInfo, Iterable[bytes]]:
     """Return the header of an entry in the archive, and its bytes."""
     version = None if member.data is None else visible_versions(decode_entry(member.data)).winner
     time = _zip_timestamp(0 if version is None else version.mtime)
@@ -343,12 +355,16 @@ def _compression_level(version: Version, head: bytes) -> int:
     if version.content.size > MIB and len(zlib.compress(sample, _FAST_LEVEL)) >= len(sample):
         return _NO_COMPRESSION
     kind = version.media_type.partition(";")[0].strip().lower()
-    is_compressed = kind in _COMPRESSED_TYPES or (kind.startswith(_COMPRESSED_PREFIXES) and kind != "image/svg+xml")
+    is_compressed = kind in _COMPRESSED_TYPES or (
+        kind.startswith(_COMPRESSED_PREFIXES) and kind != "image/svg+xml"
+    )
     return _NO_COMPRESSION if is_compressed else _FAST_LEVEL
 
 
 def _zip_timestamp(mtime_ns: int) -> datetime:
-    return datetime.fromtimestamp(min(max(mtime_ns // _NS_PER_S, _MIN_TIMESTAMP_S), _MAX_TIMESTAMP_S), UTC)
+    return datetime.fromtimestamp(
+        min(max(mtime_ns // _NS_PER_S, _MIN_TIMESTAMP_S), _MAX_TIMESTAMP_S), UTC
+    )
 
 
 class TopLevelNames:

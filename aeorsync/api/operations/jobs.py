@@ -85,7 +85,11 @@ def announce_placement(node: Node, digest: str, moves: Moves) -> None:
     """Publish an event about content placement and this node's progress with it."""
     placement = node.repository.placement
     away = {"failed": sorted(placement.failed), "leaving": sorted(placement.leaving)}
-    progress_fields = {"digest": digest, "is_complete": moves.is_complete, "lacking": moves.lacking}
+    progress_fields = {
+        "digest": digest,
+        "is_complete": moves.is_complete,
+        "lacking": moves.lacking,
+    }
     publish_event(node, "placement_changed", {**progress_fields, **away})
 
 
@@ -153,7 +157,9 @@ async def verify_and_repair(node: Node, control: TaskControl) -> dict[str, Any]:
 
 
 async def _gc_job(node: Node, args: GcArgs, control: TaskControl) -> dict[str, Any]:
-    return asdict(await collect_garbage(node, args, control.report_progress, control.raise_if_cancelled))
+    return asdict(
+        await collect_garbage(node, args, control.report_progress, control.raise_if_cancelled)
+    )
 
 
 async def _cleanup_job(node: Node, _args: NoArgs, _control: TaskControl) -> dict[str, Any]:

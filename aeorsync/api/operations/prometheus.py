@@ -122,12 +122,8 @@ def _node_families(values: ScrapeValues) -> Iterator[Metric]:
     yield build
     health = values.sync_health
     yield _gauge("healthy", "1 while data arrives from every peer.", int(health.is_healthy))
-    yield _gauge(
-        "unhealthy_peers", "Peers from which no data is arriving.", len(health.unhealthy)
-    )
-    yield _gauge(
-        "laggy_peers", "Peers from which data is arriving too slowly.", len(health.laggy)
-    )
+    yield _gauge("unhealthy_peers", "Peers from which no data is arriving.", len(health.unhealthy))
+    yield _gauge("laggy_peers", "Peers from which data is arriving too slowly.", len(health.laggy))
     yield _gauge("writer_queue", "Operations waiting for the writer thread.", values.queued_writes)
     yield _gauge("event_streams", "Event streams that are open.", values.streams)
 

@@ -174,7 +174,7 @@ async def cancel_task(call: Call) -> Json[TaskCancelled]:
 )
 async def start_gc_task(call: Call) -> Json[TaskBegun]:
     """Collect garbage in the background."""
-    return await _submit_task(call, "gc", await _args(call, GcArgs))
+    return await _submit_task(call, "gc", await _read_task_args(call, GcArgs))
 
 
 @routes.add(
@@ -199,7 +199,7 @@ async def start_verify_task(call: Call) -> Json[TaskBegun]:
 )
 async def start_reindex_task(call: Call) -> Json[TaskBegun]:
     """Start a reindex task, which does nothing because there is nothing to index."""
-    return await _submit_task(call, "reindex", await _args(call, ReindexArgs))
+    return await _submit_task(call, "reindex", await _read_task_args(call, ReindexArgs))
 
 
 @routes.add("POST", "/system/tasks/cleanup", parameters=(IDEMPOTENCY_KEY,), is_local=True)
@@ -285,7 +285,7 @@ def _id_from_url(call: Call) -> str:
     return str(call.request.scope["path_params"]["id"])
 
 
-async def _args(call: Call, shape: type[msgspec.Struct]) -> dict[str, Any]:
+async def _read_task_args(call: Call, shape: type[msgspec.Struct]) -> dict[str, Any]:
     """Return the arguments in the body; none if it is empty."""
     data = await call.bytes(_MAX_ARGS_BYTES)
     return dict(msgspec.to_builtins(call.parse(data, shape))) if data.strip() else {}

@@ -111,7 +111,9 @@ async def list_forks(call: Call) -> Json[ForksReply]:
     permissions.require_login(call)
     found = []
     if call.caller.access.may_know_exists(ROOT):
-        found = await blocking.run(_list_fork_replies, call.node, permissions.feed_positions_for(call))
+        found = await blocking.run(
+            _list_fork_replies, call.node, permissions.feed_positions_for(call)
+        )
     return list_response(call, ForksReply(found), lambda one: one.id)
 
 

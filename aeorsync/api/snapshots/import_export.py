@@ -146,7 +146,9 @@ async def export_patch(call: Call) -> Response:
     return await _export_response(call, "patch", snapshot=query.text("to") or None, base=base)
 
 
-async def _export_response(call: Call, file_stem: str, *, snapshot: str | None, base: str | None) -> Response:
+async def _export_response(
+    call: Call, file_stem: str, *, snapshot: str | None, base: str | None
+) -> Response:
     node = call.node
     pieces = exporting.stream_archive(
         node.repository,
@@ -308,7 +310,9 @@ async def restore_by_root_hash(call: Call) -> Json[HeadReply]:
             HeadReply("promoted", root, restored.before, restored.changed, private or UNSET)
         )
 
-    return await commit_snapshot_operation(call, partial(restore.restore_tree, snapshot=snapshot), make_reply)
+    return await commit_snapshot_operation(
+        call, partial(restore.restore_tree, snapshot=snapshot), make_reply
+    )
 
 
 def remove_unfinished_imports(folder: Path) -> None:

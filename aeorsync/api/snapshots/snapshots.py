@@ -218,7 +218,9 @@ async def list_snapshots(call: Call) -> Json[SnapshotsReply]:
     permissions.require_login(call)
     found = []
     if call.caller.access.may_know_exists(ROOT):
-        found = await blocking.run(_list_snapshot_replies, call.node, permissions.feed_positions_for(call))
+        found = await blocking.run(
+            _list_snapshot_replies, call.node, permissions.feed_positions_for(call)
+        )
     return list_response(call, SnapshotsReply(found), lambda one: one.id)
 
 
@@ -267,7 +269,9 @@ async def delete_snapshot(call: Call) -> Json[DeletedSnapshotReply]:
 async def restore_tree(call: Call) -> Json[RestoredTreeReply]:
     """Restore the whole tree to a snapshot."""
     request = await call.body(WhichRequest)
-    snapshot = await fetch_snapshot(call.node, _single_source_field(id=request.id, name=request.name)[1])
+    snapshot = await fetch_snapshot(
+        call.node, _single_source_field(id=request.id, name=request.name)[1]
+    )
     return await commit_snapshot_operation(
         call,
         partial(restore.restore_tree, snapshot=snapshot),
@@ -397,7 +401,9 @@ async def _commit_restore(
 
 def _list_snapshot_replies(node: Node, positions: FeedPositions) -> list[SnapshotReply]:
     return [
-        _snapshot_reply(one, positions.mask_root(one.root), is_available=node.repository.has_trees(one.trees))
+        _snapshot_reply(
+            one, positions.mask_root(one.root), is_available=node.repository.has_trees(one.trees)
+        )
         for one in snapshots.snapshots(node.repository)
     ]
 

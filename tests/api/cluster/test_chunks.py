@@ -56,7 +56,7 @@ def test_frames_carry_chunks_as_stored_and_name_the_missing(common: Browser) -> 
     assert (sent, missing) == ([(two, b"two" * 1000), (one, b"one")], [UNKNOWN])
     assert in_frames(common, []) == ([], [])
     strangers = [chunk_id(b"no %d" % number) for number in range(10)]
-    with patch("aeorsync.api.cluster.chunks._MISSING_MAX", 3):
+    with patch("aeorsync.api.cluster.chunks._MAX_IDS_PER_FRAME", 3):
         assert in_frames(common, strangers)[1] == strangers
 
 

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from aeorsync.api.operations import jobs
-from aeorsync.api.operations.jobs import open_task_queue, make_task_runner
+from aeorsync.api.operations.jobs import make_task_runner, open_task_queue
 from aeorsync.errors import FullError
 from aeorsync.runtime import resources
 from aeorsync.runtime.concurrency.supervisor import Supervisor

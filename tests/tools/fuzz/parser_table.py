@@ -1007,7 +1007,10 @@ PARSERS: Final[tuple[Parser, ...]] = (
         is_canonical=True,
     ),
     Parser(
-        "hex of a root", spelled(diff._validate_since_hash), [HEX.encode()], ("api.cluster.diff:_check_hex",)
+        "hex of a root",
+        spelled(diff._validate_since_hash),
+        [HEX.encode()],
+        ("api.cluster.diff:_check_hex",),
     ),
     # who asks
     Parser(

@@ -18,7 +18,7 @@ from typing import Any, Final
 import httpx
 import msgspec
 
-from aeorsync.api.operations.jobs import open_task_queue, make_task_runner
+from aeorsync.api.operations.jobs import make_task_runner, open_task_queue
 from aeorsync.api.web import openapi
 from aeorsync.cluster.member import Member
 from aeorsync.core.auth.api_keys import KeyRule

@@ -69,7 +69,9 @@ class Wire:
         if roots is not None and place is None:
             wishes = diff.DiffOptions(roots, bool(knowledge))
         elif roots is not None:
-            wishes = diff.DiffOptions(wants_knowledge=bool(knowledge), inline_root_prefix=roots[0][:ROOT_PREFIX_DIGITS])
+            wishes = diff.DiffOptions(
+                wants_knowledge=bool(knowledge), inline_root_prefix=roots[0][:ROOT_PREFIX_DIGITS]
+            )
         frames = Decoder().feed(diff._framed_page(self._server, place, sieve, wishes)[0])
         along = [frame for frame in frames if frame.kind is Kind.CHUNK]
         told = [encode(*frame) for frame in frames if frame.kind is not Kind.CHUNK]

@@ -121,7 +121,9 @@ class Wire:
         if roots is not None and place is None:
             wishes = diff.DiffOptions(roots, knows)
         elif roots is not None:
-            wishes = diff.DiffOptions(wants_knowledge=knows, inline_root_prefix=roots[0][:ROOT_PREFIX_DIGITS])
+            wishes = diff.DiffOptions(
+                wants_knowledge=knows, inline_root_prefix=roots[0][:ROOT_PREFIX_DIGITS]
+            )
         body = self._carry(lambda: diff._framed_page(self._server, place, sieve, wishes)[0])
         frames = Decoder().feed(body)
         return DiffPage(
