@@ -76,11 +76,11 @@ from aeorsync.api.request import consistency, credentials, parameters, revision
 from aeorsync.api.request.authenticator import Authenticator, query_token
 from aeorsync.api.request.credentials import DAV_PREFIX, auth_challenges, is_forwarded
 from aeorsync.api.snapshots import (
+    changes_since,
     forks,
     histories,
     import_export,
     retention,
-    since,
     snapshots,
     timelines,
 )
@@ -104,7 +104,17 @@ API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
         *(health, logins, keys, invitations, users),
         *(downloads, uploads, changes, batch, fetch, zip_download),
         *(queries, trash, symlinks, search),
-        *(purge, blobs, commits, snapshots, forks, import_export, histories, timelines, since),
+        *(
+            purge,
+            blobs,
+            commits,
+            snapshots,
+            forks,
+            import_export,
+            histories,
+            timelines,
+            changes_since,
+        ),
         *(diff, seen_versions, chunks, push, comparisons, peers, cycles, status),
         *(members, certificates, policies, joining, roles, placement, diverged),
         *(deleted_paths, absence, orphans, conflicts, events, peer_events),
