@@ -247,7 +247,7 @@ def check_layout(page: Page, name: str) -> None:
 
 
 def audit(page: Page, name: str) -> None:
-    """Run `check_layout`, then check accessibility with axe-core: WCAG 2.2 AA and best practices."""
+    """Run `check_layout`, then check WCAG 2.2 AA and best practices with axe-core."""
     check_layout(page, name)
     if not page.evaluate("'axe' in window"):
         page.evaluate(f"() => {{ {Axe().axe_script}\n }}")
