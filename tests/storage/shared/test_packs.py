@@ -86,7 +86,12 @@ def _answer(status: str, code: str) -> str:
 @pytest.mark.parametrize(
     ("kind", "status", "code", "said"),
     [
-        (GenericError, "403 Forbidden", "SignatureDoesNotMatch", r"refuses.*\(403 Forbidden, Sig"),
+        (
+            GenericError,
+            "403 Forbidden",
+            "SignatureDoesNotMatch",
+            r"rejected.*\(403 Forbidden, Sig",
+        ),
         (FileNotFoundError, "404 Not Found", "NoSuchBucket", "NoSuchBucket"),
         (GenericError, "503 Slow Down", "SlowDown", "does not respond"),
     ],
