@@ -29,7 +29,7 @@ class Holders:
     def __init__(self, *, most: int = 1000, then: Callable[[], object] = lambda: None) -> None:
         self.asked: list[str] = []
         self.has: set[str] = set()
-        self.lost: set[SurplusFile] = set()
+        self.unobtainable_versions: set[SurplusFile] = set()
         self._most = most
         self._then = then
 
@@ -38,7 +38,7 @@ class Holders:
         self.asked += names
         held = [one for name, one in zip(names, spare, strict=True) if name in self.has]
         live = [name for name, one in zip(names, spare, strict=True) if not one.is_past]
-        self.lost = {one for one in spare if one.is_past}
+        self.unobtainable_versions = {one for one in spare if one.is_past}
         self.has.update([name for name in live if name not in self.has][: self._most])
         await asyncio.to_thread(self._then)
         return held

@@ -40,7 +40,7 @@ def postgres() -> Iterator[Server]:
 class Sees(FakePlacement):
     """One process's view of file placement, with one copy required."""
 
-    def share(self, key: bytes) -> PlacementGroup | None:
+    def group_of(self, key: bytes) -> PlacementGroup | None:
         return None if self.is_placed_here(key) else PlacementGroup(1, (), 0)
 
 
