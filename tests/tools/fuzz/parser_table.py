@@ -846,7 +846,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         lines(
             "Sat, 21 Nov 2026 18:00:00 GMT", "Sat, 21 Nov 0001 18:00:00 -2359", "1 Jan 99999 0:0:0"
         ),
-        ("adapters.aeordb.remote:_millis",),
+        ("adapters.aeordb.remote:_http_date_to_ms",),
     ),
     Parser(
         "events",
