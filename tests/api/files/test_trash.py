@@ -75,7 +75,7 @@ def test_a_file_whose_bytes_are_gone_is_not_restored(call: Browser) -> None:
 
 def test_file_with_a_wrong_content_hash_is_not_restored(call: Browser) -> None:
     delete(call, "/a")
-    lie = CorruptError("the chunks of a file do not add up to its content hash")
+    lie = CorruptError("the chunks of a file do not match its content hash")
     with unchanged(call), patch.object(call.repository, "check_content", side_effect=lie):
         assert problem(call("POST", "/files/restore", json={"path": "/a"})) == (500, "CORRUPT")
 
