@@ -131,7 +131,10 @@ def test_knowing_a_hash_gives_no_access_to_the_chunk(call: Browser) -> None:
         reply = commit(call, file("/open/b", data), token=token)
         told = reply.json()
         assert (reply.status_code, told["path"], told["missing"]) == (400, "/open/b", [name])
-        text = "/open/b: 1 of its chunks are not here; send them first; nothing was changed"
+        text = (
+            "/open/b: 1 of its chunks are missing on this node; upload them first;"
+            " nothing was changed"
+        )
         assert told["error"] == text
     assert call.read("/open/b") is None
 
