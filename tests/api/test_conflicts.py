@@ -265,7 +265,7 @@ def test_keep_both_needs_permission_to_read_and_to_create_the_copy(
     for token in (blind, narrow):
         reply = settle(call, "/d/a", token, keep_both="b")
         assert (reply.status_code, conflicts(call)) == (404, ["/d/a"])
-    assert "/d/b cannot be made with this key" in reply.json()["error"]
+    assert "/d/b cannot be created with this API key" in reply.json()["error"]
     assert settle(call, "/d/a", narrow).status_code == 200
 
 
