@@ -7,7 +7,7 @@ import pytest
 from tests.api.conftest import Browser
 from tests.support.repositories import files, memory_repository, pull, put
 
-WHY = "this node takes no changes from clients"
+WHY = "this node rejects changes from clients"
 
 
 @pytest.fixture
