@@ -79,7 +79,7 @@ def test_slow_rules_cannot_be_accumulated_through_derived_keys(call: Browser) ->
     first = key_with(call, starred("b")).json()["key"]
     refused = key_with(call, starred("c"), first)
     assert refused.status_code == 400
-    assert "its parent keys" in refused.json()["error"]
+    assert "inherited from parent keys" in refused.json()["error"]
     assert key_with(call, [{"/d/**": "-r--l---"}], first).status_code == 201
 
 
