@@ -263,7 +263,7 @@ async def running(
         member.versionless = versionless_peers(repository, clock)
     usual = NoMember()
     usual.guarantees = standalone_guarantees(repository, clock)
-    for name in ("guarantees", "write_refusal", "write_refusal_at"):
+    for name in ("guarantees", "write_rejection_reason", "write_rejection_reason_at"):
         if not hasattr(member, name):
             setattr(member, name, getattr(usual, name))
     accounts = Accounts(repository)
