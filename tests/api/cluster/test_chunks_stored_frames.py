@@ -37,7 +37,7 @@ class Giver:
 
     def __init__(self, repository: Repository, elsewhere: Collection[bytes] = ()) -> None:
         self.repository = repository
-        self.member = SimpleNamespace(source=SimpleNamespace(fetch_chunks=self._bring))
+        self.member = SimpleNamespace(content_fetcher=SimpleNamespace(fetch_chunks=self._bring))
         self.elsewhere = elsewhere
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
