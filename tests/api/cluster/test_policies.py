@@ -17,7 +17,7 @@ def call(start: Start) -> Browser:
     """Node 7, called "desk", in a cluster with node 8, "nas"; another "nas" was removed."""
     roster = SimpleNamespace(
         current_ids=AsyncMock(return_value=frozenset({7, 8})),
-        removed=AsyncMock(return_value={GONE}),
+        removed_ids=AsyncMock(return_value={GONE}),
         facts=SimpleNamespace(
             all=lambda: {7: NodeMetadata("desk"), 8: NodeMetadata("nas", zone="attic")}
         ),
