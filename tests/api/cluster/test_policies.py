@@ -23,7 +23,7 @@ def call(start: Start) -> Browser:
         ),
     )
     known = {7: "desk", 8: "nas", GONE: "nas"}
-    return start(member=SimpleNamespace(node_id=7, names=known.copy, roster=roster))
+    return start(member=SimpleNamespace(node_id=7, node_names=known.copy, roster=roster))
 
 
 def policies(call: Browser, field: str = "path") -> list[Any]:
