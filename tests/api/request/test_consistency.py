@@ -119,7 +119,8 @@ async def test_cancelled_read_waits_for_no_other_node() -> None:
     with pytest.raises(asyncio.CancelledError):
         async with read_consistency(cast("Call", SimpleNamespace(request=request, node=node))):
             raise asyncio.CancelledError
-    assert (guarantees.catch_up.await_count, guarantees.spread.await_count) == (1, 0)
+    assert guarantees.pull_from_majority.await_count == 1
+    assert guarantees.wait_for_majority.await_count == 0
 
 
 def test_policies_can_be_changed_without_a_quorum(call: Browser) -> None:
