@@ -163,7 +163,7 @@ def test_oldest_stored_responses_are_evicted(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for module in ("store.tables", "shared.records"):
-        monkeypatch.setattr(f"aeorsync.storage.{module}.MAX_ANSWERS", 2_500)
+        monkeypatch.setattr(f"aeorsync.storage.{module}.MAX_RESPONSE_BYTES", 2_500)
     for number in range(10):
         assert again(call, "PUT", f"/files/{number}", f"{number}", content=b"").is_success
     call("DELETE", "/files/0")
