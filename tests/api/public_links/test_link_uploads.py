@@ -116,7 +116,7 @@ def test_a_file_without_a_length_is_refused_as_soon_as_it_is_too_long(
             yield bytes(100_000)
 
     reply = hand_in(call, url, "a", body())
-    assert (reply.status_code, "ask whoever" in reply.text) == (413, True)
+    assert (reply.status_code, "size limit" in reply.text) == (413, True)
     assert len(sent) < 20
 
 
