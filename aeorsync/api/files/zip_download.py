@@ -118,7 +118,7 @@ class _ArchivePlan:
 
     view: View
     caller: Caller
-    share: MemoryReservation
+    memory: MemoryReservation
     link_folder: TreePath | None  # see `archive_response`
     members: list[_ArchiveMember] = field(default_factory=list)
 
@@ -170,7 +170,7 @@ class _ArchivePlan:
             self._add_member(name, data, posixpath.relpath(to, paths.parent(path)))
 
     def _add_member(self, name: str, data: bytes | None, target: str | None = None) -> None:
-        self.share.reserve(_MEMBER_COST + 2 * len(name) + len(data or b"") + len(target or ""))
+        self.memory.reserve(_MEMBER_COST + 2 * len(name) + len(data or b"") + len(target or ""))
         self.members.append(_ArchiveMember(name, data, target))
         if len(self.members) > limits.MAX_DOWNLOAD_ENTRIES:
             text = f"an archive has at most {limits.MAX_DOWNLOAD_ENTRIES} entries; select fewer"
