@@ -178,7 +178,7 @@ class _MemberReports(NamedTuple):
     """The acknowledgments, metadata, roles and progress of all members, by node id."""
 
     acks: Mapping[int, Ack]
-    facts: Mapping[int, NodeMetadata]
+    metadata: Mapping[int, NodeMetadata]
     names: Mapping[int, str]
     roles: Mapping[int, Role]
     progress: Mapping[int, PeerLag | None]
@@ -204,7 +204,7 @@ def _member_state(
 ) -> MemberState:
     link, ack = links.get(member.node_id), reports.acks.get(member.node_id)
     metadata, role = (
-        reports.facts.get(member.node_id),
+        reports.metadata.get(member.node_id),
         reports.roles.get(member.node_id, DEFAULT_ROLE),
     )
     progress = reports.progress.get(member.node_id)
