@@ -99,7 +99,7 @@ class Pages:
     def respond(self, scope: Scope, waiting: str | None) -> Response | None:
         """Return the response to a request for a page, or None for any other request.
 
-        ``waiting`` explains why the node is not ready. It is None while the node is ready.
+        ``not_ready`` explains why the node is not ready. It is None while the node is ready.
         """
         path = scope["raw_path"].decode("latin-1")
         if path.startswith(_LINKS):

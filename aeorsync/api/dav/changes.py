@@ -90,7 +90,7 @@ class _PutOperation:
     first_record: ReadRecord | None = field(default=None, init=False)
 
     def write(self, draft: Draft, write: Callable[[Draft], WriteResult]) -> WriteResult:
-        """Check what depends on the tree, and write; the writer thread calls it."""
+        """Run the checks that depend on the tree, then write. Runs in the writer thread."""
         key = to_key(self.path)
         make_copy_real(self.call, draft, self.path)
         before, visible = draft.entry(key), draft.live(self.path)
@@ -210,7 +210,7 @@ def _names_etag(headers: Headers, tags: Container[str], there: VisibleVersions |
 
 
 def _read_mtime(headers: Headers) -> int | None:
-    """Return the time that ownCloud's clients state, in ns; None if there is none."""
+    """Return the modification time that ownCloud clients send, in ns, or None."""
     found = _SECONDS.match(headers.get(b"x-oc-mtime", b"").decode("latin-1").strip())
     if found is None:
         return None
@@ -301,7 +301,7 @@ async def delete(call: Call) -> Response:
 
 
 def _check_delete(call: Call) -> tuple[TreePath, TreePath, bool]:
-    """Return the path that a DELETE may remove, its `Gate.home`, and `_names_etag`."""
+    """Return the path to delete, its `WriteGate.content_path`, and `_names_etag`."""
     with call.node.tree.view() as view:
         gate = Gate(call, view)
         refuse_symlink_above(view, parse_dav_path(call.raw_path), call.caller.access)

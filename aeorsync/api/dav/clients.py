@@ -35,7 +35,7 @@ DAV_ROUTE_OPTIONS: Final[_Common] = {
 
 
 def header(name: str, about: str) -> Parameter:
-    """Return a header field that an endpoint reads."""
+    """Declare a request header that an endpoint reads."""
     return Parameter(name, {"type": "string"}, about, "header")
 
 

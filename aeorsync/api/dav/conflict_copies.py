@@ -48,7 +48,7 @@ class ConflictCopy:
         return Resource(self.path, self.path, self.version, is_folder=False)
 
     def discard(self, draft: Draft, access: Access) -> None:
-        """Take the version out of the conflict."""
+        """Discard the losing version from the conflict."""
         if not access.may(self.original, Op.UPDATE):
             raise DeniedError(f"this key may not resolve the conflict of {self.original}")
         discard_version(draft, self.original, self.version.id)
@@ -86,7 +86,7 @@ def copies_of(repository: Repository, entries: EntryReader, path: TreePath) -> l
 def with_copies(
     repository: Repository, view: View, resource: Resource, access: Access
 ) -> list[Resource]:
-    """Return a resource of a listing, followed by the conflict copies that the key may know of."""
+    """Return a listed resource, followed by its conflict copies that the key may see."""
     copies = copies_of(repository, view, resource.path) if resource.has_conflict else []
     return [resource, *(one.resource for one in copies if access.may_know_exists(one.path))]
 
@@ -94,7 +94,7 @@ def with_copies(
 def find_copy(
     repository: Repository, tree: View | Draft, path: TreePath, access: Access
 ) -> ConflictCopy | None:
-    """Return the conflict copy that a path names; None if there is none that the key may know."""
+    """Return the conflict copy at a path, or None if there is none that the key may see."""
     if (
         path == paths.ROOT
         or not looks_like_copy(paths.name(path))

@@ -28,16 +28,16 @@ from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import KIB, MIB
 
 Properties: TypeAlias = dict[str, str]
-"""Properties by name (`documents`), each as the XML that prints it."""
+"""Properties by name (`documents`), each serialized as XML."""
 Record: TypeAlias = IndexEntry[int]
 """A record in the index; its value is the creation time of its path."""
 
 MAX_SIZE: Final = 64 * KIB
-"""Characters of the properties of one path."""
+"""Maximum total length of the properties of one path, in characters."""
 MAX_PER_CALLER: Final = 16 * MIB
-"""Bytes of the records of one caller, their paths included."""
+"""Maximum size of one caller's records in bytes, including their paths."""
 MAX_TOTAL: Final = 128 * MIB
-"""Bytes of all records."""
+"""Maximum size of all records in bytes."""
 _RECORD_OVERHEAD: Final = 128
 _MOVE_FACTOR: Final = 3
 """A move may exceed a quota by this factor: it needs two copies, and may make paths longer."""
@@ -63,7 +63,7 @@ class DeadProperties:
         self._index.load(self._read_all)
 
     def of(self, path: TreePath, created: int) -> Properties:
-        """Return those of what was created at a path at that time, if the caller may read it."""
+        """Return the properties of the entry with this path and creation time, if readable."""
         record = self._index.get(_name(path, created))
         return self._read(record) if record and self._access.may(path, Op.READ) else {}
 
@@ -108,18 +108,18 @@ class DeadProperties:
                 raise _quota_error()
 
     def has_room(self, cost: int) -> bool:
-        """Whether the caller may store so many more bytes."""
+        """Whether the caller may store this many more bytes."""
         is_within_quota = self._index.cost_of(self._payer) + cost <= MAX_PER_CALLER
         return is_within_quota and self._index.total_cost + cost <= MAX_TOTAL
 
     def reclaim(self) -> None:
-        """Remove the unused records of the caller, or of everyone if the node is short of room."""
+        """Remove the caller's unused records, or everyone's if the total quota is nearly full."""
         is_short = self._index.total_cost + MAX_PER_CALLER > MAX_TOTAL
         records = self._index.entries_under(ROOT)
         self.remove_unused(one for one in records if is_short or one.quota_account == self._payer)
 
     def prepare_move(self, records: Iterable[Record], path: TreePath, to: TreePath) -> None:
-        """Copy the records inside a path to where it is about to be moved, which is reserved."""
+        """Copy the records below a path to the reserved destination of a move."""
         for record in self._in_use(records):
             with self._index.write_lock:
                 used = self._index.cost_of(record.quota_account)
@@ -131,7 +131,7 @@ class DeadProperties:
                     )
 
     def finish_move(self, records: Iterable[Record], path: TreePath, to: TreePath) -> None:
-        """Give their properties to moved files that got another creation time, as in a save."""
+        """Reassign the properties of moved files whose creation time changed, as in a save."""
         for record in records:
             target = _rebased(record, path, to)
             with self._index.write_lock, self._node.tree.view() as view:
@@ -143,7 +143,7 @@ class DeadProperties:
                         self._write(target, created, prepared, record.quota_account)
 
     def copy(self, records: Iterable[Record], path: TreePath, to: TreePath) -> None:
-        """Give a new copy the properties that the caller may read, as far as there is room."""
+        """Copy the properties that the caller may read to a new copy, within the quota."""
         for record in self._in_use(records):
             if not self._access.may(record.path, Op.READ):
                 continue
@@ -155,7 +155,7 @@ class DeadProperties:
                     self._write(target, created, data, self._payer)
 
     def remove_unused(self, records: Iterable[Record]) -> None:
-        """Remove those of some records whose file or folder is gone."""
+        """Remove the given records whose file or folder no longer exists."""
         with self._node.tree.view() as view:
             unused = [one for one in records if _creation_time(view, one.path) != one.value]
         for record in unused:
@@ -174,7 +174,8 @@ class DeadProperties:
     def _write(self, path: TreePath, created: int, data: bytes, payer: bytes) -> None:
         name = _name(path, created)
         old = self._index.get(name)
-        # The payer comes first and goes last, so that a crash cannot charge a record to root.
+        # The quota account is written first and removed last, so that a crash cannot charge a
+        # record to root.
         if payer != (old.quota_account if old else _ROOT_PAYER):
             self._store.set_record(_PAYERS.space, name, payer or None)
         self._store.set_record(_RECORDS.space, name, data)
@@ -213,7 +214,7 @@ def _rebased(record: Record, path: TreePath, to: TreePath) -> TreePath:
 
 
 def _creation_time(view: View, path: TreePath) -> int | None:
-    """Return the creation time of what is at a path; None if nothing is there."""
+    """Return the creation time of the entry at a path, or None if there is no entry."""
     entry = view.live_entry(path)
     if entry is None:
         return 0 if view.is_folder(path) else None

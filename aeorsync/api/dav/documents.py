@@ -28,7 +28,7 @@ _XML_NAMESPACE: Final = "{http://www.w3.org/XML/1998/namespace"
 _SHORT_BODY: Final = 4 * KIB
 """Maximum size in bytes of a body that is parsed on the event loop, without a walk slot."""
 _NODE_MEMORY: Final = KIB
-"""Bytes that a parsed element or attribute may take, with its namespace."""
+"""Estimated memory of a parsed element or attribute with its namespace, in bytes."""
 
 T = TypeVar("T")
 
@@ -55,7 +55,7 @@ def parse_document(body: bytes) -> Element:
 
 
 def _check_limits(body: bytes) -> None:
-    """Refuse a document at the first thing that is not allowed, without expanding any name."""
+    """Reject a document at its first violation of a limit, without expanding any name."""
     depth = 0
 
     def refuse_doctype(*_: object) -> None:
@@ -89,7 +89,7 @@ def print_element(element: Element) -> str:
 
 
 def print_name(name: str, inner: str = "") -> str:
-    """Return an element with a name of `DAV` or of others, and with XML inside."""
+    """Serialize an element from its name in any namespace and its inner XML."""
     space, _, local = name.rpartition("}")
     if space == "{DAV:":
         return f"<D:{local}>{inner}</D:{local}>" if inner else f"<D:{local}/>"

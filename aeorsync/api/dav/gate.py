@@ -53,7 +53,7 @@ class Condition(NamedTuple):
 
 
 class ConditionList(NamedTuple):
-    """Conditions that have to hold together."""
+    """Conditions that must all be true."""
 
     address: str  # the URL of the resource; empty for that of the request
     conditions: tuple[Condition, ...]  # at least one
@@ -130,7 +130,7 @@ class Gate:
     """The conditions and the lock tokens of one request. Blocking."""
 
     def __init__(self, call: Call, view: View) -> None:
-        """Find the path, and refuse the request if its ``If`` header does not hold."""
+        """Resolve the path, and reject the request if its ``If`` header is not satisfied."""
         self._view = view
         self._repository = call.node.repository
         self._access = call.caller.access
@@ -161,7 +161,7 @@ class Gate:
         return path if there is None else there.home
 
     def is_there(self, path: TreePath) -> bool:
-        """Whether anything is at a path, also a conflict copy."""
+        """Whether an entry or a conflict copy exists at a path."""
         if self._view.is_folder(path) or self._view.live_data(to_key(path)) is not None:
             return True
         return find_copy(self._repository, self._view, path, self._access) is not None
@@ -198,7 +198,7 @@ class Gate:
         return lock.covers(home) or (is_for_child and lock.holder == self._holder)
 
     def _look_up(self, address: str) -> tuple[TreePath, str]:
-        """Return the `home` of what a list of conditions is about, and its ETag if it has one."""
+        """Return the `content_path` and the ETag, if any, of a condition list's resource."""
         path = self.find(parse_address(address)) if address else self.path
         there = resources.at(self._view, path, self._access)
         if there is None:

@@ -44,9 +44,9 @@ class Lock(msgspec.Struct, frozen=True):
     holder: bytes  # the key that locked it, as `Caller.owner` names it
     owner: str  # the client's description of its user, as XML
     is_shared: bool  # whether others may also have such a lock
-    is_deep: bool  # whether it covers all that is in a folder
+    is_deep: bool  # whether it covers everything in a folder
     timeout_s: int  # seconds for which it was granted
-    until_ms: int  # when it ends, in milliseconds since the Unix epoch
+    until_ms: int  # when it expires, in milliseconds since the Unix epoch
     payer: bytes = b""  # `Caller.quota_account`; empty in records of versions without quotas
 
     def covers(self, path: TreePath) -> bool:
@@ -158,7 +158,7 @@ class Locks:
         return above + [one.value for one in entries if not self._is_hidden(one.path)]
 
     def _is_hidden(self, path: TreePath) -> bool:
-        """Whether the caller can neither see nor change what is at a path."""
+        """Whether the caller can neither see nor change the entry at a path."""
         access = self._caller.access
         return not (
             _may_change(access, path) or access.may_know_exists(path) or access.may_list(path)

@@ -194,7 +194,7 @@ class _Transfer:
         return await commit_or_warn_once(call, committing)
 
     def _apply(self, draft: Draft) -> bool:
-        """Change a draft; return whether something was replaced."""
+        """Apply the transfer to a draft. Return whether an entry was replaced."""
         call, access = self.call, self.call.caller.access
         for path in (self.path, self.to) if self.is_move else (self.to,):
             make_copy_real(call, draft, path)
@@ -251,7 +251,7 @@ class _Transfer:
     def _record(
         self, draft: Draft, client: Client, sources: list[Source], before: Entry | None
     ) -> None:
-        """Record what the client knows of the new paths; ``before`` is what was at the top one."""
+        """Update the client's read records. ``before`` is the destination's former entry."""
         moved = {TreePath(self.to + one.path[len(self.path) :]): one for one in sources}
         for to in (self.to, *map(from_key, draft.keys_inside(self.to))):
             source = moved.get(to)

@@ -40,9 +40,9 @@ from aeorsync.storage.commit.path_state import state_of
 from aeorsync.wire.dates import parse_date
 
 MAX_PATCH: Final = 256 * 1024
-"""Bytes of the body of a PROPPATCH."""
+"""Maximum size of a PROPPATCH body in bytes."""
 MAX_CHANGES: Final = 1000
-"""Properties that one request sets or removes."""
+"""Maximum number of properties that one request sets or removes."""
 _FEW_ELEMENTS: Final = 200
 """Maximum number of elements that are serialized and stored without a walk slot."""
 _WINDOWS: Final = "{urn:schemas-microsoft-com:}Win32"
@@ -121,7 +121,7 @@ def read_changes(root: Element, kind: str) -> list[Change]:
 
 
 def parse_proppatch(body: bytes) -> list[Change]:
-    """Return what the body of a PROPPATCH sets and removes."""
+    """Return the changes in the body of a PROPPATCH."""
     return read_changes(documents.parse_document(body), "propertyupdate")
 
 

@@ -1,10 +1,11 @@
-"""Prints the properties that PROPFIND reports for files and folders.
+"""Serializes the properties that PROPFIND reports for files and folders.
 
 A request without names (``allprop``) gets the live properties of RFC 4918, and all dead ones.
 Explorer reads at most a million bytes of a listing, so the length of a row decides how many names
-a folder may have there. For it, the rows of a folder's members omit the media type and the locks.
+a folder may have there. For Explorer, the rows of a folder's members omit the media type and the
+locks.
 
-The size of a row is bounded: each property is printed once, and only so many locks.
+The size of a row is bounded: each property appears once, and the number of locks is limited.
 """
 
 from collections.abc import Callable, Iterable
@@ -40,7 +41,7 @@ _MAX_NAMES: Final = 16 * KIB
 _MAX_LOCK_TEXT: Final = 64 * KIB
 """Characters of ``lockdiscovery`` after which further locks are left out."""
 _DETAILS: Final = (f"{DAV}getcontenttype", f"{DAV}supportedlock", f"{DAV}lockdiscovery")
-"""The properties of ``allprop`` that `_default_properties` does not print."""
+"""The properties of ``allprop`` that `_default_properties` does not serialize."""
 _UNLIMITED: Final = 1 << 62
 _LAST_S: Final = 253_402_300_799
 """The last second of the year 9999."""
@@ -53,8 +54,8 @@ _date = lru_cache(4096)(format_date)
 class PropfindRequest:
     """The properties that a PROPFIND requests."""
 
-    names: tuple[str, ...] = ()  # names of properties; those beside the usual ones if ``is_usual``
-    is_usual: bool = True  # whether it wants the usual ones, and all dead ones
+    names: tuple[str, ...] = ()  # property names; additional ones if ``is_allprop``
+    is_usual: bool = True  # whether it requests the default properties and all dead ones
     has_values: bool = True  # whether it wants values, not only names
 
     @classmethod
@@ -103,7 +104,7 @@ class PropertySerializer:
         }
 
     def print(self, resource: Resource, path: TreePath, *, is_member: bool = False) -> str:
-        """Return the row of what the client finds at a path, or in the folder that it lists."""
+        """Return the row for a requested path, or for a member of the listed folder."""
         request = self._question
         dead = self._dead_of(resource)
         found: Properties = {}

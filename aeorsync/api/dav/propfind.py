@@ -26,7 +26,7 @@ from aeorsync.runtime.blocking import raise_if_cancelled
 from aeorsync.wire.limits import KIB
 
 MAX_BODY: Final = 256 * KIB
-"""Bytes of the body of a PROPFIND."""
+"""Maximum size of a PROPFIND body in bytes."""
 _PAGE_ROWS: Final = 500
 _PAGE_BYTES: Final = 512 * KIB
 """A page ends with the row that reaches this size."""
@@ -54,7 +54,7 @@ async def respond(call: Call) -> Response:
 
 
 class _Listing:
-    """Prints the pages of one response. Blocking."""
+    """Serializes the pages of one response. Blocking."""
 
     def __init__(self, call: Call, describer: PropertySerializer, depth: int | None) -> None:
         """List ``depth`` levels below the path of the request; None means all levels."""
@@ -118,7 +118,7 @@ class _Listing:
 
 
 class _StreamedListing(Response):
-    """The response with a long listing: its start, and the listing that prints the rest."""
+    """A response that sends the start of a long listing, then streams the other pages."""
 
     def __init__(self, call: Call, start: bytes, listing: _Listing) -> None:
         super().__init__()

@@ -243,7 +243,7 @@ def _is_entered(view: View, path: TreePath, access: Access) -> bool:
 def _visible_resource(
     view: View, row: Child, access: Access, *, may_see: bool = False
 ) -> Resource | None:
-    """Return an entry as the client sees it; ``may_see`` where its own path is allowed anyway."""
+    """Return an entry as the client sees it. With ``may_see``, its own path is allowed."""
     version, kind = row.version, row.kind
     if kind != Kind.DIRECTORY and view.has_inside(to_key(row.path)):
         row, version, kind = Child(row.path), None, Kind.DIRECTORY

@@ -103,7 +103,7 @@ class Client:
     # Reading
 
     def has_read(self, path: TreePath, version: Version) -> bool:
-        """Whether this very program last got the content of a version."""
+        """Whether this same program last received the content of a version."""
         read = self._last(path)
         if read is None or read.program != self._program:
             return False
@@ -270,7 +270,7 @@ class Client:
     def _last_of(self, file: bytes) -> ReadRecord | None:
         reads = self._all_reads(file)
         if not reads or (reads[0].removed_ms and not self._is_within(reads[0].removed_ms)):
-            return None  # what is there now has nothing to do with the removed file
+            return None  # the current entry is unrelated to the removed file
         return next((one for one in reads if one.program == self._program), reads[0])
 
     def _displaced(self, path: TreePath) -> DisplacedVersions | None:
@@ -303,7 +303,7 @@ class Client:
         return [one for one in files if not covers(base, one.dot)]
 
     def _is_backup(self, path: TreePath, read: ReadRecord, entry: Entry) -> bool:
-        """Whether a save moved a file here, and has brought its unread versions back since."""
+        """Whether a save moved a file here, and has since restored its unread versions."""
         if not read.deletable:
             return False
         unread = self._unread(path, entry, self._covered(read, entry))

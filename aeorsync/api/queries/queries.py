@@ -111,7 +111,7 @@ async def query(call: Call) -> Json[Listing] | Response:
 def _folder(call: Call, text: str, *, is_known: bool) -> TreePath:
     """Return the folder to search, following symlinks.
 
-    If the client is resuming (``is_known``), the folder may no longer exist.
+    If the client is resuming, the folder may no longer exist.
     """
     path = paths.parse(text)
     with call.node.tree.view() as view:
