@@ -64,10 +64,10 @@ from aeorsync.storage.records.dav_reads import ReadRecord
 
 CONDITIONS: Final = (
     header("If-Match", "Only if the file still has this ETag."),
-    header("If-None-Match", "`*`: only if nothing is there."),
+    header("If-None-Match", "With `*`, only if the path does not exist."),
     header("If-Unmodified-Since", "Only if the file still has this date."),
 )
-_TIME: Final = header("X-OC-Mtime", "Modification time in seconds, as ownCloud's clients say it.")
+_TIME: Final = header("X-OC-Mtime", "Modification time in seconds, as ownCloud clients send it.")
 _CHECKSUM: Final = header("OC-Checksum", "SHA1 or MD5 that the body must have.")
 _LENGTH: Final = header("X-Expected-Entity-Length", "Length of a body in chunks, from Finder.")
 ERRORS: Final = (ConflictError, PreconditionError, LockedError)

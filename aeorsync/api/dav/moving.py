@@ -57,7 +57,7 @@ _PROXY_HEADERS: Final = (
 _PARAMETERS: Final = (
     *CONDITIONS,
     header("Destination", "URL of the destination."),
-    header("Overwrite", "`F`: only if nothing is there."),
+    header("Overwrite", "With `F`, only if the destination does not exist."),
     *(header(name, "A proxy may have changed `Host`.") for name in _PROXY_HEADERS),
     header("Connection", "`close` can be the sign of a proxy."),
     DEPTH,
