@@ -195,18 +195,18 @@ def _check_put(call: Call, headers: Headers, mtime: int | None) -> tuple[TreePat
         gate = Gate(call, view)
         path = gate.home(gate.path)
         gate.require(path, Op.CREATE, Op.UPDATE)
-        there = view.visible_at(path)
-        base = Client(call, view).base(path, names_etag=_names_etag(headers, gate.tags, there))
+        existing = view.visible_at(path)
+        base = Client(call, view).base(path, names_etag=_names_etag(headers, gate.tags, existing))
     # A restored file may have this very mtime, and still show another date.
-    states_again = mtime is not None and there is not None and there.winner.base == RESTORED_BASE
-    return path, Conditions(base=base, force_new_version=states_again)
+    is_restored = mtime is not None and existing is not None and existing.winner.base == RESTORED_BASE
+    return path, Conditions(base=base, force_new_version=is_restored)
 
 
-def _names_etag(headers: Headers, tags: Container[str], there: VisibleVersions | None) -> bool:
+def _names_etag(headers: Headers, tags: Container[str], existing: VisibleVersions | None) -> bool:
     """Whether a request is conditional on a specific ETag. ``tags`` are those in If."""
     if headers.get(b"if-match", b"*").strip() != b"*":
         return True
-    return there is not None and resources.tag(there.winner) in tags
+    return existing is not None and resources.tag(existing.winner) in tags
 
 
 def _read_mtime(headers: Headers) -> int | None:
@@ -242,8 +242,8 @@ async def make_folder(call: Call) -> Response:
         lambda by: call.node.tree.commit(operation, by), lambda _: dav_response(201)
     )
     if changes:
-        may = [one for one in changes if not (one.is_protected or one.is_invalid)]
-        await patches.apply(call, path, may)
+        allowed = [one for one in changes if not (one.is_protected or one.is_invalid)]
+        await patches.apply(call, path, allowed)
     return reply
 
 
@@ -265,13 +265,13 @@ def _check_mkcol(call: Call) -> TreePath:
 )
 async def delete(call: Call) -> Response:
     """Delete a file, a symlink, or a folder with all its contents."""
-    path, home, names_etag = await run_limited(call, partial(_check_delete, call))
+    path, content_path, names_etag = await run_limited(call, partial(_check_delete, call))
     access = call.caller.access
 
     def operation(draft: Draft) -> None:
         copy = find_copy(call.node.repository, draft, path, access)
         check_conditions(
-            call, home, draft.live(home) if copy is None else VisibleVersions(copy.version)
+            call, content_path, draft.live(content_path) if copy is None else VisibleVersions(copy.version)
         )
         require_all_levels(call, draft, path)
         if copy is None:
@@ -339,7 +339,7 @@ def run_or_deny(
     except BadRequestError as error:
         raise DeniedError(error.message) from error
     except NotFoundError as error:
-        is_there = draft.live(path) is not None or draft.has_inside(to_key(path))
-        if is_there and call.caller.access.may_know_exists(path):
+        exists = draft.live(path) is not None or draft.has_inside(to_key(path))
+        if exists and call.caller.access.may_know_exists(path):
             raise DeniedError(error.message) from error
         raise
