@@ -171,15 +171,15 @@ class DeadProperties:
     def _read(self, record: Record) -> Properties:
         return _RECORDS.at(record.name).read(self._store) or {}
 
-    def _write(self, path: TreePath, created: int, data: bytes, payer: bytes) -> None:
+    def _write(self, path: TreePath, created: int, data: bytes, account: bytes) -> None:
         name = _name(path, created)
         old = self._index.get(name)
         # The quota account is written first and removed last, so that a crash cannot charge a
         # record to root.
-        if payer != (old.quota_account if old else _ROOT_PAYER):
-            self._store.set_record(_PAYERS.space, name, payer or None)
+        if account != (old.quota_account if old else _ROOT_PAYER):
+            self._store.set_record(_PAYERS.space, name, account or None)
         self._store.set_record(_RECORDS.space, name, data)
-        self._index.put(IndexEntry(name, path, payer, _cost(path, data), created))
+        self._index.put(IndexEntry(name, path, account, _cost(path, data), created))
 
     def _remove(self, record: Record) -> None:
         _RECORDS.at(record.name).remove(self._store)
@@ -188,12 +188,12 @@ class DeadProperties:
             _PAYERS.at(record.name).remove(self._store)
 
     def _read_all(self) -> Iterator[Record]:
-        payers = _PAYERS.all(self._store)
+        accounts = _PAYERS.all(self._store)
         for name, data in self._store.list_records(_RECORDS.space).items():
             created, _, rest = name.partition("/")
-            path, payer = TreePath(f"/{rest}"), payers.pop(name, _ROOT_PAYER)
-            yield IndexEntry(name, path, payer, _cost(path, data), int(created, 16))
-        for name in payers:  # left by a crash, or by an older version
+            path, account = TreePath(f"/{rest}"), accounts.pop(name, _ROOT_PAYER)
+            yield IndexEntry(name, path, account, _cost(path, data), int(created, 16))
+        for name in accounts:  # left by a crash, or by an older version
             _PAYERS.at(name).remove(self._store)
 
 
