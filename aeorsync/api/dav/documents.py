@@ -90,12 +90,12 @@ def print_element(element: Element) -> str:
 
 def print_name(name: str, inner: str = "") -> str:
     """Serialize an element from its name in any namespace and its inner XML."""
-    space, _, local = name.rpartition("}")
-    if space == "{DAV:":
+    namespace, _, local = name.rpartition("}")
+    if namespace == "{DAV:":
         return f"<D:{local}>{inner}</D:{local}>" if inner else f"<D:{local}/>"
-    if space == _XML_NAMESPACE:
-        space, local = "", f"xml:{local}"
-    named = f"{local} xmlns={quoteattr(space[1:])}" if space else local
+    if namespace == _XML_NAMESPACE:
+        namespace, local = "", f"xml:{local}"
+    named = f"{local} xmlns={quoteattr(namespace[1:])}" if namespace else local
     return f"<{named}>{inner}</{local}>" if inner else f"<{named}/>"
 
 
