@@ -157,8 +157,8 @@ class Gate:
 
     def home(self, path: TreePath) -> TreePath:
         """Return the path that holds the content: for a symlink, its target."""
-        there = resources.at(self._view, path, self._access)
-        return path if there is None else there.home
+        resource = resources.at(self._view, path, self._access)
+        return path if resource is None else resource.home
 
     def is_there(self, path: TreePath) -> bool:
         """Whether an entry or a conflict copy exists at a path."""
@@ -187,7 +187,7 @@ class Gate:
     def _is_true(self, address: str, condition: Condition) -> bool:
         if address not in self._subjects:
             self._subjects[address] = self._look_up(address)
-        home, etag = self._subjects[address]
+        content_path, etag = self._subjects[address]
         if not condition.token:
             return etag == condition.tag
         lock = self.locks.get(condition.token)
@@ -195,23 +195,23 @@ class Gate:
             return False
         # Finder lists its locks on the files in a folder without saying which file each is for.
         is_for_child = self._is_recursive and not address and is_inside(lock.path, self.path)
-        return lock.covers(home) or (is_for_child and lock.holder == self._holder)
+        return lock.covers(content_path) or (is_for_child and lock.holder == self._holder)
 
     def _look_up(self, address: str) -> tuple[TreePath, str]:
         """Return the `content_path` and the ETag, if any, of a condition list's resource."""
         path = self.find(parse_address(address)) if address else self.path
-        there = resources.at(self._view, path, self._access)
-        if there is None:
+        resource = resources.at(self._view, path, self._access)
+        if resource is None:
             return path, ""
-        if there.version is None or there.is_folder:
-            return there.home, ""
-        return there.home, resources.tag(there.version)
+        if resource.version is None or resource.is_folder:
+            return resource.home, ""
+        return resource.home, resources.tag(resource.version)
 
 
 def require_folder_above(draft: Draft, path: TreePath) -> None:
     """Reject a path whose parent is not a folder. WebDAV clients create each folder."""
     above = TreePath(path.rpartition("/")[0])
-    sight = draft.live(above) if above else None
-    is_folder = not above or (sight is not None and sight.winner.kind == Kind.DIRECTORY)
+    visible = draft.live(above) if above else None
+    is_folder = not above or (visible is not None and visible.winner.kind == Kind.DIRECTORY)
     if not is_folder and not draft.has_inside(to_key(above)):
         raise ConflictError(f"{above} is not a folder; create it first")
