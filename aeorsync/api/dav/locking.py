@@ -181,9 +181,9 @@ def _unlock(call: Call) -> None:
         gate = Gate(call, view)
         path = gate.home(gate.path)
     lock = gate.locks.find(found[1], path)
-    may_end = call.caller.is_root or (lock is not None and lock.holder == call.caller.owner)
-    if lock is None or not (may_end or call.caller.access.may_know_exists(path)):
+    may_release = call.caller.is_root or (lock is not None and lock.holder == call.caller.owner)
+    if lock is None or not (may_release or call.caller.access.may_know_exists(path)):
         raise ConflictError("there is no such lock here")
-    if not may_end:
+    if not may_release:
         raise DeniedError("this is the lock of another key; only that key or root can end it")
     gate.locks.remove(lock)
