@@ -91,19 +91,19 @@ class Locks:
         With ``is_new``, the parent folder gains or loses an entry. With ``is_deep``, everything
         below the path changes too.
         """
-        met = self._overlapping(path, is_deep=is_deep)
+        overlapping = self._overlapping(path, is_deep=is_deep)
         if is_new and path != ROOT:
-            met += [
+            overlapping += [
                 one.value
                 for one in self._index.entries_at([parent(path)])
                 if not one.value.is_deep
             ]
         own = self._caller.owner
-        shown = {one.token: one for one in met if one.token in tokens and one.holder == own}
+        presented = {one.token: one for one in overlapping if one.token in tokens and one.holder == own}
         # A client with one of several shared locks may write.
-        is_sharing = any(one.is_shared for one in shown.values())
-        for lock in met:
-            if lock.token in shown:
+        is_sharing = any(one.is_shared for one in presented.values())
+        for lock in overlapping:
+            if lock.token in presented:
                 continue
             if self._has_ended(lock):
                 self._remove_ended(lock)
@@ -127,9 +127,9 @@ class Locks:
             if not self._applies(lock, lock.path):
                 return None
             until_ms = self._now_ms + 1000 * timeout_s
-            fresh = msgspec.structs.replace(lock, timeout_s=timeout_s, until_ms=until_ms)
-            self._write(fresh)
-            return fresh
+            refreshed = msgspec.structs.replace(lock, timeout_s=timeout_s, until_ms=until_ms)
+            self._write(refreshed)
+            return refreshed
 
     def remove(self, lock: Lock) -> None:
         """Remove a lock; durable on return."""
@@ -189,13 +189,13 @@ class Locks:
 
     def _check_conflicts(self, new: Lock) -> None:
         """Reject a lock that conflicts with another, or remove the expired locks in its scope."""
-        ended = []
+        expired = []
         for other in self._overlapping(new.path, is_deep=new.is_deep):
             if self._has_ended(other):
-                ended.append(other)
+                expired.append(other)
             elif not (new.is_shared and other.is_shared) and self._applies(other, new.path):
                 raise _locked_error(other, new.path)
-        for other in ended:
+        for other in expired:
             self._remove_ended(other)
 
     def _make_room(self, new: IndexEntry[Lock]) -> None:
@@ -210,8 +210,8 @@ class Locks:
 
         if fits():
             return
-        ended = [one for one in index.entries_under(ROOT) if one.value.until_ms <= self._now_ms]
-        for entry in sorted(ended, key=lambda one: one.value.until_ms):
+        expired = [one for one in index.entries_under(ROOT) if one.value.until_ms <= self._now_ms]
+        for entry in sorted(expired, key=lambda one: one.value.until_ms):
             if entry.quota_account == new.quota_account or not is_over_quota():
                 self.remove(entry.value)
             if fits():
