@@ -164,22 +164,22 @@ class _Transfer:
         access, destination = call.caller.access, _read_destination(call)
         with call.node.tree.view() as view:
             gate = Gate(call, view)
-            home, to = gate.home(gate.path), gate.find(destination)
+            content_path, to = gate.home(gate.path), gate.find(destination)
             # Clients are unaware of symlinks. Editing a copied symlink would change the original.
-            path = gate.path if is_move else home
+            path = gate.path if is_move else content_path
             if is_move:
                 refuse_symlink_above(view, parse_dav_path(call.raw_path), access)
                 gate.require(path, Op.UPDATE, is_deep=True)
             elif not (access.may(path, Op.READ) or access.may_list(path)):
                 raise not_found_error(path)
-            if home != gate.path and is_inside(home, to):
+            if content_path != gate.path and is_inside(content_path, to):
                 raise DeniedError(f"{gate.path} is a symlink, and cannot replace what it leads to")
             is_respelled = to == path
             gate.require(destination if is_respelled else to, Op.CREATE, Op.UPDATE, is_deep=True)
             if is_move or gate.is_there(to):
                 refuse_symlink_above(view, destination, access)
         replaces = call.request.headers.get("overwrite", "T").strip().upper() != "F"
-        return cls(call, path, home, destination if is_respelled else to, replaces, is_move)
+        return cls(call, path, content_path, destination if is_respelled else to, replaces, is_move)
 
     async def commit(self) -> Response:
         """Make the change, and return the response."""
@@ -203,8 +203,8 @@ class _Transfer:
         if conflict_copy is not None:
             source = content = VisibleVersions(conflict_copy.version)
         kind = Kind.DIRECTORY if source is None else source.winner.kind
-        is_there = is_path_occupied(draft, self.to, access, kind)
-        if is_there and not self.replaces:
+        exists = is_path_occupied(draft, self.to, access, kind)
+        if exists and not self.replaces:
             raise PreconditionError(f"{self.to} exists already; nothing was changed")
         require_folder_above(draft, self.to)
         if self.is_move:
@@ -213,7 +213,7 @@ class _Transfer:
         sources = client.sources(draft, self.path) if self.is_move else []
         # A file over a file can leave a conflict. Anything else deletes what is there.
         is_overwrite = is_file_or_symlink(source) and not draft.has_inside(to_key(self.to))
-        deleted = client.sources(draft, self.to) if is_there and not is_overwrite else []
+        deleted = client.sources(draft, self.to) if exists and not is_overwrite else []
         before = draft.entry(to_key(self.to))
         run_or_deny(call, self.path, partial(self._transfer, client, conflict_copy), draft)
         # Check this last, so that hidden paths appear missing and invalid moves report their own
@@ -221,7 +221,7 @@ class _Transfer:
         check_conditions(call, self.home, content)
         client.require_deletable(deleted, self.to)
         self._record(draft, client, sources, before)
-        return is_there
+        return exists
 
     def _transfer(self, client: Client, conflict_copy: ConflictCopy | None, draft: Draft) -> None:
         access, seen = self.call.caller.access, client.base(self.to)
