@@ -200,8 +200,8 @@ async def apply(call: Call, path: TreePath, changes: Sequence[Change]) -> None:
                 raise
             raise FullError(f"{path} was created, but its properties do not fit") from error
     mtime = next((one.mtime for one in reversed(changes) if one.mtime is not None), None)
-    runs = next((one.executable for one in reversed(changes) if one.executable is not None), None)
-    if mtime is None and runs is None:
+    executable = next((one.executable for one in reversed(changes) if one.executable is not None), None)
+    if mtime is None and executable is None:
         return
 
     def operation(draft: Draft) -> None:
@@ -216,10 +216,10 @@ async def apply(call: Call, path: TreePath, changes: Sequence[Change]) -> None:
             seen = old.context if visible.losers else None
             draft.write(path, state_of(old, mtime=date), seen)
             return
-        file = FileState(old.content, old.media_type, runs, date)
+        file = FileState(old.content, old.media_type, executable, date)
         # A restored file may have this very mtime, and still show another date.
-        states_again = mtime is not None and old.base == RESTORED_BASE
-        conditions = Conditions(base=old.context, force_new_version=states_again)
+        is_restored = mtime is not None and old.base == RESTORED_BASE
+        conditions = Conditions(base=old.context, force_new_version=is_restored)
         operations.put_file(draft, path, file, conditions)
 
     await await_result(call.node.tree.commit(operation, call.intent))
@@ -239,9 +239,9 @@ async def _store_dead(call: Call, path: TreePath, changes: Mapping[str, Element 
         DeadProperties(call.node, call.caller).reclaim()
         store()
 
-    walks, payer = call.node.limits.walks, call.memory.owner
+    walks, account = call.node.limits.walks, call.memory.owner
     count = sum(1 for one in changes.values() if one is not None for _ in one.iter())
     try:
-        await (walks.run(store, payer) if count > _FEW_ELEMENTS else run(store))
+        await (walks.run(store, account) if count > _FEW_ELEMENTS else run(store))
     except QuotaError:
-        await walks.run(reclaim_and_store, payer)
+        await walks.run(reclaim_and_store, account)
