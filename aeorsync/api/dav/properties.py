@@ -116,10 +116,10 @@ class PropertySerializer:
             return _format_response(
                 resource, path, map(print_name, [*_default_names(resource), *found])
             )
-        usual = _default_names(resource) if request.is_usual and request.names else ()
-        lacking = []
+        defaults = _default_names(resource) if request.is_usual and request.names else ()
+        missing = []
         for name in request.names:
-            if name in found or name in usual:
+            if name in found or name in defaults:
                 continue
             text = self._live[name](resource) if name in self._live else None
             if text is not None:
@@ -127,15 +127,15 @@ class PropertySerializer:
             elif name in dead:
                 found[name] = dead[name]
             else:
-                lacking.append(print_name(name))
+                missing.append(print_name(name))
         first = _default_properties(resource) if request.is_usual else ""
-        return _format_response(resource, path, [first, *found.values()], lacking)
+        return _format_response(resource, path, [first, *found.values()], missing)
 
     def _dead_of(self, resource: Resource) -> Properties:
-        is_asked = self._question.is_usual or any(
+        is_requested = self._question.is_usual or any(
             name not in self._live for name in self._question.names
         )
-        return self._dead.of(resource.home, resource.created) if is_asked else {}
+        return self._dead.of(resource.home, resource.created) if is_requested else {}
 
     @cached_property
     def _dead(self) -> DeadProperties:
@@ -148,9 +148,9 @@ class PropertySerializer:
     @cached_property
     def _disk(self) -> tuple[int, int]:
         """The free and the used bytes of the disk."""
-        room = self._node.repository.store.disk_space
-        free = room.available_bytes()
-        return free, max(0, room.total() - free)
+        disk_space = self._node.repository.store.disk_space
+        free = disk_space.available_bytes()
+        return free, max(0, disk_space.total() - free)
 
     def _quota_bytes(self, resource: Resource, which: int) -> str | None:
         # Disk usage reveals the activity of other users.
@@ -186,10 +186,10 @@ def print_lock(lock: Lock, now_ms: int, *, with_owner: bool = True) -> str:
 
 
 def _format_response(
-    resource: Resource, path: TreePath, found: Iterable[str], lacking: Iterable[str] = ()
+    resource: Resource, path: TreePath, found: Iterable[str], missing: Iterable[str] = ()
 ) -> str:
     address = format_href(path, is_folder=resource.is_folder)
-    statuses = print_status(found, FOUND) + print_status(lacking, _MISSING)
+    statuses = print_status(found, FOUND) + print_status(missing, _MISSING)
     body = statuses or print_status(" ", FOUND)
     return f"<D:response><D:href>{address}</D:href>{body}</D:response>"
 
