@@ -56,10 +56,10 @@ async def respond(call: Call) -> Response:
 class _Listing:
     """Serializes the pages of one response. Blocking."""
 
-    def __init__(self, call: Call, describer: PropertySerializer, depth: int | None) -> None:
+    def __init__(self, call: Call, serializer: PropertySerializer, depth: int | None) -> None:
         """List ``depth`` levels below the path of the request; None means all levels."""
         self._call = call
-        self._describer = describer
+        self._describer = serializer
         self._depth = depth
         self._requested = parse_dav_path(call.raw_path)
         self._folder = self._requested  # where its content is, once the first page was read
@@ -134,13 +134,13 @@ class _StreamedListing(Response):
 
     async def _pages(self) -> AsyncGenerator[bytes, None]:
         yield self._start
-        walks, share = self._call.node.limits.walks, self._call.memory
+        walks, memory = self._call.node.limits.walks, self._call.memory
         reserved = _STREAM_MEMORY
         while not self._listing.is_complete:
-            page = await walks.run_continuation(self._listing.next_page, share.owner)
+            page = await walks.run_continuation(self._listing.next_page, memory.owner)
             # A file comes with all its conflict copies, which may make a page larger.
             if (excess := _PAGES_HELD * len(page) - reserved) > 0:
-                share.reserve(excess)
+                memory.reserve(excess)
                 reserved += excess
             if page:
                 yield page
