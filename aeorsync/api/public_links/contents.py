@@ -142,11 +142,11 @@ def _list(visit: Visit) -> SharedReply:
 
 def _rows(view: View, visit: Visit, folder: TreePath, after: str) -> Iterator[SharedItem]:
     """Yield the visible entries of a folder that sort after a name."""
-    figures = cache(partial(_FolderTotals.of, view, visit, folder))
+    totals = cache(partial(_FolderTotals.of, view, visit, folder))
     for child in view.children(folder, after=tree_key_of(f"{folder}/{after}") if after else b""):
         raise_if_cancelled()
         visit.call.memory.reserve(_ROW_COST)
-        item = _visible_item(view, visit, child, figures)
+        item = _visible_item(view, visit, child, totals)
         if item is not None:
             yield item
 
@@ -194,13 +194,13 @@ def _visible_item(
     name = paths.name(child.path)
     if found.visible is not None and found.kind != Kind.DIRECTORY:
         return _item(name, found.visible.winner)
-    figures = counted()
-    is_counted = figures.is_whole and found.path == child.path
+    totals = counted()
+    is_counted = totals.is_whole and found.path == child.path
     return SharedItem(
         name=name,
         entry_type=Kind.DIRECTORY,
-        size=figures.sizes[name] if is_counted else None,
-        files=figures.files[name] if is_counted else None,
+        size=totals.sizes[name] if is_counted else None,
+        files=totals.files[name] if is_counted else None,
     )
 
 
@@ -224,7 +224,7 @@ class _FolderTotals:
 
     @classmethod
     def of(cls, view: View, visit: Visit, folder: TreePath) -> "_FolderTotals":
-        figures, access = cls(), visit.call.caller.access
+        totals, access = cls(), visit.call.caller.access
         cut = len(to_key(folder)) + 1 if to_key(folder) else 0
         walk = view.walk(folder)
         for key, data in islice(walk, _MAX_COUNTED):
@@ -235,9 +235,9 @@ class _FolderTotals:
                 continue
             path = paths.from_key(key)
             if access.may_know_exists(path) and not _is_hidden(view, visit, path, version):
-                figures.files[top.decode()] += 1
-                figures.sizes[top.decode()] += version.content.size
-        return figures if next(walk, None) is None else replace(figures, is_whole=False)
+                totals.files[top.decode()] += 1
+                totals.sizes[top.decode()] += version.content.size
+        return totals if next(walk, None) is None else replace(totals, is_whole=False)
 
 
 async def send_contents(visit: Visit) -> Response:
@@ -327,5 +327,5 @@ async def start_download(visit: Visit) -> Json[DownloadAddress]:
         # Check the archive now, while the page can show an error and no download is used up.
         await _download_archive(visit, found)
     await count_download(visit)
-    paid = visit.make_pass(visit.download_purpose())
-    return json_response(DownloadAddress(f"{visit.address()}?download=1&pass={paid}"), 201)
+    download_pass = visit.make_pass(visit.download_purpose())
+    return json_response(DownloadAddress(f"{visit.address()}?download=1&pass={download_pass}"), 201)
