@@ -180,17 +180,17 @@ class _AddFile:
         _refuse_private(draft.view, link_visit)
         names = link_visit.path[len(path) :].strip("/").split("/")
         *folders, name = (one.lstrip(".") or "file" for one in names)
-        made = 0
+        new_folders = 0
         for folder in folders:
             path = _unused_path(draft, path, folder, is_folder=True)
-            made += draft.live(path) is None
+            new_folders += draft.live(path) is None
         # Removing dots or adding a number may have made the name invalid.
         path = self.path = paths.parse(_unused_path(draft, path, name))
         require_create(draft, path, link_visit.call.caller.access)
         file = self._file()
         put_file(draft, path, file)
         node, size = link_visit.call.node, file.content.size
-        use = LinkUsage(handed_in=1, size=size, folders=made, last_used_at=draft.now_ms)
+        use = LinkUsage(handed_in=1, size=size, folders=new_folders, last_used_at=draft.now_ms)
         node.accounts.public_links.add_usage(draft, link_visit.key, node.member.node_id, use)
         return size
 
@@ -219,10 +219,10 @@ def _unused_path(
             path = paths.join(folder, str(name))
             if private_root_at(draft.view, path):  # the parents were already checked
                 return True
-            sight = draft.live(path)
+            visible = draft.live(path)
             if is_folder:
-                return sight is not None and sight.winner.kind != Kind.DIRECTORY
-            return sight is not None or draft.has_inside(to_key(path))
+                return visible is not None and visible.winner.kind != Kind.DIRECTORY
+            return visible is not None or draft.has_inside(to_key(path))
 
     taken = Taken()
     return paths.join(
