@@ -95,8 +95,8 @@ class Visit:
         return now_ms // 1000 < until and hmac.compare_digest(proof.encode(), wanted.encode())
 
     def _signature(self, purpose: str, until: int) -> str:
-        said = self.call.node.seal_secret + f"{until}\0{self.key.key_id}\0{purpose}".encode()
-        return blake3(said, derive_key_context=_CONTEXT).hexdigest()[:32]
+        message = self.call.node.seal_secret + f"{until}\0{self.key.key_id}\0{purpose}".encode()
+        return blake3(message, derive_key_context=_CONTEXT).hexdigest()[:32]
 
     def download_purpose(self) -> str:
         """Return the purpose of a pass for the download of this path."""
@@ -193,9 +193,9 @@ async def _check_password(visit: Visit) -> str | None:
     ):
         raise UnauthorizedError("this is not the password of this link")
     secure = "; Secure" if scope.get("scheme") == "https" else ""
-    made = visit.make_pass(stored)
-    reach = f"Path={visit.home}; Max-Age={PASS_LIFE_S}"
-    return f"{_COOKIE}={made}; {reach}; HttpOnly; SameSite=Lax{secure}"
+    new_pass = visit.make_pass(stored)
+    attributes = f"Path={visit.home}; Max-Age={PASS_LIFE_S}"
+    return f"{_COOKIE}={new_pass}; {attributes}; HttpOnly; SameSite=Lax{secure}"
 
 
 async def count_download(visit: Visit) -> None:
@@ -206,10 +206,10 @@ async def count_download(visit: Visit) -> None:
     if visit.is_paid:
         return
     node, key = visit.call.node, visit.key
-    use, note = LinkUsage(downloads=1, last_used_at=node.wall.now_ms()), node.record_link_use
+    use, record_use = LinkUsage(downloads=1, last_used_at=node.wall.now_ms()), node.record_link_use
     if visit.link.downloads is not None:
-        await blocking.await_result(note(key, use))
-    elif not await node.limits.link_usage.count(key, use, node.wall.monotonic(), note):
+        await blocking.await_result(record_use(key, use))
+    elif not await node.limits.link_usage.count(key, use, node.wall.monotonic(), record_use):
         return
     publish_link_use(visit, "download", visit.path)
 
