@@ -50,8 +50,8 @@ async def prepare_archive(call: Call) -> Json[ArchiveLink]:
     request = await call.body(DownloadRequest, MAX_BYTES_PER_CALLER)
     if not request.paths:
         raise BadRequestError("paths must not be empty")
-    chosen = await zip_download.check_archive_paths(call, request.paths)
-    name = call.node.download_selections.add(call.caller.owner, chosen, call.node.wall.monotonic())
+    selected = await zip_download.check_archive_paths(call, request.paths)
+    name = call.node.download_selections.add(call.caller.owner, selected, call.node.wall.monotonic())
     return json_response(ArchiveLink(f"/console/archives/{name}"), 201)
 
 
@@ -68,9 +68,9 @@ async def prepare_archive(call: Call) -> Json[ArchiveLink]:
 async def send_archive(call: Call) -> Response:
     """Download a prepared archive, with the current content of its files."""
     name = call.request.path_params["name"]
-    chosen = call.node.download_selections.find(
+    selected = call.node.download_selections.find(
         call.caller.owner, name, call.node.wall.monotonic()
     )
-    if chosen is None:
+    if selected is None:
         raise NotFoundError("this address is too old, or of another key; choose the files again")
-    return await zip_download.archive_response(call, chosen)
+    return await zip_download.archive_response(call, selected)
