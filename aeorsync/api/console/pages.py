@@ -96,14 +96,14 @@ class Pages:
         self.has_console = has_console
         self._files = dict(_read(files("aeorsync") / "console" / "static"))
 
-    def respond(self, scope: Scope, waiting: str | None) -> Response | None:
+    def respond(self, scope: Scope, not_ready: str | None) -> Response | None:
         """Return the response to a request for a page, or None for any other request.
 
         ``not_ready`` explains why the node is not ready. It is None while the node is ready.
         """
         path = scope["raw_path"].decode("latin-1")
         if path.startswith(_LINKS):
-            return self._respond_for_links(scope, path, waiting)
+            return self._respond_for_links(scope, path, not_ready)
         if not self.has_console or (path not in {"/", HOME[:-1]} and not path.startswith(HOME)):
             return None
         name = path[len(HOME) :] or _INDEX
@@ -114,29 +114,29 @@ class Pages:
             raise MethodError(scope["method"], _METHODS)
         if not path.startswith(HOME):
             return Response(status_code=303, headers={"Location": HOME})
-        if name == _INDEX and waiting is not None:
-            return _wait(waiting)
+        if name == _INDEX and not_ready is not None:
+            return _wait(not_ready)
         return _send(file, dict(scope["headers"]))
 
     def _find(self, name: str, scope: Scope) -> _File | None:
         if name != _TEXTS:
             return self._files.get(name)
-        liked = dict(scope["headers"]).get(b"accept-language", b"")[:_MAX_LANGUAGES]
+        languages = dict(scope["headers"]).get(b"accept-language", b"")[:_MAX_LANGUAGES]
         # Browsers list the preferred language first.
         tags = [
-            one.partition(";")[0].strip().lower() for one in liked.decode("latin-1").split(",")
+            one.partition(";")[0].strip().lower() for one in languages.decode("latin-1").split(",")
         ]
         wanted = [*(form for tag in tags for form in (tag, tag.partition("-")[0])), _ENGLISH]
         return next(filter(None, (self._files.get(f"texts/{tag}.json") for tag in wanted)), None)
 
-    def _respond_for_links(self, scope: Scope, path: str, waiting: str | None) -> Response | None:
+    def _respond_for_links(self, scope: Scope, path: str, not_ready: str | None) -> Response | None:
         headers = dict(scope["headers"])
         if path.startswith(FOR_LINKS):
             file = self._find(path[len(FOR_LINKS) :], scope)
             is_read = file is not None and scope["method"] in _METHODS
             return _send(file, headers) if file is not None and is_read else None
         is_page = scope["method"] == "GET" and b"text/html" in headers.get(b"accept", b"")
-        return _wait(waiting) if waiting is not None and is_page else None
+        return _wait(not_ready) if not_ready is not None and is_page else None
 
 
 def _read(folder: Traversable, above: str = "") -> Iterator[tuple[str, _File]]:
@@ -167,9 +167,9 @@ def _send(file: _File, headers: dict[bytes, bytes]) -> Response:
     return Response(file.body, 200, fields, file.media_type)
 
 
-def _is_known(tag: str, stated: str) -> bool:
+def _is_known(tag: str, header: str) -> bool:
     try:
-        tags = parse_etags(stated)
+        tags = parse_etags(header)
     except BadRequestError:
         return False
     return tags.is_any or tag in tags.names()
