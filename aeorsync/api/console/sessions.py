@@ -90,11 +90,11 @@ async def sign_in(call: Call) -> Json[Session]:
         return await _session_response(call, Caller(ROOT))
     if bool(request.key) == bool(request.link):
         raise BadRequestError("a key is needed to sign in, or a link")
-    given = request.key or request.link
-    if looks_like_code(given):
-        record = await redeem_code(call, given, request.name)
+    credential = request.key or request.link
+    if looks_like_code(credential):
+        record = await redeem_code(call, credential, request.name)
     else:
-        record = await (verify_login_key(call, given) if request.key else _check_link(call, given))
+        record = await (verify_login_key(call, credential) if request.key else _check_link(call, credential))
     token = await blocking.await_result(
         node.accounts.sessions.begin(record.key_id, record.expires_at, in_browser=True)
     )
