@@ -85,37 +85,37 @@ class Left(msgspec.Struct, frozen=True):
     entry_type: int
 
 
-def listen(call: Call, question: FileQuery, last: str | None) -> Response:
+def listen(call: Call, query: FileQuery, last: str | None) -> Response:
     """Open the stream of a query; ``last`` is the id of the client's last event, if any."""
     if not call.node.is_current_tree:
         raise BadRequestError(
             "a live query follows the current tree: omit snapshot, version and fork"
         )
     reserve_stream(call)
-    return EventStream(_stream(call, question, last), keepalive_interval(call))
+    return EventStream(_stream(call, query, last), keepalive_interval(call))
 
 
 async def _stream(
-    call: Call, question: FileQuery, last: str | None
+    call: Call, query: FileQuery, last: str | None
 ) -> AsyncGenerator[bytes, None]:
     # Listen first, then read the head, so that no commit between the two is missed.
     with call.node.bus.listen(limit=1) as listener:
         watch = StreamWatcher(call, listener, follows_rules=True)
-        client = _Client(call.node, question, call.memory.owner)
+        client = _Client(call.node, query, call.memory.owner)
         for event in await blocking.run(client.begin, last):
             yield event
         # Each wakeup checks the key. Send nothing between the check and the read, because a client
         # can delay a send.
-        while (turn := await watch.next_wakeup(waits=client.is_current)) is not None:
+        while (wakeup := await watch.next_wakeup(waits=client.is_current)) is not None:
             client.follow(watch.access)
             events = await client.news()
             if not await watch.may_send():
                 return
             for event in events:
                 yield event
-            if turn.keepalive is not None:
-                yield turn.keepalive
-            if turn.heartbeat is not None:
+            if wakeup.keepalive is not None:
+                yield wakeup.keepalive
+            if wakeup.heartbeat is not None:
                 yield format_position(client.mark)
 
 
@@ -154,10 +154,10 @@ class _Transition:
 class _Client:
     """Produces the events for one client and tracks its position."""
 
-    def __init__(self, node: Node, question: FileQuery, owner: bytes = b"") -> None:
+    def __init__(self, node: Node, query: FileQuery, owner: bytes = b"") -> None:
         self._node = node
         self._owner = owner
-        self._scope = _QueryScope(question, node.seal_secret)
+        self._scope = _QueryScope(query, node.seal_secret)
         self._steps = _steps.setdefault(
             node.bus, SharedTreeDiffs(node.repository, node.files.live_query_views)
         )
@@ -181,18 +181,18 @@ class _Client:
 
     def begin(self, last: str | None) -> list[bytes]:
         """Determine where the client resumes, and return the first events. Blocking."""
-        present = self._steps.present()
+        current = self._steps.present()
         if last is None:
-            self._transition = self._make_transition(None, present)
+            self._transition = self._make_transition(None, current)
             return []
-        mark = _MARK.fullmatch(last)
-        if mark is not None:
-            start, end = self._find(mark[1]), self._find(mark[2])
-            if end is not None and (start is not None or mark[1] == self._scope.name(EMPTY_ROOT)):
+        event_id = _MARK.fullmatch(last)
+        if event_id is not None:
+            start, end = self._find(event_id[1]), self._find(event_id[2])
+            if end is not None and (start is not None or event_id[1] == self._scope.name(EMPTY_ROOT)):
                 self._transition = self._make_transition(start, end)
-                self._transition.known = int(mark[3])
+                self._transition.known = int(event_id[3])
                 return []
-        return self._reset(present)
+        return self._reset(current)
 
     def follow(self, access: Access) -> None:
         """Continue under the caller's new rules, if they have changed."""
@@ -240,8 +240,8 @@ class _Client:
         self._is_ready = True
         return [self._format("ready", {})]
 
-    def _reset(self, present: Head) -> list[bytes]:
-        self._transition, self._is_ready = self._make_transition(None, present), False
+    def _reset(self, current: Head) -> list[bytes]:
+        self._transition, self._is_ready = self._make_transition(None, current), False
         reason = "the changes are no longer available; discard all results, which follow again"
         return [self._format("reset", {"reason": reason})]
 
@@ -255,9 +255,9 @@ class _Client:
         return _Transition(end, trees, found, self._scope, self._scope, name)
 
     def _differences(self, start: Head | None, end: Head) -> Iterator[Changed]:
-        question, repository = self._scope.question, self._node.repository
-        found = repository.diff_trees(_root(start), end.root, to_key(question.folder))
-        return takewhile(lambda change: not question.is_past(change[0]), found)
+        query, repository = self._scope.question, self._node.repository
+        found = repository.diff_trees(_root(start), end.root, to_key(query.folder))
+        return takewhile(lambda change: not query.is_past(change[0]), found)
 
     def _read(self, transition: _Transition) -> list[bytes]:
         """Return the next events in one piece, because there may be very many."""
@@ -295,9 +295,9 @@ class _Client:
         return self._format(kind, payload) if transition.generated > transition.known else None
 
     def _format(self, kind: str, payload: object) -> bytes:
-        mark = self.mark
+        event_id = self.mark
         return format_event(
-            kind, encode_envelope(kind, mark, self._node.wall.now_ms(), payload), mark
+            kind, encode_envelope(kind, event_id, self._node.wall.now_ms(), payload), event_id
         )
 
 
