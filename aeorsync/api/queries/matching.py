@@ -109,15 +109,15 @@ class FileQuery:
             raise BadRequestError("size selects only files: omit size or type")
         media = Glob.parse(media_type.lower()) if media_type else None
         check_match_cost([media] if media else [])
-        among: dict[Fact, Between | None] = {fact: getattr(request, fact) for fact in FACTS}
+        bounds: dict[Fact, Between | None] = {name: getattr(request, name) for name in FACTS}
         return cls(
             folder=folder,
             glob=parse_glob(glob) if glob else None,
             kind=Kind.FILE if request.size or media_type else kind,
             media_type=media,
             ranges=tuple(
-                (fact, -inf if one.min is None else one.min, inf if one.max is None else one.max)
-                for fact, one in among.items()
+                (name, -inf if one.min is None else one.min, inf if one.max is None else one.max)
+                for name, one in bounds.items()
                 if one is not None
             ),
             access=access,
@@ -127,8 +127,8 @@ class FileQuery:
     def digest(self) -> bytes:
         """A 32-byte hash that is equal for equal queries by callers with equal rules."""
         globs = [glob and glob.text for glob in (self.glob, self.media_type)]
-        asked = (self.folder, globs, self.kind, self.ranges)
-        return blake3(repr(asked).encode() + self.access.digest).digest()
+        conditions = (self.folder, globs, self.kind, self.ranges)
+        return blake3(repr(conditions).encode() + self.access.digest).digest()
 
     def is_past(self, key: bytes) -> bool:
         """Whether a key sorts after everything in the folder."""
@@ -142,18 +142,18 @@ class FileQuery:
         if self.glob is not None and not is_selected(from_key(key), self.glob):
             return None
         entry = decode_entry(data)
-        sight = visible_versions(entry)
-        if not self._matches_version(sight.winner):
+        visible = visible_versions(entry)
+        if not self._matches_version(visible.winner):
             return None
-        row = Child(from_key(key), entry, sight)
+        row = Child(from_key(key), entry, visible)
         return row if is_selected(row.path, None) and self._is_visible(row) else None
 
     def _matches_version(self, version: Version) -> bool:
         if self.kind is not None and version.kind != self.kind:
             return False
         # Avoid a generator, because this runs for every entry of a tree.
-        for fact, least, most in self.ranges:
-            if not least <= FACTS[fact](version) <= most:
+        for name, minimum, maximum in self.ranges:
+            if not minimum <= FACTS[name](version) <= maximum:
                 return False
         if self.media_type is None:
             return True
