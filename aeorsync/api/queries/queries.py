@@ -92,23 +92,23 @@ async def query(call: Call) -> Json[Listing] | Response:
     request = await call.body(QueryRequest, MAX_QUERY_JSON)
     is_live = _EVENTS in call.request.headers.get("accept", "")
     last = call.request.headers.get("last-event-id") or None if is_live else None
-    folder = await blocking.run(_folder, call, request.path, is_known=last is not None)
-    question = FileQuery.read(request, folder, call.caller.access)
+    folder = await blocking.run(_folder, call, request.path, is_resuming=last is not None)
+    file_query = FileQuery.read(request, folder, call.caller.access)
     if is_live:
         paging = request.sort, request.order, request.limit, request.after
         if paging != ("name", "asc", None, None):
             text = "an event stream includes all matches: omit sort, order, limit and after"
             raise BadRequestError(text)
-        return live.listen(call, question, last)
+        return live.listen(call, file_query, last)
     page = _Page.read(request)
     if page.is_sorted:
         return await walk_response(
-            call, partial(_sorted_page, call.node, question, page, call.memory)
+            call, partial(_sorted_page, call.node, file_query, page, call.memory)
         )
-    return await blocking.run(_page_by_name, call.node, question, page, call.memory)
+    return await blocking.run(_page_by_name, call.node, file_query, page, call.memory)
 
 
-def _folder(call: Call, text: str, *, is_known: bool) -> TreePath:
+def _folder(call: Call, text: str, *, is_resuming: bool) -> TreePath:
     """Return the folder to search, following symlinks.
 
     If the client is resuming, the folder may no longer exist.
@@ -118,7 +118,7 @@ def _folder(call: Call, text: str, *, is_known: bool) -> TreePath:
         try:
             return resolve.resolve_entry(view, path, folder=True, access=call.caller.access).path
         except NotFoundError:
-            if is_known:
+            if is_resuming:
                 return path
             raise
 
@@ -157,8 +157,8 @@ class _Page:
 
     def value(self, row: Child) -> int:
         """Return the primary sort value of an entry. Ties are sorted by path."""
-        fact = FACTS.get(self.sort)  # type: ignore[call-overload]  # None for the name
-        return 0 if fact is None or row.version is None else fact(row.version)
+        getter = FACTS.get(self.sort)  # type: ignore[call-overload]  # None for the name
+        return 0 if getter is None or row.version is None else getter(row.version)
 
     def cursor(self, row: Child) -> str:
         """Return the cursor of the page after an entry."""
@@ -194,52 +194,52 @@ def _encode_sort_number(value: int) -> bytes:
 
 
 def _page_by_name(
-    node: Node, question: FileQuery, page: _Page, share: MemoryReservation
+    node: Node, file_query: FileQuery, page: _Page, memory: MemoryReservation
 ) -> Response:
     paging = Paging("", page.limit)
     start = page.after[_VALUE:]
 
-    def make(view: View, most: int | None = None) -> Listing:
-        items = view.walk(question.folder, after=start)
+    def make(view: View, max_rows: int | None = None) -> Listing:
+        items = view.walk(file_query.folder, after=start)
         found = (
-            question.row(*item) for item in (items if most is None else limit_rows(items, most))
+            file_query.row(*item) for item in (items if max_rows is None else limit_rows(items, max_rows))
         )
         rows, last = paging.take_page((row for row in found if row is not None), page.cursor)
-        return Listing(items=_items(node, question, rows), limit=page.limit, next=last)
+        return Listing(items=_items(node, file_query, rows), limit=page.limit, next=last)
 
     with node.tree.view() as view:
         return page_response(
-            node, view, make, page.limit + MAX_INLINE_ROWS, (share, question.access)
+            node, view, make, page.limit + MAX_INLINE_ROWS, (memory, file_query.access)
         )
 
 
 def _sorted_page(
-    node: Node, question: FileQuery, page: _Page, share: MemoryReservation
+    node: Node, file_query: FileQuery, page: _Page, memory: MemoryReservation
 ) -> Listing:
     with node.tree.view() as view:
-        name = question.digest + page.sort.encode() + view.folder_digest(question.folder)
+        name = file_query.digest + page.sort.encode() + view.folder_digest(file_query.folder)
         keys = page.choose(node.files.sorted_folders.get(name) or [])
         if keys is None:
-            known, size = _sorted_keys(view, question, page, share)
+            known, size = _sorted_keys(view, file_query, page, memory)
             node.files.sorted_folders.put(name, known, size)
             keys = page.choose(known) or []
-        found = (question.row(key[_VALUE:], view.live_data(key[_VALUE:])) for key in keys)
+        found = (file_query.row(key[_VALUE:], view.live_data(key[_VALUE:])) for key in keys)
         rows = [row for row in found if row is not None]
     is_last = len(rows) <= page.limit
     rows = rows[: page.limit]
     last = None if is_last else page.cursor(rows[-1])
-    return Listing(items=_items(node, question, rows), limit=page.limit, next=last)
+    return Listing(items=_items(node, file_query, rows), limit=page.limit, next=last)
 
 
 def _sorted_keys(
-    view: View, question: FileQuery, page: _Page, share: MemoryReservation
+    view: View, file_query: FileQuery, page: _Page, memory: MemoryReservation
 ) -> tuple[list[bytes], int]:
     """Return the sorted keys of the matches and their size. Large results are windowed."""
     keys = [_START, _END]
     first, last = keys
-    size = taken = 0
-    for key, data in view.walk(question.folder):
-        row = question.row(key, data)
+    size = reserved = 0
+    for key, data in view.walk(file_query.folder):
+        row = file_query.row(key, data)
         if (
             row is None
             or not first < (sort_key := _encode_sort_number(page.value(row)) + key) < last
@@ -247,19 +247,19 @@ def _sorted_keys(
             continue
         keys.append(sort_key)
         size += len(sort_key) + _KEY_COST
-        if size <= taken:
+        if size <= reserved:
             continue
-        if taken >= MAX_SORTED_KEYS_BYTES and len(keys) > 2 * page.limit + 4:
+        if reserved >= MAX_SORTED_KEYS_BYTES and len(keys) > 2 * page.limit + 4:
             keys.sort()
             keys = page.next_half(keys)
             first, last = keys[0], keys[-1]
             size = sum(map(len, keys)) + _KEY_COST * len(keys)
         else:
-            share.reserve(MIB)
-            taken += MIB
+            memory.reserve(MIB)
+            reserved += MIB
     keys.sort()
     return keys, size
 
 
-def _items(node: Node, question: FileQuery, rows: list[Child]) -> list[Item]:
-    return [listing_item(node, row, question.access) for row in rows]
+def _items(node: Node, file_query: FileQuery, rows: list[Child]) -> list[Item]:
+    return [listing_item(node, row, file_query.access) for row in rows]
