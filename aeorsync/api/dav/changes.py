@@ -119,7 +119,7 @@ def make_copy_real(call: Call, draft: Draft, path: TreePath) -> None:
     """Turn the conflict copy at a path into a file, if there is one."""
     copy = find_copy(call.node.repository, draft, path, call.caller.access)
     if copy is not None:
-        copy.make_real(draft, call.caller.access)
+        copy.materialize(draft, call.caller.access)
 
 
 def check_conditions(call: Call, path: TreePath, visible: VisibleVersions | None) -> None:

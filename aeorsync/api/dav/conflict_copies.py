@@ -53,7 +53,7 @@ class ConflictCopy:
             raise DeniedError(f"this key may not resolve the conflict of {self.original}")
         discard_version(draft, self.original, self.version.id)
 
-    def make_real(self, draft: Draft, access: Access) -> None:
+    def materialize(self, draft: Draft, access: Access) -> None:
         """Turn the copy into a file of its own."""
         require_move(draft, self.original, self.path, access)
         self.discard(draft, access)
