@@ -58,7 +58,7 @@ class DeadProperties:
         self._node = node
         self._store = node.repository
         self._access = caller.access
-        self._payer = _ROOT_PAYER if caller.is_root else caller.quota_account
+        self._account = _ROOT_PAYER if caller.is_root else caller.quota_account
         self._index = node.limits.dav_properties
         self._index.load(self._read_all)
 
@@ -101,22 +101,22 @@ class DeadProperties:
             if old is not None and cost <= old.cost:
                 self._write(path, created, data, old.quota_account)
             elif self.has_room(
-                cost - (old.cost if old and old.quota_account == self._payer else 0)
+                cost - (old.cost if old and old.quota_account == self._account else 0)
             ):
-                self._write(path, created, data, self._payer)
+                self._write(path, created, data, self._account)
             else:
                 raise _quota_error()
 
     def has_room(self, cost: int) -> bool:
         """Whether the caller may store this many more bytes."""
-        is_within_quota = self._index.cost_of(self._payer) + cost <= MAX_PER_CALLER
+        is_within_quota = self._index.cost_of(self._account) + cost <= MAX_PER_CALLER
         return is_within_quota and self._index.total_cost + cost <= MAX_TOTAL
 
     def reclaim(self) -> None:
         """Remove the caller's unused records, or everyone's if the total quota is nearly full."""
         is_short = self._index.total_cost + MAX_PER_CALLER > MAX_TOTAL
         records = self._index.entries_under(ROOT)
-        self.remove_unused(one for one in records if is_short or one.quota_account == self._payer)
+        self.remove_unused(one for one in records if is_short or one.quota_account == self._account)
 
     def prepare_move(self, records: Iterable[Record], path: TreePath, to: TreePath) -> None:
         """Copy the records below a path to the reserved destination of a move."""
@@ -152,7 +152,7 @@ class DeadProperties:
                 created = _creation_time(view, target)
                 data = self._store.get_record(_RECORDS.space, record.name)
                 if created is not None and data and self.has_room(_cost(target, data)):
-                    self._write(target, created, data, self._payer)
+                    self._write(target, created, data, self._account)
 
     def remove_unused(self, records: Iterable[Record]) -> None:
         """Remove the given records whose file or folder no longer exists."""
