@@ -62,7 +62,7 @@ class DeadProperties:
         self._index = node.limits.dav_properties
         self._index.load(self._read_all)
 
-    def of(self, path: TreePath, created: int) -> Properties:
+    def get(self, path: TreePath, created: int) -> Properties:
         """Return the properties of the entry with this path and creation time, if readable."""
         record = self._index.get(_name(path, created))
         return self._read(record) if record and self._access.may(path, Op.READ) else {}

@@ -135,7 +135,7 @@ class PropertySerializer:
         is_requested = self._question.is_usual or any(
             name not in self._live for name in self._question.names
         )
-        return self._dead.of(resource.home, resource.created) if is_requested else {}
+        return self._dead.get(resource.home, resource.created) if is_requested else {}
 
     @cached_property
     def _dead(self) -> DeadProperties:
