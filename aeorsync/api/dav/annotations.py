@@ -28,7 +28,7 @@ async def moving_annotations(call: Call, path: TreePath, to: TreePath) -> AsyncI
     await _remove_unused(call, dead, to)
     try:
         with call.node.limits.dav_properties.reserve_destination(to):
-            records = dead.inside(path)
+            records = dead.records_under(path)
             await _process(call, records, partial(dead.prepare_move, path=path, to=to))
             yield
             await _process(call, records, partial(dead.finish_move, path=path, to=to))
@@ -41,14 +41,14 @@ async def copy_annotations(call: Call, path: TreePath, to: TreePath) -> None:
     """Give a copy that was just committed the properties of its original."""
     dead = await run(DeadProperties, call.node, call.caller)
     await _remove_unused(call, dead, to)
-    records = dead.inside(path)
+    records = dead.records_under(path)
     if records and not dead.has_room(sum(one.cost + len(to) for one in records)):
         await call.node.limits.walks.run_continuation(dead.reclaim, call.memory.owner)
     await _process(call, records, partial(dead.copy, path=path, to=to))
 
 
 async def _remove_unused(call: Call, dead: DeadProperties, path: TreePath) -> None:
-    await _process(call, dead.inside(path), dead.remove_unused)
+    await _process(call, dead.records_under(path), dead.remove_unused)
 
 
 async def _process(

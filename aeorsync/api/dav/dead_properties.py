@@ -67,7 +67,7 @@ class DeadProperties:
         record = self._index.get(_name(path, created))
         return self._read(record) if record and self._access.may(path, Op.READ) else {}
 
-    def inside(self, path: TreePath) -> list[Record]:
+    def records_under(self, path: TreePath) -> list[Record]:
         """Return the records of a path and of everything below it."""
         return self._index.entries_under(path)
 
