@@ -42,7 +42,7 @@ async def copy_annotations(call: Call, path: TreePath, to: TreePath) -> None:
     dead = await run(DeadProperties, call.node, call.caller)
     await _remove_unused(call, dead, to)
     records = dead.records_under(path)
-    if records and not dead.has_room(sum(one.cost + len(to) for one in records)):
+    if records and not dead.fits_quota(sum(one.cost + len(to) for one in records)):
         await call.node.limits.walks.run_continuation(dead.reclaim, call.memory.owner)
     await _process(call, records, partial(dead.copy, path=path, to=to))
 

@@ -100,14 +100,14 @@ class DeadProperties:
             cost = _cost(path, data)
             if old is not None and cost <= old.cost:
                 self._write(path, created, data, old.quota_account)
-            elif self.has_room(
+            elif self.fits_quota(
                 cost - (old.cost if old and old.quota_account == self._account else 0)
             ):
                 self._write(path, created, data, self._account)
             else:
                 raise _quota_error()
 
-    def has_room(self, cost: int) -> bool:
+    def fits_quota(self, cost: int) -> bool:
         """Whether the caller may store this many more bytes."""
         is_within_quota = self._index.cost_of(self._account) + cost <= MAX_PER_CALLER
         return is_within_quota and self._index.total_cost + cost <= MAX_TOTAL
@@ -151,7 +151,7 @@ class DeadProperties:
             with self._index.write_lock, self._node.tree.view() as view:
                 created = _creation_time(view, target)
                 data = self._store.get_record(_RECORDS.space, record.name)
-                if created is not None and data and self.has_room(_cost(target, data)):
+                if created is not None and data and self.fits_quota(_cost(target, data)):
                     self._write(target, created, data, self._account)
 
     def remove_unused(self, records: Iterable[Record]) -> None:
