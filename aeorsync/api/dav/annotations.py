@@ -43,7 +43,7 @@ async def copy_annotations(call: Call, path: TreePath, to: TreePath) -> None:
     await _remove_unused(call, dead, to)
     records = dead.records_under(path)
     if records and not dead.fits_quota(sum(one.cost + len(to) for one in records)):
-        await call.node.limits.walks.run_continuation(dead.reclaim, call.memory.owner)
+        await call.node.limits.walks.run_continuation(dead.reclaim_quota, call.memory.owner)
     await _process(call, records, partial(dead.copy, path=path, to=to))
 
 

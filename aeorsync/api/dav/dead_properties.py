@@ -75,7 +75,7 @@ class DeadProperties:
         """Set properties of a path, and remove those whose value is None; durable on return.
 
         Raises:
-            QuotaError: The quota is used up; `reclaim` may help.
+            QuotaError: The quota is used up; `reclaim_quota` may help.
             FullError: The path would have too many.
         """
         self.remove_unused(self._index.next_round_robin(_CHECKED_PER_WRITE))
@@ -112,7 +112,7 @@ class DeadProperties:
         is_within_quota = self._index.cost_of(self._account) + cost <= MAX_PER_CALLER
         return is_within_quota and self._index.total_cost + cost <= MAX_TOTAL
 
-    def reclaim(self) -> None:
+    def reclaim_quota(self) -> None:
         """Remove the caller's unused records, or everyone's if the total quota is nearly full."""
         is_short = self._index.total_cost + MAX_PER_CALLER > MAX_TOTAL
         records = self._index.entries_under(ROOT)

@@ -236,7 +236,7 @@ async def _store_dead(call: Call, path: TreePath, changes: Mapping[str, Element 
         DeadProperties(call.node, call.caller).update(path, texts)
 
     def reclaim_and_store() -> None:
-        DeadProperties(call.node, call.caller).reclaim()
+        DeadProperties(call.node, call.caller).reclaim_quota()
         store()
 
     walks, account = call.node.limits.walks, call.memory.owner
