@@ -120,7 +120,7 @@ class DeadProperties:
 
     def prepare_move(self, records: Iterable[Record], path: TreePath, to: TreePath) -> None:
         """Copy the records below a path to the reserved destination of a move."""
-        for record in self._in_use(records):
+        for record in self._records_in_use(records):
             with self._index.write_lock:
                 used = self._index.cost_of(record.quota_account)
                 if record.quota_account != _ROOT_PAYER and used > _MOVE_FACTOR * MAX_PER_CALLER:
@@ -144,7 +144,7 @@ class DeadProperties:
 
     def copy(self, records: Iterable[Record], path: TreePath, to: TreePath) -> None:
         """Copy the properties that the caller may read to a new copy, within the quota."""
-        for record in self._in_use(records):
+        for record in self._records_in_use(records):
             if not self._access.may(record.path, Op.READ):
                 continue
             target = _rebased(record, path, to)
@@ -161,10 +161,10 @@ class DeadProperties:
         for record in unused:
             with self._index.write_lock:
                 # In this order: a move ends its reservation only after its commit.
-                if not self._index.is_reserved(record.path) and not self._in_use([record]):
+                if not self._index.is_reserved(record.path) and not self._records_in_use([record]):
                     self._remove(record)
 
-    def _in_use(self, records: Iterable[Record]) -> list[Record]:
+    def _records_in_use(self, records: Iterable[Record]) -> list[Record]:
         with self._node.tree.view() as view:
             return [one for one in records if _creation_time(view, one.path) == one.value]
 
