@@ -193,7 +193,7 @@ def _check_put(call: Call, headers: Headers, mtime: int | None) -> tuple[TreePat
     """Return the path that a PUT may write, and the versions that it replaces there."""
     with call.node.tree.view() as view:
         gate = Gate(call, view)
-        path = gate.home(gate.path)
+        path = gate.content_path(gate.path)
         gate.require(path, Op.CREATE, Op.UPDATE)
         existing = view.visible_at(path)
         base = Client(call, view).base(path, names_etag=_names_etag(headers, gate.tags, existing))
@@ -250,7 +250,7 @@ async def make_folder(call: Call) -> Response:
 def _check_mkcol(call: Call) -> TreePath:
     with call.node.tree.view() as view:
         gate = Gate(call, view)
-        path = gate.home(gate.path)
+        path = gate.content_path(gate.path)
         gate.require(path, Op.CREATE)
         return path
 
@@ -307,7 +307,7 @@ def _check_delete(call: Call) -> tuple[TreePath, TreePath, bool]:
         refuse_symlink_above(view, parse_dav_path(call.raw_path), call.caller.access)
         gate.require(gate.path, Op.DELETE, is_deep=True)
         names_etag = _names_etag(request_headers(call), gate.tags, view.visible_at(gate.path))
-        return gate.path, gate.home(gate.path), names_etag
+        return gate.path, gate.content_path(gate.path), names_etag
 
 
 def _leaves_copies(

@@ -155,7 +155,7 @@ class Gate:
         """Return the tree path that a client's path refers to."""
         return locate(self._view, requested, self._access)
 
-    def home(self, path: TreePath) -> TreePath:
+    def content_path(self, path: TreePath) -> TreePath:
         """Return the path that holds the content: for a symlink, its target."""
         resource = resources.at(self._view, path, self._access)
         return path if resource is None else resource.home

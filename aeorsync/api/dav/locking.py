@@ -114,7 +114,7 @@ def _grant(call: Call, lock_info: Element, timeout_s: int, *, is_deep: bool) -> 
     owner = lock_info.find(f"{DAV}owner")
     with call.node.tree.view() as view:
         gate = Gate(call, view)
-        path = gate.home(gate.path)
+        path = gate.content_path(gate.path)
         is_new = not gate.is_there(path)
         if is_new:
             gate.require(path, Op.CREATE)
@@ -151,7 +151,7 @@ def _refresh(call: Call, timeout_s: int) -> Lock:
     """Extend one of the client's locks."""
     with call.node.tree.view() as view:
         gate = Gate(call, view)
-        path = gate.home(gate.path)
+        path = gate.content_path(gate.path)
     for token in gate.tokens:
         if refreshed := gate.locks.refresh(token, path, timeout_s):
             return refreshed
@@ -179,7 +179,7 @@ def _unlock(call: Call) -> None:
         raise BadRequestError("the Lock-Token header has to name a lock, in <>")
     with call.node.tree.view() as view:
         gate = Gate(call, view)
-        path = gate.home(gate.path)
+        path = gate.content_path(gate.path)
     lock = gate.locks.find(found[1], path)
     may_release = call.caller.is_root or (lock is not None and lock.holder == call.caller.owner)
     if lock is None or not (may_release or call.caller.access.may_know_exists(path)):

@@ -153,7 +153,7 @@ class _Transfer:
 
     call: Call
     path: TreePath
-    home: TreePath  # where its content is; see `Gate.home`
+    home: TreePath  # where its content is; see `Gate.content_path`
     to: TreePath
     replaces: bool  # whether it may replace an existing entry
     is_move: bool
@@ -164,7 +164,7 @@ class _Transfer:
         access, destination = call.caller.access, _read_destination(call)
         with call.node.tree.view() as view:
             gate = Gate(call, view)
-            content_path, to = gate.home(gate.path), gate.find(destination)
+            content_path, to = gate.content_path(gate.path), gate.find(destination)
             # Clients are unaware of symlinks. Editing a copied symlink would change the original.
             path = gate.path if is_move else content_path
             if is_move:

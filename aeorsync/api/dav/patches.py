@@ -179,7 +179,7 @@ def _check_proppatch(call: Call) -> TreePath:
     """Check the request and return the path to change, following a symlink."""
     with call.node.tree.view() as view:
         gate = Gate(call, view)
-        path = gate.home(gate.path)
+        path = gate.content_path(gate.path)
         gate.require(path, Op.UPDATE)
         if resources.at(view, path, EVERYTHING) is None:
             raise not_found_error(path)
