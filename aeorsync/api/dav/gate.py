@@ -160,7 +160,7 @@ class Gate:
         resource = resources.at(self._view, path, self._access)
         return path if resource is None else resource.home
 
-    def is_there(self, path: TreePath) -> bool:
+    def exists(self, path: TreePath) -> bool:
         """Whether an entry or a conflict copy exists at a path."""
         if self._view.is_folder(path) or self._view.live_data(to_key(path)) is not None:
             return True
@@ -172,7 +172,7 @@ class Gate:
         With ``is_deep``, the path is created or removed with all its contents.
         """
         self.require_right(path, *ops)
-        is_new = is_deep or not self.is_there(path)
+        is_new = is_deep or not self.exists(path)
         self.locks.require(path, self.tokens, is_new=is_new, is_deep=is_deep)
 
     def require_right(self, path: TreePath, *ops: Op) -> None:

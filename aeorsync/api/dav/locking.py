@@ -115,7 +115,7 @@ def _grant(call: Call, lock_info: Element, timeout_s: int, *, is_deep: bool) -> 
     with call.node.tree.view() as view:
         gate = Gate(call, view)
         path = gate.content_path(gate.path)
-        is_new = not gate.is_there(path)
+        is_new = not gate.exists(path)
         if is_new:
             gate.require(path, Op.CREATE)
         else:

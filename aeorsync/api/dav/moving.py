@@ -176,7 +176,7 @@ class _Transfer:
                 raise DeniedError(f"{gate.path} is a symlink, and cannot replace what it leads to")
             is_respelled = to == path
             gate.require(destination if is_respelled else to, Op.CREATE, Op.UPDATE, is_deep=True)
-            if is_move or gate.is_there(to):
+            if is_move or gate.exists(to):
                 refuse_symlink_above(view, destination, access)
         replaces = call.request.headers.get("overwrite", "T").strip().upper() != "F"
         return cls(call, path, content_path, destination if is_respelled else to, replaces, is_move)
