@@ -194,7 +194,7 @@ def _check_put(call: Call, headers: Headers, mtime: int | None) -> tuple[TreePat
     with call.node.tree.view() as view:
         gate = Gate(call, view)
         path = gate.content_path(gate.path)
-        gate.require(path, Op.CREATE, Op.UPDATE)
+        gate.require_writable(path, Op.CREATE, Op.UPDATE)
         existing = view.visible_at(path)
         base = Client(call, view).base(path, names_etag=_names_etag(headers, gate.tags, existing))
     # A restored file may have this very mtime, and still show another date.
@@ -251,7 +251,7 @@ def _check_mkcol(call: Call) -> TreePath:
     with call.node.tree.view() as view:
         gate = Gate(call, view)
         path = gate.content_path(gate.path)
-        gate.require(path, Op.CREATE)
+        gate.require_writable(path, Op.CREATE)
         return path
 
 
@@ -305,7 +305,7 @@ def _check_delete(call: Call) -> tuple[TreePath, TreePath, bool]:
     with call.node.tree.view() as view:
         gate = Gate(call, view)
         refuse_symlink_above(view, parse_dav_path(call.raw_path), call.caller.access)
-        gate.require(gate.path, Op.DELETE, is_deep=True)
+        gate.require_writable(gate.path, Op.DELETE, is_deep=True)
         names_etag = _names_etag(request_headers(call), gate.tags, view.visible_at(gate.path))
         return gate.path, gate.content_path(gate.path), names_etag
 

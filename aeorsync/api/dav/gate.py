@@ -166,7 +166,7 @@ class Gate:
             return True
         return find_copy(self._repository, self._view, path, self._access) is not None
 
-    def require(self, path: TreePath, *ops: Op, is_deep: bool = False) -> None:
+    def require_writable(self, path: TreePath, *ops: Op, is_deep: bool = False) -> None:
         """Reject a change unless the key allows one of ``ops`` and no lock prevents it.
 
         With ``is_deep``, the path is created or removed with all its contents.

@@ -117,7 +117,7 @@ def _grant(call: Call, lock_info: Element, timeout_s: int, *, is_deep: bool) -> 
         path = gate.content_path(gate.path)
         is_new = not gate.exists(path)
         if is_new:
-            gate.require(path, Op.CREATE)
+            gate.require_writable(path, Op.CREATE)
         else:
             gate.require_right(path, Op.UPDATE)
     granted = Lock(

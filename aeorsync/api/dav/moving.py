@@ -169,13 +169,13 @@ class _Transfer:
             path = gate.path if is_move else content_path
             if is_move:
                 refuse_symlink_above(view, parse_dav_path(call.raw_path), access)
-                gate.require(path, Op.UPDATE, is_deep=True)
+                gate.require_writable(path, Op.UPDATE, is_deep=True)
             elif not (access.may(path, Op.READ) or access.may_list(path)):
                 raise not_found_error(path)
             if content_path != gate.path and is_inside(content_path, to):
                 raise DeniedError(f"{gate.path} is a symlink, and cannot replace what it leads to")
             is_respelled = to == path
-            gate.require(destination if is_respelled else to, Op.CREATE, Op.UPDATE, is_deep=True)
+            gate.require_writable(destination if is_respelled else to, Op.CREATE, Op.UPDATE, is_deep=True)
             if is_move or gate.exists(to):
                 refuse_symlink_above(view, destination, access)
         replaces = call.request.headers.get("overwrite", "T").strip().upper() != "F"

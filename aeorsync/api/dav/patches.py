@@ -180,7 +180,7 @@ def _check_proppatch(call: Call) -> TreePath:
     with call.node.tree.view() as view:
         gate = Gate(call, view)
         path = gate.content_path(gate.path)
-        gate.require(path, Op.UPDATE)
+        gate.require_writable(path, Op.UPDATE)
         if resources.at(view, path, EVERYTHING) is None:
             raise not_found_error(path)
         return path
