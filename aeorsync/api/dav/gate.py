@@ -171,11 +171,11 @@ class Gate:
 
         With ``is_deep``, the path is created or removed with all its contents.
         """
-        self.require_right(path, *ops)
+        self.require_permission(path, *ops)
         is_new = is_deep or not self.exists(path)
         self.locks.require(path, self.tokens, is_new=is_new, is_deep=is_deep)
 
-    def require_right(self, path: TreePath, *ops: Op) -> None:
+    def require_permission(self, path: TreePath, *ops: Op) -> None:
         """Reject a path on which the key allows none of the operations, or that is private."""
         require(self._access, path, *ops)
         if root := private_root(self._view, path):

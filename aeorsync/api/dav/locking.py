@@ -119,7 +119,7 @@ def _grant(call: Call, lock_info: Element, timeout_s: int, *, is_deep: bool) -> 
         if is_new:
             gate.require_writable(path, Op.CREATE)
         else:
-            gate.require_right(path, Op.UPDATE)
+            gate.require_permission(path, Op.UPDATE)
     granted = Lock(
         token=f"urn:uuid:{randomness.uuid()}",
         path=path,
