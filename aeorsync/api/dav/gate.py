@@ -146,7 +146,7 @@ class Gate:
         self.tokens = {one.token for one in named if one.token}  # those that the client has shown
         self.tags = {one.tag for one in named if one.tag and not one.is_negated}
         if lists and not any(
-            all(self._is_true(part.address, one) != one.is_negated for one in part.conditions)
+            all(self._evaluate_condition(part.address, one) != one.is_negated for one in part.conditions)
             for part in lists
         ):
             raise PreconditionError("the If header is not satisfied; nothing was changed")
@@ -184,7 +184,7 @@ class Gate:
                 " changed"
             )
 
-    def _is_true(self, address: str, condition: Condition) -> bool:
+    def _evaluate_condition(self, address: str, condition: Condition) -> bool:
         if address not in self._subjects:
             self._subjects[address] = self._look_up(address)
         content_path, etag = self._subjects[address]
