@@ -186,7 +186,7 @@ class Gate:
 
     def _evaluate_condition(self, address: str, condition: Condition) -> bool:
         if address not in self._subjects:
-            self._subjects[address] = self._look_up(address)
+            self._subjects[address] = self._resolve_resource(address)
         content_path, etag = self._subjects[address]
         if not condition.token:
             return etag == condition.tag
@@ -197,7 +197,7 @@ class Gate:
         is_for_child = self._is_recursive and not address and is_inside(lock.path, self.path)
         return lock.covers(content_path) or (is_for_child and lock.holder == self._holder)
 
-    def _look_up(self, address: str) -> tuple[TreePath, str]:
+    def _resolve_resource(self, address: str) -> tuple[TreePath, str]:
         """Return the `content_path` and the ETag, if any, of a condition list's resource."""
         path = self.find(parse_address(address)) if address else self.path
         resource = resources.at(self._view, path, self._access)
