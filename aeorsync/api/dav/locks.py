@@ -64,7 +64,7 @@ class Locks:
         self._node = node
         self._caller = caller
         self._now_ms = node.wall.now_ms()
-        self._rights: dict[bytes, Access] = {caller.owner: caller.access}
+        self._access_by_holder: dict[bytes, Access] = {caller.owner: caller.access}
         self._index: PathIndex[Lock] = node.limits.dav_locks
         self._index.load(self._read_all)
 
@@ -169,9 +169,9 @@ class Locks:
 
     def _applies(self, lock: Lock, path: TreePath) -> bool:
         """Whether the key of a lock may change a path, or the locked path if that lies in it."""
-        if lock.holder not in self._rights:
-            self._rights[lock.holder] = self._rights_of(UUID(bytes=lock.holder))
-        access = self._rights[lock.holder]
+        if lock.holder not in self._access_by_holder:
+            self._access_by_holder[lock.holder] = self._rights_of(UUID(bytes=lock.holder))
+        access = self._access_by_holder[lock.holder]
         inner = lock.path if is_inside(lock.path, path) else path
         # A key that may only create can lock the file that it is about to upload.
         is_uploading = inner == lock.path and access.may(inner, Op.CREATE)
