@@ -68,7 +68,7 @@ class Locks:
         self._index: PathIndex[Lock] = node.limits.dav_locks
         self._index.load(self._read_all)
 
-    def at(self, path: TreePath) -> Iterator[Lock]:
+    def active_at(self, path: TreePath) -> Iterator[Lock]:
         """Yield the locks that currently protect a path, the caller's own first."""
         locks = sorted(self._covering(path), key=lambda one: one.holder != self._caller.owner)
         return (one for one in locks if not self._has_ended(one) and self._applies(one, path))

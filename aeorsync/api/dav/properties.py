@@ -163,7 +163,7 @@ class PropertySerializer:
 
     def _locks_at(self, resource: Resource) -> str:
         text = ""
-        for lock in self._locks.at(resource.home):
+        for lock in self._locks.active_at(resource.home):
             with_owner = self._access.may(resource.home, Op.READ)
             text += print_lock(lock, self._node.wall.now_ms(), with_owner=with_owner)
             if len(text) >= _MAX_LOCK_TEXT:

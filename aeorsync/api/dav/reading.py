@@ -135,7 +135,7 @@ def _without_dates(headers: Headers) -> Headers:
 
 
 def _holds_lock(call: Call, view: View, path: TreePath) -> bool:
-    return any(lock.holder == call.caller.owner for lock in Gate(call, view).locks.at(path))
+    return any(lock.holder == call.caller.owner for lock in Gate(call, view).locks.active_at(path))
 
 
 def _folder_page() -> Response:
