@@ -173,7 +173,7 @@ class Gate:
         """
         self.require_permission(path, *ops)
         is_new = is_deep or not self.exists(path)
-        self.locks.require(path, self.tokens, is_new=is_new, is_deep=is_deep)
+        self.locks.require_unlocked(path, self.tokens, is_new=is_new, is_deep=is_deep)
 
     def require_permission(self, path: TreePath, *ops: Op) -> None:
         """Reject a path on which the key allows none of the operations, or that is private."""

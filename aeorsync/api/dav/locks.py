@@ -83,7 +83,7 @@ class Locks:
         lock = self.get(token)
         return lock if lock is not None and lock.covers(path) else None
 
-    def require(
+    def require_unlocked(
         self, path: TreePath, tokens: Collection[str], *, is_new: bool, is_deep: bool = False
     ) -> None:
         """Reject a change that another client's lock forbids, and remove expired locks.
