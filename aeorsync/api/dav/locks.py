@@ -70,7 +70,7 @@ class Locks:
 
     def active_at(self, path: TreePath) -> Iterator[Lock]:
         """Yield the locks that currently protect a path, the caller's own first."""
-        locks = sorted(self._covering(path), key=lambda one: one.holder != self._caller.owner)
+        locks = sorted(self._locks_covering(path), key=lambda one: one.holder != self._caller.owner)
         return (one for one in locks if not self._has_ended(one) and self._applies(one, path))
 
     def get(self, token: str) -> Lock | None:
@@ -143,7 +143,7 @@ class Locks:
             if not self._is_hidden(entry.path):
                 self.remove(entry.value)
 
-    def _covering(self, path: TreePath) -> list[Lock]:
+    def _locks_covering(self, path: TreePath) -> list[Lock]:
         if not self._index.total_cost:
             return []
         entries = self._index.entries_at(
@@ -153,7 +153,7 @@ class Locks:
 
     def _overlapping(self, path: TreePath, *, is_deep: bool) -> list[Lock]:
         """Return the visible locks that cover a path or, with ``is_deep``, are inside it."""
-        above = [one for one in self._covering(path) if one.path != path]
+        above = [one for one in self._locks_covering(path) if one.path != path]
         entries = self._index.entries_under(path) if is_deep else self._index.entries_at([path])
         return above + [one.value for one in entries if not self._is_hidden(one.path)]
 
