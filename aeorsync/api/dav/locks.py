@@ -91,7 +91,7 @@ class Locks:
         With ``is_new``, the parent folder gains or loses an entry. With ``is_deep``, everything
         below the path changes too.
         """
-        overlapping = self._overlapping(path, is_deep=is_deep)
+        overlapping = self._locks_overlapping(path, is_deep=is_deep)
         if is_new and path != ROOT:
             overlapping += [
                 one.value
@@ -151,7 +151,7 @@ class Locks:
         )
         return [one.value for one in entries if one.value.covers(path)]
 
-    def _overlapping(self, path: TreePath, *, is_deep: bool) -> list[Lock]:
+    def _locks_overlapping(self, path: TreePath, *, is_deep: bool) -> list[Lock]:
         """Return the visible locks that cover a path or, with ``is_deep``, are inside it."""
         above = [one for one in self._locks_covering(path) if one.path != path]
         entries = self._index.entries_under(path) if is_deep else self._index.entries_at([path])
@@ -190,7 +190,7 @@ class Locks:
     def _check_conflicts(self, new: Lock) -> None:
         """Reject a lock that conflicts with another, or remove the expired locks in its scope."""
         expired = []
-        for other in self._overlapping(new.path, is_deep=new.is_deep):
+        for other in self._locks_overlapping(new.path, is_deep=new.is_deep):
             if self._has_ended(other):
                 expired.append(other)
             elif not (new.is_shared and other.is_shared) and self._applies(other, new.path):
