@@ -71,7 +71,7 @@ class Locks:
     def active_at(self, path: TreePath) -> Iterator[Lock]:
         """Yield the locks that currently protect a path, the caller's own first."""
         locks = sorted(self._locks_covering(path), key=lambda one: one.holder != self._caller.owner)
-        return (one for one in locks if not self._has_ended(one) and self._applies(one, path))
+        return (one for one in locks if not self._is_expired(one) and self._applies(one, path))
 
     def get(self, token: str) -> Lock | None:
         """Return the lock with a token, even if it has expired."""
@@ -105,7 +105,7 @@ class Locks:
         for lock in overlapping:
             if lock.token in presented:
                 continue
-            if self._has_ended(lock):
+            if self._is_expired(lock):
                 self._remove_ended(lock)
             elif not (lock.is_shared and is_sharing) and self._applies(lock, path):
                 raise _locked_error(lock, path)
@@ -164,7 +164,7 @@ class Locks:
             _may_change(access, path) or access.may_know_exists(path) or access.may_list(path)
         )
 
-    def _has_ended(self, lock: Lock) -> bool:
+    def _is_expired(self, lock: Lock) -> bool:
         return lock.until_ms <= self._now_ms or not self._applies(lock, lock.path)
 
     def _applies(self, lock: Lock, path: TreePath) -> bool:
@@ -191,7 +191,7 @@ class Locks:
         """Reject a lock that conflicts with another, or remove the expired locks in its scope."""
         expired = []
         for other in self._locks_overlapping(new.path, is_deep=new.is_deep):
-            if self._has_ended(other):
+            if self._is_expired(other):
                 expired.append(other)
             elif not (new.is_shared and other.is_shared) and self._applies(other, new.path):
                 raise _locked_error(other, new.path)
