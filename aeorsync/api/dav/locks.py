@@ -71,7 +71,7 @@ class Locks:
     def active_at(self, path: TreePath) -> Iterator[Lock]:
         """Yield the locks that currently protect a path, the caller's own first."""
         locks = sorted(self._locks_covering(path), key=lambda one: one.holder != self._caller.owner)
-        return (one for one in locks if not self._is_expired(one) and self._applies(one, path))
+        return (one for one in locks if not self._is_expired(one) and self._protects(one, path))
 
     def get(self, token: str) -> Lock | None:
         """Return the lock with a token, even if it has expired."""
@@ -107,7 +107,7 @@ class Locks:
                 continue
             if self._is_expired(lock):
                 self._remove_ended(lock)
-            elif not (lock.is_shared and is_sharing) and self._applies(lock, path):
+            elif not (lock.is_shared and is_sharing) and self._protects(lock, path):
                 raise _locked_error(lock, path)
 
     def add(self, lock: Lock) -> None:
@@ -124,7 +124,7 @@ class Locks:
             lock = self.find(token, path)
             if lock is None or lock.holder != self._caller.owner:
                 return None
-            if not self._applies(lock, lock.path):
+            if not self._protects(lock, lock.path):
                 return None
             until_ms = self._now_ms + 1000 * timeout_s
             refreshed = msgspec.structs.replace(lock, timeout_s=timeout_s, until_ms=until_ms)
@@ -165,9 +165,9 @@ class Locks:
         )
 
     def _is_expired(self, lock: Lock) -> bool:
-        return lock.until_ms <= self._now_ms or not self._applies(lock, lock.path)
+        return lock.until_ms <= self._now_ms or not self._protects(lock, lock.path)
 
-    def _applies(self, lock: Lock, path: TreePath) -> bool:
+    def _protects(self, lock: Lock, path: TreePath) -> bool:
         """Whether the key of a lock may change a path, or the locked path if that lies in it."""
         if lock.holder not in self._access_by_holder:
             self._access_by_holder[lock.holder] = self._rights_of(UUID(bytes=lock.holder))
@@ -193,7 +193,7 @@ class Locks:
         for other in self._locks_overlapping(new.path, is_deep=new.is_deep):
             if self._is_expired(other):
                 expired.append(other)
-            elif not (new.is_shared and other.is_shared) and self._applies(other, new.path):
+            elif not (new.is_shared and other.is_shared) and self._protects(other, new.path):
                 raise _locked_error(other, new.path)
         for other in expired:
             self._remove_ended(other)
