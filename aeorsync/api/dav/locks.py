@@ -170,14 +170,14 @@ class Locks:
     def _protects(self, lock: Lock, path: TreePath) -> bool:
         """Whether the key of a lock may change a path, or the locked path if that lies in it."""
         if lock.holder not in self._access_by_holder:
-            self._access_by_holder[lock.holder] = self._rights_of(UUID(bytes=lock.holder))
+            self._access_by_holder[lock.holder] = self._access_of_key(UUID(bytes=lock.holder))
         access = self._access_by_holder[lock.holder]
         inner = lock.path if is_inside(lock.path, path) else path
         # A key that may only create can lock the file that it is about to upload.
         is_uploading = inner == lock.path and access.may(inner, Op.CREATE)
         return is_uploading or _may_change(access, inner)
 
-    def _rights_of(self, key_id: UUID) -> Access:
+    def _access_of_key(self, key_id: UUID) -> Access:
         accounts = self._node.accounts
         record = accounts.by_id(key_id)
         if record is None:
