@@ -115,7 +115,7 @@ class Locks:
         self._check_conflicts(lock)  # may be slow, so first run it without the mutex
         with self._index.write_lock:
             self._check_conflicts(lock)
-            self._make_room(_to_index_entry(lock))
+            self._evict_expired(_to_index_entry(lock))
             self._write(lock)
 
     def refresh(self, token: str, path: TreePath, timeout_s: int) -> Lock | None:
@@ -198,7 +198,7 @@ class Locks:
         for other in expired:
             self._remove_ended(other)
 
-    def _make_room(self, new: IndexEntry[Lock]) -> None:
+    def _evict_expired(self, new: IndexEntry[Lock]) -> None:
         """Remove expired locks, oldest first, until a new lock is within the limits."""
         index = self._index
 
