@@ -106,7 +106,7 @@ class Locks:
             if lock.token in presented:
                 continue
             if self._is_expired(lock):
-                self._remove_ended(lock)
+                self._remove_expired(lock)
             elif not (lock.is_shared and is_sharing) and self._protects(lock, path):
                 raise _locked_error(lock, path)
 
@@ -196,7 +196,7 @@ class Locks:
             elif not (new.is_shared and other.is_shared) and self._protects(other, new.path):
                 raise _locked_error(other, new.path)
         for other in expired:
-            self._remove_ended(other)
+            self._remove_expired(other)
 
     def _evict_expired(self, new: IndexEntry[Lock]) -> None:
         """Remove expired locks, oldest first, until a new lock is within the limits."""
@@ -218,7 +218,7 @@ class Locks:
                 return
         raise FullError("there are too many locks; nothing was changed; unlock some files")
 
-    def _remove_ended(self, lock: Lock) -> None:
+    def _remove_expired(self, lock: Lock) -> None:
         with self._index.write_lock:
             if self.get(lock.token) is lock:  # otherwise it was refreshed a moment ago
                 self.remove(lock)
