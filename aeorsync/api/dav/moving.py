@@ -153,7 +153,7 @@ class _Transfer:
 
     call: Call
     path: TreePath
-    home: TreePath  # where its content is; see `Gate.content_path`
+    content_path: TreePath  # where its content is; see `Gate.content_path`
     to: TreePath
     replaces: bool  # whether it may replace an existing entry
     is_move: bool
@@ -199,7 +199,7 @@ class _Transfer:
         for path in (self.path, self.to) if self.is_move else (self.to,):
             make_copy_real(call, draft, path)
         conflict_copy = find_copy(call.node.repository, draft, self.path, access)
-        source, content = draft.live(self.path), draft.live(self.home)
+        source, content = draft.live(self.path), draft.live(self.content_path)
         if conflict_copy is not None:
             source = content = VisibleVersions(conflict_copy.version)
         kind = Kind.DIRECTORY if source is None else source.winner.kind
@@ -218,7 +218,7 @@ class _Transfer:
         run_or_deny(call, self.path, partial(self._transfer, client, conflict_copy), draft)
         # Check this last, so that hidden paths appear missing and invalid moves report their own
         # error.
-        check_conditions(call, self.home, content)
+        check_conditions(call, self.content_path, content)
         client.require_deletable(deleted, self.to)
         self._record(draft, client, sources, before)
         return exists
