@@ -215,7 +215,7 @@ class _Transfer:
         is_overwrite = is_file_or_symlink(source) and not draft.has_inside(to_key(self.to))
         deleted = client.sources(draft, self.to) if exists and not is_overwrite else []
         before = draft.entry(to_key(self.to))
-        run_or_deny(call, self.path, partial(self._transfer, client, conflict_copy), draft)
+        run_or_deny(call, self.path, partial(self._move_or_copy, client, conflict_copy), draft)
         # Check this last, so that hidden paths appear missing and invalid moves report their own
         # error.
         check_conditions(call, self.content_path, content)
@@ -223,7 +223,7 @@ class _Transfer:
         self._record(draft, client, sources, before)
         return exists
 
-    def _transfer(self, client: Client, conflict_copy: ConflictCopy | None, draft: Draft) -> None:
+    def _move_or_copy(self, client: Client, conflict_copy: ConflictCopy | None, draft: Draft) -> None:
         access, seen = self.call.caller.access, client.base(self.to)
         if self.is_move:
             links = self.call.node.accounts.public_links
