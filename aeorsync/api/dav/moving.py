@@ -220,7 +220,7 @@ class _Transfer:
         # error.
         check_conditions(call, self.content_path, content)
         client.require_deletable(deleted, self.to)
-        self._record(draft, client, sources, before)
+        self._update_read_records(draft, client, sources, before)
         return exists
 
     def _move_or_copy(self, client: Client, conflict_copy: ConflictCopy | None, draft: Draft) -> None:
@@ -248,7 +248,7 @@ class _Transfer:
             )
             operations.put_file(draft, self.to, file, Conditions(base=seen))
 
-    def _record(
+    def _update_read_records(
         self, draft: Draft, client: Client, sources: list[Source], before: Entry | None
     ) -> None:
         """Update the client's read records. ``before`` is the destination's former entry."""
