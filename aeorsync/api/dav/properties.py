@@ -55,7 +55,7 @@ class PropfindRequest:
     """The properties that a PROPFIND requests."""
 
     names: tuple[str, ...] = ()  # property names; additional ones if ``is_allprop``
-    is_usual: bool = True  # whether it requests the default properties and all dead ones
+    is_allprop: bool = True  # whether it requests the default properties and all dead ones
     has_values: bool = True  # whether it wants values, not only names
 
     @classmethod
@@ -69,7 +69,7 @@ class PropfindRequest:
         if root.tag == f"{DAV}propfind":
             for part in root:
                 if part.tag == f"{DAV}prop":
-                    return cls(tuple(dict.fromkeys(one.tag for one in part)), is_usual=False)
+                    return cls(tuple(dict.fromkeys(one.tag for one in part)), is_allprop=False)
                 if part.tag == f"{DAV}propname":
                     return cls(has_values=False)
                 if part.tag == f"{DAV}allprop":
@@ -108,7 +108,7 @@ class PropertySerializer:
         request = self._question
         dead = self._dead_of(resource)
         found: Properties = {}
-        if request.is_usual:
+        if request.is_allprop:
             details = () if is_member and self._has_short_rows else _DETAILS
             texts = ((name, self._live[name](resource)) for name in details)
             found = dead | {name: print_name(name, one) for name, one in texts if one is not None}
@@ -116,7 +116,7 @@ class PropertySerializer:
             return _format_response(
                 resource, path, map(print_name, [*_default_names(resource), *found])
             )
-        defaults = _default_names(resource) if request.is_usual and request.names else ()
+        defaults = _default_names(resource) if request.is_allprop and request.names else ()
         missing = []
         for name in request.names:
             if name in found or name in defaults:
@@ -128,11 +128,11 @@ class PropertySerializer:
                 found[name] = dead[name]
             else:
                 missing.append(print_name(name))
-        first = _default_properties(resource) if request.is_usual else ""
+        first = _default_properties(resource) if request.is_allprop else ""
         return _format_response(resource, path, [first, *found.values()], missing)
 
     def _dead_of(self, resource: Resource) -> Properties:
-        is_requested = self._question.is_usual or any(
+        is_requested = self._question.is_allprop or any(
             name not in self._live for name in self._question.names
         )
         return self._dead.get(resource.home, resource.created) if is_requested else {}
