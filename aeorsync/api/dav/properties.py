@@ -56,7 +56,7 @@ class PropfindRequest:
 
     names: tuple[str, ...] = ()  # property names; additional ones if ``is_allprop``
     is_allprop: bool = True  # whether it requests the default properties and all dead ones
-    has_values: bool = True  # whether it wants values, not only names
+    wants_values: bool = True  # whether it wants values, not only names
 
     @classmethod
     def parse(cls, body: bytes) -> "PropfindRequest":
@@ -71,7 +71,7 @@ class PropfindRequest:
                 if part.tag == f"{DAV}prop":
                     return cls(tuple(dict.fromkeys(one.tag for one in part)), is_allprop=False)
                 if part.tag == f"{DAV}propname":
-                    return cls(has_values=False)
+                    return cls(wants_values=False)
                 if part.tag == f"{DAV}allprop":
                     included = root.findall(f"{DAV}include/*")
                     return cls(tuple(dict.fromkeys(one.tag for one in included)))
@@ -112,7 +112,7 @@ class PropertySerializer:
             details = () if is_member and self._has_short_rows else _DETAILS
             texts = ((name, self._live[name](resource)) for name in details)
             found = dead | {name: print_name(name, one) for name, one in texts if one is not None}
-        if not request.has_values:
+        if not request.wants_values:
             return _format_response(
                 resource, path, map(print_name, [*_default_names(resource), *found])
             )
