@@ -86,7 +86,7 @@ class PropertySerializer:
         self._caller = call.caller
         self._access = call.caller.access
         self._has_short_rows = is_windows(call.request.scope)
-        self._question = request
+        self._request = request
         self._live: dict[str, Callable[[Resource], str | None]] = {
             f"{DAV}resourcetype": lambda one: "<D:collection/>" if one.is_folder else "",
             f"{DAV}getcontentlength": _length,
@@ -105,7 +105,7 @@ class PropertySerializer:
 
     def print(self, resource: Resource, path: TreePath, *, is_member: bool = False) -> str:
         """Return the row for a requested path, or for a member of the listed folder."""
-        request = self._question
+        request = self._request
         dead = self._dead_of(resource)
         found: Properties = {}
         if request.is_allprop:
@@ -132,8 +132,8 @@ class PropertySerializer:
         return _format_response(resource, path, [first, *found.values()], missing)
 
     def _dead_of(self, resource: Resource) -> Properties:
-        is_requested = self._question.is_allprop or any(
-            name not in self._live for name in self._question.names
+        is_requested = self._request.is_allprop or any(
+            name not in self._live for name in self._request.names
         )
         return self._dead.get(resource.home, resource.created) if is_requested else {}
 
