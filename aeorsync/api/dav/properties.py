@@ -87,7 +87,7 @@ class PropertySerializer:
         self._access = call.caller.access
         self._has_short_rows = is_windows(call.request.scope)
         self._request = request
-        self._live: dict[str, Callable[[Resource], str | None]] = {
+        self._live_getters: dict[str, Callable[[Resource], str | None]] = {
             f"{DAV}resourcetype": lambda one: "<D:collection/>" if one.is_folder else "",
             f"{DAV}getcontentlength": _length,
             f"{DAV}getlastmodified": _modified,
@@ -110,7 +110,7 @@ class PropertySerializer:
         found: Properties = {}
         if request.is_allprop:
             details = () if is_member and self._has_short_rows else _DETAILS
-            texts = ((name, self._live[name](resource)) for name in details)
+            texts = ((name, self._live_getters[name](resource)) for name in details)
             found = dead | {name: print_name(name, one) for name, one in texts if one is not None}
         if not request.wants_values:
             return _format_response(
@@ -121,7 +121,7 @@ class PropertySerializer:
         for name in request.names:
             if name in found or name in defaults:
                 continue
-            text = self._live[name](resource) if name in self._live else None
+            text = self._live_getters[name](resource) if name in self._live_getters else None
             if text is not None:
                 found[name] = print_name(name, text)
             elif name in dead:
@@ -133,7 +133,7 @@ class PropertySerializer:
 
     def _dead_of(self, resource: Resource) -> Properties:
         is_requested = self._request.is_allprop or any(
-            name not in self._live for name in self._request.names
+            name not in self._live_getters for name in self._request.names
         )
         return self._dead.get(resource.home, resource.created) if is_requested else {}
 
