@@ -103,7 +103,7 @@ class PropertySerializer:
             EXECUTABLE: _executable,
         }
 
-    def print(self, resource: Resource, path: TreePath, *, is_member: bool = False) -> str:
+    def serialize_row(self, resource: Resource, path: TreePath, *, is_member: bool = False) -> str:
         """Return the row for a requested path, or for a member of the listed folder."""
         request = self._request
         dead = self._dead_of(resource)
