@@ -106,7 +106,7 @@ class PropertySerializer:
     def serialize_row(self, resource: Resource, path: TreePath, *, is_member: bool = False) -> str:
         """Return the row for a requested path, or for a member of the listed folder."""
         request = self._request
-        dead = self._dead_of(resource)
+        dead = self._dead_properties_of(resource)
         found: Properties = {}
         if request.is_allprop:
             details = () if is_member and self._has_short_rows else _DETAILS
@@ -131,7 +131,7 @@ class PropertySerializer:
         first = _default_properties(resource) if request.is_allprop else ""
         return _format_response(resource, path, [first, *found.values()], missing)
 
-    def _dead_of(self, resource: Resource) -> Properties:
+    def _dead_properties_of(self, resource: Resource) -> Properties:
         is_requested = self._request.is_allprop or any(
             name not in self._live_getters for name in self._request.names
         )
