@@ -135,10 +135,10 @@ class PropertySerializer:
         is_requested = self._request.is_allprop or any(
             name not in self._live_getters for name in self._request.names
         )
-        return self._dead.get(resource.home, resource.created) if is_requested else {}
+        return self._dead_properties.get(resource.home, resource.created) if is_requested else {}
 
     @cached_property
-    def _dead(self) -> DeadProperties:
+    def _dead_properties(self) -> DeadProperties:
         return DeadProperties(self._node, self._caller)
 
     @cached_property
