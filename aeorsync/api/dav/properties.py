@@ -146,7 +146,7 @@ class PropertySerializer:
         return Locks(self._node, self._caller)
 
     @cached_property
-    def _disk(self) -> tuple[int, int]:
+    def _disk_free_and_used(self) -> tuple[int, int]:
         """The free and the used bytes of the disk."""
         disk_space = self._node.repository.store.disk_space
         free = disk_space.available_bytes()
@@ -156,7 +156,7 @@ class PropertySerializer:
         # Disk usage reveals the activity of other users.
         if not resource.is_folder or not self._access.may(ROOT, Op.CONFIGURE):
             return None
-        return None if self._disk[0] > _UNLIMITED else str(self._disk[which])
+        return None if self._disk_free_and_used[0] > _UNLIMITED else str(self._disk_free_and_used[which])
 
     def _lock_kinds(self, resource: Resource) -> str | None:
         return _LOCK_KINDS if self._access.may(resource.home, Op.UPDATE) else None
