@@ -94,7 +94,7 @@ class PropertySerializer:
             f"{DAV}creationdate": _creation,
             f"{DAV}getetag": _tag,
             f"{DAV}getcontenttype": _media_type,
-            f"{DAV}supportedlock": self._lock_kinds,
+            f"{DAV}supportedlock": self._supported_locks,
             f"{DAV}lockdiscovery": self._locks_at,
             f"{DAV}quota-available-bytes": lambda one: self._quota_bytes(one, 0),
             f"{DAV}quota-used-bytes": lambda one: self._quota_bytes(one, 1),
@@ -158,7 +158,7 @@ class PropertySerializer:
             return None
         return None if self._disk_free_and_used[0] > _UNLIMITED else str(self._disk_free_and_used[which])
 
-    def _lock_kinds(self, resource: Resource) -> str | None:
+    def _supported_locks(self, resource: Resource) -> str | None:
         return _LOCK_KINDS if self._access.may(resource.home, Op.UPDATE) else None
 
     def _locks_at(self, resource: Resource) -> str:
