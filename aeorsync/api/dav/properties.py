@@ -95,7 +95,7 @@ class PropertySerializer:
             f"{DAV}getetag": _tag,
             f"{DAV}getcontenttype": _media_type,
             f"{DAV}supportedlock": self._supported_locks,
-            f"{DAV}lockdiscovery": self._locks_at,
+            f"{DAV}lockdiscovery": self._lock_discovery,
             f"{DAV}quota-available-bytes": lambda one: self._quota_bytes(one, 0),
             f"{DAV}quota-used-bytes": lambda one: self._quota_bytes(one, 1),
             f"{DAV}quota": lambda one: self._quota_bytes(one, 0),
@@ -161,7 +161,7 @@ class PropertySerializer:
     def _supported_locks(self, resource: Resource) -> str | None:
         return _LOCK_KINDS if self._access.may(resource.home, Op.UPDATE) else None
 
-    def _locks_at(self, resource: Resource) -> str:
+    def _lock_discovery(self, resource: Resource) -> str:
         text = ""
         for lock in self._locks.active_at(resource.home):
             with_owner = self._access.may(resource.home, Op.READ)
