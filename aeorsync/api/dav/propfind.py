@@ -59,7 +59,7 @@ class _Listing:
     def __init__(self, call: Call, serializer: PropertySerializer, depth: int | None) -> None:
         """List ``depth`` levels below the path of the request; None means all levels."""
         self._call = call
-        self._describer = serializer
+        self._serializer = serializer
         self._depth = depth
         self._requested = parse_dav_path(call.raw_path)
         self._folder = self._requested  # where its content is, once the first page was read
@@ -79,7 +79,7 @@ class _Listing:
             raise not_found_error(self._requested)
         self._folder = top.home
         self._is_behind_symlink = link is not None or top.home != top.path
-        row = self._describer.serialize_row(top, self._requested)
+        row = self._serializer.serialize_row(top, self._requested)
         start = f'{documents.HEAD}<D:multistatus xmlns:D="DAV:">{row}'.encode()
         if self._depth == 0 or not top.is_folder:
             return start + self._end()
@@ -110,7 +110,7 @@ class _Listing:
     def _row(self, resource: Resource) -> bytes:
         # Entries behind a symlink are shown under the path by which the client reached them.
         shown = self._requested.rstrip("/") + resource.path[len(self._folder.rstrip("/")) :]
-        return self._describer.serialize_row(resource, TreePath(shown), is_member=True).encode()
+        return self._serializer.serialize_row(resource, TreePath(shown), is_member=True).encode()
 
     def _end(self) -> bytes:
         self.is_complete = True
