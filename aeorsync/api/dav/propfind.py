@@ -86,13 +86,13 @@ class _Listing:
         with node.limits.walks.inline_row_limit(
             self._call.memory.owner, access, _PAGE_ROWS
         ) as rows:
-            return start + self._page(rows, _PAGE_BYTES * rows // _PAGE_ROWS)
+            return start + self._serialize_page(rows, _PAGE_BYTES * rows // _PAGE_ROWS)
 
     def next_page(self) -> bytes:
         """Return the next rows; empty if the caller may see none of them."""
-        return self._page(_PAGE_ROWS, _PAGE_BYTES)
+        return self._serialize_page(_PAGE_ROWS, _PAGE_BYTES)
 
-    def _page(self, max_rows: int, max_bytes: int) -> bytes:
+    def _serialize_page(self, max_rows: int, max_bytes: int) -> bytes:
         page = bytearray()
         access, is_deep = self._call.caller.access, self._depth is None
         with self._call.node.tree.view() as view:
