@@ -102,12 +102,12 @@ class _Listing:
                 self._last = path
                 if resource and is_walkable(resource, is_behind_symlink=self._is_behind_symlink):
                     for one in with_copies(self._call.node.repository, view, resource, access):
-                        page += self._row(one)
+                        page += self._serialize_member(one)
                 if count >= max_rows or len(page) >= max_bytes:
                     return bytes(page)
         return bytes(page) + self._end()
 
-    def _row(self, resource: Resource) -> bytes:
+    def _serialize_member(self, resource: Resource) -> bytes:
         # Entries behind a symlink are shown under the path by which the client reached them.
         shown = self._requested.rstrip("/") + resource.path[len(self._folder.rstrip("/")) :]
         return self._serializer.serialize_row(resource, TreePath(shown), is_member=True).encode()
