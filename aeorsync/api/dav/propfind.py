@@ -82,7 +82,7 @@ class _Listing:
         row = self._serializer.serialize_row(top, self._requested)
         start = f'{documents.HEAD}<D:multistatus xmlns:D="DAV:">{row}'.encode()
         if self._depth == 0 or not top.is_folder:
-            return start + self._end()
+            return start + self._finish_document()
         with node.limits.walks.inline_row_limit(
             self._call.memory.owner, access, _PAGE_ROWS
         ) as rows:
@@ -105,14 +105,14 @@ class _Listing:
                         page += self._serialize_member(one)
                 if count >= max_rows or len(page) >= max_bytes:
                     return bytes(page)
-        return bytes(page) + self._end()
+        return bytes(page) + self._finish_document()
 
     def _serialize_member(self, resource: Resource) -> bytes:
         # Entries behind a symlink are shown under the path by which the client reached them.
         shown = self._requested.rstrip("/") + resource.path[len(self._folder.rstrip("/")) :]
         return self._serializer.serialize_row(resource, TreePath(shown), is_member=True).encode()
 
-    def _end(self) -> bytes:
+    def _finish_document(self) -> bytes:
         self.is_complete = True
         return b"</D:multistatus>"
 
