@@ -158,7 +158,7 @@ class Gate:
     def content_path(self, path: TreePath) -> TreePath:
         """Return the path that holds the content: for a symlink, its target."""
         resource = resources.at(self._view, path, self._access)
-        return path if resource is None else resource.home
+        return path if resource is None else resource.content_path
 
     def exists(self, path: TreePath) -> bool:
         """Whether an entry or a conflict copy exists at a path."""
@@ -204,8 +204,8 @@ class Gate:
         if resource is None:
             return path, ""
         if resource.version is None or resource.is_folder:
-            return resource.home, ""
-        return resource.home, resources.tag(resource.version)
+            return resource.content_path, ""
+        return resource.content_path, resources.tag(resource.version)
 
 
 def require_folder_above(draft: Draft, path: TreePath) -> None:

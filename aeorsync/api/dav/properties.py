@@ -135,7 +135,7 @@ class PropertySerializer:
         is_requested = self._request.is_allprop or any(
             name not in self._live_getters for name in self._request.names
         )
-        return self._dead_properties.get(resource.home, resource.created) if is_requested else {}
+        return self._dead_properties.get(resource.content_path, resource.created) if is_requested else {}
 
     @cached_property
     def _dead_properties(self) -> DeadProperties:
@@ -159,12 +159,12 @@ class PropertySerializer:
         return None if self._disk_free_and_used[0] > _UNLIMITED else str(self._disk_free_and_used[which])
 
     def _supported_locks(self, resource: Resource) -> str | None:
-        return _LOCK_KINDS if self._access.may(resource.home, Op.UPDATE) else None
+        return _LOCK_KINDS if self._access.may(resource.content_path, Op.UPDATE) else None
 
     def _lock_discovery(self, resource: Resource) -> str:
         text = ""
-        for lock in self._locks.active_at(resource.home):
-            with_owner = self._access.may(resource.home, Op.READ)
+        for lock in self._locks.active_at(resource.content_path):
+            with_owner = self._access.may(resource.content_path, Op.READ)
             text += print_lock(lock, self._node.wall.now_ms(), with_owner=with_owner)
             if len(text) >= _MAX_LOCK_TEXT:
                 break

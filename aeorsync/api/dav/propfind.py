@@ -77,8 +77,8 @@ class _Listing:
             link = resources.symlink_above(view, self._requested, access)
         if top is None:
             raise not_found_error(self._requested)
-        self._folder = top.home
-        self._is_behind_symlink = link is not None or top.home != top.path
+        self._folder = top.content_path
+        self._is_behind_symlink = link is not None or top.content_path != top.path
         row = self._serializer.serialize_row(top, self._requested)
         start = f'{documents.HEAD}<D:multistatus xmlns:D="DAV:">{row}'.encode()
         if self._depth == 0 or not top.is_folder:

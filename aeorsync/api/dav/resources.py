@@ -157,7 +157,7 @@ class Resource:
     """A file or a folder."""
 
     path: TreePath  # where it is in the tree, under its own name
-    home: TreePath  # where its content is: another path if and only if it is a symlink
+    content_path: TreePath  # where its content is: another path if and only if it is a symlink
     # The version, or None for an implicit folder.
     version: Version | None
     is_folder: bool
@@ -174,9 +174,9 @@ def is_walkable(resource: Resource, *, is_behind_symlink: bool) -> bool:
 
     A walk passes at most one symlink to a folder, and none to a folder above that symlink.
     """
-    if not resource.is_folder or resource.home == resource.path:
+    if not resource.is_folder or resource.content_path == resource.path:
         return True
-    return not (is_behind_symlink or paths.is_inside(resource.path, resource.home))
+    return not (is_behind_symlink or paths.is_inside(resource.path, resource.content_path))
 
 
 def tag(version: Version) -> str:
