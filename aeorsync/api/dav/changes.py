@@ -281,10 +281,10 @@ async def delete(call: Call) -> Response:
 
     def remove(draft: Draft) -> None:
         client = Client(call, draft)
-        sources = client.sources(draft, path, names_etag=names_etag)
+        sources = client.source_files(draft, path, names_etag=names_etag)
         if _leaves_copies(call, draft, client, sources, path):
             keep_both(draft, path, access=access)
-            sources = client.sources(draft, path, names_etag=names_etag)
+            sources = client.source_files(draft, path, names_etag=names_etag)
         client.require_deletable(sources, path)
         operations.delete(draft, path, recursive=True, access=access, means_folder=True)
         for source in sources:

@@ -210,10 +210,10 @@ class _Transfer:
         if self.is_move:
             require_all_levels(call, draft, self.path)
         client = Client(call, draft)
-        sources = client.sources(draft, self.path) if self.is_move else []
+        sources = client.source_files(draft, self.path) if self.is_move else []
         # A file over a file can leave a conflict. Anything else deletes what is there.
         is_overwrite = is_file_or_symlink(source) and not draft.has_inside(to_key(self.to))
-        deleted = client.sources(draft, self.to) if exists and not is_overwrite else []
+        deleted = client.source_files(draft, self.to) if exists and not is_overwrite else []
         before = draft.entry(to_key(self.to))
         run_or_deny(call, self.path, partial(self._move_or_copy, client, conflict_copy), draft)
         # Check this last, so that hidden paths appear missing and invalid moves report their own

@@ -144,7 +144,7 @@ class Client:
 
     # Deleting and moving
 
-    def sources(self, draft: Draft, path: TreePath, *, names_etag: bool = False) -> list[Source]:
+    def source_files(self, draft: Draft, path: TreePath, *, names_etag: bool = False) -> list[Source]:
         """Return the file at a path, or the files in a folder of which the client has a record."""
         inside = [one for one in map(from_key, draft.keys_inside(path)) if self._last(one)]
         found = (
