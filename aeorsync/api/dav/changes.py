@@ -109,7 +109,7 @@ class _PutOperation:
             client.save(draft)
             self.first_record = None
         else:
-            version = client.keep_mode(draft, self.path, version, before)
+            version = client.preserve_mode(draft, self.path, version, before)
             self.first_record = client.record_of_read(self.path, version, is_reread=False)
         self.is_new = visible is None
         return version, draft.entry(key) or entry

@@ -197,7 +197,7 @@ class Client:
         """Complete a save with the version just written over ``before``; return the final one."""
         if version.kind != Kind.FILE:
             return version
-        version = self.keep_mode(draft, path, version, before)
+        version = self.preserve_mode(draft, path, version, before)
         displaced = self._displaced(path)
         # Many programs create an empty file first, and send the content later.
         if displaced is not None and version.content.size:
@@ -224,7 +224,7 @@ class Client:
         """Write the changed records."""
         self._table.save(draft)
 
-    def keep_mode(
+    def preserve_mode(
         self, draft: Draft, path: TreePath, version: Version, before: Entry | None
     ) -> Version:
         """Give a version the permission bits of the file that it saves: WebDAV sends none."""
