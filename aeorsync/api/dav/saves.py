@@ -104,7 +104,7 @@ class Client:
 
     def has_read(self, path: TreePath, version: Version) -> bool:
         """Whether this same program last received the content of a version."""
-        read = self._last(path)
+        read = self._last_read(path)
         if read is None or read.program != self._program:
             return False
         return read.seen.content == self._content(version)
@@ -135,7 +135,7 @@ class Client:
         visible = live_versions(entry)
         if entry is None or visible is None:
             return None
-        read = self._last(path)
+        read = self._last_read(path)
         if read is not None and not (names_etag and self._known(read) is read.seen):
             return None if self._is_backup(path, read, entry) else self._covered(read, entry)
         # Conflict copies are files of their own to the client, so they stay.
@@ -146,7 +146,7 @@ class Client:
 
     def source_files(self, draft: Draft, path: TreePath, *, names_etag: bool = False) -> list[Source]:
         """Return the file at a path, or the files in a folder of which the client has a record."""
-        inside = [one for one in map(from_key, draft.keys_inside(path)) if self._last(one)]
+        inside = [one for one in map(from_key, draft.keys_inside(path)) if self._last_read(one)]
         found = (
             self._source(one, names_etag=names_etag and one == path) for one in (path, *inside)
         )
@@ -189,7 +189,7 @@ class Client:
 
     def has_record(self, path: TreePath) -> bool:
         """Whether the client has read or written a file at a path."""
-        return self._last(path) is not None
+        return self._last_read(path) is not None
 
     def record_write(
         self, draft: Draft, path: TreePath, version: Version, before: Entry | None
@@ -203,7 +203,7 @@ class Client:
         if displaced is not None and version.content.size:
             self._restore_displaced(draft, path, version, displaced)
             displaced = None
-        seen, last = self._seen(version), self._last(path)
+        seen, last = self._seen(version), self._last_read(path)
         read = self._new(self._path_digest(path), seen, displaced=displaced)
         if last is None or replace(last, at_ms=read.at_ms) != read:
             self._table.put(read)
@@ -264,7 +264,7 @@ class Client:
         pending = self._call.node.files.dav_reads.pending.find(self._owner, file)
         return sorted((*pending, *self._table.find(file)), key=lambda one: -one.at_ms)
 
-    def _last(self, path: TreePath) -> ReadRecord | None:
+    def _last_read(self, path: TreePath) -> ReadRecord | None:
         return self._last_of(self._path_digest(path))
 
     def _last_of(self, file: bytes) -> ReadRecord | None:
@@ -283,7 +283,7 @@ class Client:
         return replace(ReadRecord(file, self._program, at_ms, seen), **fields)
 
     def _source(self, path: TreePath, *, names_etag: bool) -> Source | None:
-        entry, read = self._entries.entry(to_key(path)), self._last(path)
+        entry, read = self._entries.entry(to_key(path)), self._last_read(path)
         visible = live_versions(entry)
         if entry is None or visible is None or visible.winner.kind != Kind.FILE:
             return None
