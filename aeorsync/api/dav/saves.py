@@ -117,7 +117,7 @@ class Client:
         With ``is_reread``, the content may never reach the program that has the file open.
         """
         file, seen, reread = self._path_digest(path), self._seen(version), None
-        last = self._last_of(file)
+        last = self._last_read_by_digest(file)
         if last is None:
             return self._new(file, seen)
         if is_reread and (before := self._known(last)).content != seen.content:
@@ -254,7 +254,7 @@ class Client:
             self._allow_deletion(displaced.moved_to, self._contents_digest(versions))
 
     def _allow_deletion(self, file: bytes, contents: bytes) -> None:
-        if (read := self._last_of(file)) is not None:
+        if (read := self._last_read_by_digest(file)) is not None:
             self._table.put(self._new(file, read.seen, reread=read.reread, deletable=contents))
 
     # Records
@@ -265,9 +265,9 @@ class Client:
         return sorted((*pending, *self._table.find(file)), key=lambda one: -one.at_ms)
 
     def _last_read(self, path: TreePath) -> ReadRecord | None:
-        return self._last_of(self._path_digest(path))
+        return self._last_read_by_digest(self._path_digest(path))
 
-    def _last_of(self, file: bytes) -> ReadRecord | None:
+    def _last_read_by_digest(self, file: bytes) -> ReadRecord | None:
         reads = self._all_reads(file)
         if not reads or (reads[0].removed_ms and not self._is_within(reads[0].removed_ms)):
             return None  # the current entry is unrelated to the removed file
