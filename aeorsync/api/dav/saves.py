@@ -122,7 +122,7 @@ class Client:
             return self._new(file, seen)
         if is_reread and (before := self._known(last)).content != seen.content:
             reread = Reread(self._now_ms, before)
-        read = self._new(file, seen, reread=reread, displaced=self._displaced(path))
+        read = self._new(file, seen, reread=reread, displaced=self._displaced_versions(path))
         is_same = replace(last, at_ms=read.at_ms) == read
         return None if is_same and self._is_within(last.at_ms, _REFRESH_MS) else read
 
@@ -173,7 +173,7 @@ class Client:
         """Record that a file was just deleted, or moved ``to`` another path."""
         if source.read is None or draft.live(source.path) is not None:
             return
-        displaced, unread = self._displaced(source.path), source.unread[:MAX_OPEN_VERSIONS]
+        displaced, unread = self._displaced_versions(source.path), source.unread[:MAX_OPEN_VERSIONS]
         if unread:
             draft.write_tombstones(
                 discarded_version_record(to_key(source.path), one) for one in unread
@@ -198,7 +198,7 @@ class Client:
         if version.kind != Kind.FILE:
             return version
         version = self.preserve_mode(draft, path, version, before)
-        displaced = self._displaced(path)
+        displaced = self._displaced_versions(path)
         # Many programs create an empty file first, and send the content later.
         if displaced is not None and version.content.size:
             self._restore_displaced(draft, path, version, displaced)
@@ -273,7 +273,7 @@ class Client:
             return None  # the current entry is unrelated to the removed file
         return next((one for one in reads if one.program == self._program), reads[0])
 
-    def _displaced(self, path: TreePath) -> DisplacedVersions | None:
+    def _displaced_versions(self, path: TreePath) -> DisplacedVersions | None:
         found = next((one.displaced for one in self._all_reads(self._path_digest(path))), None)
         return found if found is not None and self._is_within(found.at_ms) else None
 
