@@ -119,10 +119,10 @@ class Client:
         file, seen, reread = self._path_digest(path), self._seen(version), None
         last = self._last_read_by_digest(file)
         if last is None:
-            return self._new(file, seen)
+            return self._new_record(file, seen)
         if is_reread and (before := self._known(last)).content != seen.content:
             reread = Reread(self._now_ms, before)
-        read = self._new(file, seen, reread=reread, displaced=self._displaced_versions(path))
+        read = self._new_record(file, seen, reread=reread, displaced=self._displaced_versions(path))
         is_same = replace(last, at_ms=read.at_ms) == read
         return None if is_same and self._is_within(last.at_ms, _REFRESH_MS) else read
 
@@ -182,7 +182,7 @@ class Client:
             displaced = DisplacedVersions(self._now_ms, tuple(one.dot for one in unread), moved_to)
         seen = self._known(source.read)
         self._table.put(
-            self._new(source.read.file, seen, removed_ms=self._now_ms, displaced=displaced)
+            self._new_record(source.read.file, seen, removed_ms=self._now_ms, displaced=displaced)
         )
 
     # Writing
@@ -204,7 +204,7 @@ class Client:
             self._restore_displaced(draft, path, version, displaced)
             displaced = None
         seen, last = self._seen(version), self._last_read(path)
-        read = self._new(self._path_digest(path), seen, displaced=displaced)
+        read = self._new_record(self._path_digest(path), seen, displaced=displaced)
         if last is None or replace(last, at_ms=read.at_ms) != read:
             self._table.put(read)
         return version
@@ -213,7 +213,7 @@ class Client:
         """Record that a file was just moved; an unread version stays unread at its new path."""
         self.record_removal(draft, source, to)
         if source.known:
-            self._table.put(self._new(self._path_digest(to), SeenVersion(source.known, ())))
+            self._table.put(self._new_record(self._path_digest(to), SeenVersion(source.known, ())))
 
     def record_warning(self, unread: Mapping[TreePath, bytes]) -> None:
         """Record that the client was warned about unread versions; see `UnreadEditError`."""
@@ -255,7 +255,7 @@ class Client:
 
     def _allow_deletion(self, file: bytes, contents: bytes) -> None:
         if (read := self._last_read_by_digest(file)) is not None:
-            self._table.put(self._new(file, read.seen, reread=read.reread, deletable=contents))
+            self._table.put(self._new_record(file, read.seen, reread=read.reread, deletable=contents))
 
     # Records
 
@@ -277,7 +277,7 @@ class Client:
         found = next((one.displaced for one in self._all_reads(self._path_digest(path))), None)
         return found if found is not None and self._is_within(found.at_ms) else None
 
-    def _new(self, file: bytes, seen: SeenVersion, **fields: object) -> ReadRecord:
+    def _new_record(self, file: bytes, seen: SeenVersion, **fields: object) -> ReadRecord:
         """Return a record that is later than all others of its path, whatever the clocks say."""
         at_ms = max([self._now_ms, *(one.at_ms + 1 for one in self._all_reads(file))])
         return replace(ReadRecord(file, self._program, at_ms, seen), **fields)
