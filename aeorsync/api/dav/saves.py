@@ -148,7 +148,7 @@ class Client:
         """Return the file at a path, or the files in a folder of which the client has a record."""
         inside = [one for one in map(from_key, draft.keys_inside(path)) if self._last_read(one)]
         found = (
-            self._source(one, names_etag=names_etag and one == path) for one in (path, *inside)
+            self._source_file(one, names_etag=names_etag and one == path) for one in (path, *inside)
         )
         return [one for one in found if one is not None]
 
@@ -282,7 +282,7 @@ class Client:
         at_ms = max([self._now_ms, *(one.at_ms + 1 for one in self._all_reads(file))])
         return replace(ReadRecord(file, self._program, at_ms, seen), **fields)
 
-    def _source(self, path: TreePath, *, names_etag: bool) -> Source | None:
+    def _source_file(self, path: TreePath, *, names_etag: bool) -> Source | None:
         entry, read = self._entries.entry(to_key(path)), self._last_read(path)
         visible = live_versions(entry)
         if entry is None or visible is None or visible.winner.kind != Kind.FILE:
