@@ -292,11 +292,11 @@ class Client:
         base = self.base(path, names_etag=names_etag)
         if base is None:
             return Source(path, read, is_backup=self._is_backup(path, read, entry))
-        unread = self._unread(path, entry, base)
+        unread = self._unread_versions(path, entry, base)
         known = self._known(read).content if visible.winner in unread else b""
         return Source(path, read, unread, known)
 
-    def _unread(self, path: TreePath, entry: Entry, base: Vector) -> list[Version]:
+    def _unread_versions(self, path: TreePath, entry: Entry, base: Vector) -> list[Version]:
         """Return the files that clients see at a path, and that a base does not cover."""
         shown = self._call.node.repository.apply_conflict_policy(path, visible_versions(entry))
         files = (v for v in (shown.winner, *shown.losers) if v.kind == Kind.FILE and not v.deleted)
@@ -306,7 +306,7 @@ class Client:
         """Whether a save moved a file here, and has since restored its unread versions."""
         if not read.deletable:
             return False
-        unread = self._unread(path, entry, self._covered(read, entry))
+        unread = self._unread_versions(path, entry, self._covered(read, entry))
         return read.deletable == self._contents_digest(unread)
 
     def _known(self, read: ReadRecord) -> SeenVersion:
