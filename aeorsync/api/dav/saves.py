@@ -120,7 +120,7 @@ class Client:
         last = self._last_read_by_digest(file)
         if last is None:
             return self._new_record(file, seen)
-        if is_reread and (before := self._known(last)).content != seen.content:
+        if is_reread and (before := self._known_version(last)).content != seen.content:
             reread = Reread(self._now_ms, before)
         read = self._new_record(file, seen, reread=reread, displaced=self._displaced_versions(path))
         is_same = replace(last, at_ms=read.at_ms) == read
@@ -136,7 +136,7 @@ class Client:
         if entry is None or visible is None:
             return None
         read = self._last_read(path)
-        if read is not None and not (names_etag and self._known(read) is read.seen):
+        if read is not None and not (names_etag and self._known_version(read) is read.seen):
             return None if self._is_backup(path, read, entry) else self._covered(read, entry)
         # Conflict copies are files of their own to the client, so they stay.
         has_copies = visible.losers and copies_of(self._call.node.repository, self._entries, path)
@@ -180,7 +180,7 @@ class Client:
             )
             moved_to = b"" if to is None else self._path_digest(to)
             displaced = DisplacedVersions(self._now_ms, tuple(one.dot for one in unread), moved_to)
-        seen = self._known(source.read)
+        seen = self._known_version(source.read)
         self._table.put(
             self._new_record(source.read.file, seen, removed_ms=self._now_ms, displaced=displaced)
         )
@@ -293,7 +293,7 @@ class Client:
         if base is None:
             return Source(path, read, is_backup=self._is_backup(path, read, entry))
         unread = self._unread_versions(path, entry, base)
-        known = self._known(read).content if visible.winner in unread else b""
+        known = self._known_version(read).content if visible.winner in unread else b""
         return Source(path, read, unread, known)
 
     def _unread_versions(self, path: TreePath, entry: Entry, base: Vector) -> list[Version]:
@@ -309,7 +309,7 @@ class Client:
         unread = self._unread_versions(path, entry, self._covered(read, entry))
         return read.deletable == self._contents_digest(unread)
 
-    def _known(self, read: ReadRecord) -> SeenVersion:
+    def _known_version(self, read: ReadRecord) -> SeenVersion:
         """Return the version that the program behind a record has."""
         if read.reread is not None and self._is_within(read.reread.at_ms, REREAD_MS):
             return read.reread.before
@@ -317,7 +317,7 @@ class Client:
 
     def _covered(self, read: ReadRecord, entry: Entry) -> Vector:
         """Return the context of what was read, and of current versions with the same content."""
-        known = self._known(read)
+        known = self._known_version(read)
         context = known.context
         for one in entry.versions:
             if not one.deleted and self._content(one) == known.content:
