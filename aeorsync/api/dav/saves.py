@@ -137,7 +137,7 @@ class Client:
             return None
         read = self._last_read(path)
         if read is not None and not (names_etag and self._known_version(read) is read.seen):
-            return None if self._is_backup(path, read, entry) else self._covered(read, entry)
+            return None if self._is_backup(path, read, entry) else self._read_context(read, entry)
         # Conflict copies are files of their own to the client, so they stay.
         has_copies = visible.losers and copies_of(self._call.node.repository, self._entries, path)
         return visible.winner.context if names_etag or has_copies else None
@@ -306,7 +306,7 @@ class Client:
         """Whether a save moved a file here, and has since restored its unread versions."""
         if not read.deletable:
             return False
-        unread = self._unread_versions(path, entry, self._covered(read, entry))
+        unread = self._unread_versions(path, entry, self._read_context(read, entry))
         return read.deletable == self._contents_digest(unread)
 
     def _known_version(self, read: ReadRecord) -> SeenVersion:
@@ -315,7 +315,7 @@ class Client:
             return read.reread.before
         return read.seen
 
-    def _covered(self, read: ReadRecord, entry: Entry) -> Vector:
+    def _read_context(self, read: ReadRecord, entry: Entry) -> Vector:
         """Return the context of what was read, and of current versions with the same content."""
         known = self._known_version(read)
         context = known.context
