@@ -116,7 +116,7 @@ class Client:
 
         With ``is_reread``, the content may never reach the program that has the file open.
         """
-        file, seen, reread = self._path_digest(path), self._seen(version), None
+        file, seen, reread = self._path_digest(path), self._to_seen_version(version), None
         last = self._last_read_by_digest(file)
         if last is None:
             return self._new_record(file, seen)
@@ -203,7 +203,7 @@ class Client:
         if displaced is not None and version.content.size:
             self._restore_displaced(draft, path, version, displaced)
             displaced = None
-        seen, last = self._seen(version), self._last_read(path)
+        seen, last = self._to_seen_version(version), self._last_read(path)
         read = self._new_record(self._path_digest(path), seen, displaced=displaced)
         if last is None or replace(last, at_ms=read.at_ms) != read:
             self._table.put(read)
@@ -324,7 +324,7 @@ class Client:
                 context = merge_vectors(context, one.context)
         return context
 
-    def _seen(self, version: Version) -> SeenVersion:
+    def _to_seen_version(self, version: Version) -> SeenVersion:
         context = version.context
         return SeenVersion(self._content(version), context if len(context) <= MAX_CONTEXT else ())
 
