@@ -107,7 +107,7 @@ class Client:
         read = self._last_read(path)
         if read is None or read.program != self._program:
             return False
-        return read.seen.content == self._content(version)
+        return read.seen.content == self._content_digest(version)
 
     def record_of_read(
         self, path: TreePath, version: Version, *, is_reread: bool
@@ -320,18 +320,18 @@ class Client:
         known = self._known_version(read)
         context = known.context
         for one in entry.versions:
-            if not one.deleted and self._content(one) == known.content:
+            if not one.deleted and self._content_digest(one) == known.content:
                 context = merge_vectors(context, one.context)
         return context
 
     def _to_seen_version(self, version: Version) -> SeenVersion:
         context = version.context
-        return SeenVersion(self._content(version), context if len(context) <= MAX_CONTEXT else ())
+        return SeenVersion(self._content_digest(version), context if len(context) <= MAX_CONTEXT else ())
 
     def _path_digest(self, path: TreePath) -> bytes:
         return digest(self._secret, to_key(path))
 
-    def _content(self, version: Version) -> bytes:
+    def _content_digest(self, version: Version) -> bytes:
         return digest(self._secret, version.content.hash)
 
     def _contents_digest(self, versions: Iterable[Version], top: str = "") -> bytes:
