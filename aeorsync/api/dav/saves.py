@@ -159,14 +159,14 @@ class Client:
         """
         if source.read is None or not source.unread:
             return True
-        return source.read.deletable == self._contents_digest(source.unread, top)
+        return source.read.deletable == self._versions_digest(source.unread, top)
 
     def require_deletable(self, sources: Iterable[Source], top: TreePath) -> None:
         """Raise `UnreadEditError` unless all these files may be deleted; see `is_deletable`."""
         refused = [one for one in sources if not self.is_deletable(one, top)]
         if refused:
             raise UnreadEditError(
-                {one.path: self._contents_digest(one.unread, top) for one in refused}
+                {one.path: self._versions_digest(one.unread, top) for one in refused}
             )
 
     def record_removal(self, draft: Draft, source: Source, to: TreePath | None = None) -> None:
@@ -251,7 +251,7 @@ class Client:
                 # With its earlier stamp it loses, so the client finds what it has written.
                 draft.write(path, state, winner.vector, one)
         if displaced.moved_to:
-            self._allow_deletion(displaced.moved_to, self._contents_digest(versions))
+            self._allow_deletion(displaced.moved_to, self._versions_digest(versions))
 
     def _allow_deletion(self, file: bytes, contents: bytes) -> None:
         if (read := self._last_read_by_digest(file)) is not None:
@@ -307,7 +307,7 @@ class Client:
         if not read.deletable:
             return False
         unread = self._unread_versions(path, entry, self._read_context(read, entry))
-        return read.deletable == self._contents_digest(unread)
+        return read.deletable == self._versions_digest(unread)
 
     def _known_version(self, read: ReadRecord) -> SeenVersion:
         """Return the version that the program behind a record has."""
@@ -334,7 +334,7 @@ class Client:
     def _content_digest(self, version: Version) -> bytes:
         return digest(self._secret, version.content.hash)
 
-    def _contents_digest(self, versions: Iterable[Version], top: str = "") -> bytes:
+    def _versions_digest(self, versions: Iterable[Version], top: str = "") -> bytes:
         hashes = sorted({one.content.hash for one in versions})
         return digest(self._secret, b"".join(hashes) + top.encode())
 
