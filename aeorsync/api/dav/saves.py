@@ -124,7 +124,7 @@ class Client:
             reread = Reread(self._now_ms, before)
         read = self._new_record(file, seen, reread=reread, displaced=self._displaced_versions(path))
         is_same = replace(last, at_ms=read.at_ms) == read
-        return None if is_same and self._is_within(last.at_ms, _REFRESH_MS) else read
+        return None if is_same and self._is_recent(last.at_ms, _REFRESH_MS) else read
 
     def base(self, path: TreePath, *, names_etag: bool = False) -> Vector | None:
         """Return the versions that a write replaces; None for all.
@@ -231,7 +231,7 @@ class Client:
         old = None if before is None else visible_versions(before).winner
         if old is None or old.kind != Kind.FILE or (before and version in before.versions):
             return version
-        if old.deleted and not (old.author == draft.author and self._is_within(old.updated)):
+        if old.deleted and not (old.author == draft.author and self._is_recent(old.updated)):
             return version
         content_type = modes.restrict_read_bits(version.content_type, old.restricted_read_bits)
         executable = version.executable or old.executable
@@ -269,13 +269,13 @@ class Client:
 
     def _last_read_by_digest(self, file: bytes) -> ReadRecord | None:
         reads = self._all_reads(file)
-        if not reads or (reads[0].removed_ms and not self._is_within(reads[0].removed_ms)):
+        if not reads or (reads[0].removed_ms and not self._is_recent(reads[0].removed_ms)):
             return None  # the current entry is unrelated to the removed file
         return next((one for one in reads if one.program == self._program), reads[0])
 
     def _displaced_versions(self, path: TreePath) -> DisplacedVersions | None:
         found = next((one.displaced for one in self._all_reads(self._path_digest(path))), None)
-        return found if found is not None and self._is_within(found.at_ms) else None
+        return found if found is not None and self._is_recent(found.at_ms) else None
 
     def _new_record(self, file: bytes, seen: SeenVersion, **fields: object) -> ReadRecord:
         """Return a record that is later than all others of its path, whatever the clocks say."""
@@ -311,7 +311,7 @@ class Client:
 
     def _known_version(self, read: ReadRecord) -> SeenVersion:
         """Return the version that the program behind a record has."""
-        if read.reread is not None and self._is_within(read.reread.at_ms, REREAD_MS):
+        if read.reread is not None and self._is_recent(read.reread.at_ms, REREAD_MS):
             return read.reread.before
         return read.seen
 
@@ -338,7 +338,7 @@ class Client:
         hashes = sorted({one.content.hash for one in versions})
         return digest(self._secret, b"".join(hashes) + top.encode())
 
-    def _is_within(self, at_ms: int, span_ms: int = SAVE_MS) -> bool:
+    def _is_recent(self, at_ms: int, span_ms: int = SAVE_MS) -> bool:
         return abs(self._now_ms - at_ms) <= span_ms
 
 
