@@ -195,7 +195,7 @@ def _visible_item(
     if found.visible is not None and found.kind != Kind.DIRECTORY:
         return _item(name, found.visible.winner)
     totals = counted()
-    is_counted = totals.is_whole and found.path == child.path
+    is_counted = totals.is_complete and found.path == child.path
     return SharedItem(
         name=name,
         entry_type=Kind.DIRECTORY,
@@ -220,7 +220,7 @@ class _FolderTotals:
 
     files: Counter[str] = field(default_factory=Counter)
     sizes: Counter[str] = field(default_factory=Counter)
-    is_whole: bool = True  # whether all were counted
+    is_complete: bool = True  # whether all were counted
 
     @classmethod
     def of(cls, view: View, visit: Visit, folder: TreePath) -> "_FolderTotals":
@@ -237,7 +237,7 @@ class _FolderTotals:
             if access.may_know_exists(path) and not _is_hidden(view, visit, path, version):
                 totals.files[top.decode()] += 1
                 totals.sizes[top.decode()] += version.content.size
-        return totals if next(walk, None) is None else replace(totals, is_whole=False)
+        return totals if next(walk, None) is None else replace(totals, is_complete=False)
 
 
 async def send_contents(visit: Visit) -> Response:
