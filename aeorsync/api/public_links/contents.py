@@ -142,7 +142,7 @@ def _list(visit: Visit) -> SharedReply:
 
 def _rows(view: View, visit: Visit, folder: TreePath, after: str) -> Iterator[SharedItem]:
     """Yield the visible entries of a folder that sort after a name."""
-    totals = cache(partial(_FolderTotals.of, view, visit, folder))
+    totals = cache(partial(_FolderTotals.count, view, visit, folder))
     for child in view.children(folder, after=tree_key_of(f"{folder}/{after}") if after else b""):
         raise_if_cancelled()
         visit.call.memory.reserve(_ROW_COST)
@@ -223,7 +223,7 @@ class _FolderTotals:
     is_complete: bool = True  # whether all were counted
 
     @classmethod
-    def of(cls, view: View, visit: Visit, folder: TreePath) -> "_FolderTotals":
+    def count(cls, view: View, visit: Visit, folder: TreePath) -> "_FolderTotals":
         totals, access = cls(), visit.call.caller.access
         cut = len(to_key(folder)) + 1 if to_key(folder) else 0
         walk = view.walk(folder)
