@@ -168,13 +168,13 @@ class _AddFile:
     """The writer thread operation that stores a file under an unused name and counts it."""
 
     def __init__(self, link_visit: Visit, file: Callable[[], FileState]) -> None:
-        self._here = link_visit
+        self._visit = link_visit
         self._file = file
         self.path = link_visit.path
 
     def __call__(self, draft: Draft) -> int:
         """Store the file and return its size."""
-        link_visit, path = self._here, TreePath(self._here.link.path)
+        link_visit, path = self._visit, TreePath(self._visit.link.path)
         if not is_shared_item(link_visit.link, draft.live(path)):
             raise not_found_error(path)  # do not recreate a deleted folder
         _refuse_private(draft.view, link_visit)
