@@ -214,7 +214,7 @@ def _unused_path(
 ) -> TreePath:
     """Return an unused path in a folder. With ``is_folder``, an existing folder is allowed."""
 
-    class Taken:
+    class UsedNames:
         def __contains__(self, name: object) -> bool:
             path = paths.join(folder, str(name))
             if private_root_at(draft.view, path):  # the parents were already checked
@@ -224,7 +224,7 @@ def _unused_path(
                 return visible is not None and visible.winner.kind != Kind.DIRECTORY
             return visible is not None or draft.has_inside(to_key(path))
 
-    taken = Taken()
+    taken = UsedNames()
     return paths.join(
         folder, find_numbered_name_fast(name, taken, " ({})") if name in taken else name
     )
