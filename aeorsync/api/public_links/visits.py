@@ -68,7 +68,7 @@ class Visit:
     call: Call  # the request; its caller is the link
     key: KeyRecord
     link: PublicLink
-    home: str  # the link's URL on this node, without a trailing slash
+    link_url: str  # the link's URL on this node, without a trailing slash
     below: str  # path below the shared entry, without outer slashes; may be empty
     is_paid: bool = False  # whether the request continues a counted download
     # The cookie to set in the response, so that the password is not requested again.
@@ -104,7 +104,7 @@ class Visit:
 
     def address(self) -> str:
         """Return the percent-encoded URL of the path."""
-        return f"{self.home}/{quote(self.below)}" if self.below else self.home
+        return f"{self.link_url}/{quote(self.below)}" if self.below else self.link_url
 
 
 def not_shared_error() -> NotFoundError:
@@ -126,7 +126,7 @@ async def authenticate_visit(call: Call) -> Visit:
         call=replace(call, caller=Caller(key.user_id, key_id=key.key_id, access=access)),
         key=key,
         link=link,
-        home=f"{HOME}{secret}",
+        link_url=f"{HOME}{secret}",
         below=below.strip("/"),
     )
     visit = replace(visit, is_paid=_is_paid(visit))
@@ -194,7 +194,7 @@ async def _check_password(visit: Visit) -> str | None:
         raise UnauthorizedError("this is not the password of this link")
     secure = "; Secure" if scope.get("scheme") == "https" else ""
     new_pass = visit.make_pass(stored)
-    attributes = f"Path={visit.home}; Max-Age={PASS_LIFE_S}"
+    attributes = f"Path={visit.link_url}; Max-Age={PASS_LIFE_S}"
     return f"{_COOKIE}={new_pass}; {attributes}; HttpOnly; SameSite=Lax{secure}"
 
 
