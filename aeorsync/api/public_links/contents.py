@@ -153,7 +153,7 @@ def _rows(view: View, visit: Visit, folder: TreePath, after: str) -> Iterator[Sh
 
 def _find(view: View, visit: Visit) -> ResolvedEntry:
     """Resolve the visited path."""
-    shared = view.visible_at(TreePath(visit.link.path)) if visit.below else None
+    shared = view.visible_at(TreePath(visit.link.path)) if visit.subpath else None
     if shared is not None and shared.winner.kind != Kind.DIRECTORY:
         raise not_shared_error()  # after a conflict, a folder may have the file's name
     found = _resolve_if_exposed(view, visit, visit.path)

@@ -93,7 +93,7 @@ async def upload_file(call: Call) -> Json[HandedIn]:
     link_visit = await authenticate_visit(call)
     if not link_visit.link.hand_in:
         raise DeniedError("this link does not accept uploads")
-    if not link_visit.below or call.raw_path.endswith("/"):
+    if not link_visit.subpath or call.raw_path.endswith("/"):
         raise BadRequestError("specify a file name: curl -T FILE LINK/")
     if link_visit.path.startswith(HIDDEN_PREFIX):
         raise BadRequestError("this name is reserved for the node")

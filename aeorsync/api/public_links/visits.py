@@ -69,7 +69,7 @@ class Visit:
     key: KeyRecord
     link: PublicLink
     link_url: str  # the link's URL on this node, without a trailing slash
-    below: str  # path below the shared entry, without outer slashes; may be empty
+    subpath: str  # path below the shared entry, without outer slashes; may be empty
     is_paid: bool = False  # whether the request continues a counted download
     # The cookie to set in the response, so that the password is not requested again.
     cookie: str | None = None
@@ -77,7 +77,7 @@ class Visit:
     @property
     def path(self) -> TreePath:
         """The path in the tree."""
-        return paths.parse(f"{self.link.path}/{self.below}")
+        return paths.parse(f"{self.link.path}/{self.subpath}")
 
     def make_pass(self, purpose: str) -> str:
         """Return a new pass for this link."""
@@ -100,11 +100,11 @@ class Visit:
 
     def download_purpose(self) -> str:
         """Return the purpose of a pass for the download of this path."""
-        return f"download {self.below}"
+        return f"download {self.subpath}"
 
     def address(self) -> str:
         """Return the percent-encoded URL of the path."""
-        return f"{self.link_url}/{quote(self.below)}" if self.below else self.link_url
+        return f"{self.link_url}/{quote(self.subpath)}" if self.subpath else self.link_url
 
 
 def not_shared_error() -> NotFoundError:
@@ -127,7 +127,7 @@ async def authenticate_visit(call: Call) -> Visit:
         key=key,
         link=link,
         link_url=f"{HOME}{secret}",
-        below=below.strip("/"),
+        subpath=below.strip("/"),
     )
     visit = replace(visit, is_paid=_is_paid(visit))
     if link.downloads is not None and use.downloads >= link.downloads and not visit.is_paid:
