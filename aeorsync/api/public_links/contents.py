@@ -261,7 +261,7 @@ async def send_contents(visit: Visit) -> Response:
             await count_download(visit)
         return _as_attachment(f"{name}.zip", whole)
     headers = call.headers()
-    if visit.link.downloads is not None and not visit.is_paid:
+    if visit.link.downloads is not None and not visit.is_counted:
         headers.pop(b"range", None)  # each request counts, so send the whole file
     request = ReadRequest(
         path=found.requested_path,

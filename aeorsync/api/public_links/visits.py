@@ -70,7 +70,7 @@ class Visit:
     link: PublicLink
     link_url: str  # the link's URL on this node, without a trailing slash
     subpath: str  # path below the shared entry, without outer slashes; may be empty
-    is_paid: bool = False  # whether the request continues a counted download
+    is_counted: bool = False  # whether the request continues a counted download
     # The cookie to set in the response, so that the password is not requested again.
     cookie: str | None = None
 
@@ -129,8 +129,8 @@ async def authenticate_visit(call: Call) -> Visit:
         link_url=f"{HOME}{secret}",
         subpath=below.strip("/"),
     )
-    visit = replace(visit, is_paid=_is_paid(visit))
-    if link.downloads is not None and use.downloads >= link.downloads and not visit.is_paid:
+    visit = replace(visit, is_counted=_is_paid(visit))
+    if link.downloads is not None and use.downloads >= link.downloads and not visit.is_counted:
         raise EndedError("this link has had its last download; ask whoever sent it")
     visit = replace(visit, cookie=await _check_password(visit))
     if await blocking.run(_is_suspended, node, key, link):
@@ -203,7 +203,7 @@ async def count_download(visit: Visit) -> None:
 
     Raises `EndedError` if someone else has used the last download in the meantime.
     """
-    if visit.is_paid:
+    if visit.is_counted:
         return
     node, key = visit.call.node, visit.key
     use, record_use = LinkUsage(downloads=1, last_used_at=node.wall.now_ms()), node.record_link_use
