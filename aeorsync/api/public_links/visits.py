@@ -84,7 +84,7 @@ class Visit:
         until = self.call.node.wall.now_ms() // 1000 + PASS_LIFE_S
         return f"{until}.{self._signature(purpose, until)}"
 
-    def is_pass(self, text: str, purpose: str) -> bool:
+    def is_valid_pass(self, text: str, purpose: str) -> bool:
         """Whether a string is an unexpired pass of this link for this purpose."""
         now_ms = self.call.node.wall.now_ms()
         digits, _, proof = text.partition(".")
@@ -169,7 +169,7 @@ def _is_paid(visit: Visit) -> bool:
     if visit.call.request.method == "POST":
         return False  # a POST starts a new download; a pass must not renew itself
     text = Query.from_call(visit.call).all_values("pass")
-    return bool(text) and visit.is_pass(text[0], visit.download_purpose())
+    return bool(text) and visit.is_valid_pass(text[0], visit.download_purpose())
 
 
 async def _check_password(visit: Visit) -> str | None:
@@ -181,7 +181,7 @@ async def _check_password(visit: Visit) -> str | None:
     fields = dict(scope["headers"])
     for part in fields.get(b"cookie", b"").decode("latin-1").split(";"):
         name, _, text = part.strip().partition("=")
-        if name == _COOKIE and visit.is_pass(text, stored):
+        if name == _COOKIE and visit.is_valid_pass(text, stored):
             return None
     kind, _, given = fields.get(b"authorization", b"").partition(b" ")
     if kind.lower() != b"basic":
