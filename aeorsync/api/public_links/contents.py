@@ -328,4 +328,4 @@ async def start_download(visit: Visit) -> Json[DownloadAddress]:
         await _download_archive(visit, found)
     await count_download(visit)
     download_pass = visit.make_pass(visit.download_purpose())
-    return json_response(DownloadAddress(f"{visit.address()}?download=1&pass={download_pass}"), 201)
+    return json_response(DownloadAddress(f"{visit.path_url()}?download=1&pass={download_pass}"), 201)

@@ -102,7 +102,7 @@ class Visit:
         """Return the purpose of a pass for the download of this path."""
         return f"download {self.subpath}"
 
-    def address(self) -> str:
+    def path_url(self) -> str:
         """Return the percent-encoded URL of the path."""
         return f"{self.link_url}/{quote(self.subpath)}" if self.subpath else self.link_url
 
