@@ -107,7 +107,7 @@ class Pages:
         if not self.has_console or (path not in {"/", HOME[:-1]} and not path.startswith(HOME)):
             return None
         name = path[len(HOME) :] or _INDEX
-        file = self._find(name, scope)
+        file = self._find_file(name, scope)
         if file is None:
             return None
         if scope["method"] not in _METHODS:
@@ -118,7 +118,7 @@ class Pages:
             return _wait(not_ready)
         return _send(file, dict(scope["headers"]))
 
-    def _find(self, name: str, scope: Scope) -> _File | None:
+    def _find_file(self, name: str, scope: Scope) -> _File | None:
         if name != _TEXTS:
             return self._files.get(name)
         languages = dict(scope["headers"]).get(b"accept-language", b"")[:_MAX_LANGUAGES]
@@ -132,7 +132,7 @@ class Pages:
     def _respond_for_links(self, scope: Scope, path: str, not_ready: str | None) -> Response | None:
         headers = dict(scope["headers"])
         if path.startswith(FOR_LINKS):
-            file = self._find(path[len(FOR_LINKS) :], scope)
+            file = self._find_file(path[len(FOR_LINKS) :], scope)
             is_read = file is not None and scope["method"] in _METHODS
             return _send(file, headers) if file is not None and is_read else None
         is_page = scope["method"] == "GET" and b"text/html" in headers.get(b"accept", b"")
