@@ -123,12 +123,12 @@ async def _stream(
 class _QueryScope:
     """A client's query, with the secret from which its tree names are derived."""
 
-    question: FileQuery
+    query: FileQuery
     secret: bytes
 
     @cached_property
     def _key(self) -> bytes:
-        material = self.secret + self.question.digest
+        material = self.secret + self.query.digest
         return blake3(material, derive_key_context=_CONTEXT).digest()
 
     def name(self, root: bytes) -> str:
@@ -197,10 +197,10 @@ class _Client:
     def follow(self, access: Access) -> None:
         """Continue under the caller's new rules, if they have changed."""
         before = self._scope
-        if access is before.question.access:
+        if access is before.query.access:
             return
-        self._scope = replace(before, question=replace(before.question, access=access))
-        if access.digest == before.question.access.digest:
+        self._scope = replace(before, query=replace(before.query, access=access))
+        if access.digest == before.query.access.digest:
             return
         at, self._at = self._at, None
         if self._transition is None and at is not None:
@@ -255,7 +255,7 @@ class _Client:
         return _Transition(end, trees, found, self._scope, self._scope, name)
 
     def _differences(self, start: Head | None, end: Head) -> Iterator[Changed]:
-        query, repository = self._scope.question, self._node.repository
+        query, repository = self._scope.query, self._node.repository
         found = repository.diff_trees(_root(start), end.root, to_key(query.folder))
         return takewhile(lambda change: not query.is_past(change[0]), found)
 
@@ -278,14 +278,14 @@ class _Client:
         self, transition: _Transition, key: bytes, old: bytes | None, new: bytes | None
     ) -> bytes | None:
         was, now = (
-            transition.before.question.row(key, old),
-            transition.after.question.row(key, new),
+            transition.before.query.row(key, old),
+            transition.after.query.row(key, new),
         )
         payload: object
         if now is not None:
-            payload = listing_item(self._node, now, transition.after.question.access)
+            payload = listing_item(self._node, now, transition.after.query.access)
             kind = "enter" if was is None else "update"
-            if was and payload == listing_item(self._node, was, transition.before.question.access):
+            if was and payload == listing_item(self._node, was, transition.before.query.access):
                 return None
         elif was is not None:
             kind, payload = "leave", Left(was.path, was.kind)
