@@ -131,7 +131,7 @@ class _QueryScope:
         material = self.secret + self.query.digest
         return blake3(material, derive_key_context=_CONTEXT).digest()
 
-    def name(self, root: bytes) -> str:
+    def tree_name(self, root: bytes) -> str:
         """Return the name of a tree in event ids."""
         return blake3(root, key=self._key).hexdigest(_NAME_BYTES)
 
@@ -177,7 +177,7 @@ class _Client:
         if self._transition is not None:
             count = max(self._transition.generated, self._transition.known)
             return f"{self._transition.name}-{count}"
-        return f"{2 * self._scope.name(_root(self._at))}-0"
+        return f"{2 * self._scope.tree_name(_root(self._at))}-0"
 
     def begin(self, last: str | None) -> list[bytes]:
         """Determine where the client resumes, and return the first events. Blocking."""
@@ -188,7 +188,7 @@ class _Client:
         event_id = _MARK.fullmatch(last)
         if event_id is not None:
             start, end = self._find(event_id[1]), self._find(event_id[2])
-            if end is not None and (start is not None or event_id[1] == self._scope.name(EMPTY_ROOT)):
+            if end is not None and (start is not None or event_id[1] == self._scope.tree_name(EMPTY_ROOT)):
                 self._transition = self._make_transition(start, end)
                 self._transition.known = int(event_id[3])
                 return []
@@ -205,7 +205,7 @@ class _Client:
         at, self._at = self._at, None
         if self._transition is None and at is not None:
             everything = ((key, new, new) for key, _, new in self._differences(None, at))
-            name = before.name(at.root) + self._scope.name(at.root)
+            name = before.tree_name(at.root) + self._scope.tree_name(at.root)
             self._transition = _Transition(at, (at,), everything, before, self._scope, name)
         else:
             self._transition = None
@@ -232,7 +232,7 @@ class _Client:
             return ()
 
     def _find(self, name: str) -> Head | None:
-        return self._node.files.live_query_views.find(lambda root: self._scope.name(root) == name)
+        return self._node.files.live_query_views.find(lambda root: self._scope.tree_name(root) == name)
 
     def _ready(self) -> list[bytes]:
         if self._is_ready:
@@ -251,7 +251,7 @@ class _Client:
         """Return the transition between two trees, using ``changes`` if they are known."""
         trees = tuple(head for head in (start, end) if head is not None and changes is None)
         found = self._differences(start, end) if changes is None else iter(changes)
-        name = self._scope.name(_root(start)) + self._scope.name(end.root)
+        name = self._scope.tree_name(_root(start)) + self._scope.tree_name(end.root)
         return _Transition(end, trees, found, self._scope, self._scope, name)
 
     def _differences(self, start: Head | None, end: Head) -> Iterator[Changed]:
