@@ -148,7 +148,7 @@ class _Transition:
     after: _QueryScope  # the current query and permissions
     name: str  # names both trees in event ids
     generated: int = 0  # number of events generated
-    known: int = 0  # number of events that the client had when it reconnected
+    already_received: int = 0  # number of events that the client had when it reconnected
 
 
 class _Client:
@@ -175,7 +175,7 @@ class _Client:
     def mark(self) -> str:
         """The event id of the client's current position."""
         if self._transition is not None:
-            count = max(self._transition.generated, self._transition.known)
+            count = max(self._transition.generated, self._transition.already_received)
             return f"{self._transition.name}-{count}"
         return f"{2 * self._scope.tree_name(_root(self._at))}-0"
 
@@ -190,7 +190,7 @@ class _Client:
             start, end = self._find(event_id[1]), self._find(event_id[2])
             if end is not None and (start is not None or event_id[1] == self._scope.tree_name(EMPTY_ROOT)):
                 self._transition = self._make_transition(start, end)
-                self._transition.known = int(event_id[3])
+                self._transition.already_received = int(event_id[3])
                 return []
         return self._reset(current)
 
@@ -292,7 +292,7 @@ class _Client:
         else:
             return None
         transition.generated += 1
-        return self._format(kind, payload) if transition.generated > transition.known else None
+        return self._format(kind, payload) if transition.generated > transition.already_received else None
 
     def _format(self, kind: str, payload: object) -> bytes:
         event_id = self.mark
