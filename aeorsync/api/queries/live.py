@@ -161,7 +161,7 @@ class _Client:
         self._steps = _steps.setdefault(
             node.bus, SharedTreeDiffs(node.repository, node.files.live_query_views)
         )
-        self._at: Head | None = None
+        self._head: Head | None = None
         self._transition: _Transition | None = None
         self._is_ready = False
 
@@ -169,7 +169,7 @@ class _Client:
     def is_current(self) -> bool:
         """Whether the client has caught up and has received ``ready``."""
         root = self._node.repository.head.root
-        return self._is_ready and self._transition is None and _root(self._at) == root
+        return self._is_ready and self._transition is None and _root(self._head) == root
 
     @property
     def mark(self) -> str:
@@ -177,7 +177,7 @@ class _Client:
         if self._transition is not None:
             count = max(self._transition.generated, self._transition.already_received)
             return f"{self._transition.name}-{count}"
-        return f"{2 * self._scope.tree_name(_root(self._at))}-0"
+        return f"{2 * self._scope.tree_name(_root(self._head))}-0"
 
     def begin(self, last: str | None) -> list[bytes]:
         """Determine where the client resumes, and return the first events. Blocking."""
@@ -202,7 +202,7 @@ class _Client:
         self._scope = replace(before, query=replace(before.query, access=access))
         if access.digest == before.query.access.digest:
             return
-        at, self._at = self._at, None
+        at, self._head = self._head, None
         if self._transition is None and at is not None:
             everything = ((key, new, new) for key, _, new in self._differences(None, at))
             name = before.tree_name(at.root) + self._scope.tree_name(at.root)
@@ -213,11 +213,11 @@ class _Client:
     async def news(self) -> Iterable[bytes]:
         """Return the next events, which may be none."""
         try:
-            if self._transition is None and self._at is not None:
-                step = await self._steps.after(self._at)
+            if self._transition is None and self._head is not None:
+                step = await self._steps.after(self._head)
                 if step is None:
                     return self._ready()
-                self._transition = self._make_transition(self._at, step.head, step.changes)
+                self._transition = self._make_transition(self._head, step.head, step.changes)
             if self._transition is None:
                 return self._reset(await blocking.run(self._steps.present))
             if not self._transition.trees:
@@ -272,7 +272,7 @@ class _Client:
             if event is not None:
                 yield event
         if len(changes) < ROWS:
-            self._at, self._transition = transition.end, None
+            self._head, self._transition = transition.end, None
 
     def _event(
         self, transition: _Transition, key: bytes, old: bytes | None, new: bytes | None
