@@ -158,7 +158,7 @@ class _Client:
         self._node = node
         self._owner = owner
         self._scope = _QueryScope(query, node.seal_secret)
-        self._steps = _steps.setdefault(
+        self._diffs = _steps.setdefault(
             node.bus, SharedTreeDiffs(node.repository, node.files.live_query_views)
         )
         self._head: Head | None = None
@@ -181,7 +181,7 @@ class _Client:
 
     def begin(self, last: str | None) -> list[bytes]:
         """Determine where the client resumes, and return the first events. Blocking."""
-        current = self._steps.present()
+        current = self._diffs.present()
         if last is None:
             self._transition = self._make_transition(None, current)
             return []
@@ -214,19 +214,19 @@ class _Client:
         """Return the next events, which may be none."""
         try:
             if self._transition is None and self._head is not None:
-                step = await self._steps.after(self._head)
+                step = await self._diffs.after(self._head)
                 if step is None:
                     return self._ready()
                 self._transition = self._make_transition(self._head, step.head, step.changes)
             if self._transition is None:
-                return self._reset(await blocking.run(self._steps.present))
+                return self._reset(await blocking.run(self._diffs.present))
             if not self._transition.trees:
                 return self._events(self._transition)
             return await self._node.limits.walks.run(
                 partial(self._read, self._transition), self._owner
             )
         except LostTreeError:
-            return self._reset(await blocking.run(self._steps.present))
+            return self._reset(await blocking.run(self._diffs.present))
         except OverloadedError:
             await asyncio.sleep(_PAUSE_S)
             return ()
@@ -261,7 +261,7 @@ class _Client:
 
     def _read(self, transition: _Transition) -> list[bytes]:
         """Return the next events in one piece, because there may be very many."""
-        with self._steps.reading(*transition.trees):
+        with self._diffs.reading(*transition.trees):
             return [*filter(None, [b"".join(self._events(transition))])]
 
     def _events(self, transition: _Transition) -> Iterator[bytes]:
