@@ -116,7 +116,7 @@ async def _stream(
             if wakeup.keepalive is not None:
                 yield wakeup.keepalive
             if wakeup.heartbeat is not None:
-                yield format_position(client.mark)
+                yield format_position(client.event_id)
 
 
 @dataclass(frozen=True)
@@ -172,7 +172,7 @@ class _Client:
         return self._is_ready and self._transition is None and _root(self._head) == root
 
     @property
-    def mark(self) -> str:
+    def event_id(self) -> str:
         """The event id of the client's current position."""
         if self._transition is not None:
             count = max(self._transition.generated, self._transition.already_received)
@@ -295,7 +295,7 @@ class _Client:
         return self._format(kind, payload) if transition.generated > transition.already_received else None
 
     def _format(self, kind: str, payload: object) -> bytes:
-        event_id = self.mark
+        event_id = self.event_id
         return format_event(
             kind, encode_envelope(kind, event_id, self._node.wall.now_ms(), payload), event_id
         )
