@@ -107,7 +107,7 @@ async def _stream(
         # Each wakeup checks the key. Send nothing between the check and the read, because a client
         # can delay a send.
         while (wakeup := await watch.next_wakeup(waits=client.is_current)) is not None:
-            client.follow(watch.access)
+            client.apply_access(watch.access)
             events = await client.news()
             if not await watch.may_send():
                 return
@@ -194,7 +194,7 @@ class _Client:
                 return []
         return self._reset(current)
 
-    def follow(self, access: Access) -> None:
+    def apply_access(self, access: Access) -> None:
         """Continue under the caller's new rules, if they have changed."""
         before = self._scope
         if access is before.query.access:
