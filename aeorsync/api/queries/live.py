@@ -108,7 +108,7 @@ async def _stream(
         # can delay a send.
         while (wakeup := await watch.next_wakeup(waits=client.is_current)) is not None:
             client.apply_access(watch.access)
-            events = await client.news()
+            events = await client.next_events()
             if not await watch.may_send():
                 return
             for event in events:
@@ -210,7 +210,7 @@ class _Client:
         else:
             self._transition = None
 
-    async def news(self) -> Iterable[bytes]:
+    async def next_events(self) -> Iterable[bytes]:
         """Return the next events, which may be none."""
         try:
             if self._transition is None and self._head is not None:

@@ -183,14 +183,14 @@ async def test_stream_resets_if_its_trees_are_released_midway(
     put_many(node.repository, [f"/{at:02}" for at in range(20)])
     client = live._Client(node, question())
     client.begin(None)
-    first = parsed([*await client.news()])
+    first = parsed([*await client.next_events()])
     await write(there, "/00", 2)
     await write(there, "/new")
     node.files.live_query_views.close_expired(before=node.repository.head.seq + 1)
-    events = parsed([*await client.news()])
+    events = parsed([*await client.next_events()])
     assert (len(first), events[0][0]) == (5, "reset")
     while not client.is_current:
-        events += parsed([*await client.news()])
+        events += parsed([*await client.next_events()])
     assert len([event for event in events if event[0] == "enter"]) == 21
 
 
@@ -200,13 +200,13 @@ async def test_lagging_stream_resets_instead_of_using_a_released_tree(there: Ser
     for client in clients:
         client.begin(None)
         while not client.is_current:
-            list(await client.news())
-        assert list(await client.news()) == []
+            list(await client.next_events())
+        assert list(await client.next_events()) == []
     await write(there, "/a")
-    assert [kind for kind, *_ in parsed([*await first.news()])] == ["enter"]
+    assert [kind for kind, *_ in parsed([*await first.next_events()])] == ["enter"]
     await write(there, "/b")
     node.files.live_query_views.close_expired(before=node.repository.head.seq + 1)
-    assert [kind for kind, *_ in parsed([*await second.news()])] == ["reset"]
+    assert [kind for kind, *_ in parsed([*await second.next_events()])] == ["reset"]
 
 
 async def test_large_change_is_reported_in_batches(
@@ -229,7 +229,7 @@ async def test_many_streams_share_one_tree_comparison(
     for client in clients:
         client.begin(None)
         while not client.is_current:
-            list(await client.news())
+            list(await client.next_events())
     compared = []
     compare = live.SharedTreeDiffs._compare
     monkeypatch.setattr(
@@ -237,7 +237,7 @@ async def test_many_streams_share_one_tree_comparison(
     )
     for at in range(3):
         await write(there, f"/{at}")
-        found = await asyncio.gather(*(client.news() for client in clients))
+        found = await asyncio.gather(*(client.next_events() for client in clients))
         assert sum(len([*events]) for events in found) == 5
     assert len(compared) == 3
 
@@ -362,7 +362,7 @@ class Replica:
             self.client = live._Client(self.here.node, self.asked)
             self.take(parsed(self.client.begin(self.last)))
         while not self.client.is_current:
-            events = parsed([*await self.client.news()])
+            events = parsed([*await self.client.next_events()])
             if not all_of_it and self.chance.random() < 0.3:
                 self.take(events[: self.chance.randint(0, len(events))])
                 self.client = None
