@@ -187,7 +187,7 @@ class _Client:
             return []
         event_id = _MARK.fullmatch(last)
         if event_id is not None:
-            start, end = self._find(event_id[1]), self._find(event_id[2])
+            start, end = self._find_tree(event_id[1]), self._find_tree(event_id[2])
             if end is not None and (start is not None or event_id[1] == self._scope.tree_name(EMPTY_ROOT)):
                 self._transition = self._make_transition(start, end)
                 self._transition.already_received = int(event_id[3])
@@ -231,7 +231,7 @@ class _Client:
             await asyncio.sleep(_PAUSE_S)
             return ()
 
-    def _find(self, name: str) -> Head | None:
+    def _find_tree(self, name: str) -> Head | None:
         return self._node.files.live_query_views.find(lambda root: self._scope.tree_name(root) == name)
 
     def _ready(self) -> list[bytes]:
