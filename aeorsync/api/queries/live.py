@@ -216,7 +216,7 @@ class _Client:
             if self._transition is None and self._head is not None:
                 step = await self._diffs.after(self._head)
                 if step is None:
-                    return self._ready()
+                    return self._ready_events()
                 self._transition = self._make_transition(self._head, step.head, step.changes)
             if self._transition is None:
                 return self._reset(await blocking.run(self._diffs.present))
@@ -234,7 +234,7 @@ class _Client:
     def _find_tree(self, name: str) -> Head | None:
         return self._node.files.live_query_views.find(lambda root: self._scope.tree_name(root) == name)
 
-    def _ready(self) -> list[bytes]:
+    def _ready_events(self) -> list[bytes]:
         if self._is_ready:
             return []
         self._is_ready = True
