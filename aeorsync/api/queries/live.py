@@ -192,7 +192,7 @@ class _Client:
                 self._transition = self._make_transition(start, end)
                 self._transition.already_received = int(event_id[3])
                 return []
-        return self._reset(current)
+        return self._reset_events(current)
 
     def apply_access(self, access: Access) -> None:
         """Continue under the caller's new rules, if they have changed."""
@@ -219,14 +219,14 @@ class _Client:
                     return self._ready_events()
                 self._transition = self._make_transition(self._head, step.head, step.changes)
             if self._transition is None:
-                return self._reset(await blocking.run(self._diffs.present))
+                return self._reset_events(await blocking.run(self._diffs.present))
             if not self._transition.trees:
                 return self._events(self._transition)
             return await self._node.limits.walks.run(
                 partial(self._read, self._transition), self._owner
             )
         except LostTreeError:
-            return self._reset(await blocking.run(self._diffs.present))
+            return self._reset_events(await blocking.run(self._diffs.present))
         except OverloadedError:
             await asyncio.sleep(_PAUSE_S)
             return ()
@@ -240,7 +240,7 @@ class _Client:
         self._is_ready = True
         return [self._format("ready", {})]
 
-    def _reset(self, current: Head) -> list[bytes]:
+    def _reset_events(self, current: Head) -> list[bytes]:
         self._transition, self._is_ready = self._make_transition(None, current), False
         reason = "the changes are no longer available; discard all results, which follow again"
         return [self._format("reset", {"reason": reason})]
