@@ -223,7 +223,7 @@ class _Client:
             if not self._transition.trees:
                 return self._events(self._transition)
             return await self._node.limits.walks.run(
-                partial(self._read, self._transition), self._owner
+                partial(self._read_joined_events, self._transition), self._owner
             )
         except LostTreeError:
             return self._reset_events(await blocking.run(self._diffs.present))
@@ -259,7 +259,7 @@ class _Client:
         found = repository.diff_trees(_root(start), end.root, to_key(query.folder))
         return takewhile(lambda change: not query.is_past(change[0]), found)
 
-    def _read(self, transition: _Transition) -> list[bytes]:
+    def _read_joined_events(self, transition: _Transition) -> list[bytes]:
         """Return the next events in one piece, because there may be very many."""
         with self._diffs.reading(*transition.trees):
             return [*filter(None, [b"".join(self._events(transition))])]
