@@ -268,13 +268,13 @@ class _Client:
         """Yield the events of the next changes; after the last, the client has the later tree."""
         changes = list(islice(transition.changes, ROWS))
         for change in changes:
-            event = self._event(transition, *change)
+            event = self._event_for_change(transition, *change)
             if event is not None:
                 yield event
         if len(changes) < ROWS:
             self._head, self._transition = transition.end, None
 
-    def _event(
+    def _event_for_change(
         self, transition: _Transition, key: bytes, old: bytes | None, new: bytes | None
     ) -> bytes | None:
         was, now = (
