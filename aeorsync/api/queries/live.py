@@ -181,7 +181,7 @@ class _Client:
 
     def begin(self, last: str | None) -> list[bytes]:
         """Determine where the client resumes, and return the first events. Blocking."""
-        current = self._diffs.present()
+        current = self._diffs.pin_current_head()
         if last is None:
             self._transition = self._make_transition(None, current)
             return []
@@ -219,14 +219,14 @@ class _Client:
                     return self._ready_events()
                 self._transition = self._make_transition(self._head, step.head, step.changes)
             if self._transition is None:
-                return self._reset_events(await blocking.run(self._diffs.present))
+                return self._reset_events(await blocking.run(self._diffs.pin_current_head))
             if not self._transition.trees:
                 return self._events(self._transition)
             return await self._node.limits.walks.run(
                 partial(self._read_joined_events, self._transition), self._owner
             )
         except LostTreeError:
-            return self._reset_events(await blocking.run(self._diffs.present))
+            return self._reset_events(await blocking.run(self._diffs.pin_current_head))
         except OverloadedError:
             await asyncio.sleep(_PAUSE_S)
             return ()
@@ -337,7 +337,7 @@ class SharedTreeDiffs:
         self._newest: Head | None = None
         self._next_step_at = 0.0
 
-    def present(self) -> Head:
+    def pin_current_head(self) -> Head:
         """Return the current head, and retain its tree from now on. Blocking."""
         view = self._repository.view()
         self._pinned.put(view)
@@ -366,7 +366,7 @@ class SharedTreeDiffs:
         if newest is None or newest.seq <= at.seq or not self._pinned.touch(newest):
             clock = asyncio.get_running_loop().time
             await asyncio.sleep(self._next_step_at - clock())
-            newest = self._newest = await blocking.run(self.present)
+            newest = self._newest = await blocking.run(self.pin_current_head)
             self._next_step_at = clock() + PACE_S
         return await blocking.run(self._compare, at, newest)
 
