@@ -214,7 +214,7 @@ class _Client:
         """Return the next events, which may be none."""
         try:
             if self._transition is None and self._head is not None:
-                step = await self._diffs.after(self._head)
+                step = await self._diffs.next_step(self._head)
                 if step is None:
                     return self._ready_events()
                 self._transition = self._make_transition(self._head, step.head, step.changes)
@@ -343,7 +343,7 @@ class SharedTreeDiffs:
         self._pinned.put(view)
         return view.head
 
-    async def after(self, at: Head) -> Step | None:
+    async def next_step(self, at: Head) -> Step | None:
         """Return the next step from a tree, or None if the tree is current.
 
         Raises:
