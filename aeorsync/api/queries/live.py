@@ -354,14 +354,14 @@ class SharedTreeDiffs:
         async with self._lock:
             step = self._steps.get(at.root)
             if step is None or step.head.seq <= at.seq or not self._pinned.touch(step.head):
-                step = await self._make(at)
+                step = await self._compute_step(at)
                 self._steps.pop(at.root, None)
                 self._steps[at.root] = step
                 if len(self._steps) > _STEPS:
                     del self._steps[next(iter(self._steps))]
         return step
 
-    async def _make(self, at: Head) -> Step:
+    async def _compute_step(self, at: Head) -> Step:
         newest = self._newest
         if newest is None or newest.seq <= at.seq or not self._pinned.touch(newest):
             clock = asyncio.get_running_loop().time
