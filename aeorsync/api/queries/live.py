@@ -261,7 +261,7 @@ class _Client:
 
     def _read_joined_events(self, transition: _Transition) -> list[bytes]:
         """Return the next events in one piece, because there may be very many."""
-        with self._diffs.reading(*transition.trees):
+        with self._diffs.retain_trees(*transition.trees):
             return [*filter(None, [b"".join(self._events(transition))])]
 
     def _events(self, transition: _Transition) -> Iterator[bytes]:
@@ -371,12 +371,12 @@ class SharedTreeDiffs:
         return await blocking.run(self._compare, at, newest)
 
     def _compare(self, at: Head, newest: Head) -> Step:
-        with self.reading(at, newest):
+        with self.retain_trees(at, newest):
             found = list(islice(self._repository.diff_trees(at.root, newest.root), ROWS))
         return Step(newest, found if len(found) < ROWS else None)
 
     @contextmanager
-    def reading(self, *heads: Head) -> Iterator[None]:
+    def retain_trees(self, *heads: Head) -> Iterator[None]:
         """Read the trees of past heads in this block.
 
         Raises:
