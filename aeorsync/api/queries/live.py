@@ -382,14 +382,14 @@ class SharedTreeDiffs:
         Raises:
             LostTreeError: One of the trees is no longer retained.
         """
-        self._keep(heads)
+        self._require_retained(heads)
         try:
             yield
         except CorruptError:
-            self._keep(heads)  # the tree may have just been released
+            self._require_retained(heads)  # the tree may have just been released
             raise
 
-    def _keep(self, heads: tuple[Head, ...]) -> None:
+    def _require_retained(self, heads: tuple[Head, ...]) -> None:
         if not all(map(self._pinned.touch, heads)):
             raise LostTreeError
 
