@@ -257,7 +257,7 @@ class _Client:
     def _differences(self, start: Head | None, end: Head) -> Iterator[Changed]:
         query, repository = self._scope.query, self._node.repository
         found = repository.diff_trees(_root(start), end.root, to_key(query.folder))
-        return takewhile(lambda change: not query.is_past(change[0]), found)
+        return takewhile(lambda change: not query.is_after_folder(change[0]), found)
 
     def _read_joined_events(self, transition: _Transition) -> list[bytes]:
         """Return the next events in one piece, because there may be very many."""
