@@ -278,8 +278,8 @@ class _Client:
         self, transition: _Transition, key: bytes, old: bytes | None, new: bytes | None
     ) -> bytes | None:
         was, now = (
-            transition.before.query.row(key, old),
-            transition.after.query.row(key, new),
+            transition.before.query.match_entry(key, old),
+            transition.after.query.match_entry(key, new),
         )
         payload: object
         if now is not None:

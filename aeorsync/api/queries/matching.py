@@ -134,7 +134,7 @@ class FileQuery:
         """Whether a key sorts after everything in the folder."""
         return self._stop is not None and key >= self._stop
 
-    def row(self, key: bytes, data: bytes | None) -> Child | None:
+    def match_entry(self, key: bytes, data: bytes | None) -> Child | None:
         """Return an entry if it matches and is visible. ``data`` is None for a missing entry."""
         raise_if_cancelled()
         if data is None or key < self._first or self.is_after_folder(key):

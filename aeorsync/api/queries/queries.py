@@ -202,7 +202,7 @@ def _page_by_name(
     def make(view: View, max_rows: int | None = None) -> Listing:
         items = view.walk(file_query.folder, after=start)
         found = (
-            file_query.row(*item) for item in (items if max_rows is None else limit_rows(items, max_rows))
+            file_query.match_entry(*item) for item in (items if max_rows is None else limit_rows(items, max_rows))
         )
         rows, last = paging.take_page((row for row in found if row is not None), page.cursor)
         return Listing(items=_items(node, file_query, rows), limit=page.limit, next=last)
@@ -223,7 +223,7 @@ def _sorted_page(
             known, size = _sorted_keys(view, file_query, page, memory)
             node.files.sorted_folders.put(name, known, size)
             keys = page.choose(known) or []
-        found = (file_query.row(key[_VALUE:], view.live_data(key[_VALUE:])) for key in keys)
+        found = (file_query.match_entry(key[_VALUE:], view.live_data(key[_VALUE:])) for key in keys)
         rows = [row for row in found if row is not None]
     is_last = len(rows) <= page.limit
     rows = rows[: page.limit]
@@ -239,7 +239,7 @@ def _sorted_keys(
     first, last = keys
     size = reserved = 0
     for key, data in view.walk(file_query.folder):
-        row = file_query.row(key, data)
+        row = file_query.match_entry(key, data)
         if (
             row is None
             or not first < (sort_key := _encode_sort_number(page.value(row)) + key) < last
