@@ -101,7 +101,7 @@ async def query(call: Call) -> Json[Listing] | Response:
             raise BadRequestError(text)
         return live.listen(call, file_query, last)
     page = _Page.read(request)
-    if page.is_sorted:
+    if page.needs_sorting:
         return await walk_response(
             call, partial(_sorted_page, call.node, file_query, page, call.memory)
         )
@@ -151,7 +151,7 @@ class _Page:
         return cls(request.sort, is_descending, min(limit, MAX_PAGE), after)
 
     @property
-    def is_sorted(self) -> bool:
+    def needs_sorting(self) -> bool:
         """Whether the page needs another order than that of the tree."""
         return self.is_descending or self.sort != "name"
 
