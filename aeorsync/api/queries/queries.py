@@ -160,7 +160,7 @@ class _Page:
         getter = FACTS.get(self.sort)  # type: ignore[call-overload]  # None for the name
         return 0 if getter is None or row.version is None else getter(row.version)
 
-    def cursor(self, row: Child) -> str:
+    def cursor_after(self, row: Child) -> str:
         """Return the cursor of the page after an entry."""
         return row.path if self.sort == "name" else f"{self.value(row)}{row.path}"
 
@@ -204,7 +204,7 @@ def _page_by_name(
         found = (
             file_query.match_entry(*item) for item in (items if max_rows is None else limit_rows(items, max_rows))
         )
-        rows, last = paging.take_page((row for row in found if row is not None), page.cursor)
+        rows, last = paging.take_page((row for row in found if row is not None), page.cursor_after)
         return Listing(items=_items(node, file_query, rows), limit=page.limit, next=last)
 
     with node.tree.view() as view:
@@ -227,7 +227,7 @@ def _sorted_page(
         rows = [row for row in found if row is not None]
     is_last = len(rows) <= page.limit
     rows = rows[: page.limit]
-    last = None if is_last else page.cursor(rows[-1])
+    last = None if is_last else page.cursor_after(rows[-1])
     return Listing(items=_items(node, file_query, rows), limit=page.limit, next=last)
 
 
