@@ -164,7 +164,7 @@ class _Page:
         """Return the cursor of the page after an entry."""
         return row.path if self.sort == "name" else f"{self.value(row)}{row.path}"
 
-    def choose(self, keys: list[bytes]) -> list[bytes] | None:
+    def select_keys(self, keys: list[bytes]) -> list[bytes] | None:
         """Return the keys of the page, plus one more if there is another page.
 
         ``keys`` is a contiguous ascending range. Returns None if it does not cover the page.
@@ -218,11 +218,11 @@ def _sorted_page(
 ) -> Listing:
     with node.tree.view() as view:
         name = file_query.digest + page.sort.encode() + view.folder_digest(file_query.folder)
-        keys = page.choose(node.files.sorted_folders.get(name) or [])
+        keys = page.select_keys(node.files.sorted_folders.get(name) or [])
         if keys is None:
             known, size = _sorted_keys(view, file_query, page, memory)
             node.files.sorted_folders.put(name, known, size)
-            keys = page.choose(known) or []
+            keys = page.select_keys(known) or []
         found = (file_query.match_entry(key[_VALUE:], view.live_data(key[_VALUE:])) for key in keys)
         rows = [row for row in found if row is not None]
     is_last = len(rows) <= page.limit
