@@ -181,7 +181,7 @@ class _Page:
             return found[:-1]
         return found if is_known and len(found) > self.limit else None
 
-    def next_half(self, keys: list[bytes]) -> list[bytes]:
+    def keep_half_after_cursor(self, keys: list[bytes]) -> list[bytes]:
         """Keep half of the ascending keys: those that follow the cursor, and the cursor."""
         count = len(keys) // 2
         if self.is_descending:
@@ -251,7 +251,7 @@ def _sorted_keys(
             continue
         if reserved >= MAX_SORTED_KEYS_BYTES and len(keys) > 2 * page.limit + 4:
             keys.sort()
-            keys = page.next_half(keys)
+            keys = page.keep_half_after_cursor(keys)
             first, last = keys[0], keys[-1]
             size = sum(map(len, keys)) + _KEY_COST * len(keys)
         else:
