@@ -199,7 +199,7 @@ def _page_by_name(
     paging = Paging("", page.limit)
     start = page.after[_VALUE:]
 
-    def make(view: View, max_rows: int | None = None) -> Listing:
+    def build_page(view: View, max_rows: int | None = None) -> Listing:
         items = view.walk(file_query.folder, after=start)
         found = (
             file_query.match_entry(*item) for item in (items if max_rows is None else limit_rows(items, max_rows))
@@ -209,7 +209,7 @@ def _page_by_name(
 
     with node.tree.view() as view:
         return page_response(
-            node, view, make, page.limit + MAX_INLINE_ROWS, (memory, file_query.access)
+            node, view, build_page, page.limit + MAX_INLINE_ROWS, (memory, file_query.access)
         )
 
 
