@@ -173,7 +173,7 @@ def _find_version(call: Call, path: TreePath, version_id: str) -> Version | None
         return found or find_earlier_version(view, path, version_id, call.caller.access)
 
 
-async def restore_at(
+async def restore_subtree_at_time(
     call: Call,
     path: TreePath,
     when_ms: int,

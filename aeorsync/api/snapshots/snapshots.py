@@ -22,7 +22,7 @@ from aeorsync.api.snapshots.restores import (
     MomentReply,
     RestoredPathReply,
     precondition_check,
-    restore_at,
+    restore_subtree_at_time,
     restore_past_version,
 )
 from aeorsync.api.state.node import Node
@@ -308,7 +308,7 @@ async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply
     if not request.dry_run and (request.limit is not None or request.check_content):
         raise BadRequestError("limit and check_content require dry_run; nothing was changed")
     if request.at is not None:
-        return await restore_at(
+        return await restore_subtree_at_time(
             call,
             path,
             request.at,
