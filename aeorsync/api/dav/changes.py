@@ -62,7 +62,7 @@ from aeorsync.storage.commit import replaced_versions
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.dav_reads import ReadRecord
 
-CONDITIONS: Final = (
+CONDITION_HEADERS: Final = (
     header("If-Match", "Only if the file still has this ETag."),
     header("If-None-Match", "With `*`, only if the path does not exist."),
     header("If-Unmodified-Since", "Only if the file still has this date."),
@@ -133,7 +133,7 @@ def check_conditions(call: Call, path: TreePath, visible: VisibleVersions | None
         if b"if-match" in headers:
             raise PreconditionError("nothing is there; nothing was changed")
     elif not call.caller.access.may_know_exists(path):
-        if any(one.name.lower().encode() in headers for one in CONDITIONS):
+        if any(one.name.lower().encode() in headers for one in CONDITION_HEADERS):
             raise PreconditionError("this key may not inspect this path; nothing was changed")
     elif resources.validators(visible.winner).check_conditions(headers) is not None:
         raise PreconditionError("something is there already; nothing was changed")
@@ -147,7 +147,7 @@ def check_conditions(call: Call, path: TreePath, visible: VisibleVersions | None
     also=(204,),
     errors=(*ERRORS, TooLargeError, MediaTypeError),
     parameters=(
-        *CONDITIONS,
+        *CONDITION_HEADERS,
         IF,
         AGENT,
         _TIME,
@@ -261,7 +261,7 @@ def _check_mkcol(call: Call) -> TreePath:
     **DAV_ROUTE_OPTIONS,
     status=204,
     errors=ERRORS,
-    parameters=(*CONDITIONS, DEPTH, IF, AGENT, IDEMPOTENCY_KEY),
+    parameters=(*CONDITION_HEADERS, DEPTH, IF, AGENT, IDEMPOTENCY_KEY),
 )
 async def delete(call: Call) -> Response:
     """Delete a file, a symlink, or a folder with all its contents."""

@@ -9,7 +9,7 @@ from starlette.responses import Response
 
 from aeorsync.api.dav.annotations import copy_annotations, moving_annotations
 from aeorsync.api.dav.changes import (
-    CONDITIONS,
+    CONDITION_HEADERS,
     ERRORS,
     check_conditions,
     make_copy_real,
@@ -55,7 +55,7 @@ _PROXY_HEADERS: Final = (
     "Via",
 )
 _PARAMETERS: Final = (
-    *CONDITIONS,
+    *CONDITION_HEADERS,
     header("Destination", "URL of the destination."),
     header("Overwrite", "With `F`, only if the destination does not exist."),
     *(header(name, "A proxy may have changed `Host`.") for name in _PROXY_HEADERS),
