@@ -67,7 +67,7 @@ CONDITION_HEADERS: Final = (
     header("If-None-Match", "With `*`, only if the path does not exist."),
     header("If-Unmodified-Since", "Only if the file still has this date."),
 )
-_TIME: Final = header("X-OC-Mtime", "Modification time in seconds, as ownCloud clients send it.")
+_MTIME_HEADER: Final = header("X-OC-Mtime", "Modification time in seconds, as ownCloud clients send it.")
 _CHECKSUM: Final = header("OC-Checksum", "SHA1 or MD5 that the body must have.")
 _LENGTH: Final = header("X-Expected-Entity-Length", "Length of a body in chunks, from Finder.")
 ERRORS: Final = (ConflictError, PreconditionError, LockedError)
@@ -150,7 +150,7 @@ def check_conditions(call: Call, path: TreePath, visible: VisibleVersions | None
         *CONDITION_HEADERS,
         IF,
         AGENT,
-        _TIME,
+        _MTIME_HEADER,
         _CHECKSUM,
         _LENGTH,
         *CHECKSUM_HEADERS,
