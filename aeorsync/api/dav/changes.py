@@ -68,7 +68,7 @@ CONDITION_HEADERS: Final = (
     header("If-Unmodified-Since", "Only if the file still has this date."),
 )
 _MTIME_HEADER: Final = header("X-OC-Mtime", "Modification time in seconds, as ownCloud clients send it.")
-_CHECKSUM: Final = header("OC-Checksum", "SHA1 or MD5 that the body must have.")
+_CHECKSUM_HEADER: Final = header("OC-Checksum", "SHA1 or MD5 that the body must have.")
 _LENGTH: Final = header("X-Expected-Entity-Length", "Length of a body in chunks, from Finder.")
 ERRORS: Final = (ConflictError, PreconditionError, LockedError)
 _SECONDS: Final = re.compile(r"([0-9]{1,11})(?:\.([0-9]{1,9})[0-9]*)?\Z")
@@ -151,7 +151,7 @@ def check_conditions(call: Call, path: TreePath, visible: VisibleVersions | None
         IF,
         AGENT,
         _MTIME_HEADER,
-        _CHECKSUM,
+        _CHECKSUM_HEADER,
         _LENGTH,
         *CHECKSUM_HEADERS,
         IDEMPOTENCY_KEY,
