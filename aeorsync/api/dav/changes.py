@@ -69,7 +69,7 @@ CONDITION_HEADERS: Final = (
 )
 _MTIME_HEADER: Final = header("X-OC-Mtime", "Modification time in seconds, as ownCloud clients send it.")
 _CHECKSUM_HEADER: Final = header("OC-Checksum", "SHA1 or MD5 that the body must have.")
-_LENGTH: Final = header("X-Expected-Entity-Length", "Length of a body in chunks, from Finder.")
+_EXPECTED_LENGTH_HEADER: Final = header("X-Expected-Entity-Length", "Length of a body in chunks, from Finder.")
 ERRORS: Final = (ConflictError, PreconditionError, LockedError)
 _SECONDS: Final = re.compile(r"([0-9]{1,11})(?:\.([0-9]{1,9})[0-9]*)?\Z")
 _ON_FOLDERS: Final = ("PROPFIND", "PROPPATCH", "DELETE", "COPY", "MOVE", "LOCK", "UNLOCK")
@@ -152,7 +152,7 @@ def check_conditions(call: Call, path: TreePath, visible: VisibleVersions | None
         AGENT,
         _MTIME_HEADER,
         _CHECKSUM_HEADER,
-        _LENGTH,
+        _EXPECTED_LENGTH_HEADER,
         *CHECKSUM_HEADERS,
         IDEMPOTENCY_KEY,
     ),
