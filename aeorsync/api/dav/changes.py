@@ -70,7 +70,7 @@ CONDITION_HEADERS: Final = (
 _MTIME_HEADER: Final = header("X-OC-Mtime", "Modification time in seconds, as ownCloud clients send it.")
 _CHECKSUM_HEADER: Final = header("OC-Checksum", "SHA1 or MD5 that the body must have.")
 _EXPECTED_LENGTH_HEADER: Final = header("X-Expected-Entity-Length", "Length of a body in chunks, from Finder.")
-ERRORS: Final = (ConflictError, PreconditionError, LockedError)
+WRITE_ERRORS: Final = (ConflictError, PreconditionError, LockedError)
 _SECONDS: Final = re.compile(r"([0-9]{1,11})(?:\.([0-9]{1,9})[0-9]*)?\Z")
 _ON_FOLDERS: Final = ("PROPFIND", "PROPPATCH", "DELETE", "COPY", "MOVE", "LOCK", "UNLOCK")
 
@@ -145,7 +145,7 @@ def check_conditions(call: Call, path: TreePath, visible: VisibleVersions | None
     **DAV_ROUTE_OPTIONS,
     status=201,
     also=(204,),
-    errors=(*ERRORS, TooLargeError, MediaTypeError),
+    errors=(*WRITE_ERRORS, TooLargeError, MediaTypeError),
     parameters=(
         *CONDITION_HEADERS,
         IF,
@@ -222,7 +222,7 @@ def _read_mtime(headers: Headers) -> int | None:
     PATH,
     **DAV_ROUTE_OPTIONS,
     status=201,
-    errors=(*ERRORS, MediaTypeError),
+    errors=(*WRITE_ERRORS, MediaTypeError),
     parameters=(IF, IDEMPOTENCY_KEY),
     takes_bytes=True,
 )
@@ -260,7 +260,7 @@ def _check_mkcol(call: Call) -> TreePath:
     PATH,
     **DAV_ROUTE_OPTIONS,
     status=204,
-    errors=ERRORS,
+    errors=WRITE_ERRORS,
     parameters=(*CONDITION_HEADERS, DEPTH, IF, AGENT, IDEMPOTENCY_KEY),
 )
 async def delete(call: Call) -> Response:

@@ -10,7 +10,7 @@ from starlette.responses import Response
 from aeorsync.api.dav.annotations import copy_annotations, moving_annotations
 from aeorsync.api.dav.changes import (
     CONDITION_HEADERS,
-    ERRORS,
+    WRITE_ERRORS,
     check_conditions,
     make_copy_real,
     require_all_levels,
@@ -81,7 +81,7 @@ class OtherHostError(BadRequestError):
     **DAV_ROUTE_OPTIONS,
     status=201,
     also=(204,),
-    errors=ERRORS,
+    errors=WRITE_ERRORS,
     parameters=_PARAMETERS,
 )
 async def move(call: Call) -> Response:
@@ -97,7 +97,7 @@ async def move(call: Call) -> Response:
     **DAV_ROUTE_OPTIONS,
     status=201,
     also=(204,),
-    errors=ERRORS,
+    errors=WRITE_ERRORS,
     parameters=_PARAMETERS,
 )
 async def copy(call: Call) -> Response:
