@@ -71,7 +71,7 @@ _MTIME_HEADER: Final = header("X-OC-Mtime", "Modification time in seconds, as ow
 _CHECKSUM_HEADER: Final = header("OC-Checksum", "SHA1 or MD5 that the body must have.")
 _EXPECTED_LENGTH_HEADER: Final = header("X-Expected-Entity-Length", "Length of a body in chunks, from Finder.")
 WRITE_ERRORS: Final = (ConflictError, PreconditionError, LockedError)
-_SECONDS: Final = re.compile(r"([0-9]{1,11})(?:\.([0-9]{1,9})[0-9]*)?\Z")
+_MTIME_PATTERN: Final = re.compile(r"([0-9]{1,11})(?:\.([0-9]{1,9})[0-9]*)?\Z")
 _ON_FOLDERS: Final = ("PROPFIND", "PROPPATCH", "DELETE", "COPY", "MOVE", "LOCK", "UNLOCK")
 
 routes = Routes()
@@ -211,7 +211,7 @@ def _names_etag(headers: Headers, tags: Container[str], existing: VisibleVersion
 
 def _read_mtime(headers: Headers) -> int | None:
     """Return the modification time that ownCloud clients send, in ns, or None."""
-    found = _SECONDS.match(headers.get(b"x-oc-mtime", b"").decode("latin-1").strip())
+    found = _MTIME_PATTERN.match(headers.get(b"x-oc-mtime", b"").decode("latin-1").strip())
     if found is None:
         return None
     return clamp_mtime(int(found[1] + (found[2] or "").ljust(9, "0")))
