@@ -72,7 +72,7 @@ _CHECKSUM_HEADER: Final = header("OC-Checksum", "SHA1 or MD5 that the body must 
 _EXPECTED_LENGTH_HEADER: Final = header("X-Expected-Entity-Length", "Length of a body in chunks, from Finder.")
 WRITE_ERRORS: Final = (ConflictError, PreconditionError, LockedError)
 _MTIME_PATTERN: Final = re.compile(r"([0-9]{1,11})(?:\.([0-9]{1,9})[0-9]*)?\Z")
-_ON_FOLDERS: Final = ("PROPFIND", "PROPPATCH", "DELETE", "COPY", "MOVE", "LOCK", "UNLOCK")
+_FOLDER_METHODS: Final = ("PROPFIND", "PROPPATCH", "DELETE", "COPY", "MOVE", "LOCK", "UNLOCK")
 
 routes = Routes()
 
@@ -95,7 +95,7 @@ class _PutOperation:
         make_copy_real(self.call, draft, self.path)
         before, visible = draft.entry(key), draft.live(self.path)
         if (visible and visible.winner.kind == Kind.DIRECTORY) or draft.has_inside(key):
-            raise MethodError("PUT", _ON_FOLDERS)
+            raise MethodError("PUT", _FOLDER_METHODS)
         require_folder_above(draft, self.path)
         check_conditions(self.call, self.path, visible)
         version, entry = write(draft)
@@ -233,7 +233,7 @@ async def make_folder(call: Call) -> Response:
 
     def operation(draft: Draft) -> None:
         if is_path_occupied(draft, path, call.caller.access, Kind.DIRECTORY):
-            raise MethodError("MKCOL", _ON_FOLDERS)
+            raise MethodError("MKCOL", _FOLDER_METHODS)
         require_folder_above(draft, path)
         require_create(draft, path, call.caller.access)
         operations.make_folder(draft, path)
