@@ -92,7 +92,7 @@ class _PutOperation:
     def write(self, draft: Draft, write: Callable[[Draft], WriteResult]) -> WriteResult:
         """Run the checks that depend on the tree, then write. Runs in the writer thread."""
         key = to_key(self.path)
-        make_copy_real(self.call, draft, self.path)
+        materialize_conflict_copy(self.call, draft, self.path)
         before, visible = draft.entry(key), draft.live(self.path)
         if (visible and visible.winner.kind == Kind.DIRECTORY) or draft.has_inside(key):
             raise MethodError("PUT", _FOLDER_METHODS)
@@ -115,7 +115,7 @@ class _PutOperation:
         return version, draft.entry(key) or entry
 
 
-def make_copy_real(call: Call, draft: Draft, path: TreePath) -> None:
+def materialize_conflict_copy(call: Call, draft: Draft, path: TreePath) -> None:
     """Turn the conflict copy at a path into a file, if there is one."""
     copy = find_copy(call.node.repository, draft, path, call.caller.access)
     if copy is not None:

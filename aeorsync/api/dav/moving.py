@@ -12,7 +12,7 @@ from aeorsync.api.dav.changes import (
     CONDITION_HEADERS,
     WRITE_ERRORS,
     check_conditions,
-    make_copy_real,
+    materialize_conflict_copy,
     require_all_levels,
     run_or_deny,
 )
@@ -197,7 +197,7 @@ class _Transfer:
         """Apply the transfer to a draft. Return whether an entry was replaced."""
         call, access = self.call, self.call.caller.access
         for path in (self.path, self.to) if self.is_move else (self.to,):
-            make_copy_real(call, draft, path)
+            materialize_conflict_copy(call, draft, path)
         conflict_copy = find_copy(call.node.repository, draft, self.path, access)
         source, content = draft.live(self.path), draft.live(self.content_path)
         if conflict_copy is not None:
