@@ -196,13 +196,13 @@ def _check_put(call: Call, headers: Headers, mtime: int | None) -> tuple[TreePat
         path = gate.content_path(gate.path)
         gate.require_writable(path, Op.CREATE, Op.UPDATE)
         existing = view.visible_at(path)
-        base = Client(call, view).base(path, names_etag=_names_etag(headers, gate.tags, existing))
+        base = Client(call, view).base(path, names_etag=_is_etag_conditional(headers, gate.tags, existing))
     # A restored file may have this very mtime, and still show another date.
     is_restored = mtime is not None and existing is not None and existing.winner.base == RESTORED_BASE
     return path, Conditions(base=base, force_new_version=is_restored)
 
 
-def _names_etag(headers: Headers, tags: Container[str], existing: VisibleVersions | None) -> bool:
+def _is_etag_conditional(headers: Headers, tags: Container[str], existing: VisibleVersions | None) -> bool:
     """Whether a request is conditional on a specific ETag. ``tags`` are those in If."""
     if headers.get(b"if-match", b"*").strip() != b"*":
         return True
@@ -301,12 +301,12 @@ async def delete(call: Call) -> Response:
 
 
 def _check_delete(call: Call) -> tuple[TreePath, TreePath, bool]:
-    """Return the path to delete, its `WriteGate.content_path`, and `_names_etag`."""
+    """Return the path to delete, its `WriteGate.content_path`, and `_is_etag_conditional`."""
     with call.node.tree.view() as view:
         gate = Gate(call, view)
         refuse_symlink_above(view, parse_dav_path(call.raw_path), call.caller.access)
         gate.require_writable(gate.path, Op.DELETE, is_deep=True)
-        names_etag = _names_etag(request_headers(call), gate.tags, view.visible_at(gate.path))
+        names_etag = _is_etag_conditional(request_headers(call), gate.tags, view.visible_at(gate.path))
         return gate.path, gate.content_path(gate.path), names_etag
 
 
