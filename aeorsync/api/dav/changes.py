@@ -282,7 +282,7 @@ async def delete(call: Call) -> Response:
     def remove(draft: Draft) -> None:
         client = Client(call, draft)
         sources = client.source_files(draft, path, names_etag=names_etag)
-        if _leaves_copies(call, draft, client, sources, path):
+        if _must_keep_conflict_copies(call, draft, client, sources, path):
             keep_both(draft, path, access=access)
             sources = client.source_files(draft, path, names_etag=names_etag)
         client.require_deletable(sources, path)
@@ -310,7 +310,7 @@ def _check_delete(call: Call) -> tuple[TreePath, TreePath, bool]:
         return gate.path, gate.content_path(gate.path), names_etag
 
 
-def _leaves_copies(
+def _must_keep_conflict_copies(
     call: Call, draft: Draft, client: Client, sources: list[Source], path: TreePath
 ) -> bool:
     """Whether deleting a path has to leave its conflict copies as files: they look separate."""
