@@ -273,7 +273,7 @@ async def delete(call: Call) -> Response:
         check_conditions(
             call, content_path, draft.live(content_path) if copy is None else VisibleVersions(copy.version)
         )
-        require_all_levels(call, draft, path)
+        require_infinite_depth(call, draft, path)
         if copy is None:
             run_or_deny(call, path, remove, draft)
         else:
@@ -321,7 +321,7 @@ def _must_keep_conflict_copies(
     return not is_confirmed and call.caller.access.may(path, Op.READ)
 
 
-def require_all_levels(call: Call, draft: Draft, path: TreePath) -> None:
+def require_infinite_depth(call: Call, draft: Draft, path: TreePath) -> None:
     """Refuse to delete or move a folder that is not empty with a limited depth (RFC 4918, 9.6)."""
     if has_visible_entries(draft, path, call.caller.access) and read_depth(call) is not None:
         raise BadRequestError(

@@ -13,7 +13,7 @@ from aeorsync.api.dav.changes import (
     WRITE_ERRORS,
     check_conditions,
     materialize_conflict_copy,
-    require_all_levels,
+    require_infinite_depth,
     run_or_deny,
 )
 from aeorsync.api.dav.clients import (
@@ -208,7 +208,7 @@ class _Transfer:
             raise PreconditionError(f"{self.to} exists already; nothing was changed")
         require_folder_above(draft, self.to)
         if self.is_move:
-            require_all_levels(call, draft, self.path)
+            require_infinite_depth(call, draft, self.path)
         client = Client(call, draft)
         sources = client.source_files(draft, self.path) if self.is_move else []
         # A file over a file can leave a conflict. Anything else deletes what is there.
