@@ -19,7 +19,7 @@ from aeorsync.api.dav.clients import (
     DAV_ROUTE_OPTIONS,
     DEPTH,
     IF,
-    PATH,
+    DAV_ROUTE,
     dav_response,
     header,
     read_depth,
@@ -141,7 +141,7 @@ def check_conditions(call: Call, path: TreePath, visible: VisibleVersions | None
 
 @routes.add(
     "PUT",
-    PATH,
+    DAV_ROUTE,
     **DAV_ROUTE_OPTIONS,
     status=201,
     also=(204,),
@@ -219,7 +219,7 @@ def _read_mtime(headers: Headers) -> int | None:
 
 @routes.add(
     "MKCOL",
-    PATH,
+    DAV_ROUTE,
     **DAV_ROUTE_OPTIONS,
     status=201,
     errors=(*WRITE_ERRORS, MediaTypeError),
@@ -257,7 +257,7 @@ def _check_mkcol(call: Call) -> TreePath:
 
 @routes.add(
     "DELETE",
-    PATH,
+    DAV_ROUTE,
     **DAV_ROUTE_OPTIONS,
     status=204,
     errors=WRITE_ERRORS,

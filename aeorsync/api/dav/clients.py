@@ -12,7 +12,7 @@ from aeorsync.api.web.endpoint import Access, Call, Parameter, Revisions
 from aeorsync.errors import BadRequestError
 from aeorsync.wire.headers import parse_etags
 
-PATH: Final = DAV_PREFIX.decode() + "{path:path}"
+DAV_ROUTE: Final = DAV_PREFIX.decode() + "{path:path}"
 _WINDOWS: Final = (b"davclnt", b"microsoft-webdav-")
 _REREADING: Final = (b"davfs2/", b"webdavfs/")
 _DEPTHS: Final = {"0": 0, "1": 1, "infinity": None}

@@ -14,7 +14,7 @@ from aeorsync.api.dav.clients import (
     DAV_ROUTE_OPTIONS,
     DEPTH,
     IF,
-    PATH,
+    DAV_ROUTE,
     dav_response,
     header,
     read_depth,
@@ -54,7 +54,7 @@ routes = Routes()
 
 @routes.add(
     "LOCK",
-    PATH,
+    DAV_ROUTE,
     **DAV_ROUTE_OPTIONS,
     also=(201,),
     errors=(PreconditionError, ConflictError, LockedError, TooLargeError),
@@ -160,7 +160,7 @@ def _refresh(call: Call, timeout_s: int) -> Lock:
 
 @routes.add(
     "UNLOCK",
-    PATH,
+    DAV_ROUTE,
     **DAV_ROUTE_OPTIONS,
     status=204,
     errors=(ConflictError,),

@@ -21,7 +21,7 @@ from aeorsync.api.dav.clients import (
     DAV_ROUTE_OPTIONS,
     DEPTH,
     IF,
-    PATH,
+    DAV_ROUTE,
     dav_response,
     header,
     read_depth,
@@ -77,7 +77,7 @@ class OtherHostError(BadRequestError):
 
 @routes.add(
     "MOVE",
-    PATH,
+    DAV_ROUTE,
     **DAV_ROUTE_OPTIONS,
     status=201,
     also=(204,),
@@ -93,7 +93,7 @@ async def move(call: Call) -> Response:
 
 @routes.add(
     "COPY",
-    PATH,
+    DAV_ROUTE,
     **DAV_ROUTE_OPTIONS,
     status=201,
     also=(204,),

@@ -17,7 +17,7 @@ from xml.etree.ElementTree import Element
 from starlette.responses import Response
 
 from aeorsync.api.dav import documents, resources
-from aeorsync.api.dav.clients import AGENT, DAV_ROUTE_OPTIONS, IF, PATH, dav_response
+from aeorsync.api.dav.clients import AGENT, DAV_ROUTE_OPTIONS, IF, DAV_ROUTE, dav_response
 from aeorsync.api.dav.dead_properties import DeadProperties, QuotaError
 from aeorsync.api.dav.documents import DAV, print_name, print_status
 from aeorsync.api.dav.gate import Gate, run_limited
@@ -142,7 +142,7 @@ def _mkcol_changes(body: bytes) -> list[Change]:
 
 @routes.add(
     "PROPPATCH",
-    PATH,
+    DAV_ROUTE,
     **DAV_ROUTE_OPTIONS,
     status=207,
     errors=(PreconditionError, LockedError),

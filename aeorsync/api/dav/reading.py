@@ -12,7 +12,7 @@ from aeorsync.api.dav.clients import (
     AGENT,
     DAV_ROUTE_OPTIONS,
     DEPTH,
-    PATH,
+    DAV_ROUTE,
     dav_response,
     is_windows,
     request_headers,
@@ -67,7 +67,7 @@ def respond_to_root_options(scope: Scope) -> Response | None:
     return dav_response(200, headers)
 
 
-@routes.add("OPTIONS", PATH, **DAV_ROUTE_OPTIONS)
+@routes.add("OPTIONS", DAV_ROUTE, **DAV_ROUTE_OPTIONS)
 async def list_methods(_call: Call) -> Response:
     """List the supported WebDAV methods and compliance classes."""
     return dav_response(200, _CLASSES)
@@ -75,14 +75,14 @@ async def list_methods(_call: Call) -> Response:
 
 @routes.add(
     "HEAD",
-    PATH,
+    DAV_ROUTE,
     **DAV_ROUTE_OPTIONS,
     summary="Get the headers of a GET.",
     parameters=(*READ_CONDITIONS, *RANGE_HEADERS, AGENT),
 )
 @routes.add(
     "GET",
-    PATH,
+    DAV_ROUTE,
     **DAV_ROUTE_OPTIONS,
     parameters=(*READ_CONDITIONS, *RANGE_HEADERS, AGENT),
     media=("*/*",),
@@ -149,7 +149,7 @@ def _folder_page() -> Response:
 
 @routes.add(
     "PROPFIND",
-    PATH,
+    DAV_ROUTE,
     **DAV_ROUTE_OPTIONS,
     status=207,
     parameters=(DEPTH, AGENT),
