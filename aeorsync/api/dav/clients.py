@@ -13,7 +13,7 @@ from aeorsync.errors import BadRequestError
 from aeorsync.wire.headers import parse_etags
 
 DAV_ROUTE: Final = DAV_PREFIX.decode() + "{path:path}"
-_WINDOWS: Final = (b"davclnt", b"microsoft-webdav-")
+_WINDOWS_AGENTS: Final = (b"davclnt", b"microsoft-webdav-")
 _REREADING: Final = (b"davfs2/", b"webdavfs/")
 _DEPTHS: Final = {"0": 0, "1": 1, "infinity": None}
 
@@ -63,7 +63,7 @@ def request_headers(call: Call) -> dict[bytes, bytes]:
 def is_windows(scope: Scope) -> bool:
     """Whether the WebDAV client of Windows sent a request."""
     agents = (value.lower() for name, value in scope["headers"] if name == b"user-agent")
-    return any(agent.startswith(_WINDOWS) for agent in agents)
+    return any(agent.startswith(_WINDOWS_AGENTS) for agent in agents)
 
 
 def program_of(call: Call) -> bytes:
