@@ -14,7 +14,7 @@ from aeorsync.wire.headers import parse_etags
 
 DAV_ROUTE: Final = DAV_PREFIX.decode() + "{path:path}"
 _WINDOWS_AGENTS: Final = (b"davclnt", b"microsoft-webdav-")
-_REREADING: Final = (b"davfs2/", b"webdavfs/")
+_REREADING_AGENTS: Final = (b"davfs2/", b"webdavfs/")
 _DEPTHS: Final = {"0": 0, "1": 1, "infinity": None}
 
 
@@ -73,7 +73,7 @@ def program_of(call: Call) -> bytes:
 
 def rereads_before_writing(call: Call) -> bool:
     """Whether a client is a mount that downloads a file when it is opened for writing."""
-    return call.headers().get(b"user-agent", b"").lower().startswith(_REREADING)
+    return call.headers().get(b"user-agent", b"").lower().startswith(_REREADING_AGENTS)
 
 
 def read_depth(call: Call) -> int | None:
