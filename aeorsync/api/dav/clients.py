@@ -18,14 +18,14 @@ _REREADING_AGENTS: Final = (b"davfs2/", b"webdavfs/")
 _DEPTHS: Final = {"0": 0, "1": 1, "infinity": None}
 
 
-class _Common(TypedDict):
+class _DavRouteOptions(TypedDict):
     access: Access
     is_watched: bool
     is_described: bool
     sees: Revisions
 
 
-DAV_ROUTE_OPTIONS: Final[_Common] = {
+DAV_ROUTE_OPTIONS: Final[_DavRouteOptions] = {
     "access": Access.USER,
     "is_watched": True,
     "is_described": False,
