@@ -21,7 +21,7 @@ from aeorsync.api.dav.clients import (
     IF,
     DAV_ROUTE,
     dav_response,
-    header,
+    header_parameter,
     read_depth,
     request_headers,
 )
@@ -63,13 +63,13 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.dav_reads import ReadRecord
 
 CONDITION_HEADERS: Final = (
-    header("If-Match", "Only if the file still has this ETag."),
-    header("If-None-Match", "With `*`, only if the path does not exist."),
-    header("If-Unmodified-Since", "Only if the file still has this date."),
+    header_parameter("If-Match", "Only if the file still has this ETag."),
+    header_parameter("If-None-Match", "With `*`, only if the path does not exist."),
+    header_parameter("If-Unmodified-Since", "Only if the file still has this date."),
 )
-_MTIME_HEADER: Final = header("X-OC-Mtime", "Modification time in seconds, as ownCloud clients send it.")
-_CHECKSUM_HEADER: Final = header("OC-Checksum", "SHA1 or MD5 that the body must have.")
-_EXPECTED_LENGTH_HEADER: Final = header("X-Expected-Entity-Length", "Length of a body in chunks, from Finder.")
+_MTIME_HEADER: Final = header_parameter("X-OC-Mtime", "Modification time in seconds, as ownCloud clients send it.")
+_CHECKSUM_HEADER: Final = header_parameter("OC-Checksum", "SHA1 or MD5 that the body must have.")
+_EXPECTED_LENGTH_HEADER: Final = header_parameter("X-Expected-Entity-Length", "Length of a body in chunks, from Finder.")
 WRITE_ERRORS: Final = (ConflictError, PreconditionError, LockedError)
 _MTIME_PATTERN: Final = re.compile(r"([0-9]{1,11})(?:\.([0-9]{1,9})[0-9]*)?\Z")
 _FOLDER_METHODS: Final = ("PROPFIND", "PROPPATCH", "DELETE", "COPY", "MOVE", "LOCK", "UNLOCK")

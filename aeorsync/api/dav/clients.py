@@ -34,16 +34,16 @@ DAV_ROUTE_OPTIONS: Final[_DavRouteOptions] = {
 """The route options shared by all WebDAV endpoints."""
 
 
-def header(name: str, about: str) -> Parameter:
+def header_parameter(name: str, about: str) -> Parameter:
     """Declare a request header that an endpoint reads."""
     return Parameter(name, {"type": "string"}, about, "header")
 
 
-DEPTH: Final = header("Depth", "`0`, `1` or `infinity`.")
-AGENT: Final = header("User-Agent", "The name of the client.")
+DEPTH: Final = header_parameter("Depth", "`0`, `1` or `infinity`.")
+AGENT: Final = header_parameter("User-Agent", "The name of the client.")
 
 
-IF: Final = header("If", "Lock tokens and conditions (RFC 4918, 10.4).")
+IF: Final = header_parameter("If", "Lock tokens and conditions (RFC 4918, 10.4).")
 
 
 def request_headers(call: Call) -> dict[bytes, bytes]:

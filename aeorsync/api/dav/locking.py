@@ -16,7 +16,7 @@ from aeorsync.api.dav.clients import (
     IF,
     DAV_ROUTE,
     dav_response,
-    header,
+    header_parameter,
     read_depth,
 )
 from aeorsync.api.dav.documents import DAV
@@ -44,8 +44,8 @@ from aeorsync.storage.commit.draft import Draft
 
 MAX_BODY: Final = 16 * 1024
 """Maximum size of a LOCK body in bytes. Its owner information is stored."""
-_TIMEOUT: Final = header("Timeout", "`Second-…`; an hour at most.")
-_TOKEN: Final = header("Lock-Token", "The lock, in `<>`.")
+_TIMEOUT: Final = header_parameter("Timeout", "`Second-…`; an hour at most.")
+_TOKEN: Final = header_parameter("Lock-Token", "The lock, in `<>`.")
 _SECONDS: Final = re.compile(r"Second-([0-9]{1,12})", re.IGNORECASE)
 _CODED: Final = re.compile(r"\s*<([^<>\s]+)>\s*\Z")
 

@@ -23,7 +23,7 @@ from aeorsync.api.dav.clients import (
     IF,
     DAV_ROUTE,
     dav_response,
-    header,
+    header_parameter,
     read_depth,
 )
 from aeorsync.api.dav.conflict_copies import ConflictCopy, find_copy
@@ -56,10 +56,10 @@ _PROXY_HEADERS: Final = (
 )
 _PARAMETERS: Final = (
     *CONDITION_HEADERS,
-    header("Destination", "URL of the destination."),
-    header("Overwrite", "With `F`, only if the destination does not exist."),
-    *(header(name, "A proxy may have changed `Host`.") for name in _PROXY_HEADERS),
-    header("Connection", "`close` can be the sign of a proxy."),
+    header_parameter("Destination", "URL of the destination."),
+    header_parameter("Overwrite", "With `F`, only if the destination does not exist."),
+    *(header_parameter(name, "A proxy may have changed `Host`.") for name in _PROXY_HEADERS),
+    header_parameter("Connection", "`close` can be the sign of a proxy."),
     DEPTH,
     IF,
     AGENT,
