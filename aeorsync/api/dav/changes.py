@@ -17,7 +17,7 @@ from aeorsync.api.dav.annotations import clear_annotations
 from aeorsync.api.dav.clients import (
     AGENT,
     DAV_ROUTE_OPTIONS,
-    DEPTH,
+    DEPTH_HEADER,
     IF,
     DAV_ROUTE,
     dav_response,
@@ -261,7 +261,7 @@ def _check_mkcol(call: Call) -> TreePath:
     **DAV_ROUTE_OPTIONS,
     status=204,
     errors=WRITE_ERRORS,
-    parameters=(*CONDITION_HEADERS, DEPTH, IF, AGENT, IDEMPOTENCY_KEY),
+    parameters=(*CONDITION_HEADERS, DEPTH_HEADER, IF, AGENT, IDEMPOTENCY_KEY),
 )
 async def delete(call: Call) -> Response:
     """Delete a file, a symlink, or a folder with all its contents."""

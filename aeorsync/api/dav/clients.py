@@ -39,7 +39,7 @@ def header_parameter(name: str, about: str) -> Parameter:
     return Parameter(name, {"type": "string"}, about, "header")
 
 
-DEPTH: Final = header_parameter("Depth", "`0`, `1` or `infinity`.")
+DEPTH_HEADER: Final = header_parameter("Depth", "`0`, `1` or `infinity`.")
 AGENT: Final = header_parameter("User-Agent", "The name of the client.")
 
 

@@ -12,7 +12,7 @@ from aeorsync.api.dav import documents
 from aeorsync.api.dav.clients import (
     AGENT,
     DAV_ROUTE_OPTIONS,
-    DEPTH,
+    DEPTH_HEADER,
     IF,
     DAV_ROUTE,
     dav_response,
@@ -58,7 +58,7 @@ routes = Routes()
     **DAV_ROUTE_OPTIONS,
     also=(201,),
     errors=(PreconditionError, ConflictError, LockedError, TooLargeError),
-    parameters=(_TIMEOUT, DEPTH, IF, AGENT, IDEMPOTENCY_KEY),
+    parameters=(_TIMEOUT, DEPTH_HEADER, IF, AGENT, IDEMPOTENCY_KEY),
     takes_bytes=True,
     tells=(_TOKEN,),
 )

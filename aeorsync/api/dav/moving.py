@@ -19,7 +19,7 @@ from aeorsync.api.dav.changes import (
 from aeorsync.api.dav.clients import (
     AGENT,
     DAV_ROUTE_OPTIONS,
-    DEPTH,
+    DEPTH_HEADER,
     IF,
     DAV_ROUTE,
     dav_response,
@@ -60,7 +60,7 @@ _PARAMETERS: Final = (
     header_parameter("Overwrite", "With `F`, only if the destination does not exist."),
     *(header_parameter(name, "A proxy may have changed `Host`.") for name in _PROXY_HEADERS),
     header_parameter("Connection", "`close` can be the sign of a proxy."),
-    DEPTH,
+    DEPTH_HEADER,
     IF,
     AGENT,
     IDEMPOTENCY_KEY,

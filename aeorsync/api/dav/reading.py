@@ -11,7 +11,7 @@ from aeorsync.api.dav import propfind, resources
 from aeorsync.api.dav.clients import (
     AGENT,
     DAV_ROUTE_OPTIONS,
-    DEPTH,
+    DEPTH_HEADER,
     DAV_ROUTE,
     dav_response,
     is_windows,
@@ -152,7 +152,7 @@ def _folder_page() -> Response:
     DAV_ROUTE,
     **DAV_ROUTE_OPTIONS,
     status=207,
-    parameters=(DEPTH, AGENT),
+    parameters=(DEPTH_HEADER, AGENT),
     takes_bytes=True,
 )
 async def find_properties(call: Call) -> Response:
