@@ -15,7 +15,7 @@ from starlette.responses import Response
 from aeorsync.api.dav import patches, resources
 from aeorsync.api.dav.annotations import clear_annotations
 from aeorsync.api.dav.clients import (
-    AGENT,
+    USER_AGENT_HEADER,
     DAV_ROUTE_OPTIONS,
     DEPTH_HEADER,
     IF,
@@ -149,7 +149,7 @@ def check_conditions(call: Call, path: TreePath, visible: VisibleVersions | None
     parameters=(
         *CONDITION_HEADERS,
         IF,
-        AGENT,
+        USER_AGENT_HEADER,
         _MTIME_HEADER,
         _CHECKSUM_HEADER,
         _EXPECTED_LENGTH_HEADER,
@@ -261,7 +261,7 @@ def _check_mkcol(call: Call) -> TreePath:
     **DAV_ROUTE_OPTIONS,
     status=204,
     errors=WRITE_ERRORS,
-    parameters=(*CONDITION_HEADERS, DEPTH_HEADER, IF, AGENT, IDEMPOTENCY_KEY),
+    parameters=(*CONDITION_HEADERS, DEPTH_HEADER, IF, USER_AGENT_HEADER, IDEMPOTENCY_KEY),
 )
 async def delete(call: Call) -> Response:
     """Delete a file, a symlink, or a folder with all its contents."""

@@ -40,7 +40,7 @@ def header_parameter(name: str, about: str) -> Parameter:
 
 
 DEPTH_HEADER: Final = header_parameter("Depth", "`0`, `1` or `infinity`.")
-AGENT: Final = header_parameter("User-Agent", "The name of the client.")
+USER_AGENT_HEADER: Final = header_parameter("User-Agent", "The name of the client.")
 
 
 IF: Final = header_parameter("If", "Lock tokens and conditions (RFC 4918, 10.4).")

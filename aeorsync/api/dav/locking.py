@@ -10,7 +10,7 @@ from starlette.responses import Response
 from aeorsync.api.bodies.media_types import content_type
 from aeorsync.api.dav import documents
 from aeorsync.api.dav.clients import (
-    AGENT,
+    USER_AGENT_HEADER,
     DAV_ROUTE_OPTIONS,
     DEPTH_HEADER,
     IF,
@@ -58,7 +58,7 @@ routes = Routes()
     **DAV_ROUTE_OPTIONS,
     also=(201,),
     errors=(PreconditionError, ConflictError, LockedError, TooLargeError),
-    parameters=(_TIMEOUT, DEPTH_HEADER, IF, AGENT, IDEMPOTENCY_KEY),
+    parameters=(_TIMEOUT, DEPTH_HEADER, IF, USER_AGENT_HEADER, IDEMPOTENCY_KEY),
     takes_bytes=True,
     tells=(_TOKEN,),
 )

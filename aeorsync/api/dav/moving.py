@@ -17,7 +17,7 @@ from aeorsync.api.dav.changes import (
     run_or_deny,
 )
 from aeorsync.api.dav.clients import (
-    AGENT,
+    USER_AGENT_HEADER,
     DAV_ROUTE_OPTIONS,
     DEPTH_HEADER,
     IF,
@@ -62,7 +62,7 @@ _PARAMETERS: Final = (
     header_parameter("Connection", "`close` can be the sign of a proxy."),
     DEPTH_HEADER,
     IF,
-    AGENT,
+    USER_AGENT_HEADER,
     IDEMPOTENCY_KEY,
 )
 

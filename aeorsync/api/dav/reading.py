@@ -9,7 +9,7 @@ from starlette.types import Scope
 from aeorsync.api.bodies.streaming import FileResponse, with_recovery
 from aeorsync.api.dav import propfind, resources
 from aeorsync.api.dav.clients import (
-    AGENT,
+    USER_AGENT_HEADER,
     DAV_ROUTE_OPTIONS,
     DEPTH_HEADER,
     DAV_ROUTE,
@@ -78,13 +78,13 @@ async def list_methods(_call: Call) -> Response:
     DAV_ROUTE,
     **DAV_ROUTE_OPTIONS,
     summary="Get the headers of a GET.",
-    parameters=(*READ_CONDITIONS, *RANGE_HEADERS, AGENT),
+    parameters=(*READ_CONDITIONS, *RANGE_HEADERS, USER_AGENT_HEADER),
 )
 @routes.add(
     "GET",
     DAV_ROUTE,
     **DAV_ROUTE_OPTIONS,
-    parameters=(*READ_CONDITIONS, *RANGE_HEADERS, AGENT),
+    parameters=(*READ_CONDITIONS, *RANGE_HEADERS, USER_AGENT_HEADER),
     media=("*/*",),
 )
 async def get(call: Call) -> Response:
@@ -152,7 +152,7 @@ def _folder_page() -> Response:
     DAV_ROUTE,
     **DAV_ROUTE_OPTIONS,
     status=207,
-    parameters=(DEPTH_HEADER, AGENT),
+    parameters=(DEPTH_HEADER, USER_AGENT_HEADER),
     takes_bytes=True,
 )
 async def find_properties(call: Call) -> Response:
