@@ -18,7 +18,7 @@ from aeorsync.api.dav.clients import (
     USER_AGENT_HEADER,
     DAV_ROUTE_OPTIONS,
     DEPTH_HEADER,
-    IF,
+    IF_HEADER,
     DAV_ROUTE,
     dav_response,
     header_parameter,
@@ -148,7 +148,7 @@ def check_conditions(call: Call, path: TreePath, visible: VisibleVersions | None
     errors=(*WRITE_ERRORS, TooLargeError, MediaTypeError),
     parameters=(
         *CONDITION_HEADERS,
-        IF,
+        IF_HEADER,
         USER_AGENT_HEADER,
         _MTIME_HEADER,
         _CHECKSUM_HEADER,
@@ -223,7 +223,7 @@ def _read_mtime(headers: Headers) -> int | None:
     **DAV_ROUTE_OPTIONS,
     status=201,
     errors=(*WRITE_ERRORS, MediaTypeError),
-    parameters=(IF, IDEMPOTENCY_KEY),
+    parameters=(IF_HEADER, IDEMPOTENCY_KEY),
     takes_bytes=True,
 )
 async def make_folder(call: Call) -> Response:
@@ -261,7 +261,7 @@ def _check_mkcol(call: Call) -> TreePath:
     **DAV_ROUTE_OPTIONS,
     status=204,
     errors=WRITE_ERRORS,
-    parameters=(*CONDITION_HEADERS, DEPTH_HEADER, IF, USER_AGENT_HEADER, IDEMPOTENCY_KEY),
+    parameters=(*CONDITION_HEADERS, DEPTH_HEADER, IF_HEADER, USER_AGENT_HEADER, IDEMPOTENCY_KEY),
 )
 async def delete(call: Call) -> Response:
     """Delete a file, a symlink, or a folder with all its contents."""

@@ -43,7 +43,7 @@ DEPTH_HEADER: Final = header_parameter("Depth", "`0`, `1` or `infinity`.")
 USER_AGENT_HEADER: Final = header_parameter("User-Agent", "The name of the client.")
 
 
-IF: Final = header_parameter("If", "Lock tokens and conditions (RFC 4918, 10.4).")
+IF_HEADER: Final = header_parameter("If", "Lock tokens and conditions (RFC 4918, 10.4).")
 
 
 def request_headers(call: Call) -> dict[bytes, bytes]:

@@ -13,7 +13,7 @@ from aeorsync.api.dav.clients import (
     USER_AGENT_HEADER,
     DAV_ROUTE_OPTIONS,
     DEPTH_HEADER,
-    IF,
+    IF_HEADER,
     DAV_ROUTE,
     dav_response,
     header_parameter,
@@ -58,7 +58,7 @@ routes = Routes()
     **DAV_ROUTE_OPTIONS,
     also=(201,),
     errors=(PreconditionError, ConflictError, LockedError, TooLargeError),
-    parameters=(_TIMEOUT, DEPTH_HEADER, IF, USER_AGENT_HEADER, IDEMPOTENCY_KEY),
+    parameters=(_TIMEOUT, DEPTH_HEADER, IF_HEADER, USER_AGENT_HEADER, IDEMPOTENCY_KEY),
     takes_bytes=True,
     tells=(_TOKEN,),
 )

@@ -20,7 +20,7 @@ from aeorsync.api.dav.clients import (
     USER_AGENT_HEADER,
     DAV_ROUTE_OPTIONS,
     DEPTH_HEADER,
-    IF,
+    IF_HEADER,
     DAV_ROUTE,
     dav_response,
     header_parameter,
@@ -61,7 +61,7 @@ _PARAMETERS: Final = (
     *(header_parameter(name, "A proxy may have changed `Host`.") for name in _PROXY_HEADERS),
     header_parameter("Connection", "`close` can be the sign of a proxy."),
     DEPTH_HEADER,
-    IF,
+    IF_HEADER,
     USER_AGENT_HEADER,
     IDEMPOTENCY_KEY,
 )

@@ -17,7 +17,7 @@ from xml.etree.ElementTree import Element
 from starlette.responses import Response
 
 from aeorsync.api.dav import documents, resources
-from aeorsync.api.dav.clients import USER_AGENT_HEADER, DAV_ROUTE_OPTIONS, IF, DAV_ROUTE, dav_response
+from aeorsync.api.dav.clients import USER_AGENT_HEADER, DAV_ROUTE_OPTIONS, IF_HEADER, DAV_ROUTE, dav_response
 from aeorsync.api.dav.dead_properties import DeadProperties, QuotaError
 from aeorsync.api.dav.documents import DAV, print_name, print_status
 from aeorsync.api.dav.gate import Gate, run_limited
@@ -146,7 +146,7 @@ def _mkcol_changes(body: bytes) -> list[Change]:
     **DAV_ROUTE_OPTIONS,
     status=207,
     errors=(PreconditionError, LockedError),
-    parameters=(IF, USER_AGENT_HEADER, IDEMPOTENCY_KEY),
+    parameters=(IF_HEADER, USER_AGENT_HEADER, IDEMPOTENCY_KEY),
     takes_bytes=True,
 )
 async def patch(call: Call) -> Response:
