@@ -66,7 +66,7 @@ def is_windows(scope: Scope) -> bool:
     return any(agent.startswith(_WINDOWS_AGENTS) for agent in agents)
 
 
-def program_of(call: Call) -> bytes:
+def user_agent_digest(call: Call) -> bytes:
     """Return the digest that distinguishes the programs that use one key."""
     return blake3(call.headers().get(b"user-agent", b"")).digest(4)
 

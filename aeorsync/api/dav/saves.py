@@ -24,7 +24,7 @@ from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
-from aeorsync.api.dav.clients import program_of
+from aeorsync.api.dav.clients import user_agent_digest
 from aeorsync.api.dav.conflict_copies import copies_of
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core import modes
@@ -95,7 +95,7 @@ class Client:
         """``now_ms`` is when the request began, if its body may have taken long."""
         self._call = call
         self._entries = entries
-        self._owner, self._program = call.caller.owner, program_of(call)
+        self._owner, self._program = call.caller.owner, user_agent_digest(call)
         self._secret = call.caller.secret or self._owner
         self._table = ReadTable(entries, self._owner)
         self._now_ms = call.node.wall.now_ms() if now_ms is None else now_ms
