@@ -30,7 +30,7 @@ from aeorsync.storage.records.dav_reads import EntryReader
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
 
-_MAY_BE_CUT = paths.MAX_NAME - 4
+_MAYBE_TRUNCATED_LENGTH = paths.MAX_NAME - 4
 """Name length in bytes from which a copy's name may contain a truncated original name."""
 
 
@@ -110,7 +110,7 @@ def find_copy(
 def _possible_originals(view: View, path: TreePath) -> Iterator[TreePath]:
     folder, name = parent(path), paths.name(path)
     yield join(folder, original_name(name))
-    if len(name.encode()) >= _MAY_BE_CUT:
+    if len(name.encode()) >= _MAYBE_TRUNCATED_LENGTH:
         prefix = to_key(join(folder, name[: name.rindex(" (conflict ")]))
         for key, _ in view.live_items(prefix, prefix + b"\xff"):
             other = from_key(key)
