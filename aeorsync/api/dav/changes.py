@@ -25,7 +25,7 @@ from aeorsync.api.dav.clients import (
     read_depth,
     request_headers,
 )
-from aeorsync.api.dav.conflict_copies import copies_of, find_copy
+from aeorsync.api.dav.conflict_copies import conflict_copies_of, find_copy
 from aeorsync.api.dav.gate import Gate, require_folder_above, run_limited
 from aeorsync.api.dav.resources import parse_dav_path, refuse_symlink_above
 from aeorsync.api.dav.saves import Client, Source, commit_or_warn_once
@@ -314,7 +314,7 @@ def _must_keep_conflict_copies(
     call: Call, draft: Draft, client: Client, sources: list[Source], path: TreePath
 ) -> bool:
     """Whether deleting a path has to leave its conflict copies as files: they look separate."""
-    if not copies_of(call.node.repository, draft, path) or draft.has_inside(to_key(path)):
+    if not conflict_copies_of(call.node.repository, draft, path) or draft.has_inside(to_key(path)):
         return False
     [source] = sources
     is_confirmed = source.is_backup or (source.unread and client.is_deletable(source, path))

@@ -69,7 +69,7 @@ class _UsedNames:
         return live_versions(self.entries.entry(to_key(join(self.folder, str(name))))) is not None
 
 
-def copies_of(repository: Repository, entries: EntryReader, path: TreePath) -> list[ConflictCopy]:
+def conflict_copies_of(repository: Repository, entries: EntryReader, path: TreePath) -> list[ConflictCopy]:
     """Return the conflict copies of the file at a path."""
     visible = live_versions(entries.entry(to_key(path)))
     if visible is None or visible.winner.kind != Kind.FILE:
@@ -87,7 +87,7 @@ def with_copies(
     repository: Repository, view: View, resource: Resource, access: Access
 ) -> list[Resource]:
     """Return a listed resource, followed by its conflict copies that the key may see."""
-    copies = copies_of(repository, view, resource.path) if resource.has_conflict else []
+    copies = conflict_copies_of(repository, view, resource.path) if resource.has_conflict else []
     return [resource, *(one.resource for one in copies if access.may_know_exists(one.path))]
 
 
@@ -103,7 +103,7 @@ def find_copy(
         return None
     view = tree.view if isinstance(tree, Draft) else tree
     originals = filter(access.may_know_exists, _possible_originals(view, path))
-    copies = (copy for one in originals for copy in copies_of(repository, tree, one))
+    copies = (copy for one in originals for copy in conflict_copies_of(repository, tree, one))
     return next((copy for copy in copies if copy.path == path), None)
 
 

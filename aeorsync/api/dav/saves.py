@@ -25,7 +25,7 @@ from typing import Final, TypeVar
 from msgspec.structs import replace
 
 from aeorsync.api.dav.clients import user_agent_digest
-from aeorsync.api.dav.conflict_copies import copies_of
+from aeorsync.api.dav.conflict_copies import conflict_copies_of
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core import modes
 from aeorsync.core.merge import visible_versions
@@ -139,7 +139,7 @@ class Client:
         if read is not None and not (names_etag and self._known_version(read) is read.seen):
             return None if self._is_backup(path, read, entry) else self._read_context(read, entry)
         # Conflict copies are files of their own to the client, so they stay.
-        has_copies = visible.losers and copies_of(self._call.node.repository, self._entries, path)
+        has_copies = visible.losers and conflict_copies_of(self._call.node.repository, self._entries, path)
         return visible.winner.context if names_etag or has_copies else None
 
     # Deleting and moving
