@@ -83,7 +83,7 @@ def conflict_copies_of(repository: Repository, entries: EntryReader, path: TreeP
     ]
 
 
-def with_copies(
+def with_conflict_copies(
     repository: Repository, view: View, resource: Resource, access: Access
 ) -> list[Resource]:
     """Return a listed resource, followed by its conflict copies that the key may see."""

@@ -15,7 +15,7 @@ from starlette.types import Receive, Scope, Send
 
 from aeorsync.api.dav import documents, resources
 from aeorsync.api.dav.clients import read_depth
-from aeorsync.api.dav.conflict_copies import find_copy, with_copies
+from aeorsync.api.dav.conflict_copies import find_copy, with_conflict_copies
 from aeorsync.api.dav.gate import run_limited
 from aeorsync.api.dav.properties import PropertySerializer, PropfindRequest
 from aeorsync.api.dav.resources import Resource, is_walkable, locate, parse_dav_path
@@ -101,7 +101,7 @@ class _Listing:
                 raise_if_cancelled()
                 self._last = path
                 if resource and is_walkable(resource, is_behind_symlink=self._is_behind_symlink):
-                    for one in with_copies(self._call.node.repository, view, resource, access):
+                    for one in with_conflict_copies(self._call.node.repository, view, resource, access):
                         page += self._serialize_member(one)
                 if count >= max_rows or len(page) >= max_bytes:
                     return bytes(page)
