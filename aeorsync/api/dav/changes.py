@@ -25,7 +25,7 @@ from aeorsync.api.dav.clients import (
     read_depth,
     request_headers,
 )
-from aeorsync.api.dav.conflict_copies import conflict_copies_of, find_copy
+from aeorsync.api.dav.conflict_copies import conflict_copies_of, find_conflict_copy
 from aeorsync.api.dav.gate import Gate, require_folder_above, run_limited
 from aeorsync.api.dav.resources import parse_dav_path, refuse_symlink_above
 from aeorsync.api.dav.saves import Client, Source, commit_or_warn_once
@@ -117,7 +117,7 @@ class _PutOperation:
 
 def materialize_conflict_copy(call: Call, draft: Draft, path: TreePath) -> None:
     """Turn the conflict copy at a path into a file, if there is one."""
-    copy = find_copy(call.node.repository, draft, path, call.caller.access)
+    copy = find_conflict_copy(call.node.repository, draft, path, call.caller.access)
     if copy is not None:
         copy.materialize(draft, call.caller.access)
 
@@ -269,7 +269,7 @@ async def delete(call: Call) -> Response:
     access = call.caller.access
 
     def operation(draft: Draft) -> None:
-        copy = find_copy(call.node.repository, draft, path, access)
+        copy = find_conflict_copy(call.node.repository, draft, path, access)
         check_conditions(
             call, content_path, draft.live(content_path) if copy is None else VisibleVersions(copy.version)
         )

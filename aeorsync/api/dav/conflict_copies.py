@@ -91,7 +91,7 @@ def with_conflict_copies(
     return [resource, *(one.resource for one in copies if access.may_know_exists(one.path))]
 
 
-def find_copy(
+def find_conflict_copy(
     repository: Repository, tree: View | Draft, path: TreePath, access: Access
 ) -> ConflictCopy | None:
     """Return the conflict copy at a path, or None if there is none that the key may see."""

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple, TypeVar
 
 from aeorsync.api.dav import resources
-from aeorsync.api.dav.conflict_copies import find_copy
+from aeorsync.api.dav.conflict_copies import find_conflict_copy
 from aeorsync.api.dav.locks import Locks
 from aeorsync.api.dav.resources import locate, parse_address, parse_dav_path, require
 from aeorsync.api.web.endpoint import Call
@@ -164,7 +164,7 @@ class Gate:
         """Whether an entry or a conflict copy exists at a path."""
         if self._view.is_folder(path) or self._view.live_data(to_key(path)) is not None:
             return True
-        return find_copy(self._repository, self._view, path, self._access) is not None
+        return find_conflict_copy(self._repository, self._view, path, self._access) is not None
 
     def require_writable(self, path: TreePath, *ops: Op, is_deep: bool = False) -> None:
         """Reject a change unless the key allows one of ``ops`` and no lock prevents it.

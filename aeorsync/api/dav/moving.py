@@ -26,7 +26,7 @@ from aeorsync.api.dav.clients import (
     header_parameter,
     read_depth,
 )
-from aeorsync.api.dav.conflict_copies import ConflictCopy, find_copy
+from aeorsync.api.dav.conflict_copies import ConflictCopy, find_conflict_copy
 from aeorsync.api.dav.gate import Gate, require_folder_above, run_limited
 from aeorsync.api.dav.resources import parse_address, parse_dav_path, refuse_symlink_above
 from aeorsync.api.dav.saves import Client, Source, commit_or_warn_once
@@ -198,7 +198,7 @@ class _Transfer:
         call, access = self.call, self.call.caller.access
         for path in (self.path, self.to) if self.is_move else (self.to,):
             materialize_conflict_copy(call, draft, path)
-        conflict_copy = find_copy(call.node.repository, draft, self.path, access)
+        conflict_copy = find_conflict_copy(call.node.repository, draft, self.path, access)
         source, content = draft.live(self.path), draft.live(self.content_path)
         if conflict_copy is not None:
             source = content = VisibleVersions(conflict_copy.version)

@@ -15,7 +15,7 @@ from starlette.types import Receive, Scope, Send
 
 from aeorsync.api.dav import documents, resources
 from aeorsync.api.dav.clients import read_depth
-from aeorsync.api.dav.conflict_copies import find_copy, with_conflict_copies
+from aeorsync.api.dav.conflict_copies import find_conflict_copy, with_conflict_copies
 from aeorsync.api.dav.gate import run_limited
 from aeorsync.api.dav.properties import PropertySerializer, PropfindRequest
 from aeorsync.api.dav.resources import Resource, is_walkable, locate, parse_dav_path
@@ -72,7 +72,7 @@ class _Listing:
         node, access = self._call.node, self._call.caller.access
         with node.tree.view() as view:
             path = locate(view, self._requested, access)
-            copy = find_copy(node.repository, view, path, access)
+            copy = find_conflict_copy(node.repository, view, path, access)
             top = resources.at(view, path, access) if copy is None else copy.resource
             link = resources.symlink_above(view, self._requested, access)
         if top is None:

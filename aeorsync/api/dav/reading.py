@@ -18,7 +18,7 @@ from aeorsync.api.dav.clients import (
     request_headers,
     rereads_before_writing,
 )
-from aeorsync.api.dav.conflict_copies import find_copy
+from aeorsync.api.dav.conflict_copies import find_conflict_copy
 from aeorsync.api.dav.gate import Gate
 from aeorsync.api.dav.resources import locate, parse_dav_path
 from aeorsync.api.dav.saves import Client
@@ -120,7 +120,7 @@ def _respond(call: Call, requested: TreePath) -> tuple[Response, ReadRecord | No
 def _find(call: Call, view: View, path: TreePath) -> ResolvedEntry:
     """Return the entry that a path leads to, or the conflict copy that it names."""
     access = call.caller.access
-    copy = find_copy(call.node.repository, view, path, access)
+    copy = find_conflict_copy(call.node.repository, view, path, access)
     if copy is None or not (access.may(path, Op.READ) and access.may(copy.original, Op.READ)):
         return resolve.resolve_entry(view, path, access=access)
     return ResolvedEntry(path, path, None, VisibleVersions(copy.version))
