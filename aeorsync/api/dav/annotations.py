@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 
-from aeorsync.api.dav.dead_properties import DeadProperties, Record
+from aeorsync.api.dav.dead_properties import DeadProperties, PropertyRecord
 from aeorsync.api.dav.locks import Locks
 from aeorsync.api.state.caller_limits import MIN_INLINE_ROWS
 from aeorsync.api.web.endpoint import Call
@@ -52,7 +52,7 @@ async def _remove_unused(call: Call, dead: DeadProperties, path: TreePath) -> No
 
 
 async def _run_on_records(
-    call: Call, records: Sequence[Record], work: Callable[[Sequence[Record]], None]
+    call: Call, records: Sequence[PropertyRecord], work: Callable[[Sequence[PropertyRecord]], None]
 ) -> None:
     if len(records) > MIN_INLINE_ROWS:
         await call.node.limits.walks.run_continuation(partial(work, records), call.memory.owner)

@@ -29,7 +29,7 @@ from aeorsync.wire.limits import KIB, MIB
 
 Properties: TypeAlias = dict[str, str]
 """Properties by name (`documents`), each serialized as XML."""
-Record: TypeAlias = IndexEntry[int]
+PropertyRecord: TypeAlias = IndexEntry[int]
 """A record in the index; its value is the creation time of its path."""
 
 MAX_SIZE: Final = 64 * KIB
@@ -67,7 +67,7 @@ class DeadProperties:
         record = self._index.get(_name(path, created))
         return self._read(record) if record and self._access.may(path, Op.READ) else {}
 
-    def records_under(self, path: TreePath) -> list[Record]:
+    def records_under(self, path: TreePath) -> list[PropertyRecord]:
         """Return the records of a path and of everything below it."""
         return self._index.entries_under(path)
 
@@ -118,7 +118,7 @@ class DeadProperties:
         records = self._index.entries_under(ROOT)
         self.remove_unused(one for one in records if is_short or one.quota_account == self._account)
 
-    def prepare_move(self, records: Iterable[Record], path: TreePath, to: TreePath) -> None:
+    def prepare_move(self, records: Iterable[PropertyRecord], path: TreePath, to: TreePath) -> None:
         """Copy the records below a path to the reserved destination of a move."""
         for record in self._records_in_use(records):
             with self._index.write_lock:
@@ -130,7 +130,7 @@ class DeadProperties:
                         _rebased(record, path, to), record.value, data, record.quota_account
                     )
 
-    def finish_move(self, records: Iterable[Record], path: TreePath, to: TreePath) -> None:
+    def finish_move(self, records: Iterable[PropertyRecord], path: TreePath, to: TreePath) -> None:
         """Reassign the properties of moved files whose creation time changed, as in a save."""
         for record in records:
             target = _rebased(record, path, to)
@@ -142,7 +142,7 @@ class DeadProperties:
                     if prepared:
                         self._write(target, created, prepared, record.quota_account)
 
-    def copy(self, records: Iterable[Record], path: TreePath, to: TreePath) -> None:
+    def copy(self, records: Iterable[PropertyRecord], path: TreePath, to: TreePath) -> None:
         """Copy the properties that the caller may read to a new copy, within the quota."""
         for record in self._records_in_use(records):
             if not self._access.may(record.path, Op.READ):
@@ -154,7 +154,7 @@ class DeadProperties:
                 if created is not None and data and self.fits_quota(_cost(target, data)):
                     self._write(target, created, data, self._account)
 
-    def remove_unused(self, records: Iterable[Record]) -> None:
+    def remove_unused(self, records: Iterable[PropertyRecord]) -> None:
         """Remove the given records whose file or folder no longer exists."""
         with self._node.tree.view() as view:
             unused = [one for one in records if _creation_time(view, one.path) != one.value]
@@ -164,11 +164,11 @@ class DeadProperties:
                 if not self._index.is_reserved(record.path) and not self._records_in_use([record]):
                     self._remove(record)
 
-    def _records_in_use(self, records: Iterable[Record]) -> list[Record]:
+    def _records_in_use(self, records: Iterable[PropertyRecord]) -> list[PropertyRecord]:
         with self._node.tree.view() as view:
             return [one for one in records if _creation_time(view, one.path) == one.value]
 
-    def _read(self, record: Record) -> Properties:
+    def _read(self, record: PropertyRecord) -> Properties:
         return _RECORDS.at(record.name).read(self._store) or {}
 
     def _write(self, path: TreePath, created: int, data: bytes, account: bytes) -> None:
@@ -181,13 +181,13 @@ class DeadProperties:
         self._store.set_record(_RECORDS.space, name, data)
         self._index.put(IndexEntry(name, path, account, _cost(path, data), created))
 
-    def _remove(self, record: Record) -> None:
+    def _remove(self, record: PropertyRecord) -> None:
         _RECORDS.at(record.name).remove(self._store)
         self._index.remove(record.name)
         if record.quota_account != _ROOT_PAYER:
             _PAYERS.at(record.name).remove(self._store)
 
-    def _read_all(self) -> Iterator[Record]:
+    def _read_all(self) -> Iterator[PropertyRecord]:
         accounts = _PAYERS.all(self._store)
         for name, data in self._store.list_records(_RECORDS.space).items():
             created, _, rest = name.partition("/")
@@ -209,7 +209,7 @@ def _cost(path: TreePath, data: bytes) -> int:
     return _RECORD_OVERHEAD + len(path.encode()) + len(data)
 
 
-def _rebased(record: Record, path: TreePath, to: TreePath) -> TreePath:
+def _rebased(record: PropertyRecord, path: TreePath, to: TreePath) -> TreePath:
     return TreePath(to + record.path[len(path) :])
 
 
