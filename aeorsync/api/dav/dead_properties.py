@@ -32,7 +32,7 @@ Properties: TypeAlias = dict[str, str]
 PropertyRecord: TypeAlias = IndexEntry[int]
 """A record in the index; its value is the creation time of its path."""
 
-MAX_SIZE: Final = 64 * KIB
+MAX_PER_PATH: Final = 64 * KIB
 """Maximum total length of the properties of one path, in characters."""
 MAX_PER_CALLER: Final = 16 * MIB
 """Maximum size of one caller's records in bytes, including their paths."""
@@ -91,9 +91,9 @@ class DeadProperties:
                 if old is not None:
                     self._remove(old)
                 return
-            if sum(len(name) + len(text) for name, text in properties.items()) > MAX_SIZE:
+            if sum(len(name) + len(text) for name, text in properties.items()) > MAX_PER_PATH:
                 raise FullError(
-                    f"a file or folder has at most {MAX_SIZE // KIB} KiB of properties; nothing"
+                    f"a file or folder has at most {MAX_PER_PATH // KIB} KiB of properties; nothing"
                     " was changed"
                 )
             data = _RECORDS.encoding.encode(properties)
