@@ -42,7 +42,7 @@ _RECORD_OVERHEAD: Final = 128
 _MOVE_FACTOR: Final = 3
 """A move may exceed a quota by this factor: it needs two copies, and may make paths longer."""
 _CHECKED_PER_WRITE: Final = 4
-_ROOT_PAYER: Final = b""
+_ROOT_ACCOUNT: Final = b""
 _RECORDS: Final = LocalRecordMap("webdav properties", as_json(Properties))
 _PAYERS: Final = LocalRecordMap("webdav property payers", RAW)
 
@@ -58,7 +58,7 @@ class DeadProperties:
         self._node = node
         self._store = node.repository
         self._access = caller.access
-        self._account = _ROOT_PAYER if caller.is_root else caller.quota_account
+        self._account = _ROOT_ACCOUNT if caller.is_root else caller.quota_account
         self._index = node.limits.dav_properties
         self._index.load(self._read_all)
 
@@ -123,7 +123,7 @@ class DeadProperties:
         for record in self._records_in_use(records):
             with self._index.write_lock:
                 used = self._index.cost_of(record.quota_account)
-                if record.quota_account != _ROOT_PAYER and used > _MOVE_FACTOR * MAX_PER_CALLER:
+                if record.quota_account != _ROOT_ACCOUNT and used > _MOVE_FACTOR * MAX_PER_CALLER:
                     raise _quota_error()
                 if data := self._store.get_record(_RECORDS.space, record.name):
                     self._write(
@@ -176,7 +176,7 @@ class DeadProperties:
         old = self._index.get(name)
         # The quota account is written first and removed last, so that a crash cannot charge a
         # record to root.
-        if account != (old.quota_account if old else _ROOT_PAYER):
+        if account != (old.quota_account if old else _ROOT_ACCOUNT):
             self._store.set_record(_PAYERS.space, name, account or None)
         self._store.set_record(_RECORDS.space, name, data)
         self._index.put(IndexEntry(name, path, account, _cost(path, data), created))
@@ -184,14 +184,14 @@ class DeadProperties:
     def _remove(self, record: PropertyRecord) -> None:
         _RECORDS.at(record.name).remove(self._store)
         self._index.remove(record.name)
-        if record.quota_account != _ROOT_PAYER:
+        if record.quota_account != _ROOT_ACCOUNT:
             _PAYERS.at(record.name).remove(self._store)
 
     def _read_all(self) -> Iterator[PropertyRecord]:
         accounts = _PAYERS.all(self._store)
         for name, data in self._store.list_records(_RECORDS.space).items():
             created, _, rest = name.partition("/")
-            path, account = TreePath(f"/{rest}"), accounts.pop(name, _ROOT_PAYER)
+            path, account = TreePath(f"/{rest}"), accounts.pop(name, _ROOT_ACCOUNT)
             yield IndexEntry(name, path, account, _cost(path, data), int(created, 16))
         for name in accounts:  # left by a crash, or by an older version
             _PAYERS.at(name).remove(self._store)
