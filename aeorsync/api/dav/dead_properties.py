@@ -44,7 +44,7 @@ _MOVE_FACTOR: Final = 3
 _CHECKED_PER_WRITE: Final = 4
 _ROOT_ACCOUNT: Final = b""
 _RECORDS: Final = LocalRecordMap("webdav properties", as_json(Properties))
-_PAYERS: Final = LocalRecordMap("webdav property payers", RAW)
+_QUOTA_ACCOUNTS: Final = LocalRecordMap("webdav property payers", RAW)
 
 
 class QuotaError(FullError):
@@ -177,7 +177,7 @@ class DeadProperties:
         # The quota account is written first and removed last, so that a crash cannot charge a
         # record to root.
         if account != (old.quota_account if old else _ROOT_ACCOUNT):
-            self._store.set_record(_PAYERS.space, name, account or None)
+            self._store.set_record(_QUOTA_ACCOUNTS.space, name, account or None)
         self._store.set_record(_RECORDS.space, name, data)
         self._index.put(IndexEntry(name, path, account, _cost(path, data), created))
 
@@ -185,16 +185,16 @@ class DeadProperties:
         _RECORDS.at(record.name).remove(self._store)
         self._index.remove(record.name)
         if record.quota_account != _ROOT_ACCOUNT:
-            _PAYERS.at(record.name).remove(self._store)
+            _QUOTA_ACCOUNTS.at(record.name).remove(self._store)
 
     def _read_all(self) -> Iterator[PropertyRecord]:
-        accounts = _PAYERS.all(self._store)
+        accounts = _QUOTA_ACCOUNTS.all(self._store)
         for name, data in self._store.list_records(_RECORDS.space).items():
             created, _, rest = name.partition("/")
             path, account = TreePath(f"/{rest}"), accounts.pop(name, _ROOT_ACCOUNT)
             yield IndexEntry(name, path, account, _cost(path, data), int(created, 16))
         for name in accounts:  # left by a crash, or by an older version
-            _PAYERS.at(name).remove(self._store)
+            _QUOTA_ACCOUNTS.at(name).remove(self._store)
 
 
 def _quota_error() -> QuotaError:
