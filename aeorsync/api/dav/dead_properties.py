@@ -64,7 +64,7 @@ class DeadProperties:
 
     def get(self, path: TreePath, created: int) -> Properties:
         """Return the properties of the entry with this path and creation time, if readable."""
-        record = self._index.get(_name(path, created))
+        record = self._index.get(_record_name(path, created))
         return self._read(record) if record and self._access.may(path, Op.READ) else {}
 
     def records_under(self, path: TreePath) -> list[PropertyRecord]:
@@ -84,7 +84,7 @@ class DeadProperties:
                 created = _creation_time(view, path)
             if created is None:
                 raise not_found_error(path)
-            old = self._index.get(_name(path, created))
+            old = self._index.get(_record_name(path, created))
             merged = {**(self._read(old) if old else {}), **changes}
             properties = {name: text for name, text in merged.items() if text is not None}
             if not properties:
@@ -138,7 +138,7 @@ class DeadProperties:
                 created = _creation_time(view, target)
                 has_left = _creation_time(view, record.path) != record.value
                 if has_left and created is not None and created != record.value:
-                    prepared = self._store.get_record(_RECORDS.space, _name(target, record.value))
+                    prepared = self._store.get_record(_RECORDS.space, _record_name(target, record.value))
                     if prepared:
                         self._write(target, created, prepared, record.quota_account)
 
@@ -172,7 +172,7 @@ class DeadProperties:
         return _RECORDS.at(record.name).read(self._store) or {}
 
     def _write(self, path: TreePath, created: int, data: bytes, account: bytes) -> None:
-        name = _name(path, created)
+        name = _record_name(path, created)
         old = self._index.get(name)
         # The quota account is written first and removed last, so that a crash cannot charge a
         # record to root.
@@ -201,7 +201,7 @@ def _quota_error() -> QuotaError:
     return QuotaError("the space for properties is used up; nothing was changed; remove some")
 
 
-def _name(path: TreePath, created: int) -> str:
+def _record_name(path: TreePath, created: int) -> str:
     return f"{created:x}{path}"
 
 
