@@ -97,7 +97,7 @@ class DeadProperties:
                     " was changed"
                 )
             data = _RECORDS.encoding.encode(properties)
-            cost = _cost(path, data)
+            cost = _record_cost(path, data)
             if old is not None and cost <= old.cost:
                 self._write(path, created, data, old.quota_account)
             elif self.fits_quota(
@@ -151,7 +151,7 @@ class DeadProperties:
             with self._index.write_lock, self._node.tree.view() as view:
                 created = _creation_time(view, target)
                 data = self._store.get_record(_RECORDS.space, record.name)
-                if created is not None and data and self.fits_quota(_cost(target, data)):
+                if created is not None and data and self.fits_quota(_record_cost(target, data)):
                     self._write(target, created, data, self._account)
 
     def remove_unused(self, records: Iterable[PropertyRecord]) -> None:
@@ -179,7 +179,7 @@ class DeadProperties:
         if account != (old.quota_account if old else _ROOT_ACCOUNT):
             self._store.set_record(_QUOTA_ACCOUNTS.space, name, account or None)
         self._store.set_record(_RECORDS.space, name, data)
-        self._index.put(IndexEntry(name, path, account, _cost(path, data), created))
+        self._index.put(IndexEntry(name, path, account, _record_cost(path, data), created))
 
     def _remove(self, record: PropertyRecord) -> None:
         _RECORDS.at(record.name).remove(self._store)
@@ -192,7 +192,7 @@ class DeadProperties:
         for name, data in self._store.list_records(_RECORDS.space).items():
             created, _, rest = name.partition("/")
             path, account = TreePath(f"/{rest}"), accounts.pop(name, _ROOT_ACCOUNT)
-            yield IndexEntry(name, path, account, _cost(path, data), int(created, 16))
+            yield IndexEntry(name, path, account, _record_cost(path, data), int(created, 16))
         for name in accounts:  # left by a crash, or by an older version
             _QUOTA_ACCOUNTS.at(name).remove(self._store)
 
@@ -205,7 +205,7 @@ def _record_name(path: TreePath, created: int) -> str:
     return f"{created:x}{path}"
 
 
-def _cost(path: TreePath, data: bytes) -> int:
+def _record_cost(path: TreePath, data: bytes) -> int:
     return _RECORD_OVERHEAD + len(path.encode()) + len(data)
 
 
