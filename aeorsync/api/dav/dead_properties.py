@@ -127,13 +127,13 @@ class DeadProperties:
                     raise _quota_error()
                 if data := self._store.get_record(_RECORDS.space, record.name):
                     self._write(
-                        _rebased(record, path, to), record.value, data, record.quota_account
+                        _path_after_move(record, path, to), record.value, data, record.quota_account
                     )
 
     def finish_move(self, records: Iterable[PropertyRecord], path: TreePath, to: TreePath) -> None:
         """Reassign the properties of moved files whose creation time changed, as in a save."""
         for record in records:
-            target = _rebased(record, path, to)
+            target = _path_after_move(record, path, to)
             with self._index.write_lock, self._node.tree.view() as view:
                 created = _creation_time(view, target)
                 has_left = _creation_time(view, record.path) != record.value
@@ -147,7 +147,7 @@ class DeadProperties:
         for record in self._records_in_use(records):
             if not self._access.may(record.path, Op.READ):
                 continue
-            target = _rebased(record, path, to)
+            target = _path_after_move(record, path, to)
             with self._index.write_lock, self._node.tree.view() as view:
                 created = _creation_time(view, target)
                 data = self._store.get_record(_RECORDS.space, record.name)
@@ -209,7 +209,7 @@ def _record_cost(path: TreePath, data: bytes) -> int:
     return _RECORD_OVERHEAD + len(path.encode()) + len(data)
 
 
-def _rebased(record: PropertyRecord, path: TreePath, to: TreePath) -> TreePath:
+def _path_after_move(record: PropertyRecord, path: TreePath, to: TreePath) -> TreePath:
     return TreePath(to + record.path[len(path) :])
 
 
