@@ -22,7 +22,7 @@ MAX_DEPTH: Final = 100
 MAX_NAMESPACE: Final = 256
 """Maximum length of a namespace, in characters."""
 MEDIA_TYPE: Final = 'application/xml; charset="utf-8"'
-HEAD: Final = '<?xml version="1.0" encoding="utf-8"?>\n'
+XML_DECLARATION: Final = '<?xml version="1.0" encoding="utf-8"?>\n'
 _XML_NAMESPACE: Final = "{http://www.w3.org/XML/1998/namespace"
 """Only the prefix ``xml`` may stand for it."""
 _SHORT_BODY: Final = 4 * KIB

@@ -89,7 +89,7 @@ def _lock_response(call: Call, granted: Lock, *, is_new: bool | None = None) -> 
     """Return the response for a lock. ``is_new`` is None if it was only refreshed."""
     lock_xml = print_lock(granted, call.node.wall.now_ms())
     body = (
-        f'{documents.HEAD}<D:prop xmlns:D="DAV:">'
+        f'{documents.XML_DECLARATION}<D:prop xmlns:D="DAV:">'
         f"<D:lockdiscovery>{lock_xml}</D:lockdiscovery></D:prop>"
     )
     fields = [] if is_new is None else [("Lock-Token", f"<{granted.token}>")]

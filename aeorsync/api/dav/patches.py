@@ -169,7 +169,7 @@ async def patch(call: Call) -> Response:
     )
     address = format_href(parse_dav_path(call.raw_path), is_folder=call.raw_path.endswith("/"))
     body = (
-        f'{documents.HEAD}<D:multistatus xmlns:D="DAV:">'
+        f'{documents.XML_DECLARATION}<D:multistatus xmlns:D="DAV:">'
         f"<D:response><D:href>{address}</D:href>{statuses}</D:response></D:multistatus>"
     )
     return dav_response(207, body=body)

@@ -80,7 +80,7 @@ class _Listing:
         self._folder = top.content_path
         self._is_behind_symlink = link is not None or top.content_path != top.path
         row = self._serializer.serialize_row(top, self._requested)
-        start = f'{documents.HEAD}<D:multistatus xmlns:D="DAV:">{row}'.encode()
+        start = f'{documents.XML_DECLARATION}<D:multistatus xmlns:D="DAV:">{row}'.encode()
         if self._depth == 0 or not top.is_folder:
             return start + self._finish_document()
         with node.limits.walks.inline_row_limit(
