@@ -25,7 +25,7 @@ MEDIA_TYPE: Final = 'application/xml; charset="utf-8"'
 XML_DECLARATION: Final = '<?xml version="1.0" encoding="utf-8"?>\n'
 _XML_NAMESPACE: Final = "{http://www.w3.org/XML/1998/namespace"
 """Only the prefix ``xml`` may stand for it."""
-_SHORT_BODY: Final = 4 * KIB
+_MAX_INLINE_BODY: Final = 4 * KIB
 """Maximum size in bytes of a body that is parsed on the event loop, without a walk slot."""
 _NODE_MEMORY: Final = KIB
 """Estimated memory of a parsed element or attribute with its namespace, in bytes."""
@@ -40,7 +40,7 @@ async def read_body(call: Call, limit: int, interpret: Callable[[bytes], T]) -> 
     """
     body = await call.bytes(limit)
     call.memory.reserve(_NODE_MEMORY * (body.count(b"<") + body.count(b"=")))
-    if len(body) > _SHORT_BODY:
+    if len(body) > _MAX_INLINE_BODY:
         return await call.run_queued(lambda: interpret(body))
     return interpret(body)
 
