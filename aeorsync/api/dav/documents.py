@@ -81,7 +81,7 @@ def _check_limits(body: bytes) -> None:
     parser.Parse(body, True)  # noqa: FBT003 - it takes no names
 
 
-def print_element(element: Element) -> str:
+def serialize_element(element: Element) -> str:
     """Serialize an element as self-contained XML that can be embedded anywhere."""
     element.tail = None
     # A parser would read a literal carriage return as a line feed.

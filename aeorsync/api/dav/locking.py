@@ -124,7 +124,7 @@ def _grant(call: Call, lock_info: Element, timeout_s: int, *, is_deep: bool) -> 
         token=f"urn:uuid:{randomness.uuid()}",
         path=path,
         holder=call.caller.owner,
-        owner="" if owner is None else documents.print_element(owner),
+        owner="" if owner is None else documents.serialize_element(owner),
         is_shared=scope.find(f"{DAV}shared") is not None,
         is_deep=is_deep,
         timeout_s=timeout_s,

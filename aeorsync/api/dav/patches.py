@@ -230,7 +230,7 @@ async def _store_dead(call: Call, path: TreePath, changes: Mapping[str, Element 
 
     def store() -> None:
         texts = {
-            name: None if element is None else documents.print_element(element)
+            name: None if element is None else documents.serialize_element(element)
             for name, element in changes.items()
         }
         DeadProperties(call.node, call.caller).update(path, texts)

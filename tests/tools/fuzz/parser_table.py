@@ -1222,7 +1222,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     # headers and queries
     Parser(
         "WebDAV document",
-        lambda data: documents.print_element(documents.parse_document(data)),
+        lambda data: documents.serialize_element(documents.parse_document(data)),
         [
             b'<prop xmlns="DAV:"><getetag/><x xmlns="urn:x" a="b">t</x></prop>',
             b'<!DOCTYPE a [<!ENTITY b "c"><!ENTITY d "&b;&b;">]><a>&d;</a>',
