@@ -88,7 +88,7 @@ def serialize_element(element: Element) -> str:
     return tostring(element, encoding="unicode").replace("\r", "&#13;")
 
 
-def print_name(name: str, inner: str = "") -> str:
+def format_element(name: str, inner: str = "") -> str:
     """Serialize an element from its name in any namespace and its inner XML."""
     namespace, _, local = name.rpartition("}")
     if namespace == "{DAV:":

@@ -17,7 +17,7 @@ from xml.sax.saxutils import escape
 
 from aeorsync.api.dav.clients import is_windows
 from aeorsync.api.dav.dead_properties import DeadProperties, Properties
-from aeorsync.api.dav.documents import DAV, parse_document, print_name, print_status
+from aeorsync.api.dav.documents import DAV, parse_document, format_element, print_status
 from aeorsync.api.dav.locks import Lock, Locks
 from aeorsync.api.dav.resources import Resource, format_href, tag
 from aeorsync.api.web.endpoint import Call
@@ -111,10 +111,10 @@ class PropertySerializer:
         if request.is_allprop:
             details = () if is_member and self._has_short_rows else _DETAILS
             texts = ((name, self._live_getters[name](resource)) for name in details)
-            found = dead | {name: print_name(name, one) for name, one in texts if one is not None}
+            found = dead | {name: format_element(name, one) for name, one in texts if one is not None}
         if not request.wants_values:
             return _format_response(
-                resource, path, map(print_name, [*_default_names(resource), *found])
+                resource, path, map(format_element, [*_default_names(resource), *found])
             )
         defaults = _default_names(resource) if request.is_allprop and request.names else ()
         missing = []
@@ -123,11 +123,11 @@ class PropertySerializer:
                 continue
             text = self._live_getters[name](resource) if name in self._live_getters else None
             if text is not None:
-                found[name] = print_name(name, text)
+                found[name] = format_element(name, text)
             elif name in dead:
                 found[name] = dead[name]
             else:
-                missing.append(print_name(name))
+                missing.append(format_element(name))
         first = _default_properties(resource) if request.is_allprop else ""
         return _format_response(resource, path, [first, *found.values()], missing)
 

@@ -577,7 +577,7 @@ def etags(value: headers.ETags) -> bytes:
 
 def well_formed(names: Sequence[str]) -> Sequence[str]:
     """Check that a client reads the names of WebDAV properties in a response as it sent them."""
-    text = f'<a xmlns:D="DAV:">{"".join(map(documents.print_name, names))}</a>'
+    text = f'<a xmlns:D="DAV:">{"".join(map(documents.format_element, names))}</a>'
     assert [one.tag for one in ET.fromstring(text)] == list(names)  # noqa: S314 - our own text
     return names
 
