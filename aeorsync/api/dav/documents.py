@@ -99,7 +99,7 @@ def format_element(name: str, inner: str = "") -> str:
     return f"<{named}>{inner}</{local}>" if inner else f"<{named}/>"
 
 
-def print_status(properties: Iterable[str], status: str, more: str = "") -> str:
+def format_propstat(properties: Iterable[str], status: str, more: str = "") -> str:
     """Return the ``propstat`` element for serialized properties, or "" if there are none."""
     joined = "".join(properties)
     if not joined:

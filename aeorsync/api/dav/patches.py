@@ -19,7 +19,7 @@ from starlette.responses import Response
 from aeorsync.api.dav import documents, resources
 from aeorsync.api.dav.clients import USER_AGENT_HEADER, DAV_ROUTE_OPTIONS, IF_HEADER, DAV_ROUTE, dav_response
 from aeorsync.api.dav.dead_properties import DeadProperties, QuotaError
-from aeorsync.api.dav.documents import DAV, format_element, print_status
+from aeorsync.api.dav.documents import DAV, format_element, format_propstat
 from aeorsync.api.dav.gate import Gate, run_limited
 from aeorsync.api.dav.properties import EXECUTABLE, FOUND
 from aeorsync.api.dav.resources import NS_PER_S, format_href, parse_dav_path
@@ -159,7 +159,7 @@ async def patch(call: Call) -> Response:
         await apply(call, path, changes)
     names = dict.fromkeys(one.name for one in changes)
     statuses = "".join(
-        print_status(
+        format_propstat(
             [format_element(name) for name in names if refused.get(name, rest) == status],
             status,
             _WHY if status == _REFUSED else "",

@@ -17,7 +17,7 @@ from xml.sax.saxutils import escape
 
 from aeorsync.api.dav.clients import is_windows
 from aeorsync.api.dav.dead_properties import DeadProperties, Properties
-from aeorsync.api.dav.documents import DAV, parse_document, format_element, print_status
+from aeorsync.api.dav.documents import DAV, parse_document, format_element, format_propstat
 from aeorsync.api.dav.locks import Lock, Locks
 from aeorsync.api.dav.resources import Resource, format_href, tag
 from aeorsync.api.web.endpoint import Call
@@ -189,8 +189,8 @@ def _format_response(
     resource: Resource, path: TreePath, found: Iterable[str], missing: Iterable[str] = ()
 ) -> str:
     address = format_href(path, is_folder=resource.is_folder)
-    statuses = print_status(found, FOUND) + print_status(missing, _MISSING)
-    body = statuses or print_status(" ", FOUND)
+    statuses = format_propstat(found, FOUND) + format_propstat(missing, _MISSING)
+    body = statuses or format_propstat(" ", FOUND)
     return f"<D:response><D:href>{address}</D:href>{body}</D:response>"
 
 
