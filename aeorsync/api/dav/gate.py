@@ -35,7 +35,7 @@ _IF_TOKEN: Final = re.compile(
 _IF_END: Final = re.compile(r"\s*\Z")
 _MAX_INLINE_IF_LENGTH: Final = 256
 """Maximum length of an If header that is checked without a walk slot."""
-_SHORT_DEPTH: Final = 64
+_MAX_INLINE_DEPTH: Final = 64
 """Maximum number of path components that are looked up without a walk slot."""
 
 T = TypeVar("T")
@@ -120,7 +120,7 @@ async def run_limited(call: Call, work: Callable[[], T]) -> T:
     """
     headers = call.request.headers
     depth = call.raw_path.count("/") + headers.get("destination", "").count("/")
-    if depth > _SHORT_DEPTH or sum(map(len, headers.getlist("if"))) > _MAX_INLINE_IF_LENGTH:
+    if depth > _MAX_INLINE_DEPTH or sum(map(len, headers.getlist("if"))) > _MAX_INLINE_IF_LENGTH:
         # Not `Call.run_queued`, which would consume the body of a PUT.
         return await call.node.limits.walks.run(work, call.memory.owner)
     return await blocking.run(work)
