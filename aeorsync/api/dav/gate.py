@@ -65,7 +65,7 @@ def parse_if(text: str) -> tuple[ConditionList, ...]:
     If: (<urn:uuid:1> ["tag"]) (Not <DAV:no-lock>)        about the path of the request
     If: </dav/a.txt> (<urn:uuid:1>) </dav/b.txt> ([W/"x"])
     """
-    _check_length(len(text))
+    _check_if_length(len(text))
     lists: list[ConditionList] = []
     address, is_negated = "", False
     open_list: list[Condition] | None = None
@@ -95,7 +95,7 @@ def parse_if(text: str) -> tuple[ConditionList, ...]:
     raise BadRequestError("the If header is malformed")
 
 
-def _check_length(length: int) -> None:
+def _check_if_length(length: int) -> None:
     if length > MAX_HEADER:
         raise BadRequestError(f"the If header has more than {MAX_HEADER} characters")
 
@@ -140,7 +140,7 @@ class Gate:
         self.path = locate(view, parse_dav_path(call.raw_path), self._access)
         self.locks = Locks(call.node, call.caller)
         lines = call.request.headers.getlist("if")  # Finder sends several
-        _check_length(sum(map(len, lines)))
+        _check_if_length(sum(map(len, lines)))
         lists = [part for line in lines for part in parse_if(line)]
         named = [one for part in lists for one in part.conditions]
         self.tokens = {one.token for one in named if one.token}  # those that the client has shown
