@@ -26,7 +26,7 @@ from aeorsync.api.dav.clients import (
     request_headers,
 )
 from aeorsync.api.dav.conflict_copies import conflict_copies_of, find_conflict_copy
-from aeorsync.api.dav.gate import Gate, require_folder_above, run_limited
+from aeorsync.api.dav.gate import Gate, require_folder_above, run_path_lookups
 from aeorsync.api.dav.resources import parse_dav_path, refuse_symlink_above
 from aeorsync.api.dav.saves import Client, Source, commit_or_warn_once
 from aeorsync.api.files import uploads
@@ -165,7 +165,7 @@ async def put(call: Call) -> Response:
     if b"content-length" not in headers and b"x-expected-entity-length" in headers:
         headers[b"content-length"] = headers[b"x-expected-entity-length"]
     mtime = _read_mtime(headers)
-    path, conditions = await run_limited(call, partial(_check_put, call, headers, mtime))
+    path, conditions = await run_path_lookups(call, partial(_check_put, call, headers, mtime))
     uploads.reject_unsupported_body(headers)
     upload = UploadRequest(
         path=path,
@@ -229,7 +229,7 @@ def _read_mtime(headers: Headers) -> int | None:
 async def make_folder(call: Call) -> Response:
     """Create a folder in an existing folder. A body may set its properties (RFC 5689)."""
     changes = await patches.read_mkcol(call)
-    path = await run_limited(call, partial(_check_mkcol, call))
+    path = await run_path_lookups(call, partial(_check_mkcol, call))
 
     def operation(draft: Draft) -> None:
         if is_path_occupied(draft, path, call.caller.access, Kind.DIRECTORY):
@@ -265,7 +265,7 @@ def _check_mkcol(call: Call) -> TreePath:
 )
 async def delete(call: Call) -> Response:
     """Delete a file, a symlink, or a folder with all its contents."""
-    path, content_path, names_etag = await run_limited(call, partial(_check_delete, call))
+    path, content_path, names_etag = await run_path_lookups(call, partial(_check_delete, call))
     access = call.caller.access
 
     def operation(draft: Draft) -> None:

@@ -113,7 +113,7 @@ def _if_header_tokens(text: str) -> Iterator[re.Match[str]]:
 # Write checks
 
 
-async def run_limited(call: Call, work: Callable[[], T]) -> T:
+async def run_path_lookups(call: Call, work: Callable[[], T]) -> T:
     """Run blocking work that looks up the paths of a request, such as creating its `Gate`.
 
     A request with a long If header or very deep paths queues for one of its caller's walk slots.

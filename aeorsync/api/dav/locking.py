@@ -20,7 +20,7 @@ from aeorsync.api.dav.clients import (
     read_depth,
 )
 from aeorsync.api.dav.documents import DAV
-from aeorsync.api.dav.gate import Gate, require_folder_above, run_limited
+from aeorsync.api.dav.gate import Gate, require_folder_above, run_path_lookups
 from aeorsync.api.dav.locks import MAX_TIMEOUT_S, Lock, Locks
 from aeorsync.api.dav.properties import print_lock
 from aeorsync.api.dav.saves import Client
@@ -67,9 +67,9 @@ async def lock(call: Call) -> Response:
     lock_info = await documents.read_body(call, MAX_BODY, _optional_document)
     timeout_s = _read_timeout(call)
     if lock_info is None:
-        return _lock_response(call, await run_limited(call, partial(_refresh, call, timeout_s)))
+        return _lock_response(call, await run_path_lookups(call, partial(_refresh, call, timeout_s)))
     grant = partial(_grant, call, lock_info, timeout_s, is_deep=read_depth(call) is None)
-    granted, is_new = await run_limited(call, grant)
+    granted, is_new = await run_path_lookups(call, grant)
     if is_new:
         try:
             await await_result(
@@ -169,7 +169,7 @@ def _refresh(call: Call, timeout_s: int) -> Lock:
 )
 async def unlock(call: Call) -> Response:
     """Release a lock. Root may release the lock of any key."""
-    await run_limited(call, partial(_unlock, call))
+    await run_path_lookups(call, partial(_unlock, call))
     return dav_response(204)
 
 

@@ -27,7 +27,7 @@ from aeorsync.api.dav.clients import (
     read_depth,
 )
 from aeorsync.api.dav.conflict_copies import ConflictCopy, find_conflict_copy
-from aeorsync.api.dav.gate import Gate, require_folder_above, run_limited
+from aeorsync.api.dav.gate import Gate, require_folder_above, run_path_lookups
 from aeorsync.api.dav.resources import parse_address, parse_dav_path, refuse_symlink_above
 from aeorsync.api.dav.saves import Client, Source, commit_or_warn_once
 from aeorsync.api.files.change_groups import prepare_if_large
@@ -86,7 +86,7 @@ class OtherHostError(BadRequestError):
 )
 async def move(call: Call) -> Response:
     """Move an entry to a new path, replacing any existing entry."""
-    transfer = await run_limited(call, partial(_Transfer.find, call, is_move=True))
+    transfer = await run_path_lookups(call, partial(_Transfer.find, call, is_move=True))
     async with moving_annotations(call, transfer.path, transfer.to):
         return await transfer.commit()
 
@@ -102,7 +102,7 @@ async def move(call: Call) -> Response:
 )
 async def copy(call: Call) -> Response:
     """Copy an entry to a new path, replacing any existing entry."""
-    transfer = await run_limited(call, partial(_Transfer.find, call, is_move=False))
+    transfer = await run_path_lookups(call, partial(_Transfer.find, call, is_move=False))
     reply = await transfer.commit()
     await copy_annotations(call, transfer.path, transfer.to)
     return reply

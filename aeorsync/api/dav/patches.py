@@ -20,7 +20,7 @@ from aeorsync.api.dav import documents, resources
 from aeorsync.api.dav.clients import USER_AGENT_HEADER, DAV_ROUTE_OPTIONS, IF_HEADER, DAV_ROUTE, dav_response
 from aeorsync.api.dav.dead_properties import DeadProperties, QuotaError
 from aeorsync.api.dav.documents import DAV, format_element, format_propstat
-from aeorsync.api.dav.gate import Gate, run_limited
+from aeorsync.api.dav.gate import Gate, run_path_lookups
 from aeorsync.api.dav.properties import EXECUTABLE, FOUND
 from aeorsync.api.dav.resources import NS_PER_S, format_href, parse_dav_path
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Routes
@@ -152,7 +152,7 @@ def _mkcol_changes(body: bytes) -> list[Change]:
 async def patch(call: Call) -> Response:
     """Set and remove properties."""
     changes = await documents.read_body(call, MAX_PATCH, parse_proppatch)
-    path = await run_limited(call, partial(_check_proppatch, call))
+    path = await run_path_lookups(call, partial(_check_proppatch, call))
     refused = {one.name: _REFUSED for one in changes if one.is_protected}
     refused |= {one.name: _WRONG for one in changes if one.is_invalid}
     if not refused:

@@ -16,7 +16,7 @@ from starlette.types import Receive, Scope, Send
 from aeorsync.api.dav import documents, resources
 from aeorsync.api.dav.clients import read_depth
 from aeorsync.api.dav.conflict_copies import find_conflict_copy, with_conflict_copies
-from aeorsync.api.dav.gate import run_limited
+from aeorsync.api.dav.gate import run_path_lookups
 from aeorsync.api.dav.properties import PropertySerializer, PropfindRequest
 from aeorsync.api.dav.resources import Resource, is_walkable, locate, parse_dav_path
 from aeorsync.api.web.endpoint import Call
@@ -40,7 +40,7 @@ async def respond(call: Call) -> Response:
     depth = read_depth(call)
     request = await documents.read_body(call, MAX_BODY, PropfindRequest.parse)
     listing = _Listing(call, PropertySerializer(call, request), depth)
-    start = await run_limited(call, listing.first_page)
+    start = await run_path_lookups(call, listing.first_page)
     call.memory.reserve(len(start))
     if not listing.is_complete:
         # A caller with too many long requests is refused here, before the status is sent.
