@@ -20,7 +20,7 @@ from aeorsync.api.dav.clients import (
     read_depth,
 )
 from aeorsync.api.dav.documents import DAV
-from aeorsync.api.dav.gate import Gate, require_folder_above, run_path_lookups
+from aeorsync.api.dav.gate import WriteGate, require_folder_above, run_path_lookups
 from aeorsync.api.dav.locks import MAX_TIMEOUT_S, Lock, Locks
 from aeorsync.api.dav.properties import print_lock
 from aeorsync.api.dav.saves import Client
@@ -113,7 +113,7 @@ def _grant(call: Call, lock_info: Element, timeout_s: int, *, is_deep: bool) -> 
         raise BadRequestError("the body is not a lock request; see RFC 4918, 9.10")
     owner = lock_info.find(f"{DAV}owner")
     with call.node.tree.view() as view:
-        gate = Gate(call, view)
+        gate = WriteGate(call, view)
         path = gate.content_path(gate.path)
         is_new = not gate.exists(path)
         if is_new:
@@ -150,7 +150,7 @@ def _make_file(call: Call, path: TreePath, draft: Draft) -> None:
 def _refresh(call: Call, timeout_s: int) -> Lock:
     """Extend one of the client's locks."""
     with call.node.tree.view() as view:
-        gate = Gate(call, view)
+        gate = WriteGate(call, view)
         path = gate.content_path(gate.path)
     for token in gate.tokens:
         if refreshed := gate.locks.refresh(token, path, timeout_s):
@@ -178,7 +178,7 @@ def _unlock(call: Call) -> None:
     if found is None:
         raise BadRequestError("the Lock-Token header has to name a lock, in <>")
     with call.node.tree.view() as view:
-        gate = Gate(call, view)
+        gate = WriteGate(call, view)
         path = gate.content_path(gate.path)
     lock = gate.locks.find(found[1], path)
     may_release = call.caller.is_root or (lock is not None and lock.holder == call.caller.owner)

@@ -20,7 +20,7 @@ from aeorsync.api.dav import documents, resources
 from aeorsync.api.dav.clients import USER_AGENT_HEADER, DAV_ROUTE_OPTIONS, IF_HEADER, DAV_ROUTE, dav_response
 from aeorsync.api.dav.dead_properties import DeadProperties, QuotaError
 from aeorsync.api.dav.documents import DAV, format_element, format_propstat
-from aeorsync.api.dav.gate import Gate, run_path_lookups
+from aeorsync.api.dav.gate import WriteGate, run_path_lookups
 from aeorsync.api.dav.properties import EXECUTABLE, FOUND
 from aeorsync.api.dav.resources import NS_PER_S, format_href, parse_dav_path
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Routes
@@ -178,7 +178,7 @@ async def patch(call: Call) -> Response:
 def _check_proppatch(call: Call) -> TreePath:
     """Check the request and return the path to change, following a symlink."""
     with call.node.tree.view() as view:
-        gate = Gate(call, view)
+        gate = WriteGate(call, view)
         path = gate.content_path(gate.path)
         gate.require_writable(path, Op.UPDATE)
         if resources.at(view, path, EVERYTHING) is None:
