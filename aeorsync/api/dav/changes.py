@@ -26,7 +26,7 @@ from aeorsync.api.dav.clients import (
     request_headers,
 )
 from aeorsync.api.dav.conflict_copies import conflict_copies_of, find_conflict_copy
-from aeorsync.api.dav.gate import WriteGate, require_folder_above, run_path_lookups
+from aeorsync.api.dav.gate import WriteGate, require_parent_folder, run_path_lookups
 from aeorsync.api.dav.resources import parse_dav_path, refuse_symlink_above
 from aeorsync.api.dav.saves import Client, Source, commit_or_warn_once
 from aeorsync.api.files import uploads
@@ -96,7 +96,7 @@ class _PutOperation:
         before, visible = draft.entry(key), draft.live(self.path)
         if (visible and visible.winner.kind == Kind.DIRECTORY) or draft.has_inside(key):
             raise MethodError("PUT", _FOLDER_METHODS)
-        require_folder_above(draft, self.path)
+        require_parent_folder(draft, self.path)
         check_conditions(self.call, self.path, visible)
         version, entry = write(draft)
         if before is not None and not version.content.size:
@@ -234,7 +234,7 @@ async def make_folder(call: Call) -> Response:
     def operation(draft: Draft) -> None:
         if is_path_occupied(draft, path, call.caller.access, Kind.DIRECTORY):
             raise MethodError("MKCOL", _FOLDER_METHODS)
-        require_folder_above(draft, path)
+        require_parent_folder(draft, path)
         require_create(draft, path, call.caller.access)
         operations.make_folder(draft, path)
 

@@ -208,7 +208,7 @@ class WriteGate:
         return resource.content_path, resources.tag(resource.version)
 
 
-def require_folder_above(draft: Draft, path: TreePath) -> None:
+def require_parent_folder(draft: Draft, path: TreePath) -> None:
     """Reject a path whose parent is not a folder. WebDAV clients create each folder."""
     above = TreePath(path.rpartition("/")[0])
     visible = draft.live(above) if above else None

@@ -20,7 +20,7 @@ from aeorsync.api.dav.clients import (
     read_depth,
 )
 from aeorsync.api.dav.documents import DAV
-from aeorsync.api.dav.gate import WriteGate, require_folder_above, run_path_lookups
+from aeorsync.api.dav.gate import WriteGate, require_parent_folder, run_path_lookups
 from aeorsync.api.dav.locks import MAX_TIMEOUT_S, Lock, Locks
 from aeorsync.api.dav.properties import print_lock
 from aeorsync.api.dav.saves import Client
@@ -138,7 +138,7 @@ def _grant(call: Call, lock_info: Element, timeout_s: int, *, is_deep: bool) -> 
 def _make_file(call: Call, path: TreePath, draft: Draft) -> None:
     if draft.live(path) is not None:
         return
-    require_folder_above(draft, path)
+    require_parent_folder(draft, path)
     require_put(draft, path, call.caller.access)
     content = call.node.repository.store_bytes(b"", is_ours=False)
     before, client = draft.entry(paths.to_key(path)), Client(call, draft)

@@ -27,7 +27,7 @@ from aeorsync.api.dav.clients import (
     read_depth,
 )
 from aeorsync.api.dav.conflict_copies import ConflictCopy, find_conflict_copy
-from aeorsync.api.dav.gate import WriteGate, require_folder_above, run_path_lookups
+from aeorsync.api.dav.gate import WriteGate, require_parent_folder, run_path_lookups
 from aeorsync.api.dav.resources import parse_address, parse_dav_path, refuse_symlink_above
 from aeorsync.api.dav.saves import Client, Source, commit_or_warn_once
 from aeorsync.api.files.change_groups import prepare_if_large
@@ -206,7 +206,7 @@ class _Transfer:
         exists = is_path_occupied(draft, self.to, access, kind)
         if exists and not self.replaces:
             raise PreconditionError(f"{self.to} exists already; nothing was changed")
-        require_folder_above(draft, self.to)
+        require_parent_folder(draft, self.to)
         if self.is_move:
             require_infinite_depth(call, draft, self.path)
         client = Client(call, draft)
