@@ -44,7 +44,7 @@ from aeorsync.storage.commit.draft import Draft
 
 MAX_BODY: Final = 16 * 1024
 """Maximum size of a LOCK body in bytes. Its owner information is stored."""
-_TIMEOUT: Final = header_parameter("Timeout", "`Second-…`; an hour at most.")
+_TIMEOUT_HEADER: Final = header_parameter("Timeout", "`Second-…`; an hour at most.")
 _TOKEN: Final = header_parameter("Lock-Token", "The lock, in `<>`.")
 _SECONDS: Final = re.compile(r"Second-([0-9]{1,12})", re.IGNORECASE)
 _CODED: Final = re.compile(r"\s*<([^<>\s]+)>\s*\Z")
@@ -58,7 +58,7 @@ routes = Routes()
     **DAV_ROUTE_OPTIONS,
     also=(201,),
     errors=(PreconditionError, ConflictError, LockedError, TooLargeError),
-    parameters=(_TIMEOUT, DEPTH_HEADER, IF_HEADER, USER_AGENT_HEADER, IDEMPOTENCY_KEY),
+    parameters=(_TIMEOUT_HEADER, DEPTH_HEADER, IF_HEADER, USER_AGENT_HEADER, IDEMPOTENCY_KEY),
     takes_bytes=True,
     tells=(_TOKEN,),
 )
