@@ -45,7 +45,7 @@ from aeorsync.storage.commit.draft import Draft
 MAX_BODY: Final = 16 * 1024
 """Maximum size of a LOCK body in bytes. Its owner information is stored."""
 _TIMEOUT_HEADER: Final = header_parameter("Timeout", "`Second-…`; an hour at most.")
-_TOKEN: Final = header_parameter("Lock-Token", "The lock, in `<>`.")
+_LOCK_TOKEN_HEADER: Final = header_parameter("Lock-Token", "The lock, in `<>`.")
 _SECONDS: Final = re.compile(r"Second-([0-9]{1,12})", re.IGNORECASE)
 _CODED: Final = re.compile(r"\s*<([^<>\s]+)>\s*\Z")
 
@@ -60,7 +60,7 @@ routes = Routes()
     errors=(PreconditionError, ConflictError, LockedError, TooLargeError),
     parameters=(_TIMEOUT_HEADER, DEPTH_HEADER, IF_HEADER, USER_AGENT_HEADER, IDEMPOTENCY_KEY),
     takes_bytes=True,
-    tells=(_TOKEN,),
+    tells=(_LOCK_TOKEN_HEADER,),
 )
 async def lock(call: Call) -> Response:
     """Lock a file or folder, or refresh a lock. A missing path becomes an empty file."""
@@ -164,7 +164,7 @@ def _refresh(call: Call, timeout_s: int) -> Lock:
     **DAV_ROUTE_OPTIONS,
     status=204,
     errors=(ConflictError,),
-    parameters=(_TOKEN, IDEMPOTENCY_KEY),
+    parameters=(_LOCK_TOKEN_HEADER, IDEMPOTENCY_KEY),
     is_local=True,
 )
 async def unlock(call: Call) -> Response:
