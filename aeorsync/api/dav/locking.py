@@ -46,7 +46,7 @@ MAX_BODY: Final = 16 * 1024
 """Maximum size of a LOCK body in bytes. Its owner information is stored."""
 _TIMEOUT_HEADER: Final = header_parameter("Timeout", "`Second-…`; an hour at most.")
 _LOCK_TOKEN_HEADER: Final = header_parameter("Lock-Token", "The lock, in `<>`.")
-_SECONDS: Final = re.compile(r"Second-([0-9]{1,12})", re.IGNORECASE)
+_TIMEOUT_PATTERN: Final = re.compile(r"Second-([0-9]{1,12})", re.IGNORECASE)
 _CODED: Final = re.compile(r"\s*<([^<>\s]+)>\s*\Z")
 
 routes = Routes()
@@ -98,7 +98,7 @@ def _lock_response(call: Call, granted: Lock, *, is_new: bool | None = None) -> 
 
 def _read_timeout(call: Call) -> int:
     """Return for how many seconds a lock is granted."""
-    found = _SECONDS.search(call.request.headers.get("timeout", ""))
+    found = _TIMEOUT_PATTERN.search(call.request.headers.get("timeout", ""))
     return MAX_TIMEOUT_S if found is None else min(max(1, int(found[1])), MAX_TIMEOUT_S)
 
 
