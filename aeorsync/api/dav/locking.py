@@ -47,7 +47,7 @@ MAX_BODY: Final = 16 * 1024
 _TIMEOUT_HEADER: Final = header_parameter("Timeout", "`Second-…`; an hour at most.")
 _LOCK_TOKEN_HEADER: Final = header_parameter("Lock-Token", "The lock, in `<>`.")
 _TIMEOUT_PATTERN: Final = re.compile(r"Second-([0-9]{1,12})", re.IGNORECASE)
-_CODED: Final = re.compile(r"\s*<([^<>\s]+)>\s*\Z")
+_LOCK_TOKEN_PATTERN: Final = re.compile(r"\s*<([^<>\s]+)>\s*\Z")
 
 routes = Routes()
 
@@ -174,7 +174,7 @@ async def unlock(call: Call) -> Response:
 
 
 def _unlock(call: Call) -> None:
-    found = _CODED.match(call.request.headers.get("lock-token", ""))
+    found = _LOCK_TOKEN_PATTERN.match(call.request.headers.get("lock-token", ""))
     if found is None:
         raise BadRequestError("the Lock-Token header has to name a lock, in <>")
     with call.node.tree.view() as view:
