@@ -68,7 +68,7 @@ async def lock(call: Call) -> Response:
     timeout_s = _read_timeout(call)
     if lock_info is None:
         return _lock_response(call, await run_path_lookups(call, partial(_refresh, call, timeout_s)))
-    grant = partial(_grant, call, lock_info, timeout_s, is_deep=read_depth(call) is None)
+    grant = partial(_grant_lock, call, lock_info, timeout_s, is_deep=read_depth(call) is None)
     granted, is_new = await run_path_lookups(call, grant)
     if is_new:
         try:
@@ -102,7 +102,7 @@ def _read_timeout(call: Call) -> int:
     return MAX_TIMEOUT_S if found is None else min(max(1, int(found[1])), MAX_TIMEOUT_S)
 
 
-def _grant(call: Call, lock_info: Element, timeout_s: int, *, is_deep: bool) -> tuple[Lock, bool]:
+def _grant_lock(call: Call, lock_info: Element, timeout_s: int, *, is_deep: bool) -> tuple[Lock, bool]:
     """Grant the requested lock. Return it, and whether its file must still be created."""
     scope = lock_info.find(f"{DAV}lockscope")
     if (
