@@ -73,7 +73,7 @@ async def lock(call: Call) -> Response:
     if is_new:
         try:
             await await_result(
-                call.node.tree.commit(partial(_make_file, call, granted.path), call.intent)
+                call.node.tree.commit(partial(_create_empty_file, call, granted.path), call.intent)
             )
         except BaseException:
             await run(lambda: Locks(call.node, call.caller).remove(granted))
@@ -135,7 +135,7 @@ def _grant_lock(call: Call, lock_info: Element, timeout_s: int, *, is_deep: bool
     return granted, is_new
 
 
-def _make_file(call: Call, path: TreePath, draft: Draft) -> None:
+def _create_empty_file(call: Call, path: TreePath, draft: Draft) -> None:
     if draft.live(path) is not None:
         return
     require_parent_folder(draft, path)
