@@ -67,7 +67,7 @@ async def lock(call: Call) -> Response:
     lock_info = await documents.read_body(call, MAX_BODY, _optional_document)
     timeout_s = _read_timeout(call)
     if lock_info is None:
-        return _lock_response(call, await run_path_lookups(call, partial(_refresh, call, timeout_s)))
+        return _lock_response(call, await run_path_lookups(call, partial(_refresh_lock, call, timeout_s)))
     grant = partial(_grant_lock, call, lock_info, timeout_s, is_deep=read_depth(call) is None)
     granted, is_new = await run_path_lookups(call, grant)
     if is_new:
@@ -147,7 +147,7 @@ def _create_empty_file(call: Call, path: TreePath, draft: Draft) -> None:
     client.save(draft)
 
 
-def _refresh(call: Call, timeout_s: int) -> Lock:
+def _refresh_lock(call: Call, timeout_s: int) -> Lock:
     """Extend one of the client's locks."""
     with call.node.tree.view() as view:
         gate = WriteGate(call, view)
