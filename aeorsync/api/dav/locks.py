@@ -32,7 +32,7 @@ MAX_TIMEOUT_S: Final = 3600
 MAX_LOCKS: Final = 20_000
 MAX_PER_CALLER: Final = 2_500
 """Both limits count a lock once more for each KiB of its path and owner."""
-FORGOTTEN_MS: Final = 30 * 86_400_000
+EXPIRED_RETENTION_MS: Final = 30 * 86_400_000
 """How long an expired lock is kept across restarts."""
 
 
@@ -229,7 +229,7 @@ class Locks:
 
     def _read_all(self) -> Iterator[IndexEntry[Lock]]:
         for lock in _RECORDS.all(self._node.repository).values():
-            if lock.until_ms + FORGOTTEN_MS < self._now_ms:
+            if lock.until_ms + EXPIRED_RETENTION_MS < self._now_ms:
                 self.remove(lock)
             else:
                 yield _to_index_entry(lock)
