@@ -43,7 +43,7 @@ MAX_PATCH: Final = 256 * 1024
 """Maximum size of a PROPPATCH body in bytes."""
 MAX_CHANGES: Final = 1000
 """Maximum number of properties that one request sets or removes."""
-_FEW_ELEMENTS: Final = 200
+_MAX_INLINE_ELEMENTS: Final = 200
 """Maximum number of elements that are serialized and stored without a walk slot."""
 _WINDOWS: Final = "{urn:schemas-microsoft-com:}Win32"
 _DATES: Final = {f"{_WINDOWS}LastModifiedTime", f"{DAV}getlastmodified", f"{DAV}lastmodified"}
@@ -242,6 +242,6 @@ async def _store_dead(call: Call, path: TreePath, changes: Mapping[str, Element 
     walks, account = call.node.limits.walks, call.memory.owner
     count = sum(1 for one in changes.values() if one is not None for _ in one.iter())
     try:
-        await (walks.run(store, account) if count > _FEW_ELEMENTS else run(store))
+        await (walks.run(store, account) if count > _MAX_INLINE_ELEMENTS else run(store))
     except QuotaError:
         await walks.run(reclaim_and_store, account)
