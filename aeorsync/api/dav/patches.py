@@ -45,8 +45,8 @@ MAX_CHANGES: Final = 1000
 """Maximum number of properties that one request sets or removes."""
 _MAX_INLINE_ELEMENTS: Final = 200
 """Maximum number of elements that are serialized and stored without a walk slot."""
-_WINDOWS: Final = "{urn:schemas-microsoft-com:}Win32"
-_DATES: Final = {f"{_WINDOWS}LastModifiedTime", f"{DAV}getlastmodified", f"{DAV}lastmodified"}
+_WIN32_PREFIX: Final = "{urn:schemas-microsoft-com:}Win32"
+_DATES: Final = {f"{_WIN32_PREFIX}LastModifiedTime", f"{DAV}getlastmodified", f"{DAV}lastmodified"}
 _PROTECTED: Final = {
     f"{DAV}{name}"
     for name in (
@@ -101,7 +101,7 @@ class Change:
     def is_dead(self) -> bool:
         """Whether the property is dead, meaning that only clients interpret it."""
         is_live = self.name in _DATES or self.name == EXECUTABLE or self.is_protected
-        return not is_live and not self.name.startswith(_WINDOWS)
+        return not is_live and not self.name.startswith(_WIN32_PREFIX)
 
 
 def read_changes(root: Element, kind: str) -> list[Change]:
