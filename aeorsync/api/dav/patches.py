@@ -46,7 +46,7 @@ MAX_CHANGES: Final = 1000
 _MAX_INLINE_ELEMENTS: Final = 200
 """Maximum number of elements that are serialized and stored without a walk slot."""
 _WIN32_PREFIX: Final = "{urn:schemas-microsoft-com:}Win32"
-_DATES: Final = {f"{_WIN32_PREFIX}LastModifiedTime", f"{DAV}getlastmodified", f"{DAV}lastmodified"}
+_DATE_PROPERTIES: Final = {f"{_WIN32_PREFIX}LastModifiedTime", f"{DAV}getlastmodified", f"{DAV}lastmodified"}
 _PROTECTED: Final = {
     f"{DAV}{name}"
     for name in (
@@ -73,13 +73,13 @@ class Change:
     @property
     def is_protected(self) -> bool:
         """Whether the node computes the property, so that clients cannot change it."""
-        is_kept = self.name in _DATES or self.name == EXECUTABLE
+        is_kept = self.name in _DATE_PROPERTIES or self.name == EXECUTABLE
         return self.name in _PROTECTED or (is_kept and self.element is None)
 
     @property
     def mtime(self) -> int | None:
         """The modification time that it sets, in ns; None if it sets none."""
-        if self.name not in _DATES or self.element is None:
+        if self.name not in _DATE_PROPERTIES or self.element is None:
             return None
         text = (self.element.text or "").strip()
         seconds = int(text) if _SECONDS.match(text) else parse_date(text)
@@ -95,12 +95,12 @@ class Change:
     @property
     def is_invalid(self) -> bool:
         """Whether the value is an invalid date."""
-        return self.name in _DATES and self.element is not None and self.mtime is None
+        return self.name in _DATE_PROPERTIES and self.element is not None and self.mtime is None
 
     @property
     def is_dead(self) -> bool:
         """Whether the property is dead, meaning that only clients interpret it."""
-        is_live = self.name in _DATES or self.name == EXECUTABLE or self.is_protected
+        is_live = self.name in _DATE_PROPERTIES or self.name == EXECUTABLE or self.is_protected
         return not is_live and not self.name.startswith(_WIN32_PREFIX)
 
 
