@@ -47,7 +47,7 @@ _MAX_INLINE_ELEMENTS: Final = 200
 """Maximum number of elements that are serialized and stored without a walk slot."""
 _WIN32_PREFIX: Final = "{urn:schemas-microsoft-com:}Win32"
 _DATE_PROPERTIES: Final = {f"{_WIN32_PREFIX}LastModifiedTime", f"{DAV}getlastmodified", f"{DAV}lastmodified"}
-_PROTECTED: Final = {
+_PROTECTED_PROPERTIES: Final = {
     f"{DAV}{name}"
     for name in (
         *("creationdate", "getcontentlength", "getcontenttype", "getetag", "lockdiscovery"),
@@ -74,7 +74,7 @@ class Change:
     def is_protected(self) -> bool:
         """Whether the node computes the property, so that clients cannot change it."""
         is_kept = self.name in _DATE_PROPERTIES or self.name == EXECUTABLE
-        return self.name in _PROTECTED or (is_kept and self.element is None)
+        return self.name in _PROTECTED_PROPERTIES or (is_kept and self.element is None)
 
     @property
     def mtime(self) -> int | None:
