@@ -54,7 +54,7 @@ _PROTECTED_PROPERTIES: Final = {
         *("resourcetype", "supportedlock", "quota-available-bytes", "quota-used-bytes"),
     )
 }
-_SECONDS: Final = re.compile(r"[0-9]{1,11}\Z")
+_SECONDS_PATTERN: Final = re.compile(r"[0-9]{1,11}\Z")
 _REFUSED: Final = "403 Forbidden"
 _WRONG: Final = "409 Conflict"
 _NOT_DONE: Final = "424 Failed Dependency"
@@ -82,7 +82,7 @@ class Change:
         if self.name not in _DATE_PROPERTIES or self.element is None:
             return None
         text = (self.element.text or "").strip()
-        seconds = int(text) if _SECONDS.match(text) else parse_date(text)
+        seconds = int(text) if _SECONDS_PATTERN.match(text) else parse_date(text)
         return None if seconds is None else clamp_mtime(seconds * NS_PER_S)
 
     @property
