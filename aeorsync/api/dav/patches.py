@@ -56,7 +56,7 @@ _PROTECTED_PROPERTIES: Final = {
 }
 _SECONDS_PATTERN: Final = re.compile(r"[0-9]{1,11}\Z")
 _FORBIDDEN: Final = "403 Forbidden"
-_WRONG: Final = "409 Conflict"
+_CONFLICT: Final = "409 Conflict"
 _NOT_DONE: Final = "424 Failed Dependency"
 _WHY: Final = "<D:error><D:cannot-modify-protected-property/></D:error>"
 
@@ -154,7 +154,7 @@ async def patch(call: Call) -> Response:
     changes = await documents.read_body(call, MAX_PATCH, parse_proppatch)
     path = await run_path_lookups(call, partial(_check_proppatch, call))
     refused = {one.name: _FORBIDDEN for one in changes if one.is_protected}
-    refused |= {one.name: _WRONG for one in changes if one.is_invalid}
+    refused |= {one.name: _CONFLICT for one in changes if one.is_invalid}
     if not refused:
         await apply(call, path, changes)
     names = dict.fromkeys(one.name for one in changes)
@@ -165,7 +165,7 @@ async def patch(call: Call) -> Response:
             _WHY if status == _FORBIDDEN else "",
         )
         for rest in [_NOT_DONE if refused else FOUND]
-        for status in (FOUND, _FORBIDDEN, _WRONG, _NOT_DONE)
+        for status in (FOUND, _FORBIDDEN, _CONFLICT, _NOT_DONE)
     )
     address = format_href(parse_dav_path(call.raw_path), is_folder=call.raw_path.endswith("/"))
     body = (
