@@ -57,7 +57,7 @@ _PROTECTED_PROPERTIES: Final = {
 _SECONDS_PATTERN: Final = re.compile(r"[0-9]{1,11}\Z")
 _FORBIDDEN: Final = "403 Forbidden"
 _CONFLICT: Final = "409 Conflict"
-_NOT_DONE: Final = "424 Failed Dependency"
+_FAILED_DEPENDENCY: Final = "424 Failed Dependency"
 _WHY: Final = "<D:error><D:cannot-modify-protected-property/></D:error>"
 
 routes = Routes()
@@ -164,8 +164,8 @@ async def patch(call: Call) -> Response:
             status,
             _WHY if status == _FORBIDDEN else "",
         )
-        for rest in [_NOT_DONE if refused else FOUND]
-        for status in (FOUND, _FORBIDDEN, _CONFLICT, _NOT_DONE)
+        for rest in [_FAILED_DEPENDENCY if refused else FOUND]
+        for status in (FOUND, _FORBIDDEN, _CONFLICT, _FAILED_DEPENDENCY)
     )
     address = format_href(parse_dav_path(call.raw_path), is_folder=call.raw_path.endswith("/"))
     body = (
