@@ -58,7 +58,7 @@ _SECONDS_PATTERN: Final = re.compile(r"[0-9]{1,11}\Z")
 _FORBIDDEN: Final = "403 Forbidden"
 _CONFLICT: Final = "409 Conflict"
 _FAILED_DEPENDENCY: Final = "424 Failed Dependency"
-_WHY: Final = "<D:error><D:cannot-modify-protected-property/></D:error>"
+_PROTECTED_ERROR_XML: Final = "<D:error><D:cannot-modify-protected-property/></D:error>"
 
 routes = Routes()
 
@@ -162,7 +162,7 @@ async def patch(call: Call) -> Response:
         format_propstat(
             [format_element(name) for name in names if refused.get(name, rest) == status],
             status,
-            _WHY if status == _FORBIDDEN else "",
+            _PROTECTED_ERROR_XML if status == _FORBIDDEN else "",
         )
         for rest in [_FAILED_DEPENDENCY if refused else FOUND]
         for status in (FOUND, _FORBIDDEN, _CONFLICT, _FAILED_DEPENDENCY)
