@@ -64,7 +64,7 @@ routes = Routes()
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class PropertyChange:
     """One property that is to be set or removed."""
 
     name: str
@@ -104,12 +104,12 @@ class Change:
         return not is_live and not self.name.startswith(_WIN32_PREFIX)
 
 
-def read_changes(root: Element, kind: str) -> list[Change]:
+def read_changes(root: Element, kind: str) -> list[PropertyChange]:
     """Return the changes in a ``propertyupdate`` or ``mkcol`` body, in order."""
     if root.tag != f"{DAV}{kind}":
         raise BadRequestError(f"the body is no {kind}; see RFC 4918, 9.2")
     changes = [
-        Change(one.tag, one if part.tag == f"{DAV}set" else None)
+        PropertyChange(one.tag, one if part.tag == f"{DAV}set" else None)
         for part in root
         if part.tag in {f"{DAV}set", f"{DAV}remove"}
         for properties in part.findall(f"{DAV}prop")
@@ -120,17 +120,17 @@ def read_changes(root: Element, kind: str) -> list[Change]:
     return changes
 
 
-def parse_proppatch(body: bytes) -> list[Change]:
+def parse_proppatch(body: bytes) -> list[PropertyChange]:
     """Return the changes in the body of a PROPPATCH."""
     return read_changes(documents.parse_document(body), "propertyupdate")
 
 
-async def read_mkcol(call: Call) -> list[Change]:
+async def read_mkcol(call: Call) -> list[PropertyChange]:
     """Return the properties that the body of a MKCOL sets (RFC 5689)."""
     return await documents.read_body(call, MAX_PATCH, _mkcol_changes)
 
 
-def _mkcol_changes(body: bytes) -> list[Change]:
+def _mkcol_changes(body: bytes) -> list[PropertyChange]:
     if not body.strip():
         return []
     try:
@@ -186,7 +186,7 @@ def _check_proppatch(call: Call) -> TreePath:
         return path
 
 
-async def apply(call: Call, path: TreePath, changes: Sequence[Change]) -> None:
+async def apply(call: Call, path: TreePath, changes: Sequence[PropertyChange]) -> None:
     """Apply changes that have already been validated.
 
     Raises:
