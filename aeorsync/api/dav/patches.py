@@ -149,7 +149,7 @@ def _mkcol_changes(body: bytes) -> list[PropertyChange]:
     parameters=(IF_HEADER, USER_AGENT_HEADER, IDEMPOTENCY_KEY),
     takes_bytes=True,
 )
-async def patch(call: Call) -> Response:
+async def patch_properties(call: Call) -> Response:
     """Set and remove properties."""
     changes = await documents.read_body(call, MAX_PATCH, parse_proppatch)
     path = await run_path_lookups(call, partial(_check_proppatch, call))
