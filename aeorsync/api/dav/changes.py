@@ -243,7 +243,7 @@ async def make_folder(call: Call) -> Response:
     )
     if changes:
         allowed = [one for one in changes if not (one.is_protected or one.is_invalid)]
-        await patches.apply(call, path, allowed)
+        await patches.apply_property_changes(call, path, allowed)
     return reply
 
 

@@ -156,7 +156,7 @@ async def patch_properties(call: Call) -> Response:
     refused = {one.name: _FORBIDDEN for one in changes if one.is_protected}
     refused |= {one.name: _CONFLICT for one in changes if one.is_invalid}
     if not refused:
-        await apply(call, path, changes)
+        await apply_property_changes(call, path, changes)
     names = dict.fromkeys(one.name for one in changes)
     statuses = "".join(
         format_propstat(
@@ -186,7 +186,7 @@ def _check_proppatch(call: Call) -> TreePath:
         return path
 
 
-async def apply(call: Call, path: TreePath, changes: Sequence[PropertyChange]) -> None:
+async def apply_property_changes(call: Call, path: TreePath, changes: Sequence[PropertyChange]) -> None:
     """Apply changes that have already been validated.
 
     Raises:
