@@ -194,7 +194,7 @@ async def apply_property_changes(call: Call, path: TreePath, changes: Sequence[P
     """
     if dead := {one.name: one.element for one in changes if one.is_dead}:
         try:
-            await _store_dead(call, path, dead)
+            await _store_dead_properties(call, path, dead)
         except FullError as error:
             if call.request.method != "MKCOL":
                 raise
@@ -225,7 +225,7 @@ async def apply_property_changes(call: Call, path: TreePath, changes: Sequence[P
     await await_result(call.node.tree.commit(operation, call.intent))
 
 
-async def _store_dead(call: Call, path: TreePath, changes: Mapping[str, Element | None]) -> None:
+async def _store_dead_properties(call: Call, path: TreePath, changes: Mapping[str, Element | None]) -> None:
     """Set dead properties, and remove those whose element is None."""
 
     def store() -> None:
