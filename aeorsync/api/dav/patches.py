@@ -21,7 +21,7 @@ from aeorsync.api.dav.clients import USER_AGENT_HEADER, DAV_ROUTE_OPTIONS, IF_HE
 from aeorsync.api.dav.dead_properties import DeadProperties, QuotaError
 from aeorsync.api.dav.documents import DAV, format_element, format_propstat
 from aeorsync.api.dav.gate import WriteGate, run_path_lookups
-from aeorsync.api.dav.properties import EXECUTABLE, FOUND
+from aeorsync.api.dav.properties import EXECUTABLE, STATUS_OK
 from aeorsync.api.dav.resources import NS_PER_S, format_href, parse_dav_path
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Routes
 from aeorsync.api.web.problems import MediaTypeError
@@ -164,8 +164,8 @@ async def patch_properties(call: Call) -> Response:
             status,
             _PROTECTED_ERROR_XML if status == _FORBIDDEN else "",
         )
-        for rest in [_FAILED_DEPENDENCY if refused else FOUND]
-        for status in (FOUND, _FORBIDDEN, _CONFLICT, _FAILED_DEPENDENCY)
+        for rest in [_FAILED_DEPENDENCY if refused else STATUS_OK]
+        for status in (STATUS_OK, _FORBIDDEN, _CONFLICT, _FAILED_DEPENDENCY)
     )
     address = format_href(parse_dav_path(call.raw_path), is_folder=call.raw_path.endswith("/"))
     body = (

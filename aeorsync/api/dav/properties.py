@@ -29,7 +29,7 @@ from aeorsync.wire.dates import format_date
 from aeorsync.wire.limits import KIB
 
 EXECUTABLE: Final = "{http://apache.org/dav/props/}executable"
-FOUND: Final = "200 OK"
+STATUS_OK: Final = "200 OK"
 _MISSING: Final = "404 Not Found"
 _LOCK_KINDS: Final = "".join(
     f"<D:lockentry><D:lockscope><D:{scope}/></D:lockscope>"
@@ -189,8 +189,8 @@ def _format_response(
     resource: Resource, path: TreePath, found: Iterable[str], missing: Iterable[str] = ()
 ) -> str:
     address = format_href(path, is_folder=resource.is_folder)
-    statuses = format_propstat(found, FOUND) + format_propstat(missing, _MISSING)
-    body = statuses or format_propstat(" ", FOUND)
+    statuses = format_propstat(found, STATUS_OK) + format_propstat(missing, _MISSING)
+    body = statuses or format_propstat(" ", STATUS_OK)
     return f"<D:response><D:href>{address}</D:href>{body}</D:response>"
 
 
