@@ -30,7 +30,7 @@ from aeorsync.wire.limits import KIB
 
 EXECUTABLE: Final = "{http://apache.org/dav/props/}executable"
 STATUS_OK: Final = "200 OK"
-_MISSING: Final = "404 Not Found"
+_STATUS_NOT_FOUND: Final = "404 Not Found"
 _LOCK_KINDS: Final = "".join(
     f"<D:lockentry><D:lockscope><D:{scope}/></D:lockscope>"
     "<D:locktype><D:write/></D:locktype></D:lockentry>"
@@ -189,7 +189,7 @@ def _format_response(
     resource: Resource, path: TreePath, found: Iterable[str], missing: Iterable[str] = ()
 ) -> str:
     address = format_href(path, is_folder=resource.is_folder)
-    statuses = format_propstat(found, STATUS_OK) + format_propstat(missing, _MISSING)
+    statuses = format_propstat(found, STATUS_OK) + format_propstat(missing, _STATUS_NOT_FOUND)
     body = statuses or format_propstat(" ", STATUS_OK)
     return f"<D:response><D:href>{address}</D:href>{body}</D:response>"
 
