@@ -31,7 +31,7 @@ from aeorsync.wire.limits import KIB
 EXECUTABLE: Final = "{http://apache.org/dav/props/}executable"
 STATUS_OK: Final = "200 OK"
 _STATUS_NOT_FOUND: Final = "404 Not Found"
-_LOCK_KINDS: Final = "".join(
+_SUPPORTED_LOCKS_XML: Final = "".join(
     f"<D:lockentry><D:lockscope><D:{scope}/></D:lockscope>"
     "<D:locktype><D:write/></D:locktype></D:lockentry>"
     for scope in ("exclusive", "shared")
@@ -159,7 +159,7 @@ class PropertySerializer:
         return None if self._disk_free_and_used[0] > _UNLIMITED else str(self._disk_free_and_used[which])
 
     def _supported_locks(self, resource: Resource) -> str | None:
-        return _LOCK_KINDS if self._access.may(resource.content_path, Op.UPDATE) else None
+        return _SUPPORTED_LOCKS_XML if self._access.may(resource.content_path, Op.UPDATE) else None
 
     def _lock_discovery(self, resource: Resource) -> str:
         text = ""
