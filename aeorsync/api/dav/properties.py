@@ -36,7 +36,7 @@ _SUPPORTED_LOCKS_XML: Final = "".join(
     "<D:locktype><D:write/></D:locktype></D:lockentry>"
     for scope in ("exclusive", "shared")
 )
-_MAX_NAMES: Final = 16 * KIB
+_MAX_NAMES_LENGTH: Final = 16 * KIB
 """Maximum total length of the requested names, which every row of the response repeats."""
 _MAX_LOCK_TEXT: Final = 64 * KIB
 """Characters of ``lockdiscovery`` after which further locks are left out."""
@@ -64,7 +64,7 @@ class PropfindRequest:
         if not body.strip():
             return cls()
         root = parse_document(body)
-        if sum(len(one.tag) for one in root.iter()) > _MAX_NAMES:
+        if sum(len(one.tag) for one in root.iter()) > _MAX_NAMES_LENGTH:
             raise BadRequestError("the body requests too many properties")
         if root.tag == f"{DAV}propfind":
             for part in root:
