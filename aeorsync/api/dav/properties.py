@@ -40,7 +40,7 @@ _MAX_NAMES_LENGTH: Final = 16 * KIB
 """Maximum total length of the requested names, which every row of the response repeats."""
 _MAX_LOCK_TEXT: Final = 64 * KIB
 """Characters of ``lockdiscovery`` after which further locks are left out."""
-_DETAILS: Final = (f"{DAV}getcontenttype", f"{DAV}supportedlock", f"{DAV}lockdiscovery")
+_EXTRA_PROPERTIES: Final = (f"{DAV}getcontenttype", f"{DAV}supportedlock", f"{DAV}lockdiscovery")
 """The properties of ``allprop`` that `_default_properties` does not serialize."""
 _UNLIMITED: Final = 1 << 62
 _LAST_S: Final = 253_402_300_799
@@ -109,7 +109,7 @@ class PropertySerializer:
         dead = self._dead_properties_of(resource)
         found: Properties = {}
         if request.is_allprop:
-            details = () if is_member and self._has_short_rows else _DETAILS
+            details = () if is_member and self._has_short_rows else _EXTRA_PROPERTIES
             texts = ((name, self._live_getters[name](resource)) for name in details)
             found = dead | {name: format_element(name, one) for name, one in texts if one is not None}
         if not request.wants_values:
