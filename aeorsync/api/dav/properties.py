@@ -43,7 +43,7 @@ _MAX_LOCK_TEXT: Final = 64 * KIB
 _EXTRA_PROPERTIES: Final = (f"{DAV}getcontenttype", f"{DAV}supportedlock", f"{DAV}lockdiscovery")
 """The properties of ``allprop`` that `_default_properties` does not serialize."""
 _UNLIMITED: Final = 1 << 62
-_LAST_S: Final = 253_402_300_799
+_MAX_TIMESTAMP_S: Final = 253_402_300_799
 """The last second of the year 9999."""
 
 
@@ -222,7 +222,7 @@ def _default_properties(resource: Resource) -> str:
 
 @lru_cache(4096)
 def _iso_date(seconds: int) -> str:
-    return datetime.fromtimestamp(min(seconds, _LAST_S), UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    return datetime.fromtimestamp(min(seconds, _MAX_TIMESTAMP_S), UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def _tag(resource: Resource) -> str | None:
