@@ -47,7 +47,7 @@ _MAX_TIMESTAMP_S: Final = 253_402_300_799
 """The last second of the year 9999."""
 
 
-_date = lru_cache(4096)(format_date)
+_http_date = lru_cache(4096)(format_date)
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,7 +209,7 @@ def _default_properties(resource: Resource) -> str:
     if version is None:
         return "<D:resourcetype><D:collection/></D:resourcetype>"
     dates = (
-        f"<D:getlastmodified>{_date(effective_mtime_s(version))}</D:getlastmodified>"
+        f"<D:getlastmodified>{_http_date(effective_mtime_s(version))}</D:getlastmodified>"
         f"<D:creationdate>{_iso_date(version.created // 1000)}</D:creationdate>"
     )
     if resource.is_folder:
@@ -243,7 +243,7 @@ def _media_type(resource: Resource) -> str | None:
 
 def _modified(resource: Resource) -> str | None:
     version = resource.version
-    return None if version is None else _date(effective_mtime_s(version))
+    return None if version is None else _http_date(effective_mtime_s(version))
 
 
 def _creation(resource: Resource) -> str | None:
