@@ -22,7 +22,7 @@ from aeorsync.api.dav.clients import (
 from aeorsync.api.dav.documents import DAV
 from aeorsync.api.dav.gate import WriteGate, require_parent_folder, run_path_lookups
 from aeorsync.api.dav.locks import MAX_TIMEOUT_S, Lock, Locks
-from aeorsync.api.dav.properties import print_lock
+from aeorsync.api.dav.properties import format_lock
 from aeorsync.api.dav.saves import Client
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Routes
 from aeorsync.core import paths
@@ -87,7 +87,7 @@ def _optional_document(body: bytes) -> Element | None:
 
 def _lock_response(call: Call, granted: Lock, *, is_new: bool | None = None) -> Response:
     """Return the response for a lock. ``is_new`` is None if it was only refreshed."""
-    lock_xml = print_lock(granted, call.node.wall.now_ms())
+    lock_xml = format_lock(granted, call.node.wall.now_ms())
     body = (
         f'{documents.XML_DECLARATION}<D:prop xmlns:D="DAV:">'
         f"<D:lockdiscovery>{lock_xml}</D:lockdiscovery></D:prop>"

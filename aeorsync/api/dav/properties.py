@@ -165,13 +165,13 @@ class PropertySerializer:
         text = ""
         for lock in self._locks.active_at(resource.content_path):
             with_owner = self._access.may(resource.content_path, Op.READ)
-            text += print_lock(lock, self._node.wall.now_ms(), with_owner=with_owner)
+            text += format_lock(lock, self._node.wall.now_ms(), with_owner=with_owner)
             if len(text) >= _MAX_LOCK_TEXT:
                 break
         return text
 
 
-def print_lock(lock: Lock, now_ms: int, *, with_owner: bool = True) -> str:
+def format_lock(lock: Lock, now_ms: int, *, with_owner: bool = True) -> str:
     """Return a lock as responses report it."""
     scope = "shared" if lock.is_shared else "exclusive"
     root = format_href(lock.path, is_folder=False)
