@@ -92,7 +92,7 @@ class PropertySerializer:
             f"{DAV}getcontentlength": _length,
             f"{DAV}getlastmodified": _modified,
             f"{DAV}creationdate": _creation,
-            f"{DAV}getetag": _tag,
+            f"{DAV}getetag": _etag_property,
             f"{DAV}getcontenttype": _media_type,
             f"{DAV}supportedlock": self._supported_locks,
             f"{DAV}lockdiscovery": self._lock_discovery,
@@ -225,7 +225,7 @@ def _iso_date(seconds: int) -> str:
     return datetime.fromtimestamp(min(seconds, _MAX_TIMESTAMP_S), UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
-def _tag(resource: Resource) -> str | None:
+def _etag_property(resource: Resource) -> str | None:
     return None if resource.version is None or resource.is_folder else tag(resource.version)
 
 
