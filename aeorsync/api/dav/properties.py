@@ -89,7 +89,7 @@ class PropertySerializer:
         self._request = request
         self._live_getters: dict[str, Callable[[Resource], str | None]] = {
             f"{DAV}resourcetype": lambda one: "<D:collection/>" if one.is_folder else "",
-            f"{DAV}getcontentlength": _length,
+            f"{DAV}getcontentlength": _content_length,
             f"{DAV}getlastmodified": _modified,
             f"{DAV}creationdate": _creation,
             f"{DAV}getetag": _etag_property,
@@ -229,7 +229,7 @@ def _etag_property(resource: Resource) -> str | None:
     return None if resource.version is None or resource.is_folder else tag(resource.version)
 
 
-def _length(resource: Resource) -> str | None:
+def _content_length(resource: Resource) -> str | None:
     if resource.version is None or resource.is_folder:
         return None
     return str(resource.version.content.size)
