@@ -90,7 +90,7 @@ class PropertySerializer:
         self._live_getters: dict[str, Callable[[Resource], str | None]] = {
             f"{DAV}resourcetype": lambda one: "<D:collection/>" if one.is_folder else "",
             f"{DAV}getcontentlength": _content_length,
-            f"{DAV}getlastmodified": _modified,
+            f"{DAV}getlastmodified": _last_modified,
             f"{DAV}creationdate": _creation,
             f"{DAV}getetag": _etag_property,
             f"{DAV}getcontenttype": _media_type,
@@ -241,7 +241,7 @@ def _media_type(resource: Resource) -> str | None:
     return escape(resource.version.media_type) or None
 
 
-def _modified(resource: Resource) -> str | None:
+def _last_modified(resource: Resource) -> str | None:
     version = resource.version
     return None if version is None else _http_date(effective_mtime_s(version))
 
