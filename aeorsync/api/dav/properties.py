@@ -91,7 +91,7 @@ class PropertySerializer:
             f"{DAV}resourcetype": lambda one: "<D:collection/>" if one.is_folder else "",
             f"{DAV}getcontentlength": _content_length,
             f"{DAV}getlastmodified": _last_modified,
-            f"{DAV}creationdate": _creation,
+            f"{DAV}creationdate": _creation_date,
             f"{DAV}getetag": _etag_property,
             f"{DAV}getcontenttype": _media_type,
             f"{DAV}supportedlock": self._supported_locks,
@@ -246,7 +246,7 @@ def _last_modified(resource: Resource) -> str | None:
     return None if version is None else _http_date(effective_mtime_s(version))
 
 
-def _creation(resource: Resource) -> str | None:
+def _creation_date(resource: Resource) -> str | None:
     return None if resource.version is None else _iso_date(resource.version.created // 1000)
 
 
