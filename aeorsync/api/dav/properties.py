@@ -100,7 +100,7 @@ class PropertySerializer:
             f"{DAV}quota-used-bytes": lambda one: self._quota_bytes(one, 1),
             f"{DAV}quota": lambda one: self._quota_bytes(one, 0),
             f"{DAV}quotaused": lambda one: self._quota_bytes(one, 1),
-            EXECUTABLE: _executable,
+            EXECUTABLE: _executable_flag,
         }
 
     def serialize_row(self, resource: Resource, path: TreePath, *, is_member: bool = False) -> str:
@@ -250,7 +250,7 @@ def _creation_date(resource: Resource) -> str | None:
     return None if resource.version is None else _iso_date(resource.version.created // 1000)
 
 
-def _executable(resource: Resource) -> str | None:
+def _executable_flag(resource: Resource) -> str | None:
     if resource.version is None or resource.is_folder:
         return None
     return "T" if resource.version.executable else "F"
