@@ -30,9 +30,9 @@ MAX_BODY: Final = 256 * KIB
 _PAGE_ROWS: Final = 500
 _PAGE_BYTES: Final = 512 * KIB
 """A page ends with the row that reaches this size."""
-_PAGES_HELD: Final = 4
+_PAGES_IN_MEMORY: Final = 4
 """Pages that a long listing holds: one that is being built, its copy, and those being sent."""
-_STREAM_MEMORY: Final = _PAGES_HELD * _PAGE_BYTES
+_STREAM_MEMORY: Final = _PAGES_IN_MEMORY * _PAGE_BYTES
 
 
 async def respond(call: Call) -> Response:
@@ -139,7 +139,7 @@ class _StreamedListing(Response):
         while not self._listing.is_complete:
             page = await walks.run_continuation(self._listing.next_page, memory.owner)
             # A file comes with all its conflict copies, which may make a page larger.
-            if (excess := _PAGES_HELD * len(page) - reserved) > 0:
+            if (excess := _PAGES_IN_MEMORY * len(page) - reserved) > 0:
                 memory.reserve(excess)
                 reserved += excess
             if page:
