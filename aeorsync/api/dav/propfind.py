@@ -39,7 +39,7 @@ async def respond(call: Call) -> Response:
     """Return the response to a PROPFIND; a long one is streamed."""
     depth = read_depth(call)
     request = await documents.read_body(call, MAX_BODY, PropfindRequest.parse)
-    listing = _Listing(call, PropertySerializer(call, request), depth)
+    listing = _PropfindListing(call, PropertySerializer(call, request), depth)
     start = await run_path_lookups(call, listing.first_page)
     call.memory.reserve(len(start))
     if not listing.is_complete:
@@ -53,7 +53,7 @@ async def respond(call: Call) -> Response:
     return _StreamedListing(call, start, listing)
 
 
-class _Listing:
+class _PropfindListing:
     """Serializes the pages of one response. Blocking."""
 
     def __init__(self, call: Call, serializer: PropertySerializer, depth: int | None) -> None:
@@ -120,7 +120,7 @@ class _Listing:
 class _StreamedListing(Response):
     """A response that sends the start of a long listing, then streams the other pages."""
 
-    def __init__(self, call: Call, start: bytes, listing: _Listing) -> None:
+    def __init__(self, call: Call, start: bytes, listing: _PropfindListing) -> None:
         super().__init__()
         self._call = call
         self._start = start

@@ -131,7 +131,7 @@ def test_only_a_long_request_is_subject_to_the_concurrency_limit(
 
 def test_parallel_listings_of_one_caller_read_two_pages_at_a_time(call: Browser) -> None:
     fill(call, *(f"/d/{number}" for number in range(12)))
-    next_page = propfind._Listing.next_page
+    next_page = propfind._PropfindListing.next_page
     running: list[object] = []
     counts: list[int] = []
 
@@ -149,7 +149,7 @@ def test_parallel_listings_of_one_caller_read_two_pages_at_a_time(call: Browser)
 
     with (
         patch.object(propfind, "_PAGE_ROWS", 2),
-        patch.object(propfind._Listing, "next_page", counted),
+        patch.object(propfind._PropfindListing, "next_page", counted),
     ):
         assert call.run(list_all()) == [13] * 40
     assert max(counts) <= caller_limits.MAX_CONCURRENT_WALKS
