@@ -37,7 +37,7 @@ from aeorsync.wire.dates import parse_date
 _METHODS: Final = (
     "OPTIONS, GET, HEAD, PUT, DELETE, PROPFIND, PROPPATCH, MKCOL, COPY, MOVE, LOCK, UNLOCK"
 )
-_CLASSES: Final = (
+_COMPLIANCE_HEADERS: Final = (
     ("DAV", "1, 2, 3"),
     ("DAV", "<http://apache.org/dav/propset/fs/1>"),  # files can be made executable
     ("MS-Author-Via", "DAV"),
@@ -60,17 +60,17 @@ def respond_to_root_options(scope: Scope) -> Response | None:
     either.
     """
     if scope["method"] == "OPTIONS" and scope["path"] == "*":
-        return dav_response(200, _CLASSES)
+        return dav_response(200, _COMPLIANCE_HEADERS)
     if scope["method"] != "OPTIONS" or scope["raw_path"] != b"/":
         return None
-    headers = _CLASSES if is_windows(scope) else [("Allow", "GET, HEAD, OPTIONS")]
+    headers = _COMPLIANCE_HEADERS if is_windows(scope) else [("Allow", "GET, HEAD, OPTIONS")]
     return dav_response(200, headers)
 
 
 @routes.add("OPTIONS", DAV_ROUTE, **DAV_ROUTE_OPTIONS)
 async def list_methods(_call: Call) -> Response:
     """List the supported WebDAV methods and compliance classes."""
-    return dav_response(200, _CLASSES)
+    return dav_response(200, _COMPLIANCE_HEADERS)
 
 
 @routes.add(
