@@ -43,7 +43,7 @@ _COMPLIANCE_HEADERS: Final = (
     ("MS-Author-Via", "DAV"),
     ("Allow", _METHODS),
 )
-_CHANGES: Final = (Op.UPDATE, Op.DELETE)
+_WRITE_OPS: Final = (Op.UPDATE, Op.DELETE)
 _FOLDER: Final = b"""<!doctype html>
 <html lang="en"><meta charset="utf-8"><title>aeorsync</title>
 <p>This is a folder for WebDAV clients. In a browser, use the <a href="/console/">console</a>.
@@ -111,7 +111,7 @@ def _respond(call: Call, requested: TreePath) -> tuple[Response, ReadRecord | No
         request = replace(ReadRequest.read(call, path), headers=headers)
         read = None
         # A key that cannot change the file needs no record of the read.
-        if not request.is_head and any(access.may(found.path, op) for op in _CHANGES):
+        if not request.is_head and any(access.may(found.path, op) for op in _WRITE_OPS):
             is_reread = rereads_before_writing(call) and _holds_lock(call, view, found.path)
             read = client.record_of_read(found.path, version, is_reread=is_reread)
     return version_response(node, found, version, resources.validators(version), request), read
