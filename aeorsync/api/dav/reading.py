@@ -44,7 +44,7 @@ _COMPLIANCE_HEADERS: Final = (
     ("Allow", _METHODS),
 )
 _WRITE_OPS: Final = (Op.UPDATE, Op.DELETE)
-_FOLDER: Final = b"""<!doctype html>
+_FOLDER_PAGE_HTML: Final = b"""<!doctype html>
 <html lang="en"><meta charset="utf-8"><title>aeorsync</title>
 <p>This is a folder for WebDAV clients. In a browser, use the <a href="/console/">console</a>.
 """
@@ -141,10 +141,10 @@ def _holds_lock(call: Call, view: View, path: TreePath) -> bool:
 def _folder_page() -> Response:
     fields = [
         (b"content-type", b"text/html; charset=utf-8"),
-        (b"content-length", b"%d" % len(_FOLDER)),
+        (b"content-length", b"%d" % len(_FOLDER_PAGE_HTML)),
         (b"content-security-policy", b"default-src 'none'"),
     ]
-    return FileResponse(200, fields, _FOLDER)
+    return FileResponse(200, fields, _FOLDER_PAGE_HTML)
 
 
 @routes.add(
