@@ -89,13 +89,13 @@ async def list_methods(_call: Call) -> Response:
 )
 async def get(call: Call) -> Response:
     """Download a file. For a folder, return a short page for browsers."""
-    response, read = await with_recovery(call.node, _respond, call, parse_dav_path(call.raw_path))
+    response, read = await with_recovery(call.node, _response_and_read_record, call, parse_dav_path(call.raw_path))
     if read is not None:
         call.node.files.dav_reads.add(call.caller.owner, read)
     return response
 
 
-def _respond(call: Call, requested: TreePath) -> tuple[Response, ReadRecord | None]:
+def _response_and_read_record(call: Call, requested: TreePath) -> tuple[Response, ReadRecord | None]:
     """Return the response, and the record of this read if it needs one. Blocking."""
     node, access = call.node, call.caller.access
     with node.tree.view() as view:
