@@ -100,7 +100,7 @@ def _response_and_read_record(call: Call, requested: TreePath) -> tuple[Response
     node, access = call.node, call.caller.access
     with node.tree.view() as view:
         path = locate(view, requested, access)
-        found = _find(call, view, path)
+        found = _find_entry_or_copy(call, view, path)
         if found.visible is None or view.is_folder(found.path):
             return _folder_page(), None
         version, client = found.visible.winner, Client(call, view)
@@ -117,7 +117,7 @@ def _response_and_read_record(call: Call, requested: TreePath) -> tuple[Response
     return version_response(node, found, version, resources.validators(version), request), read
 
 
-def _find(call: Call, view: View, path: TreePath) -> ResolvedEntry:
+def _find_entry_or_copy(call: Call, view: View, path: TreePath) -> ResolvedEntry:
     """Return the entry that a path leads to, or the conflict copy that it names."""
     access = call.caller.access
     copy = find_conflict_copy(call.node.repository, view, path, access)
