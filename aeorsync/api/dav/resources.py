@@ -42,7 +42,7 @@ NS_PER_S: Final = 1_000_000_000
 _TAG_BYTES: Final = 15
 
 
-_FORMS: Final = ("NFC", "NFD")
+_UNICODE_FORMS: Final = ("NFC", "NFD")
 
 
 # Resolving paths
@@ -125,7 +125,7 @@ def _existing_form(view: View, path: TreePath, access: Access) -> TreePath:
     if path.isascii() or _is_there(view, path):
         return path
     name = paths.name(path)
-    for form in _FORMS:
+    for form in _UNICODE_FORMS:
         other = join(parent(path), unicodedata.normalize(form, name))
         may_know = access.may_know_exists(other) or access.may_list(other)
         if other != path and may_know and _is_there(view, other):
