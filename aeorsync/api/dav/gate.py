@@ -16,7 +16,7 @@ from typing import Final, NamedTuple, TypeVar
 from aeorsync.api.dav import resources
 from aeorsync.api.dav.conflict_copies import find_conflict_copy
 from aeorsync.api.dav.locks import Locks
-from aeorsync.api.dav.resources import locate, parse_address, parse_dav_path, require
+from aeorsync.api.dav.resources import to_tree_path, parse_address, parse_dav_path, require
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import TreePath, is_inside, to_key
@@ -137,7 +137,7 @@ class WriteGate:
         self._holder = call.caller.owner
         self._is_recursive = call.request.method in {"DELETE", "MOVE"}
         self._subjects: dict[str, tuple[TreePath, str]] = {}
-        self.path = locate(view, parse_dav_path(call.raw_path), self._access)
+        self.path = to_tree_path(view, parse_dav_path(call.raw_path), self._access)
         self.locks = Locks(call.node, call.caller)
         lines = call.request.headers.getlist("if")  # Finder sends several
         _check_if_length(sum(map(len, lines)))
@@ -153,7 +153,7 @@ class WriteGate:
 
     def find(self, requested: TreePath) -> TreePath:
         """Return the tree path that a client's path refers to."""
-        return locate(self._view, requested, self._access)
+        return to_tree_path(self._view, requested, self._access)
 
     def content_path(self, path: TreePath) -> TreePath:
         """Return the path that holds the content: for a symlink, its target."""

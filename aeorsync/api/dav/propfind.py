@@ -18,7 +18,7 @@ from aeorsync.api.dav.clients import read_depth
 from aeorsync.api.dav.conflict_copies import find_conflict_copy, with_conflict_copies
 from aeorsync.api.dav.gate import run_path_lookups
 from aeorsync.api.dav.properties import PropertySerializer, PropfindRequest
-from aeorsync.api.dav.resources import Resource, is_walkable, locate, parse_dav_path
+from aeorsync.api.dav.resources import Resource, is_walkable, to_tree_path, parse_dav_path
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import not_found_error
 from aeorsync.core.paths import TreePath
@@ -71,7 +71,7 @@ class _PropfindListing:
         """Return the row of the requested path, and as many more as need no walk slot."""
         node, access = self._call.node, self._call.caller.access
         with node.tree.view() as view:
-            path = locate(view, self._requested, access)
+            path = to_tree_path(view, self._requested, access)
             copy = find_conflict_copy(node.repository, view, path, access)
             top = resources.at(view, path, access) if copy is None else copy.resource
             link = resources.symlink_above(view, self._requested, access)

@@ -20,7 +20,7 @@ from aeorsync.api.dav.clients import (
 )
 from aeorsync.api.dav.conflict_copies import find_conflict_copy
 from aeorsync.api.dav.gate import WriteGate
-from aeorsync.api.dav.resources import locate, parse_dav_path
+from aeorsync.api.dav.resources import to_tree_path, parse_dav_path
 from aeorsync.api.dav.saves import Client
 from aeorsync.api.files import resolve
 from aeorsync.api.files.downloads import ReadRequest, version_response
@@ -99,7 +99,7 @@ def _response_and_read_record(call: Call, requested: TreePath) -> tuple[Response
     """Return the response, and the record of this read if it needs one. Blocking."""
     node, access = call.node, call.caller.access
     with node.tree.view() as view:
-        path = locate(view, requested, access)
+        path = to_tree_path(view, requested, access)
         found = _find_entry_or_copy(call, view, path)
         if found.visible is None or view.is_folder(found.path):
             return _folder_page(), None

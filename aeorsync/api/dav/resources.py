@@ -77,7 +77,7 @@ def format_href(path: TreePath, *, is_folder: bool) -> str:
     return DAV_PREFIX.decode() + quote(path[1:]) + end
 
 
-def locate(view: View, requested: TreePath, access: Access) -> TreePath:
+def to_tree_path(view: View, requested: TreePath, access: Access) -> TreePath:
     """Return the tree path that a client's path refers to, whether or not it exists."""
     if requested.isascii() and view.is_folder(parent(requested)):
         return requested
@@ -88,7 +88,7 @@ def locate(view: View, requested: TreePath, access: Access) -> TreePath:
 
 
 def symlink_above(view: View, requested: TreePath, access: Access) -> TreePath | None:
-    """Return the first symlink that `locate` follows on its way to a path; None for none."""
+    """Return the first symlink that `to_tree_path` follows on its way to a path; None for none."""
     if view.is_folder(parent(requested)):
         return None
     at = ROOT
@@ -105,7 +105,7 @@ def refuse_symlink_above(view: View, requested: TreePath, access: Access) -> Non
     if link is not None:
         raise DeniedError(
             f"{link} is a symlink, and nothing is deleted or moved through one; nothing was"
-            f" changed. Use the real path, {locate(view, requested, access)}"
+            f" changed. Use the real path, {to_tree_path(view, requested, access)}"
         )
 
 
