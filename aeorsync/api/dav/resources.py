@@ -83,7 +83,7 @@ def to_tree_path(view: View, requested: TreePath, access: Access) -> TreePath:
         return requested
     at = ROOT
     for name in paths.to_names(requested):
-        at = _existing_form(view, join(_follow_to_folder(view, at, access), name), access)
+        at = _existing_unicode_form(view, join(_follow_to_folder(view, at, access), name), access)
     return at
 
 
@@ -93,7 +93,7 @@ def symlink_above(view: View, requested: TreePath, access: Access) -> TreePath |
         return None
     at = ROOT
     for name in paths.to_names(parent(requested)):
-        at = _existing_form(view, join(at, name), access)
+        at = _existing_unicode_form(view, join(at, name), access)
         if _follow_to_folder(view, at, access) != at:
             return at
     return None
@@ -120,7 +120,7 @@ def _follow_to_folder(view: View, path: TreePath, access: Access) -> TreePath:
         return path
 
 
-def _existing_form(view: View, path: TreePath, access: Access) -> TreePath:
+def _existing_unicode_form(view: View, path: TreePath, access: Access) -> TreePath:
     """Return the path in the Unicode form that exists, or unchanged if none does."""
     if path.isascii() or _is_there(view, path):
         return path
