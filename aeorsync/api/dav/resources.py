@@ -122,18 +122,18 @@ def _follow_to_folder(view: View, path: TreePath, access: Access) -> TreePath:
 
 def _existing_unicode_form(view: View, path: TreePath, access: Access) -> TreePath:
     """Return the path in the Unicode form that exists, or unchanged if none does."""
-    if path.isascii() or _is_there(view, path):
+    if path.isascii() or _exists(view, path):
         return path
     name = paths.name(path)
     for form in _UNICODE_FORMS:
         other = join(parent(path), unicodedata.normalize(form, name))
         may_know = access.may_know_exists(other) or access.may_list(other)
-        if other != path and may_know and _is_there(view, other):
+        if other != path and may_know and _exists(view, other):
             return other
     return path
 
 
-def _is_there(view: View, path: TreePath) -> bool:
+def _exists(view: View, path: TreePath) -> bool:
     return view.live_data(to_key(path)) is not None or view.has_inside(to_key(path))
 
 
