@@ -16,7 +16,7 @@ from typing import Final, NamedTuple, TypeVar
 from aeorsync.api.dav import resources
 from aeorsync.api.dav.conflict_copies import find_conflict_copy
 from aeorsync.api.dav.locks import Locks
-from aeorsync.api.dav.resources import to_tree_path, parse_address, parse_dav_path, require
+from aeorsync.api.dav.resources import to_tree_path, parse_address, parse_dav_path, require_any_op
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import TreePath, is_inside, to_key
@@ -177,7 +177,7 @@ class WriteGate:
 
     def require_permission(self, path: TreePath, *ops: Op) -> None:
         """Reject a path on which the key allows none of the operations, or that is private."""
-        require(self._access, path, *ops)
+        require_any_op(self._access, path, *ops)
         if root := private_root(self._view, path):
             raise DeniedError(
                 f"{root} is private: only aeorsync changes it, with its passphrase. Nothing was"

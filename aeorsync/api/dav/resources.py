@@ -137,7 +137,7 @@ def _exists(view: View, path: TreePath) -> bool:
     return view.live_data(to_key(path)) is not None or view.has_inside(to_key(path))
 
 
-def require(access: Access, path: TreePath, *ops: Op) -> None:
+def require_any_op(access: Access, path: TreePath, *ops: Op) -> None:
     """Reject a client that may perform none of the operations on a path.
 
     The status is 403 if the path is visible to the client, and otherwise 404, as if it were
