@@ -178,7 +178,7 @@ async def put(call: Call) -> Response:
     writing = _PutOperation(call, path, call.node.wall.now_ms())
 
     def make_reply(written: WriteResult, _: object) -> Response:
-        response_headers = [("ETag", resources.tag(written[0]))]
+        response_headers = [("ETag", resources.dav_etag(written[0]))]
         if mtime is not None:
             response_headers.append(("X-OC-Mtime", "accepted"))
         return dav_response(201 if writing.is_new else 204, response_headers)
@@ -206,7 +206,7 @@ def _is_etag_conditional(headers: Headers, tags: Container[str], existing: Visib
     """Whether a request is conditional on a specific ETag. ``tags`` are those in If."""
     if headers.get(b"if-match", b"*").strip() != b"*":
         return True
-    return existing is not None and resources.tag(existing.winner) in tags
+    return existing is not None and resources.dav_etag(existing.winner) in tags
 
 
 def _read_mtime(headers: Headers) -> int | None:

@@ -205,7 +205,7 @@ class WriteGate:
             return path, ""
         if resource.version is None or resource.is_folder:
             return resource.content_path, ""
-        return resource.content_path, resources.tag(resource.version)
+        return resource.content_path, resources.dav_etag(resource.version)
 
 
 def require_parent_folder(draft: Draft, path: TreePath) -> None:

@@ -19,7 +19,7 @@ from aeorsync.api.dav.clients import is_windows
 from aeorsync.api.dav.dead_properties import DeadProperties, Properties
 from aeorsync.api.dav.documents import DAV, parse_document, format_element, format_propstat
 from aeorsync.api.dav.locks import Lock, Locks
-from aeorsync.api.dav.resources import Resource, format_href, tag
+from aeorsync.api.dav.resources import Resource, format_href, dav_etag
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import ROOT, TreePath
@@ -216,7 +216,7 @@ def _default_properties(resource: Resource) -> str:
         return f"<D:resourcetype><D:collection/></D:resourcetype>{dates}"
     return (
         f"<D:resourcetype/><D:getcontentlength>{version.content.size}</D:getcontentlength>"
-        f"<D:getetag>{tag(version)}</D:getetag>{dates}"
+        f"<D:getetag>{dav_etag(version)}</D:getetag>{dates}"
     )
 
 
@@ -226,7 +226,7 @@ def _iso_date(seconds: int) -> str:
 
 
 def _etag_property(resource: Resource) -> str | None:
-    return None if resource.version is None or resource.is_folder else tag(resource.version)
+    return None if resource.version is None or resource.is_folder else dav_etag(resource.version)
 
 
 def _content_length(resource: Resource) -> str | None:

@@ -179,14 +179,14 @@ def is_walkable(resource: Resource, *, is_behind_symlink: bool) -> bool:
     return not (is_behind_symlink or paths.is_inside(resource.path, resource.content_path))
 
 
-def tag(version: Version) -> str:
+def dav_etag(version: Version) -> str:
     """Return the ETag of a file, quotes included."""
     return format_etag(urlsafe_b64encode(version.content.hash[:_TAG_BYTES]).decode())
 
 
 def validators(version: Version) -> Validators:
     """Return the ETag and date with which a client validates its copy of a file."""
-    return Validators(tag(version), effective_mtime_s(version), is_date_user_supplied=True)
+    return Validators(dav_etag(version), effective_mtime_s(version), is_date_user_supplied=True)
 
 
 def at(view: View, path: TreePath, access: Access) -> Resource | None:
