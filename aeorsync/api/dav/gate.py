@@ -157,7 +157,7 @@ class WriteGate:
 
     def content_path(self, path: TreePath) -> TreePath:
         """Return the path that holds the content: for a symlink, its target."""
-        resource = resources.at(self._view, path, self._access)
+        resource = resources.resource_at(self._view, path, self._access)
         return path if resource is None else resource.content_path
 
     def exists(self, path: TreePath) -> bool:
@@ -200,7 +200,7 @@ class WriteGate:
     def _resolve_resource(self, address: str) -> tuple[TreePath, str]:
         """Return the `content_path` and the ETag, if any, of a condition list's resource."""
         path = self.find(parse_address(address)) if address else self.path
-        resource = resources.at(self._view, path, self._access)
+        resource = resources.resource_at(self._view, path, self._access)
         if resource is None:
             return path, ""
         if resource.version is None or resource.is_folder:

@@ -181,7 +181,7 @@ def _check_proppatch(call: Call) -> TreePath:
         gate = WriteGate(call, view)
         path = gate.content_path(gate.path)
         gate.require_writable(path, Op.UPDATE)
-        if resources.at(view, path, EVERYTHING) is None:
+        if resources.resource_at(view, path, EVERYTHING) is None:
             raise not_found_error(path)
         return path
 

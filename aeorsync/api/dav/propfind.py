@@ -73,7 +73,7 @@ class _PropfindListing:
         with node.tree.view() as view:
             path = to_tree_path(view, self._requested, access)
             copy = find_conflict_copy(node.repository, view, path, access)
-            top = resources.at(view, path, access) if copy is None else copy.resource
+            top = resources.resource_at(view, path, access) if copy is None else copy.resource
             link = resources.symlink_above(view, self._requested, access)
         if top is None:
             raise not_found_error(self._requested)

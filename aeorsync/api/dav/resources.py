@@ -189,7 +189,7 @@ def validators(version: Version) -> Validators:
     return Validators(dav_etag(version), effective_mtime_s(version), is_date_user_supplied=True)
 
 
-def at(view: View, path: TreePath, access: Access) -> Resource | None:
+def resource_at(view: View, path: TreePath, access: Access) -> Resource | None:
     """Return the resource at a path, or None if it is missing or hidden from the client."""
     if path == ROOT:
         return Resource(ROOT, ROOT, None, is_folder=True) if access.may_list(ROOT) else None
