@@ -96,7 +96,7 @@ class _PropfindListing:
         page = bytearray()
         access, is_deep = self._call.caller.access, self._depth is None
         with self._call.node.tree.view() as view:
-            rows = resources.inside(view, self._folder, access, self._last, is_deep=is_deep)
+            rows = resources.walk_resources(view, self._folder, access, self._last, is_deep=is_deep)
             for count, (path, resource) in enumerate(rows, 1):
                 raise_if_cancelled()
                 self._last = path

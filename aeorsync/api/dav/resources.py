@@ -203,7 +203,7 @@ def resource_at(view: View, path: TreePath, access: Access) -> Resource | None:
     return _visible_resource(view, row, access, may_see=access.may_know_exists(path))
 
 
-def inside(
+def walk_resources(
     view: View, folder: TreePath, access: Access, after: TreePath | None, *, is_deep: bool
 ) -> Iterator[tuple[TreePath, Resource | None]]:
     """Yield the contents of a folder in tree order, each folder before its contents.
