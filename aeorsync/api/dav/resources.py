@@ -217,7 +217,7 @@ def walk_resources(
         while above[-1] != folder:
             above.append(parent(above[-1]))
         levels = [view.children(one, after=key) for one in reversed(above)]
-        if is_deep and _is_entered(view, after, access):
+        if is_deep and _should_descend(view, after, access):
             levels.append(view.children(after))
     while levels:
         row = next(levels[-1], None)
@@ -228,11 +228,11 @@ def walk_resources(
             row.path,
             None if row.path.startswith(HIDDEN_PREFIX) else _visible_resource(view, row, access),
         )
-        if is_deep and _is_entered(view, row.path, access):
+        if is_deep and _should_descend(view, row.path, access):
             levels.append(view.children(row.path))
 
 
-def _is_entered(view: View, path: TreePath, access: Access) -> bool:
+def _should_descend(view: View, path: TreePath, access: Access) -> bool:
     return (
         view.has_inside(to_key(path))
         and access.may_list(path)
