@@ -10,7 +10,7 @@ someone else has changed the file since:
     writes it, or moves or copies a file over it   is kept as a conflict
     deletes it, or deletes or replaces its folder  is kept, and the request is rejected once
     deletes it again, or moves it away             is removed, but returns as a conflict if the
-                                                   client writes to the path within `SAVE_MS`
+                                                   client writes to the path within `SAVE_WINDOW_MS`
 
 A client that has not read the file simply replaces or deletes it.
 
@@ -53,7 +53,7 @@ from aeorsync.storage.records.dav_reads import (
 
 T = TypeVar("T")
 
-SAVE_MS: Final = 15 * 60_000
+SAVE_WINDOW_MS: Final = 15 * 60_000
 """Longest time between the removal of a file and the write that completes its save."""
 REREAD_MS: Final = 60_000
 """A write that follows a `Reread` within this time is not based on it."""
@@ -338,7 +338,7 @@ class Client:
         hashes = sorted({one.content.hash for one in versions})
         return digest(self._secret, b"".join(hashes) + top.encode())
 
-    def _is_recent(self, at_ms: int, span_ms: int = SAVE_MS) -> bool:
+    def _is_recent(self, at_ms: int, span_ms: int = SAVE_WINDOW_MS) -> bool:
         return abs(self._now_ms - at_ms) <= span_ms
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
-from aeorsync.api.dav.saves import REREAD_MS, SAVE_MS, Client
+from aeorsync.api.dav.saves import REREAD_MS, SAVE_WINDOW_MS, Client
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import decode_entry
 from aeorsync.storage.records.dav_reads import digest, parse_slot
@@ -167,7 +167,7 @@ def test_a_folder_with_an_unread_edit_is_neither_deleted_nor_replaced_at_first(
 @pytest.mark.usefixtures("edited")
 def test_a_much_later_file_of_the_same_name_is_no_save(call: Browser, dav: Dav) -> None:
     send(dav, [("MOVE", "/doc", "/old")])
-    call.here.wait(SAVE_MS + 1)
+    call.here.wait(SAVE_WINDOW_MS + 1)
     send(dav, [WRITE])
     assert (sides(call), sides(call, "/old")) == ([b"bob"], [b"ada"])
 
