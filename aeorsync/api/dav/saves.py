@@ -55,7 +55,7 @@ T = TypeVar("T")
 
 SAVE_WINDOW_MS: Final = 15 * 60_000
 """Longest time between the removal of a file and the write that completes its save."""
-REREAD_MS: Final = 60_000
+REREAD_WINDOW_MS: Final = 60_000
 """A write that follows a `Reread` within this time is not based on it."""
 _REFRESH_MS: Final = 86_400_000
 """Age at which an unchanged record is written again, so that it does not expire."""
@@ -311,7 +311,7 @@ class Client:
 
     def _known_version(self, read: ReadRecord) -> SeenVersion:
         """Return the version that the program behind a record has."""
-        if read.reread is not None and self._is_recent(read.reread.at_ms, REREAD_MS):
+        if read.reread is not None and self._is_recent(read.reread.at_ms, REREAD_WINDOW_MS):
             return read.reread.before
         return read.seen
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
-from aeorsync.api.dav.saves import REREAD_MS, SAVE_WINDOW_MS, Client
+from aeorsync.api.dav.saves import REREAD_WINDOW_MS, SAVE_WINDOW_MS, Client
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import decode_entry
 from aeorsync.storage.records.dav_reads import digest, parse_slot
@@ -191,7 +191,7 @@ def test_a_new_date_or_a_resolution_for_the_clients_text_is_no_unread_edit(
     [
         ("davfs2/1.6.1 neon/0.32.5", 10_000, [b"bob", b"ada"]),
         ("WebDAVFS/3.0.0 (03008000) Darwin/23.1.0", 0, [b"bob", b"ada"]),
-        ("davfs2/1.6.1 neon/0.32.5", REREAD_MS + 1, [b"bob"]),
+        ("davfs2/1.6.1 neon/0.32.5", REREAD_WINDOW_MS + 1, [b"bob"]),
         ("Microsoft Office Word 2014", 0, [b"bob"]),
     ],
 )
