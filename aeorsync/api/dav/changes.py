@@ -28,7 +28,7 @@ from aeorsync.api.dav.clients import (
 from aeorsync.api.dav.conflict_copies import conflict_copies_of, find_conflict_copy
 from aeorsync.api.dav.gate import WriteGate, require_parent_folder, run_path_lookups
 from aeorsync.api.dav.resources import parse_dav_path, refuse_symlink_above
-from aeorsync.api.dav.saves import Client, Source, commit_or_warn_once
+from aeorsync.api.dav.saves import Client, SourceFile, commit_or_warn_once
 from aeorsync.api.files import uploads
 from aeorsync.api.files.change_groups import prepare_if_large
 from aeorsync.api.files.changes import snapshot_before_delete
@@ -311,7 +311,7 @@ def _check_delete(call: Call) -> tuple[TreePath, TreePath, bool]:
 
 
 def _must_keep_conflict_copies(
-    call: Call, draft: Draft, client: Client, sources: list[Source], path: TreePath
+    call: Call, draft: Draft, client: Client, sources: list[SourceFile], path: TreePath
 ) -> bool:
     """Whether deleting a path has to leave its conflict copies as files: they look separate."""
     if not conflict_copies_of(call.node.repository, draft, path) or draft.has_inside(to_key(path)):

@@ -29,7 +29,7 @@ from aeorsync.api.dav.clients import (
 from aeorsync.api.dav.conflict_copies import ConflictCopy, find_conflict_copy
 from aeorsync.api.dav.gate import WriteGate, require_parent_folder, run_path_lookups
 from aeorsync.api.dav.resources import parse_address, parse_dav_path, refuse_symlink_above
-from aeorsync.api.dav.saves import Client, Source, commit_or_warn_once
+from aeorsync.api.dav.saves import Client, SourceFile, commit_or_warn_once
 from aeorsync.api.files.change_groups import prepare_if_large
 from aeorsync.api.files.changes import snapshot_before_delete
 from aeorsync.api.request.credentials import is_forwarded
@@ -249,7 +249,7 @@ class _Transfer:
             operations.put_file(draft, self.to, file, Conditions(base=seen))
 
     def _update_read_records(
-        self, draft: Draft, client: Client, sources: list[Source], before: Entry | None
+        self, draft: Draft, client: Client, sources: list[SourceFile], before: Entry | None
     ) -> None:
         """Update the client's read records. ``before`` is the destination's former entry."""
         moved = {TreePath(self.to + one.path[len(self.path) :]): one for one in sources}

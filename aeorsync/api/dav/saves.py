@@ -75,7 +75,7 @@ class UnreadEditError(DeniedError):
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class SourceFile:
     """A file before a request deletes, moves or copies it."""
 
     path: TreePath
@@ -144,7 +144,7 @@ class Client:
 
     # Deleting and moving
 
-    def source_files(self, draft: Draft, path: TreePath, *, names_etag: bool = False) -> list[Source]:
+    def source_files(self, draft: Draft, path: TreePath, *, names_etag: bool = False) -> list[SourceFile]:
         """Return the file at a path, or the files in a folder of which the client has a record."""
         inside = [one for one in map(from_key, draft.keys_inside(path)) if self._last_read(one)]
         found = (
@@ -152,7 +152,7 @@ class Client:
         )
         return [one for one in found if one is not None]
 
-    def is_deletable(self, source: Source, top: TreePath) -> bool:
+    def is_deletable(self, source: SourceFile, top: TreePath) -> bool:
         """Whether a request that deletes ``top`` may delete a file at or below it.
 
         The client must have read all its versions, or have been refused the same request before.
@@ -161,7 +161,7 @@ class Client:
             return True
         return source.read.deletable == self._versions_digest(source.unread, top)
 
-    def require_deletable(self, sources: Iterable[Source], top: TreePath) -> None:
+    def require_deletable(self, sources: Iterable[SourceFile], top: TreePath) -> None:
         """Raise `UnreadEditError` unless all these files may be deleted; see `is_deletable`."""
         refused = [one for one in sources if not self.is_deletable(one, top)]
         if refused:
@@ -169,7 +169,7 @@ class Client:
                 {one.path: self._versions_digest(one.unread, top) for one in refused}
             )
 
-    def record_removal(self, draft: Draft, source: Source, to: TreePath | None = None) -> None:
+    def record_removal(self, draft: Draft, source: SourceFile, to: TreePath | None = None) -> None:
         """Record that a file was just deleted, or moved ``to`` another path."""
         if source.read is None or draft.live(source.path) is not None:
             return
@@ -209,7 +209,7 @@ class Client:
             self._table.put(read)
         return version
 
-    def record_move(self, draft: Draft, source: Source, to: TreePath) -> None:
+    def record_move(self, draft: Draft, source: SourceFile, to: TreePath) -> None:
         """Record that a file was just moved; an unread version stays unread at its new path."""
         self.record_removal(draft, source, to)
         if source.known:
@@ -282,19 +282,19 @@ class Client:
         at_ms = max([self._now_ms, *(one.at_ms + 1 for one in self._all_reads(file))])
         return replace(ReadRecord(file, self._program, at_ms, seen), **fields)
 
-    def _source_file(self, path: TreePath, *, names_etag: bool) -> Source | None:
+    def _source_file(self, path: TreePath, *, names_etag: bool) -> SourceFile | None:
         entry, read = self._entries.entry(to_key(path)), self._last_read(path)
         visible = live_versions(entry)
         if entry is None or visible is None or visible.winner.kind != Kind.FILE:
             return None
         if read is None or not self._call.caller.access.may_know_exists(path):
-            return Source(path, read)
+            return SourceFile(path, read)
         base = self.base(path, names_etag=names_etag)
         if base is None:
-            return Source(path, read, is_backup=self._is_backup(path, read, entry))
+            return SourceFile(path, read, is_backup=self._is_backup(path, read, entry))
         unread = self._unread_versions(path, entry, base)
         known = self._known_version(read).content if visible.winner in unread else b""
-        return Source(path, read, unread, known)
+        return SourceFile(path, read, unread, known)
 
     def _unread_versions(self, path: TreePath, entry: Entry, base: Vector) -> list[Version]:
         """Return the files that clients see at a path, and that a base does not cover."""
