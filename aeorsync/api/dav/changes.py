@@ -28,7 +28,7 @@ from aeorsync.api.dav.clients import (
 from aeorsync.api.dav.conflict_copies import conflict_copies_of, find_conflict_copy
 from aeorsync.api.dav.gate import WriteGate, require_parent_folder, run_path_lookups
 from aeorsync.api.dav.resources import parse_dav_path, refuse_symlink_above
-from aeorsync.api.dav.saves import Client, SourceFile, commit_or_warn_once
+from aeorsync.api.dav.saves import ClientReads, SourceFile, commit_or_warn_once
 from aeorsync.api.files import uploads
 from aeorsync.api.files.change_groups import prepare_if_large
 from aeorsync.api.files.changes import snapshot_before_delete
@@ -103,7 +103,7 @@ class _PutOperation:
             for old in before.versions:
                 if old.content.size and not old.deleted:
                     replaced_versions.retain_version(draft, key, old)
-        client = Client(self.call, draft, self.began_ms)
+        client = ClientReads(self.call, draft, self.began_ms)
         if client.has_record(self.path):
             version = client.record_write(draft, self.path, version, before)
             client.save(draft)
@@ -196,7 +196,7 @@ def _check_put(call: Call, headers: Headers, mtime: int | None) -> tuple[TreePat
         path = gate.content_path(gate.path)
         gate.require_writable(path, Op.CREATE, Op.UPDATE)
         existing = view.visible_at(path)
-        base = Client(call, view).base(path, names_etag=_is_etag_conditional(headers, gate.tags, existing))
+        base = ClientReads(call, view).base(path, names_etag=_is_etag_conditional(headers, gate.tags, existing))
     # A restored file may have this very mtime, and still show another date.
     is_restored = mtime is not None and existing is not None and existing.winner.base == RESTORED_BASE
     return path, Conditions(base=base, force_new_version=is_restored)
@@ -280,7 +280,7 @@ async def delete(call: Call) -> Response:
             copy.discard(draft, access)
 
     def remove(draft: Draft) -> None:
-        client = Client(call, draft)
+        client = ClientReads(call, draft)
         sources = client.source_files(draft, path, names_etag=names_etag)
         if _must_keep_conflict_copies(call, draft, client, sources, path):
             keep_both(draft, path, access=access)
@@ -311,7 +311,7 @@ def _check_delete(call: Call) -> tuple[TreePath, TreePath, bool]:
 
 
 def _must_keep_conflict_copies(
-    call: Call, draft: Draft, client: Client, sources: list[SourceFile], path: TreePath
+    call: Call, draft: Draft, client: ClientReads, sources: list[SourceFile], path: TreePath
 ) -> bool:
     """Whether deleting a path has to leave its conflict copies as files: they look separate."""
     if not conflict_copies_of(call.node.repository, draft, path) or draft.has_inside(to_key(path)):

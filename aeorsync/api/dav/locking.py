@@ -23,7 +23,7 @@ from aeorsync.api.dav.documents import DAV
 from aeorsync.api.dav.gate import WriteGate, require_parent_folder, run_path_lookups
 from aeorsync.api.dav.locks import MAX_TIMEOUT_S, Lock, Locks
 from aeorsync.api.dav.properties import format_lock
-from aeorsync.api.dav.saves import Client
+from aeorsync.api.dav.saves import ClientReads
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Routes
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Op
@@ -141,7 +141,7 @@ def _create_empty_file(call: Call, path: TreePath, draft: Draft) -> None:
     require_parent_folder(draft, path)
     require_put(draft, path, call.caller.access)
     content = call.node.repository.store_bytes(b"", is_ours=False)
-    before, client = draft.entry(paths.to_key(path)), Client(call, draft)
+    before, client = draft.entry(paths.to_key(path)), ClientReads(call, draft)
     version = put_file(draft, path, FileState(content, content_type(None, paths.name(path), b"")))
     client.record_write(draft, path, version, before)
     client.save(draft)

@@ -29,7 +29,7 @@ from aeorsync.api.dav.clients import (
 from aeorsync.api.dav.conflict_copies import ConflictCopy, find_conflict_copy
 from aeorsync.api.dav.gate import WriteGate, require_parent_folder, run_path_lookups
 from aeorsync.api.dav.resources import parse_address, parse_dav_path, refuse_symlink_above
-from aeorsync.api.dav.saves import Client, SourceFile, commit_or_warn_once
+from aeorsync.api.dav.saves import ClientReads, SourceFile, commit_or_warn_once
 from aeorsync.api.files.change_groups import prepare_if_large
 from aeorsync.api.files.changes import snapshot_before_delete
 from aeorsync.api.request.credentials import is_forwarded
@@ -209,7 +209,7 @@ class _Transfer:
         require_parent_folder(draft, self.to)
         if self.is_move:
             require_infinite_depth(call, draft, self.path)
-        client = Client(call, draft)
+        client = ClientReads(call, draft)
         sources = client.source_files(draft, self.path) if self.is_move else []
         # A file over a file can leave a conflict. Anything else deletes what is there.
         is_overwrite = is_file_or_symlink(source) and not draft.has_inside(to_key(self.to))
@@ -223,7 +223,7 @@ class _Transfer:
         self._update_read_records(draft, client, sources, before)
         return exists
 
-    def _move_or_copy(self, client: Client, conflict_copy: ConflictCopy | None, draft: Draft) -> None:
+    def _move_or_copy(self, client: ClientReads, conflict_copy: ConflictCopy | None, draft: Draft) -> None:
         access, seen = self.call.caller.access, client.base(self.to)
         if self.is_move:
             links = self.call.node.accounts.public_links
@@ -249,7 +249,7 @@ class _Transfer:
             operations.put_file(draft, self.to, file, Conditions(base=seen))
 
     def _update_read_records(
-        self, draft: Draft, client: Client, sources: list[SourceFile], before: Entry | None
+        self, draft: Draft, client: ClientReads, sources: list[SourceFile], before: Entry | None
     ) -> None:
         """Update the client's read records. ``before`` is the destination's former entry."""
         moved = {TreePath(self.to + one.path[len(self.path) :]): one for one in sources}

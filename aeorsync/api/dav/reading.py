@@ -21,7 +21,7 @@ from aeorsync.api.dav.clients import (
 from aeorsync.api.dav.conflict_copies import find_conflict_copy
 from aeorsync.api.dav.gate import WriteGate
 from aeorsync.api.dav.resources import to_tree_path, parse_dav_path
-from aeorsync.api.dav.saves import Client
+from aeorsync.api.dav.saves import ClientReads
 from aeorsync.api.files import resolve
 from aeorsync.api.files.downloads import ReadRequest, version_response
 from aeorsync.api.files.resolve import ResolvedEntry
@@ -103,7 +103,7 @@ def _response_and_read_record(call: Call, requested: TreePath) -> tuple[Response
         found = _find_entry_or_copy(call, view, path)
         if found.visible is None or view.is_folder(found.path):
             return _folder_page(), None
-        version, client = found.visible.winner, Client(call, view)
+        version, client = found.visible.winner, ClientReads(call, view)
         headers: Headers = request_headers(call)
         undated = _without_dates(headers)
         if undated != headers and version.vector and not client.has_read(found.path, version):

@@ -82,10 +82,10 @@ class SourceFile:
     read: ReadRecord | None
     unread: Sequence[Version] = ()
     known: bytes = b""  # digest of the content that the client knows instead of an unread winner
-    is_backup: bool = False  # whether a save left it behind; see `Client._is_backup`
+    is_backup: bool = False  # whether a save left it behind; see `ClientReads._is_backup`
 
 
-class Client:
+class ClientReads:
     """The read records of a request's client, in one view or draft. Blocking.
 
     The methods that take a draft change records. `save` must follow in the same operation.
@@ -345,7 +345,7 @@ class Client:
 def _kept_versions(
     draft: Draft, path: TreePath, displaced: DisplacedVersions
 ) -> Iterator[Version]:
-    """Yield the tombstones that `Client.record_removal` wrote, unless they were purged since."""
+    """Yield the tombstones that `ClientReads.record_removal` wrote, unless they were purged since."""
     for incarnation, n in displaced.dots:
         storage_key = discarded_version_key(to_key(path), f"{incarnation:x}-{n:x}")
         entry = None if storage_key is None else draft.entry(storage_key)
@@ -361,7 +361,7 @@ async def commit_or_warn_once(call: Call, request: Awaitable[T]) -> T:
         unread = error.unread
 
         def operation(draft: Draft) -> None:
-            client = Client(call, draft)
+            client = ClientReads(call, draft)
             client.record_warning(unread)
             client.save(draft)
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
-from aeorsync.api.dav.saves import REREAD_WINDOW_MS, SAVE_WINDOW_MS, Client
+from aeorsync.api.dav.saves import REREAD_WINDOW_MS, SAVE_WINDOW_MS, ClientReads
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import decode_entry
 from aeorsync.storage.records.dav_reads import digest, parse_slot
@@ -340,17 +340,17 @@ def test_a_write_replaces_a_stored_record_in_its_own_commit(call: Browser, dav: 
 def test_a_read_that_is_committed_during_the_next_save_still_counts(
     call: Browser, dav: Dav, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    reads, base = call.here.node.files.dav_reads, Client.base
+    reads, base = call.here.node.files.dav_reads, ClientReads.base
     for text in (b"first", b"ada"):
         call.run(reads.flush())
         put(call, "/doc", text)
         dav("GET", "/doc")
 
-    def commit_first(client: Client, path: TreePath, *, names_etag: bool) -> object:
+    def commit_first(client: ClientReads, path: TreePath, *, names_etag: bool) -> object:
         asyncio.run(reads.flush())  # the request has opened its view by now
         return base(client, path, names_etag=names_etag)
 
-    monkeypatch.setattr(Client, "base", commit_first)
+    monkeypatch.setattr(ClientReads, "base", commit_first)
     send(dav, [WRITE])
     assert sides(call) == [b"bob"]
 
