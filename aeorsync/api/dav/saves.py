@@ -244,7 +244,7 @@ class ClientReads:
         self, draft: Draft, path: TreePath, winner: Version, displaced: DisplacedVersions
     ) -> None:
         """Put displaced versions in conflict with the one that took their path."""
-        versions = list(_kept_versions(draft, path, displaced))
+        versions = list(_load_displaced_versions(draft, path, displaced))
         for one in versions:
             if one.content.hash != winner.content.hash:
                 state = state_of(one, deleted=False, author=one.author, created=winner.created)
@@ -342,7 +342,7 @@ class ClientReads:
         return abs(self._now_ms - at_ms) <= span_ms
 
 
-def _kept_versions(
+def _load_displaced_versions(
     draft: Draft, path: TreePath, displaced: DisplacedVersions
 ) -> Iterator[Version]:
     """Yield the tombstones that `ClientReads.record_removal` wrote, unless they were purged since."""
