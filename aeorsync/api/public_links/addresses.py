@@ -37,7 +37,7 @@ from aeorsync.errors import (
     UnauthorizedError,
 )
 
-_PROGRAMS: Final = (b"aria2/", b"curl/", b"httpie/", b"wget/", b"wget2/", b"xh/")
+_DOWNLOAD_TOOL_AGENTS: Final = (b"aria2/", b"curl/", b"httpie/", b"wget/", b"wget2/", b"xh/")
 _TEXT: Final = {"type": "string"}
 _OPEN_PARAMETERS: Final = (
     *AUTH_HEADERS,
@@ -141,7 +141,7 @@ def _select_responder(call: Call) -> Callable[[Visit], Awaitable[Response]] | No
     wanted = fields.get(b"accept", b"")
     if b"application/json" in wanted and b"text/html" not in wanted:
         return contents.list_contents
-    is_program = fields.get(b"user-agent", b"").lower().startswith(_PROGRAMS)
+    is_program = fields.get(b"user-agent", b"").lower().startswith(_DOWNLOAD_TOOL_AGENTS)
     return contents.send_contents if is_program else None
 
 
