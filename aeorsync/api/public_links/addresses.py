@@ -52,7 +52,7 @@ _OPEN_PARAMETERS: Final = (
     *RANGE_HEADERS,
 )
 _ERRORS: Final = (NotFoundError, EndedError)
-_PATH: Final = f"{HOME}{{path:path}}"
+_LINK_ROUTE: Final = f"{HOME}{{path:path}}"
 _STYLES: Final = ("base", "parts", "pages", "file", "public")
 _PAGE: Final = """<!doctype html>
 <html lang="en">
@@ -82,7 +82,7 @@ routes = Routes()
 
 @routes.add(
     "HEAD",
-    _PATH,
+    _LINK_ROUTE,
     summary="Get the headers of `GET /s/{path}`, without the body.",
     access=Access.OPEN,
     errors=(*_ERRORS, PreconditionError),
@@ -93,7 +93,7 @@ routes = Routes()
 )
 @routes.add(
     "GET",
-    _PATH,
+    _LINK_ROUTE,
     access=Access.OPEN,
     reply=SharedReply,
     media=("text/html", "*/*"),
@@ -120,7 +120,7 @@ async def open_link(call: Call) -> Response:
 
 @routes.add(
     "POST",
-    _PATH,
+    _LINK_ROUTE,
     access=Access.OPEN,
     errors=_ERRORS,
     parameters=AUTH_HEADERS,
