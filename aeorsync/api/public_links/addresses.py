@@ -53,7 +53,7 @@ _OPEN_PARAMETERS: Final = (
 )
 _ERRORS: Final = (NotFoundError, EndedError)
 _LINK_ROUTE: Final = f"{HOME}{{path:path}}"
-_STYLES: Final = ("base", "parts", "pages", "file", "public")
+_STYLESHEETS: Final = ("base", "parts", "pages", "file", "public")
 _PAGE: Final = """<!doctype html>
 <html lang="en">
 <head>
@@ -165,7 +165,7 @@ def _page(title: str = UNTITLED, state: str = "open", status: int = 200) -> Resp
     or ``later``.
     """
     styles = "\n".join(
-        f'  <link rel="stylesheet" href="{FOR_LINKS}css/{name}.css">' for name in _STYLES
+        f'  <link rel="stylesheet" href="{FOR_LINKS}css/{name}.css">' for name in _STYLESHEETS
     )
     text = _PAGE.format(
         title=escape(title), state=state, styles=styles, parts=FOR_LINKS, hint=_HINT
