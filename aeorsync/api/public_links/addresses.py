@@ -54,7 +54,7 @@ _OPEN_PARAMETERS: Final = (
 _ERRORS: Final = (NotFoundError, EndedError)
 _LINK_ROUTE: Final = f"{HOME}{{path:path}}"
 _STYLESHEETS: Final = ("base", "parts", "pages", "file", "public")
-_PAGE: Final = """<!doctype html>
+_PAGE_TEMPLATE: Final = """<!doctype html>
 <html lang="en">
 <head>
   <meta charset="utf-8">
@@ -167,7 +167,7 @@ def _page(title: str = UNTITLED, state: str = "open", status: int = 200) -> Resp
     styles = "\n".join(
         f'  <link rel="stylesheet" href="{FOR_LINKS}css/{name}.css">' for name in _STYLESHEETS
     )
-    text = _PAGE.format(
+    text = _PAGE_TEMPLATE.format(
         title=escape(title), state=state, styles=styles, parts=FOR_LINKS, hint=_HINT
     )
     return Response(text, status, FIELDS, "text/html; charset=utf-8")
