@@ -73,7 +73,7 @@ _PAGE_TEMPLATE: Final = """<!doctype html>
 </body>
 </html>
 """
-_HINT: Final = (
+_NOSCRIPT_HINT: Final = (
     "This page needs JavaScript. A program gets the files without it:"
     " curl -OJ, and the address of this page."
 )
@@ -168,7 +168,7 @@ def _page(title: str = UNTITLED, state: str = "open", status: int = 200) -> Resp
         f'  <link rel="stylesheet" href="{FOR_LINKS}css/{name}.css">' for name in _STYLESHEETS
     )
     text = _PAGE_TEMPLATE.format(
-        title=escape(title), state=state, styles=styles, parts=FOR_LINKS, hint=_HINT
+        title=escape(title), state=state, styles=styles, parts=FOR_LINKS, hint=_NOSCRIPT_HINT
     )
     return Response(text, status, FIELDS, "text/html; charset=utf-8")
 
