@@ -109,7 +109,7 @@ async def open_link(call: Call) -> Response:
     try:
         link_visit = await authenticate_visit(call)
         response = (
-            _page(link_visit.link.title) if responder is None else await responder(link_visit)
+            _link_page(link_visit.link.title) if responder is None else await responder(link_visit)
         )
     except AeorError as error:
         if responder is not None or b"text/html" not in call.headers().get(b"accept", b""):
@@ -158,7 +158,7 @@ def _with_privacy_headers(response: Response, link_visit: Visit | None) -> Respo
     return response
 
 
-def _page(title: str = UNTITLED, state: str = "open", status: int = 200) -> Response:
+def _link_page(title: str = UNTITLED, state: str = "open", status: int = 200) -> Response:
     """Return the page of a link.
 
     ``state`` is ``open``, ``password``, or the reason why nothing is shown: ``ended``, ``nothing``
@@ -176,6 +176,6 @@ def _page(title: str = UNTITLED, state: str = "open", status: int = 200) -> Resp
 def _error_page(error: AeorError) -> Response:
     """Return the page for a visitor who has no access, or no access yet."""
     if isinstance(error, UnauthorizedError):
-        return _page(state="password", status=error.status)
+        return _link_page(state="password", status=error.status)
     states = {EndedError.status: "ended", NotFoundError.status: "nothing"}
-    return _page(state=states.get(error.status, "later"), status=error.status)
+    return _link_page(state=states.get(error.status, "later"), status=error.status)
