@@ -54,7 +54,7 @@ _ALLOWED_HEADERS: Final = frozenset(
         b"last-modified",
     }
 )
-GUARDS: Final = {
+SECURITY_HEADERS: Final = {
     "Content-Security-Policy": "sandbox",
     "Cross-Origin-Resource-Policy": "same-origin",
     "X-Content-Type-Options": "nosniff",
@@ -286,7 +286,7 @@ async def send_contents(visit: Visit) -> Response:
 
 def _as_attachment(name: str, response: Response) -> Response:
     response.headers["Content-Disposition"] = format_attachment(name)
-    response.headers.update(GUARDS)
+    response.headers.update(SECURITY_HEADERS)
     return response
 
 
