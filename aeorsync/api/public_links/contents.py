@@ -106,10 +106,10 @@ class SharedReply(msgspec.Struct, frozen=True, kw_only=True):
 
 async def list_contents(visit: Visit) -> Json[SharedReply]:
     """Return the JSON listing of the visited path."""
-    return await walk_response(visit.call, partial(_list, visit))
+    return await walk_response(visit.call, partial(_build_listing, visit))
 
 
-def _list(visit: Visit) -> SharedReply:
+def _build_listing(visit: Visit) -> SharedReply:
     """Build the listing of the visited path. Blocking."""
     link = visit.link
     reply = SharedReply(
