@@ -131,7 +131,7 @@ def _build_listing(visit: Visit) -> SharedReply:
         if found.visible is not None and found.kind != Kind.DIRECTORY:
             only = [_item(paths.name(found.requested_path), found.visible.winner)]
             return msgspec.structs.replace(reply, entry_type=Kind.FILE, items=only)
-        rows = _rows(view, visit, found.path, paging.after)
+        rows = _visible_items(view, visit, found.path, paging.after)
         items, last = paging.take_page(rows, lambda one: one.name)
     if not is_paged:
         if last is not None:
@@ -140,7 +140,7 @@ def _build_listing(visit: Visit) -> SharedReply:
     return msgspec.structs.replace(reply, items=items, next=last)
 
 
-def _rows(view: View, visit: Visit, folder: TreePath, after: str) -> Iterator[SharedItem]:
+def _visible_items(view: View, visit: Visit, folder: TreePath, after: str) -> Iterator[SharedItem]:
     """Yield the visible entries of a folder that sort after a name."""
     totals = cache(partial(_FolderTotals.count, view, visit, folder))
     for child in view.children(folder, after=tree_key_of(f"{folder}/{after}") if after else b""):
