@@ -127,7 +127,7 @@ def _build_listing(visit: Visit) -> SharedReply:
     is_paged = query.text("after") is not None or query.text("limit") is not None
     paging = Paging.read(query) if is_paged else Paging("", MAX_DOWNLOAD_ENTRIES)
     with visit.call.node.repository.view() as view:
-        found = _find(view, visit)
+        found = _resolve_visited_path(view, visit)
         if found.visible is not None and found.kind != Kind.DIRECTORY:
             only = [_item(paths.name(found.requested_path), found.visible.winner)]
             return msgspec.structs.replace(reply, entry_type=Kind.FILE, items=only)
@@ -151,7 +151,7 @@ def _visible_items(view: View, visit: Visit, folder: TreePath, after: str) -> It
             yield item
 
 
-def _find(view: View, visit: Visit) -> ResolvedEntry:
+def _resolve_visited_path(view: View, visit: Visit) -> ResolvedEntry:
     """Resolve the visited path."""
     shared = view.visible_at(TreePath(visit.link.path)) if visit.subpath else None
     if shared is not None and shared.winner.kind != Kind.DIRECTORY:
@@ -292,7 +292,7 @@ def _as_attachment(name: str, response: Response) -> Response:
 
 def _look_up(visit: Visit) -> ResolvedEntry:
     with visit.call.node.repository.view() as view:
-        return _find(view, visit)
+        return _resolve_visited_path(view, visit)
 
 
 def _is_resumed(response: Response) -> bool:
