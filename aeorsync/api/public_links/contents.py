@@ -129,7 +129,7 @@ def _build_listing(visit: Visit) -> SharedReply:
     with visit.call.node.repository.view() as view:
         found = _resolve_visited_path(view, visit)
         if found.visible is not None and found.kind != Kind.DIRECTORY:
-            only = [_item(paths.name(found.requested_path), found.visible.winner)]
+            only = [_file_item(paths.name(found.requested_path), found.visible.winner)]
             return msgspec.structs.replace(reply, entry_type=Kind.FILE, items=only)
         rows = _visible_items(view, visit, found.path, paging.after)
         items, last = paging.take_page(rows, lambda one: one.name)
@@ -187,13 +187,13 @@ def _visible_item(
         is_shown = visit.call.caller.access.may(child.path, Op.READ) and not _is_hidden(
             view, visit, child.path, child.version
         )
-        return _item(paths.name(child.path), child.version) if is_shown else None
+        return _file_item(paths.name(child.path), child.version) if is_shown else None
     found = _resolve_if_exposed(view, visit, child.path)
     if found is None:
         return None
     name = paths.name(child.path)
     if found.visible is not None and found.kind != Kind.DIRECTORY:
-        return _item(name, found.visible.winner)
+        return _file_item(name, found.visible.winner)
     totals = counted()
     is_counted = totals.is_complete and found.path == child.path
     return SharedItem(
@@ -204,7 +204,7 @@ def _visible_item(
     )
 
 
-def _item(name: str, version: Version) -> SharedItem:
+def _file_item(name: str, version: Version) -> SharedItem:
     return SharedItem(
         name=name,
         entry_type=Kind.FILE,
