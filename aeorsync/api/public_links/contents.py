@@ -250,7 +250,7 @@ async def send_contents(visit: Visit) -> Response:
     is_preview = bool(query.all_values("preview"))
     if is_preview and visit.link.downloads is not None:
         raise DeniedError("this link has a number of downloads, so there are no previews")
-    found = await blocking.run(_look_up, visit)
+    found = await blocking.run(_resolve_in_new_view, visit)
     name = paths.name(found.requested_path) or visit.link.title
     if found.kind == Kind.DIRECTORY:
         if is_head:
@@ -290,7 +290,7 @@ def _as_attachment(name: str, response: Response) -> Response:
     return response
 
 
-def _look_up(visit: Visit) -> ResolvedEntry:
+def _resolve_in_new_view(visit: Visit) -> ResolvedEntry:
     with visit.call.node.repository.view() as view:
         return _resolve_visited_path(view, visit)
 
@@ -322,7 +322,7 @@ async def start_download(visit: Visit) -> Json[DownloadAddress]:
     """Count a download and return its URL."""
     if visit.link.hand_in:
         raise not_shared_error()
-    found = await blocking.run(_look_up, visit)
+    found = await blocking.run(_resolve_in_new_view, visit)
     if found.kind == Kind.DIRECTORY:
         # Check the archive now, while the page can show an error and no download is used up.
         await _download_archive(visit, found)
