@@ -111,7 +111,7 @@ async def upload_file(call: Call) -> Json[HandedIn]:
     unfinished = call.node.limits.link_usage.unfinished_uploads
     meter = UploadMeter(unfinished, link_visit.key.key_id, link_visit.link.space, call.node.wall)
     try:
-        reply = await _store(call, link_visit, _Body(link_visit, headers, before, meter))
+        reply = await _store_upload(call, link_visit, _Body(link_visit, headers, before, meter))
     except BaseException:
         meter.abandon()
         raise
@@ -119,7 +119,7 @@ async def upload_file(call: Call) -> Json[HandedIn]:
     return reply
 
 
-async def _store(call: Call, link_visit: Visit, body: UploadBody) -> Json[HandedIn]:
+async def _store_upload(call: Call, link_visit: Visit, body: UploadBody) -> Json[HandedIn]:
     """Receive a file and commit it under an unused name."""
     headers = call.headers()
     head, store = await receive_file(call, body)
