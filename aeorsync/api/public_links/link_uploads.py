@@ -111,7 +111,7 @@ async def upload_file(call: Call) -> Json[HandedIn]:
     unfinished = call.node.limits.link_usage.unfinished_uploads
     meter = UploadMeter(unfinished, link_visit.key.key_id, link_visit.link.space, call.node.wall)
     try:
-        reply = await _store_upload(call, link_visit, _Body(link_visit, headers, before, meter))
+        reply = await _store_upload(call, link_visit, _MeteredBody(link_visit, headers, before, meter))
     except BaseException:
         meter.abandon()
         raise
@@ -145,7 +145,7 @@ async def _store_upload(call: Call, link_visit: Visit, body: UploadBody) -> Json
     return reply
 
 
-class _Body(UploadBody):
+class _MeteredBody(UploadBody):
     """An upload body that is rejected as soon as it exceeds the link's quota."""
 
     def __init__(
