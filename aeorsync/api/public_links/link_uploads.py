@@ -132,7 +132,7 @@ async def _store_upload(call: Call, link_visit: Visit, body: UploadBody) -> Json
     await call.stop_if_retry()
     # During the upload, the link may have expired or its folder may have moved.
     link_visit = await authenticate_visit(call)
-    adding = _AddFile(link_visit, lambda: FileState(store(), kind, mtime=mtime))
+    adding = _AddFileOperation(link_visit, lambda: FileState(store(), kind, mtime=mtime))
     try:
         reply = await replace(link_visit.call, intent=intent).commit(
             lambda by: call.node.repository.commit(adding, by),
@@ -164,7 +164,7 @@ class _MeteredBody(UploadBody):
         check_link_limits(self._link, self._before + LinkUsage(handed_in=1, size=self._size))
 
 
-class _AddFile:
+class _AddFileOperation:
     """The writer thread operation that stores a file under an unused name and counts it."""
 
     def __init__(self, link_visit: Visit, file: Callable[[], FileState]) -> None:
