@@ -104,7 +104,7 @@ async def upload_file(call: Call) -> Json[HandedIn]:
         )
     headers = call.headers()
     reject_unsupported_body(headers)
-    await blocking.run(_refuse_early, link_visit)
+    await blocking.run(_precheck_not_private, link_visit)
     before = await blocking.run(call.node.accounts.public_links.total_usage, link_visit.key.key_id)
     if call.idempotency is not None and await call.idempotency.may_have_run():
         before = LinkUsage()  # the recorded use already includes this file
@@ -195,7 +195,7 @@ class _AddFileOperation:
         return size
 
 
-def _refuse_early(link_visit: Visit) -> None:
+def _precheck_not_private(link_visit: Visit) -> None:
     """Reject an upload to a private folder before any plaintext is stored."""
     with link_visit.call.node.repository.view() as view:
         _refuse_private(view, link_visit)
