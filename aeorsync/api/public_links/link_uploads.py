@@ -177,7 +177,7 @@ class _AddFileOperation:
         link_visit, path = self._visit, TreePath(self._visit.link.path)
         if not is_shared_item(link_visit.link, draft.live(path)):
             raise not_found_error(path)  # do not recreate a deleted folder
-        _refuse_private(draft.view, link_visit)
+        _reject_private_folder(draft.view, link_visit)
         names = link_visit.path[len(path) :].strip("/").split("/")
         *folders, name = (one.lstrip(".") or "file" for one in names)
         new_folders = 0
@@ -198,10 +198,10 @@ class _AddFileOperation:
 def _precheck_not_private(link_visit: Visit) -> None:
     """Reject an upload to a private folder before any plaintext is stored."""
     with link_visit.call.node.repository.view() as view:
-        _refuse_private(view, link_visit)
+        _reject_private_folder(view, link_visit)
 
 
-def _refuse_private(view: View, link_visit: Visit) -> None:
+def _reject_private_folder(view: View, link_visit: Visit) -> None:
     if private_root(view, TreePath(link_visit.link.path)):
         raise DeniedError(
             "this link leads into a private folder, which takes no plain files. Nothing was"
