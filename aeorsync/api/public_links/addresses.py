@@ -22,7 +22,7 @@ from starlette.responses import Response
 from aeorsync.api.console.pages import FIELDS, FOR_LINKS
 from aeorsync.api.public_links import contents
 from aeorsync.api.public_links.contents import DownloadAddress, SharedReply
-from aeorsync.api.public_links.visits import AUTH_HEADERS, HOME, Visit, authenticate_visit
+from aeorsync.api.public_links.visits import AUTH_HEADERS, LINK_PREFIX, Visit, authenticate_visit
 from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS, VALIDATOR_HEADERS
 from aeorsync.api.request.paging import PAGING_PARAMETERS
 from aeorsync.api.request.parameters import Query
@@ -52,7 +52,7 @@ _OPEN_PARAMETERS: Final = (
     *RANGE_HEADERS,
 )
 _ERRORS: Final = (NotFoundError, EndedError)
-_LINK_ROUTE: Final = f"{HOME}{{path:path}}"
+_LINK_ROUTE: Final = f"{LINK_PREFIX}{{path:path}}"
 _STYLESHEETS: Final = ("base", "parts", "pages", "file", "public")
 _PAGE_TEMPLATE: Final = """<!doctype html>
 <html lang="en">

@@ -29,7 +29,7 @@ from aeorsync.api.files.uploads import (
 )
 from aeorsync.api.public_links.visits import (
     AUTH_HEADERS,
-    HOME,
+    LINK_PREFIX,
     Visit,
     authenticate_visit,
     publish_link_use,
@@ -80,7 +80,7 @@ class HandedIn(msgspec.Struct, frozen=True):
 
 @routes.add(
     "PUT",
-    f"{HOME}{{path:path}}",
+    f"{LINK_PREFIX}{{path:path}}",
     access=Access.OPEN,
     status=201,
     errors=(NotFoundError, EndedError, TooLargeError, MediaTypeError),

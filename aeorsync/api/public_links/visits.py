@@ -40,7 +40,7 @@ from aeorsync.errors import BadRequestError, EndedError, NotFoundError, Unauthor
 from aeorsync.runtime import blocking
 from aeorsync.storage.records.public_links import LinkUsage
 
-HOME: Final = "/s/"
+LINK_PREFIX: Final = "/s/"
 AUTH_HEADERS: Final = (
     Parameter(
         "Authorization",
@@ -126,7 +126,7 @@ async def authenticate_visit(call: Call) -> Visit:
         call=replace(call, caller=Caller(key.user_id, key_id=key.key_id, access=access)),
         key=key,
         link=link,
-        link_url=f"{HOME}{secret}",
+        link_url=f"{LINK_PREFIX}{secret}",
         subpath=below.strip("/"),
     )
     visit = replace(visit, is_counted=_is_paid(visit))
