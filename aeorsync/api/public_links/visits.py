@@ -56,7 +56,7 @@ AUTH_HEADERS: Final = (
     ),
 )
 """The headers that authenticate a visitor of a password-protected link."""
-_COOKIE: Final = "aeorsync-link"
+_COOKIE_NAME: Final = "aeorsync-link"
 PASS_LIFE_S: Final = 86_400
 _CONTEXT: Final = "aeorsync 2026 passes of public links v1"
 
@@ -181,7 +181,7 @@ async def _check_password(visit: Visit) -> str | None:
     fields = dict(scope["headers"])
     for part in fields.get(b"cookie", b"").decode("latin-1").split(";"):
         name, _, text = part.strip().partition("=")
-        if name == _COOKIE and visit.is_valid_pass(text, stored):
+        if name == _COOKIE_NAME and visit.is_valid_pass(text, stored):
             return None
     kind, _, given = fields.get(b"authorization", b"").partition(b" ")
     if kind.lower() != b"basic":
@@ -195,7 +195,7 @@ async def _check_password(visit: Visit) -> str | None:
     secure = "; Secure" if scope.get("scheme") == "https" else ""
     new_pass = visit.make_pass(stored)
     attributes = f"Path={visit.link_url}; Max-Age={PASS_LIFE_S}"
-    return f"{_COOKIE}={new_pass}; {attributes}; HttpOnly; SameSite=Lax{secure}"
+    return f"{_COOKIE_NAME}={new_pass}; {attributes}; HttpOnly; SameSite=Lax{secure}"
 
 
 async def count_download(visit: Visit) -> None:
