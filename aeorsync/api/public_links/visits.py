@@ -57,7 +57,7 @@ AUTH_HEADERS: Final = (
 )
 """The headers that authenticate a visitor of a password-protected link."""
 _COOKIE_NAME: Final = "aeorsync-link"
-PASS_LIFE_S: Final = 86_400
+PASS_LIFETIME_S: Final = 86_400
 _CONTEXT: Final = "aeorsync 2026 passes of public links v1"
 
 
@@ -81,7 +81,7 @@ class Visit:
 
     def make_pass(self, purpose: str) -> str:
         """Return a new pass for this link."""
-        until = self.call.node.wall.now_ms() // 1000 + PASS_LIFE_S
+        until = self.call.node.wall.now_ms() // 1000 + PASS_LIFETIME_S
         return f"{until}.{self._signature(purpose, until)}"
 
     def is_valid_pass(self, text: str, purpose: str) -> bool:
@@ -194,7 +194,7 @@ async def _check_password(visit: Visit) -> str | None:
         raise UnauthorizedError("this is not the password of this link")
     secure = "; Secure" if scope.get("scheme") == "https" else ""
     new_pass = visit.make_pass(stored)
-    attributes = f"Path={visit.link_url}; Max-Age={PASS_LIFE_S}"
+    attributes = f"Path={visit.link_url}; Max-Age={PASS_LIFETIME_S}"
     return f"{_COOKIE_NAME}={new_pass}; {attributes}; HttpOnly; SameSite=Lax{secure}"
 
 
