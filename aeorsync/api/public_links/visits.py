@@ -58,7 +58,7 @@ AUTH_HEADERS: Final = (
 """The headers that authenticate a visitor of a password-protected link."""
 _COOKIE_NAME: Final = "aeorsync-link"
 PASS_LIFETIME_S: Final = 86_400
-_CONTEXT: Final = "aeorsync 2026 passes of public links v1"
+_SIGNATURE_CONTEXT: Final = "aeorsync 2026 passes of public links v1"
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +96,7 @@ class Visit:
 
     def _signature(self, purpose: str, until: int) -> str:
         message = self.call.node.seal_secret + f"{until}\0{self.key.key_id}\0{purpose}".encode()
-        return blake3(message, derive_key_context=_CONTEXT).hexdigest()[:32]
+        return blake3(message, derive_key_context=_SIGNATURE_CONTEXT).hexdigest()[:32]
 
     def download_purpose(self) -> str:
         """Return the purpose of a pass for the download of this path."""
