@@ -22,7 +22,7 @@ from starlette.responses import Response
 from aeorsync.api.console.pages import FIELDS, FOR_LINKS
 from aeorsync.api.public_links import contents
 from aeorsync.api.public_links.contents import DownloadAddress, SharedReply
-from aeorsync.api.public_links.visits import AUTH_HEADERS, LINK_PREFIX, Visit, authenticate_visit
+from aeorsync.api.public_links.visits import AUTH_HEADERS, LINK_PREFIX, LinkVisit, authenticate_visit
 from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS, VALIDATOR_HEADERS
 from aeorsync.api.request.paging import PAGING_PARAMETERS
 from aeorsync.api.request.parameters import Query
@@ -132,7 +132,7 @@ async def begin_download(call: Call) -> Json[DownloadAddress]:
     return await contents.start_download(await authenticate_visit(call))
 
 
-def _select_responder(call: Call) -> Callable[[Visit], Awaitable[Response]] | None:
+def _select_responder(call: Call) -> Callable[[LinkVisit], Awaitable[Response]] | None:
     """Return the function that builds the requested response, or None for the page."""
     query = Query.from_call(call)
     fields = call.headers()
@@ -145,7 +145,7 @@ def _select_responder(call: Call) -> Callable[[Visit], Awaitable[Response]] | No
     return contents.send_contents if is_program else None
 
 
-def _with_privacy_headers(response: Response, link_visit: Visit | None) -> Response:
+def _with_privacy_headers(response: Response, link_visit: LinkVisit | None) -> Response:
     """Add headers that keep a response out of search engines and shared caches."""
     response.headers["X-Robots-Tag"] = "noindex"
     response.headers["Referrer-Policy"] = "no-referrer"

@@ -24,7 +24,7 @@ from aeorsync.api.files.downloads import ReadRequest, build_read_response
 from aeorsync.api.files.listing import HIDDEN_PREFIX, ListingOptions
 from aeorsync.api.files.resolve import ResolvedEntry
 from aeorsync.api.files.zip_download import archive_response
-from aeorsync.api.public_links.visits import Visit, count_download, not_shared_error
+from aeorsync.api.public_links.visits import LinkVisit, count_download, not_shared_error
 from aeorsync.api.request.paging import Paging, tree_key_of
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import Json, json_response, walk_response
@@ -104,12 +104,12 @@ class SharedReply(msgspec.Struct, frozen=True, kw_only=True):
     next: str | None = None
 
 
-async def list_contents(visit: Visit) -> Json[SharedReply]:
+async def list_contents(visit: LinkVisit) -> Json[SharedReply]:
     """Return the JSON listing of the visited path."""
     return await walk_response(visit.call, partial(_build_listing, visit))
 
 
-def _build_listing(visit: Visit) -> SharedReply:
+def _build_listing(visit: LinkVisit) -> SharedReply:
     """Build the listing of the visited path. Blocking."""
     link = visit.link
     reply = SharedReply(
@@ -140,7 +140,7 @@ def _build_listing(visit: Visit) -> SharedReply:
     return msgspec.structs.replace(reply, items=items, next=last)
 
 
-def _visible_items(view: View, visit: Visit, folder: TreePath, after: str) -> Iterator[SharedItem]:
+def _visible_items(view: View, visit: LinkVisit, folder: TreePath, after: str) -> Iterator[SharedItem]:
     """Yield the visible entries of a folder that sort after a name."""
     totals = cache(partial(_FolderTotals.count, view, visit, folder))
     for child in view.children(folder, after=tree_key_of(f"{folder}/{after}") if after else b""):
@@ -151,7 +151,7 @@ def _visible_items(view: View, visit: Visit, folder: TreePath, after: str) -> It
             yield item
 
 
-def _resolve_visited_path(view: View, visit: Visit) -> ResolvedEntry:
+def _resolve_visited_path(view: View, visit: LinkVisit) -> ResolvedEntry:
     """Resolve the visited path."""
     shared = view.visible_at(TreePath(visit.link.path)) if visit.subpath else None
     if shared is not None and shared.winner.kind != Kind.DIRECTORY:
@@ -162,7 +162,7 @@ def _resolve_visited_path(view: View, visit: Visit) -> ResolvedEntry:
     return found
 
 
-def _resolve_if_exposed(view: View, visit: Visit, path: TreePath) -> ResolvedEntry | None:
+def _resolve_if_exposed(view: View, visit: LinkVisit, path: TreePath) -> ResolvedEntry | None:
     """Resolve a path. Return None if links must not expose it."""
     try:
         found = resolve.resolve_entry(view, path, access=visit.call.caller.access)
@@ -173,14 +173,14 @@ def _resolve_if_exposed(view: View, visit: Visit, path: TreePath) -> ResolvedEnt
     return None if is_hidden else found
 
 
-def _is_hidden(view: View, visit: Visit, path: TreePath, version: Version | None) -> bool:
+def _is_hidden(view: View, visit: LinkVisit, path: TreePath, version: Version | None) -> bool:
     return path.startswith(HIDDEN_PREFIX) or is_hidden_from_link(
         view, visit.link.path, path, version
     )
 
 
 def _visible_item(
-    view: View, visit: Visit, child: Child, counted: Callable[[], "_FolderTotals"]
+    view: View, visit: LinkVisit, child: Child, counted: Callable[[], "_FolderTotals"]
 ) -> SharedItem | None:
     """Return a listing item, or None if the link hides the entry."""
     if child.version is not None and child.kind == Kind.FILE:
@@ -223,7 +223,7 @@ class _FolderTotals:
     is_complete: bool = True  # whether all were counted
 
     @classmethod
-    def count(cls, view: View, visit: Visit, folder: TreePath) -> "_FolderTotals":
+    def count(cls, view: View, visit: LinkVisit, folder: TreePath) -> "_FolderTotals":
         totals, access = cls(), visit.call.caller.access
         cut = len(to_key(folder)) + 1 if to_key(folder) else 0
         walk = view.walk(folder)
@@ -240,7 +240,7 @@ class _FolderTotals:
         return totals if next(walk, None) is None else replace(totals, is_complete=False)
 
 
-async def send_contents(visit: Visit) -> Response:
+async def send_contents(visit: LinkVisit) -> Response:
     """Send the file at the path, or the folder as a ZIP archive."""
     if visit.link.hand_in:
         raise DeniedError("this link only accepts uploads: curl -T FILE LINK/")
@@ -290,7 +290,7 @@ def _as_attachment(name: str, response: Response) -> Response:
     return response
 
 
-def _resolve_in_new_view(visit: Visit) -> ResolvedEntry:
+def _resolve_in_new_view(visit: LinkVisit) -> ResolvedEntry:
     with visit.call.node.repository.view() as view:
         return _resolve_visited_path(view, visit)
 
@@ -301,7 +301,7 @@ def _is_resumed(response: Response) -> bool:
     return part != "" and not part.startswith("bytes 0-")
 
 
-async def _download_archive(visit: Visit, found: ResolvedEntry) -> Response:
+async def _download_archive(visit: LinkVisit, found: ResolvedEntry) -> Response:
     try:
         return await archive_response(visit.call, [found.path], shared=TreePath(visit.link.path))
     except NotFoundError as error:
@@ -318,7 +318,7 @@ class DownloadAddress(msgspec.Struct, frozen=True):
     url: str
 
 
-async def start_download(visit: Visit) -> Json[DownloadAddress]:
+async def start_download(visit: LinkVisit) -> Json[DownloadAddress]:
     """Count a download and return its URL."""
     if visit.link.hand_in:
         raise not_shared_error()

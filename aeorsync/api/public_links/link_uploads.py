@@ -30,7 +30,7 @@ from aeorsync.api.files.uploads import (
 from aeorsync.api.public_links.visits import (
     AUTH_HEADERS,
     LINK_PREFIX,
-    Visit,
+    LinkVisit,
     authenticate_visit,
     publish_link_use,
 )
@@ -119,7 +119,7 @@ async def upload_file(call: Call) -> Json[HandedIn]:
     return reply
 
 
-async def _store_upload(call: Call, link_visit: Visit, body: UploadBody) -> Json[HandedIn]:
+async def _store_upload(call: Call, link_visit: LinkVisit, body: UploadBody) -> Json[HandedIn]:
     """Receive a file and commit it under an unused name."""
     headers = call.headers()
     head, store = await receive_file(call, body)
@@ -149,7 +149,7 @@ class _MeteredBody(UploadBody):
     """An upload body that is rejected as soon as it exceeds the link's quota."""
 
     def __init__(
-        self, link_visit: Visit, headers: Headers, before: LinkUsage, meter: UploadMeter
+        self, link_visit: LinkVisit, headers: Headers, before: LinkUsage, meter: UploadMeter
     ) -> None:
         self._link, self._before, self._meter = link_visit.link, before, meter
         super().__init__(link_visit.call, headers)
@@ -167,7 +167,7 @@ class _MeteredBody(UploadBody):
 class _AddFileOperation:
     """The writer thread operation that stores a file under an unused name and counts it."""
 
-    def __init__(self, link_visit: Visit, file: Callable[[], FileState]) -> None:
+    def __init__(self, link_visit: LinkVisit, file: Callable[[], FileState]) -> None:
         self._visit = link_visit
         self._file = file
         self.path = link_visit.path
@@ -195,13 +195,13 @@ class _AddFileOperation:
         return size
 
 
-def _precheck_not_private(link_visit: Visit) -> None:
+def _precheck_not_private(link_visit: LinkVisit) -> None:
     """Reject an upload to a private folder before any plaintext is stored."""
     with link_visit.call.node.repository.view() as view:
         _reject_private_folder(view, link_visit)
 
 
-def _reject_private_folder(view: View, link_visit: Visit) -> None:
+def _reject_private_folder(view: View, link_visit: LinkVisit) -> None:
     if private_root(view, TreePath(link_visit.link.path)):
         raise DeniedError(
             "this link leads into a private folder, which takes no plain files. Nothing was"

@@ -62,7 +62,7 @@ _SIGNATURE_CONTEXT: Final = "aeorsync 2026 passes of public links v1"
 
 
 @dataclass(frozen=True, slots=True)
-class Visit:
+class LinkVisit:
     """An authenticated request to a public link."""
 
     call: Call  # the request; its caller is the link
@@ -112,7 +112,7 @@ def not_shared_error() -> NotFoundError:
     return NotFoundError("there is nothing here that this link shows")
 
 
-async def authenticate_visit(call: Call) -> Visit:
+async def authenticate_visit(call: Call) -> LinkVisit:
     """Authenticate a request to a link, or reject it as the module docstring describes."""
     node = call.node
     secret, _, below = call.raw_path.partition("/")
@@ -122,7 +122,7 @@ async def authenticate_visit(call: Call) -> Visit:
     key, link, access, use = found
     if not key.is_usable(node.wall.now_ms()) or access is None:
         raise EndedError("this link has ended; ask whoever sent it")
-    visit = Visit(
+    visit = LinkVisit(
         call=replace(call, caller=Caller(key.user_id, key_id=key.key_id, access=access)),
         key=key,
         link=link,
@@ -165,14 +165,14 @@ def _is_suspended(node: Node, key: KeyRecord, link: PublicLink) -> bool:
         return link_state(node, view, key, link, LinkUsage()) != "open"
 
 
-def _is_paid(visit: Visit) -> bool:
+def _is_paid(visit: LinkVisit) -> bool:
     if visit.call.request.method == "POST":
         return False  # a POST starts a new download; a pass must not renew itself
     text = Query.from_call(visit.call).all_values("pass")
     return bool(text) and visit.is_valid_pass(text[0], visit.download_purpose())
 
 
-async def _check_password(visit: Visit) -> str | None:
+async def _check_password(visit: LinkVisit) -> str | None:
     """Check the link's password, if any. Return a cookie if it was just entered."""
     stored, call = visit.link.password_hash, visit.call
     if stored is None:
@@ -198,7 +198,7 @@ async def _check_password(visit: Visit) -> str | None:
     return f"{_COOKIE_NAME}={new_pass}; {attributes}; HttpOnly; SameSite=Lax{secure}"
 
 
-async def count_download(visit: Visit) -> None:
+async def count_download(visit: LinkVisit) -> None:
     """Count a download. With a download limit, it may start only after it is counted.
 
     Raises `EndedError` if someone else has used the last download in the meantime.
@@ -214,7 +214,7 @@ async def count_download(visit: Visit) -> None:
     publish_link_use(visit, "download", visit.path)
 
 
-def publish_link_use(visit: Visit, action: Literal["download", "hand_in"], path: TreePath) -> None:
+def publish_link_use(visit: LinkVisit, action: Literal["download", "hand_in"], path: TreePath) -> None:
     """Publish an event about the use of a link."""
     used = LinkUsed(visit.key.key_id, visit.key.label, action, path)
     publish_event(visit.call.node, LINKS_USED, LinksUsed((used,)))
