@@ -116,7 +116,7 @@ async def authenticate_visit(call: Call) -> LinkVisit:
     """Authenticate a request to a link, or reject it as the module docstring describes."""
     node = call.node
     secret, _, below = call.raw_path.partition("/")
-    found = await blocking.run(_find, node, secret)
+    found = await blocking.run(_find_link, node, secret)
     if found is None:
         raise NotFoundError("there is no such link; perhaps its address was not copied whole")
     key, link, access, use = found
@@ -138,7 +138,7 @@ async def authenticate_visit(call: Call) -> LinkVisit:
     return visit
 
 
-def _find(
+def _find_link(
     node: Node, secret: str
 ) -> tuple[KeyRecord, PublicLink, Access | None, LinkUsage] | None:
     if not node.sharing.is_enabled or not SECRET_PATTERN.match(secret):
