@@ -31,7 +31,7 @@ class SignInLink(msgspec.Struct, frozen=True):
 
 
 @routes.add("POST", "/console/links", access=Access.USER, status=201)
-async def make_link(call: Call) -> Json[SignInLink]:
+async def create_sign_in_link(call: Call) -> Json[SignInLink]:
     """Create a single-use sign-in link for a browser."""
     node = call.node
     url = _address(node, base_url(call.request.scope), call.caller.key_id)
