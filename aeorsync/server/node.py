@@ -28,7 +28,7 @@ from aeorsync import __version__
 from aeorsync.adapters.aeordb.peers import AeordbPeers
 from aeorsync.adapters.aeordb.state_store import FILE_NAME, AeordbStateStore
 from aeorsync.adapters.dnsplane.port import ClusterPort, apply_setting_overrides
-from aeorsync.api.console.links import first_link
+from aeorsync.api.console.links import startup_console_url
 from aeorsync.api.snapshots.import_export import remove_unfinished_imports
 from aeorsync.api.state.counters import Counters
 from aeorsync.api.state.files import FileServices
@@ -310,7 +310,7 @@ async def _start(
         joined=data.joined,
         shares_keys=data.shares_keys,
         is_open=node.is_auth_disabled,
-        console=await first_link(node, url, data.new_root_key) if settings.console else None,
+        console=await startup_console_url(node, url, data.new_root_key) if settings.console else None,
         fingerprint=tls.fingerprint,
     )
 

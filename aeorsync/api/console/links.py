@@ -39,7 +39,7 @@ async def create_sign_in_link(call: Call) -> Json[SignInLink]:
     return json_response(reply, 201, NO_STORE)
 
 
-async def first_link(node: Node, url: str, root_key: str | None) -> str:
+async def startup_console_url(node: Node, url: str, root_key: str | None) -> str:
     """Return the console URL to print when a node starts.
 
     The URL signs in with ``root_key``, if this start created one.
