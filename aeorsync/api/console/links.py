@@ -34,7 +34,7 @@ class SignInLink(msgspec.Struct, frozen=True):
 async def create_sign_in_link(call: Call) -> Json[SignInLink]:
     """Create a single-use sign-in link for a browser."""
     node = call.node
-    url = _address(node, base_url(call.request.scope), call.caller.key_id)
+    url = _console_url(node, base_url(call.request.scope), call.caller.key_id)
     reply = SignInLink(url, node.wall.now_ms() + LIFETIME_S * 1000)
     return json_response(reply, 201, NO_STORE)
 
@@ -45,10 +45,10 @@ async def startup_console_url(node: Node, url: str, root_key: str | None) -> str
     The URL signs in with ``root_key``, if this start created one.
     """
     record = None if root_key is None else await blocking.run(node.accounts.find, root_key)
-    return _address(node, url, None if record is None else record.key_id)
+    return _console_url(node, url, None if record is None else record.key_id)
 
 
-def _address(node: Node, url: str, key_id: UUID | None) -> str:
+def _console_url(node: Node, url: str, key_id: UUID | None) -> str:
     if key_id is None:
         return url + HOME
     return f"{url}{HOME}#sign-in={node.sign_in_links.create(key_id, node.wall.monotonic())}"
