@@ -7,7 +7,7 @@ from aeorsync.adapters.aeordb import my_events, share_links
 from aeorsync.adapters.dnsplane import dashboard
 from aeorsync.adapters.harper import operations
 from aeorsync.api.app import API_ENDPOINTS
-from aeorsync.api.console.pages import HOME
+from aeorsync.api.console.pages import CONSOLE_PREFIX
 from aeorsync.api.web import openapi
 from aeorsync.api.web.endpoint import Endpoint
 
@@ -23,7 +23,7 @@ def endpoints(*, has_console: bool = True) -> tuple[Endpoint, ...]:
     rows = tuple(
         row
         for row in (*API_ENDPOINTS, *_COMPATIBILITY_ROUTES)
-        if has_console or not row.path.startswith(HOME)
+        if has_console or not row.path.startswith(CONSOLE_PREFIX)
     )
     return (*rows, openapi.endpoint(rows))
 

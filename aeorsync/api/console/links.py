@@ -8,7 +8,7 @@ from uuid import UUID
 
 import msgspec
 
-from aeorsync.api.console.pages import HOME
+from aeorsync.api.console.pages import CONSOLE_PREFIX
 from aeorsync.api.request.credentials import base_url
 from aeorsync.api.state.node import Node
 from aeorsync.api.state.sign_in_links import LIFETIME_S
@@ -50,5 +50,5 @@ async def startup_console_url(node: Node, url: str, root_key: str | None) -> str
 
 def _console_url(node: Node, url: str, key_id: UUID | None) -> str:
     if key_id is None:
-        return url + HOME
-    return f"{url}{HOME}#sign-in={node.sign_in_links.create(key_id, node.wall.monotonic())}"
+        return url + CONSOLE_PREFIX
+    return f"{url}{CONSOLE_PREFIX}#sign-in={node.sign_in_links.create(key_id, node.wall.monotonic())}"

@@ -27,7 +27,7 @@ from aeorsync.errors import BadRequestError
 from aeorsync.wire.compression import accepts_gzip
 from aeorsync.wire.headers import format_etag, parse_etags
 
-HOME: Final = "/console/"
+CONSOLE_PREFIX: Final = "/console/"
 FOR_LINKS: Final = "/s/-/"
 """The URL prefix of the assets of public link pages. No link has such a URL."""
 _LINKS: Final = "/s/"
@@ -104,16 +104,16 @@ class Pages:
         path = scope["raw_path"].decode("latin-1")
         if path.startswith(_LINKS):
             return self._respond_for_links(scope, path, not_ready)
-        if not self.has_console or (path not in {"/", HOME[:-1]} and not path.startswith(HOME)):
+        if not self.has_console or (path not in {"/", CONSOLE_PREFIX[:-1]} and not path.startswith(CONSOLE_PREFIX)):
             return None
-        name = path[len(HOME) :] or _INDEX
+        name = path[len(CONSOLE_PREFIX) :] or _INDEX
         file = self._find_file(name, scope)
         if file is None:
             return None
         if scope["method"] not in _METHODS:
             raise MethodError(scope["method"], _METHODS)
-        if not path.startswith(HOME):
-            return Response(status_code=303, headers={"Location": HOME})
+        if not path.startswith(CONSOLE_PREFIX):
+            return Response(status_code=303, headers={"Location": CONSOLE_PREFIX})
         if name == _INDEX and not_ready is not None:
             return _wait(not_ready)
         return _send(file, dict(scope["headers"]))
