@@ -28,7 +28,7 @@ from aeorsync.wire.compression import accepts_gzip
 from aeorsync.wire.headers import format_etag, parse_etags
 
 CONSOLE_PREFIX: Final = "/console/"
-FOR_LINKS: Final = "/s/-/"
+LINK_ASSETS_PREFIX: Final = "/s/-/"
 """The URL prefix of the assets of public link pages. No link has such a URL."""
 _LINKS: Final = "/s/"
 _INDEX: Final = "index.html"
@@ -131,8 +131,8 @@ class Pages:
 
     def _respond_for_links(self, scope: Scope, path: str, not_ready: str | None) -> Response | None:
         headers = dict(scope["headers"])
-        if path.startswith(FOR_LINKS):
-            file = self._find_file(path[len(FOR_LINKS) :], scope)
+        if path.startswith(LINK_ASSETS_PREFIX):
+            file = self._find_file(path[len(LINK_ASSETS_PREFIX) :], scope)
             is_read = file is not None and scope["method"] in _METHODS
             return _send(file, headers) if file is not None and is_read else None
         is_page = scope["method"] == "GET" and b"text/html" in headers.get(b"accept", b"")

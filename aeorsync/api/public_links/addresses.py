@@ -19,7 +19,7 @@ from typing import Final
 
 from starlette.responses import Response
 
-from aeorsync.api.console.pages import FIELDS, FOR_LINKS
+from aeorsync.api.console.pages import FIELDS, LINK_ASSETS_PREFIX
 from aeorsync.api.public_links import contents
 from aeorsync.api.public_links.contents import DownloadAddress, SharedReply
 from aeorsync.api.public_links.visits import AUTH_HEADERS, LINK_PREFIX, LinkVisit, authenticate_visit
@@ -165,10 +165,10 @@ def _link_page(title: str = UNTITLED, state: str = "open", status: int = 200) ->
     or ``later``.
     """
     styles = "\n".join(
-        f'  <link rel="stylesheet" href="{FOR_LINKS}css/{name}.css">' for name in _STYLESHEETS
+        f'  <link rel="stylesheet" href="{LINK_ASSETS_PREFIX}css/{name}.css">' for name in _STYLESHEETS
     )
     text = _PAGE_TEMPLATE.format(
-        title=escape(title), state=state, styles=styles, parts=FOR_LINKS, hint=_NOSCRIPT_HINT
+        title=escape(title), state=state, styles=styles, parts=LINK_ASSETS_PREFIX, hint=_NOSCRIPT_HINT
     )
     return Response(text, status, FIELDS, "text/html; charset=utf-8")
 
