@@ -30,7 +30,7 @@ from aeorsync.wire.headers import format_etag, parse_etags
 CONSOLE_PREFIX: Final = "/console/"
 LINK_ASSETS_PREFIX: Final = "/s/-/"
 """The URL prefix of the assets of public link pages. No link has such a URL."""
-_LINKS: Final = "/s/"
+_LINK_PREFIX: Final = "/s/"
 _INDEX: Final = "index.html"
 _TEXTS: Final = "texts.json"
 _ENGLISH: Final = "en"
@@ -102,7 +102,7 @@ class Pages:
         ``not_ready`` explains why the node is not ready. It is None while the node is ready.
         """
         path = scope["raw_path"].decode("latin-1")
-        if path.startswith(_LINKS):
+        if path.startswith(_LINK_PREFIX):
             return self._respond_for_links(scope, path, not_ready)
         if not self.has_console or (path not in {"/", CONSOLE_PREFIX[:-1]} and not path.startswith(CONSOLE_PREFIX)):
             return None
