@@ -32,7 +32,7 @@ LINK_ASSETS_PREFIX: Final = "/s/-/"
 """The URL prefix of the assets of public link pages. No link has such a URL."""
 _LINK_PREFIX: Final = "/s/"
 _INDEX: Final = "index.html"
-_TEXTS: Final = "texts.json"
+_TRANSLATIONS_FILE: Final = "texts.json"
 _ENGLISH: Final = "en"
 _MAX_LANGUAGES: Final = 200  # characters of the header field that are read
 _TYPES: Final = {
@@ -119,7 +119,7 @@ class Pages:
         return _send(file, dict(scope["headers"]))
 
     def _find_file(self, name: str, scope: Scope) -> _File | None:
-        if name != _TEXTS:
+        if name != _TRANSLATIONS_FILE:
             return self._files.get(name)
         languages = dict(scope["headers"]).get(b"accept-language", b"")[:_MAX_LANGUAGES]
         # Browsers list the preferred language first.
