@@ -35,7 +35,7 @@ _INDEX: Final = "index.html"
 _TRANSLATIONS_FILE: Final = "texts.json"
 _ENGLISH: Final = "en"
 _MAX_ACCEPT_LANGUAGE: Final = 200  # characters of the header field that are read
-_TYPES: Final = {
+_MEDIA_TYPES: Final = {
     "css": "text/css; charset=utf-8",
     "html": "text/html; charset=utf-8",
     "js": "text/javascript; charset=utf-8",
@@ -80,7 +80,7 @@ class _File:
             else None
         )
         self.tag = blake3(body).hexdigest(16)
-        self.media_type = _TYPES.get(name.rpartition(".")[2], "application/octet-stream")
+        self.media_type = _MEDIA_TYPES.get(name.rpartition(".")[2], "application/octet-stream")
 
     @cached_property
     def packed(self) -> bytes:
@@ -151,7 +151,7 @@ def _read(folder: Traversable, above: str = "") -> Iterator[tuple[str, _File]]:
 def _wait(reason: str) -> Response:
     """Return a page that explains why the node is not ready, and reloads itself."""
     fields = {**FIELDS, "Refresh": _SECONDS, "Retry-After": _SECONDS}
-    return Response(_WAITING.format(escape(reason)), 503, fields, _TYPES["html"])
+    return Response(_WAITING.format(escape(reason)), 503, fields, _MEDIA_TYPES["html"])
 
 
 def _send(file: _File, headers: dict[bytes, bytes]) -> Response:
