@@ -47,12 +47,12 @@ _MEDIA_TYPES: Final = {
 }
 """Media types by file extension. The system's tables may be incomplete or different."""
 _METHODS: Final = ("GET", "HEAD")
-_POLICY: Final = (
+_CSP: Final = (
     "default-src 'self'; img-src 'self' blob:; media-src 'self'; frame-src blob:; "
     "object-src 'none'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 )
 FIELDS: Final = {
-    "Content-Security-Policy": _POLICY,
+    "Content-Security-Policy": _CSP,
     "Cross-Origin-Opener-Policy": "same-origin",
     "Referrer-Policy": "no-referrer",
     "X-Content-Type-Options": "nosniff",
