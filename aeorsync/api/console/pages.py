@@ -51,7 +51,7 @@ _CSP: Final = (
     "default-src 'self'; img-src 'self' blob:; media-src 'self'; frame-src blob:; "
     "object-src 'none'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 )
-FIELDS: Final = {
+PAGE_HEADERS: Final = {
     "Content-Security-Policy": _CSP,
     "Cross-Origin-Opener-Policy": "same-origin",
     "Referrer-Policy": "no-referrer",
@@ -150,13 +150,13 @@ def _read(folder: Traversable, above: str = "") -> Iterator[tuple[str, _File]]:
 
 def _wait(reason: str) -> Response:
     """Return a page that explains why the node is not ready, and reloads itself."""
-    fields = {**FIELDS, "Refresh": _SECONDS, "Retry-After": _SECONDS}
+    fields = {**PAGE_HEADERS, "Refresh": _SECONDS, "Retry-After": _SECONDS}
     return Response(_WAITING.format(escape(reason)), 503, fields, _MEDIA_TYPES["html"])
 
 
 def _send(file: _File, headers: dict[bytes, bytes]) -> Response:
     # The ETag is weak because it also covers the compressed form.
-    fields = {**FIELDS, "ETag": f"W/{format_etag(file.tag)}", "Vary": "Accept-Encoding"}
+    fields = {**PAGE_HEADERS, "ETag": f"W/{format_etag(file.tag)}", "Vary": "Accept-Encoding"}
     if file.language is not None:
         fields |= {"Content-Language": file.language, "Vary": "Accept-Encoding, Accept-Language"}
     if _is_known(file.tag, headers.get(b"if-none-match", b"").decode("latin-1")):

@@ -19,7 +19,7 @@ from typing import Final
 
 from starlette.responses import Response
 
-from aeorsync.api.console.pages import FIELDS, LINK_ASSETS_PREFIX
+from aeorsync.api.console.pages import PAGE_HEADERS, LINK_ASSETS_PREFIX
 from aeorsync.api.public_links import contents
 from aeorsync.api.public_links.contents import DownloadAddress, SharedReply
 from aeorsync.api.public_links.visits import AUTH_HEADERS, LINK_PREFIX, LinkVisit, authenticate_visit
@@ -170,7 +170,7 @@ def _link_page(title: str = UNTITLED, state: str = "open", status: int = 200) ->
     text = _PAGE_TEMPLATE.format(
         title=escape(title), state=state, styles=styles, parts=LINK_ASSETS_PREFIX, hint=_NOSCRIPT_HINT
     )
-    return Response(text, status, FIELDS, "text/html; charset=utf-8")
+    return Response(text, status, PAGE_HEADERS, "text/html; charset=utf-8")
 
 
 def _error_page(error: AeorError) -> Response:
