@@ -57,7 +57,7 @@ PAGE_HEADERS: Final = {
     "Referrer-Policy": "no-referrer",
     "X-Content-Type-Options": "nosniff",
 }
-_WAITING: Final = """<!doctype html>
+_NOT_READY_HTML: Final = """<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width">
@@ -151,7 +151,7 @@ def _read(folder: Traversable, above: str = "") -> Iterator[tuple[str, _File]]:
 def _wait(reason: str) -> Response:
     """Return a page that explains why the node is not ready, and reloads itself."""
     fields = {**PAGE_HEADERS, "Refresh": _SECONDS, "Retry-After": _SECONDS}
-    return Response(_WAITING.format(escape(reason)), 503, fields, _MEDIA_TYPES["html"])
+    return Response(_NOT_READY_HTML.format(escape(reason)), 503, fields, _MEDIA_TYPES["html"])
 
 
 def _send(file: _File, headers: dict[bytes, bytes]) -> Response:
