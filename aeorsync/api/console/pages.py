@@ -66,7 +66,7 @@ _NOT_READY_HTML: Final = """<!doctype html>
 <h1>aeorsync</h1>
 <p role="status">{} This page tries again by itself.</p>
 """
-_SECONDS: Final = "2"
+_RELOAD_SECONDS: Final = "2"
 
 
 class _File:
@@ -150,7 +150,7 @@ def _read(folder: Traversable, above: str = "") -> Iterator[tuple[str, _File]]:
 
 def _wait(reason: str) -> Response:
     """Return a page that explains why the node is not ready, and reloads itself."""
-    fields = {**PAGE_HEADERS, "Refresh": _SECONDS, "Retry-After": _SECONDS}
+    fields = {**PAGE_HEADERS, "Refresh": _RELOAD_SECONDS, "Retry-After": _RELOAD_SECONDS}
     return Response(_NOT_READY_HTML.format(escape(reason)), 503, fields, _MEDIA_TYPES["html"])
 
 
