@@ -69,7 +69,7 @@ _NOT_READY_HTML: Final = """<!doctype html>
 _RELOAD_SECONDS: Final = "2"
 
 
-class _File:
+class _StaticFile:
     """One file of the console."""
 
     def __init__(self, name: str, body: bytes) -> None:
@@ -118,7 +118,7 @@ class Pages:
             return _wait(not_ready)
         return _send(file, dict(scope["headers"]))
 
-    def _find_file(self, name: str, scope: Scope) -> _File | None:
+    def _find_file(self, name: str, scope: Scope) -> _StaticFile | None:
         if name != _TRANSLATIONS_FILE:
             return self._files.get(name)
         languages = dict(scope["headers"]).get(b"accept-language", b"")[:_MAX_ACCEPT_LANGUAGE]
@@ -139,13 +139,13 @@ class Pages:
         return _wait(not_ready) if not_ready is not None and is_page else None
 
 
-def _read(folder: Traversable, above: str = "") -> Iterator[tuple[str, _File]]:
+def _read(folder: Traversable, above: str = "") -> Iterator[tuple[str, _StaticFile]]:
     for one in folder.iterdir():
         name = above + one.name
         if one.is_dir():
             yield from _read(one, f"{name}/")
         else:
-            yield name, _File(name, one.read_bytes())
+            yield name, _StaticFile(name, one.read_bytes())
 
 
 def _wait(reason: str) -> Response:
@@ -154,7 +154,7 @@ def _wait(reason: str) -> Response:
     return Response(_NOT_READY_HTML.format(escape(reason)), 503, fields, _MEDIA_TYPES["html"])
 
 
-def _send(file: _File, headers: dict[bytes, bytes]) -> Response:
+def _send(file: _StaticFile, headers: dict[bytes, bytes]) -> Response:
     # The ETag is weak because it also covers the compressed form.
     fields = {**PAGE_HEADERS, "ETag": f"W/{format_etag(file.tag)}", "Vary": "Accept-Encoding"}
     if file.language is not None:

@@ -37,7 +37,7 @@ def test_every_static_file_has_a_media_type_and_security_headers(
     for name, kind in kinds.items():
         told = common("HEAD", f"/console/{name}", token="")
         assert (told.status_code, told.content, told.headers["content-type"]) == (200, b"", kind)
-    assert pages._File("a.exe", b"").media_type == "application/octet-stream"
+    assert pages._StaticFile("a.exe", b"").media_type == "application/octet-stream"
 
 
 def test_a_file_that_did_not_change_is_not_sent_again(common: Browser) -> None:
