@@ -53,7 +53,7 @@ from aeorsync.api.cluster import (
     status,
 )
 from aeorsync.api.console import archives, links, qr_codes, sessions
-from aeorsync.api.console.pages import Pages
+from aeorsync.api.console.pages import ConsolePages
 from aeorsync.api.dav import changes as dav_changes
 from aeorsync.api.dav import locking, moving, patches, reading
 from aeorsync.api.files import (
@@ -147,7 +147,7 @@ class App:
         gate: StartupGate,
         endpoints: tuple[Endpoint, ...],
         cors: Cors = NO_CORS,
-        pages: Pages | None = None,
+        pages: ConsolePages | None = None,
     ) -> None:
         """Serve ``endpoints``. ``pages`` serves the console and the assets of public links."""
         self._gate = gate

@@ -19,7 +19,7 @@ import uvicorn
 from uvicorn.server import ServerState
 
 from aeorsync.api.app import App
-from aeorsync.api.console.pages import Pages
+from aeorsync.api.console.pages import ConsolePages
 from aeorsync.api.web.cors import Cors
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.config.settings import Exit, Settings
@@ -138,7 +138,7 @@ class WebServer:
 def make_server(settings: Settings, gate: StartupGate) -> WebServer:
     """Return the web server of a node, which may still be starting."""
     cors = Cors(frozenset(settings.cors_origins))
-    pages = Pages(has_console=settings.console)
+    pages = ConsolePages(has_console=settings.console)
     app = App(gate, endpoints(has_console=settings.console), cors, pages)
     try:
         config = uvicorn.Config(

@@ -30,7 +30,7 @@ from blake3 import blake3
 from starlette.types import Message
 
 from aeorsync.api.app import App
-from aeorsync.api.console.pages import Pages
+from aeorsync.api.console.pages import ConsolePages
 from aeorsync.api.state.files import FileServices
 from aeorsync.api.state.leader import LeaderTracker
 from aeorsync.api.state.node import Node
@@ -79,7 +79,7 @@ EACH_STORE = pytest.mark.parametrize("kept_in", ["embedded", "shared"], indirect
 
 KEY = SigningKey(b"k" * 32)
 JWT_EXPIRY = 3600
-PAGES = Pages()
+PAGES = ConsolePages()
 """Loaded once, because loading the pages reads a hundred files."""
 ROUTER = cache(Router)
 """Made once for each table of routes."""

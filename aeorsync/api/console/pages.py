@@ -87,7 +87,7 @@ class _StaticFile:
         return gzip.compress(self.body, mtime=0)
 
 
-class Pages:
+class ConsolePages:
     """The pages of the console."""
 
     def __init__(self, *, has_console: bool = True) -> None:
