@@ -94,7 +94,7 @@ class ConsolePages:
         """Read all files now, so that a package upgrade cannot mix old and new files."""
         # Whether the console is served, in addition to the assets of public links.
         self.has_console = has_console
-        self._files = dict(_read(files("aeorsync") / "console" / "static"))
+        self._files = dict(_load_static_files(files("aeorsync") / "console" / "static"))
 
     def respond(self, scope: Scope, not_ready: str | None) -> Response | None:
         """Return the response to a request for a page, or None for any other request.
@@ -139,11 +139,11 @@ class ConsolePages:
         return _wait(not_ready) if not_ready is not None and is_page else None
 
 
-def _read(folder: Traversable, above: str = "") -> Iterator[tuple[str, _StaticFile]]:
+def _load_static_files(folder: Traversable, above: str = "") -> Iterator[tuple[str, _StaticFile]]:
     for one in folder.iterdir():
         name = above + one.name
         if one.is_dir():
-            yield from _read(one, f"{name}/")
+            yield from _load_static_files(one, f"{name}/")
         else:
             yield name, _StaticFile(name, one.read_bytes())
 
