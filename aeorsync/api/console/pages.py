@@ -115,7 +115,7 @@ class ConsolePages:
         if not path.startswith(CONSOLE_PREFIX):
             return Response(status_code=303, headers={"Location": CONSOLE_PREFIX})
         if name == _INDEX and not_ready is not None:
-            return _wait(not_ready)
+            return _not_ready_page(not_ready)
         return _send(file, dict(scope["headers"]))
 
     def _find_file(self, name: str, scope: Scope) -> _StaticFile | None:
@@ -136,7 +136,7 @@ class ConsolePages:
             is_read = file is not None and scope["method"] in _METHODS
             return _send(file, headers) if file is not None and is_read else None
         is_page = scope["method"] == "GET" and b"text/html" in headers.get(b"accept", b"")
-        return _wait(not_ready) if not_ready is not None and is_page else None
+        return _not_ready_page(not_ready) if not_ready is not None and is_page else None
 
 
 def _load_static_files(folder: Traversable, above: str = "") -> Iterator[tuple[str, _StaticFile]]:
@@ -148,7 +148,7 @@ def _load_static_files(folder: Traversable, above: str = "") -> Iterator[tuple[s
             yield name, _StaticFile(name, one.read_bytes())
 
 
-def _wait(reason: str) -> Response:
+def _not_ready_page(reason: str) -> Response:
     """Return a page that explains why the node is not ready, and reloads itself."""
     fields = {**PAGE_HEADERS, "Refresh": _RELOAD_SECONDS, "Retry-After": _RELOAD_SECONDS}
     return Response(_NOT_READY_HTML.format(escape(reason)), 503, fields, _MEDIA_TYPES["html"])
