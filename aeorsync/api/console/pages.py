@@ -116,7 +116,7 @@ class ConsolePages:
             return Response(status_code=303, headers={"Location": CONSOLE_PREFIX})
         if name == _INDEX and not_ready is not None:
             return _not_ready_page(not_ready)
-        return _send(file, dict(scope["headers"]))
+        return _static_response(file, dict(scope["headers"]))
 
     def _find_file(self, name: str, scope: Scope) -> _StaticFile | None:
         if name != _TRANSLATIONS_FILE:
@@ -134,7 +134,7 @@ class ConsolePages:
         if path.startswith(LINK_ASSETS_PREFIX):
             file = self._find_file(path[len(LINK_ASSETS_PREFIX) :], scope)
             is_read = file is not None and scope["method"] in _METHODS
-            return _send(file, headers) if file is not None and is_read else None
+            return _static_response(file, headers) if file is not None and is_read else None
         is_page = scope["method"] == "GET" and b"text/html" in headers.get(b"accept", b"")
         return _not_ready_page(not_ready) if not_ready is not None and is_page else None
 
@@ -154,7 +154,7 @@ def _not_ready_page(reason: str) -> Response:
     return Response(_NOT_READY_HTML.format(escape(reason)), 503, fields, _MEDIA_TYPES["html"])
 
 
-def _send(file: _StaticFile, headers: dict[bytes, bytes]) -> Response:
+def _static_response(file: _StaticFile, headers: dict[bytes, bytes]) -> Response:
     # The ETag is weak because it also covers the compressed form.
     fields = {**PAGE_HEADERS, "ETag": f"W/{format_etag(file.tag)}", "Vary": "Accept-Encoding"}
     if file.language is not None:
