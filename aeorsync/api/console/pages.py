@@ -159,7 +159,7 @@ def _static_response(file: _StaticFile, headers: dict[bytes, bytes]) -> Response
     fields = {**PAGE_HEADERS, "ETag": f"W/{format_etag(file.tag)}", "Vary": "Accept-Encoding"}
     if file.language is not None:
         fields |= {"Content-Language": file.language, "Vary": "Accept-Encoding, Accept-Language"}
-    if _is_known(file.tag, headers.get(b"if-none-match", b"").decode("latin-1")):
+    if _matches_etag(file.tag, headers.get(b"if-none-match", b"").decode("latin-1")):
         return Response(status_code=304, headers=fields)
     if accepts_gzip(headers.get(b"accept-encoding", b"").decode("latin-1")):
         fields["Content-Encoding"] = "gzip"
@@ -167,7 +167,7 @@ def _static_response(file: _StaticFile, headers: dict[bytes, bytes]) -> Response
     return Response(file.body, 200, fields, file.media_type)
 
 
-def _is_known(tag: str, header: str) -> bool:
+def _matches_etag(tag: str, header: str) -> bool:
     try:
         tags = parse_etags(header)
     except BadRequestError:
