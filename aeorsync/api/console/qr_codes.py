@@ -10,7 +10,7 @@ from aeorsync.errors import BadRequestError
 from aeorsync.runtime import blocking
 from aeorsync.wire import limits
 
-MEDIA = "image/svg+xml"
+SVG_MEDIA_TYPE = "image/svg+xml"
 
 routes = Routes()
 
@@ -25,12 +25,12 @@ class QrText(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     text: str
 
 
-@routes.add("POST", "/console/qr", access=Access.USER, request=QrText, media=(MEDIA,))
+@routes.add("POST", "/console/qr", access=Access.USER, request=QrText, media=(SVG_MEDIA_TYPE,))
 async def draw(call: Call) -> Response:
     """Render text as a QR code. The text is sent in the body because it may be secret."""
     request = await call.body(QrText, limits.MAX_LOGIN_JSON)
     picture = await blocking.run(_render_qr_svg, request.text)
-    return Response(picture, media_type=MEDIA, headers=NO_STORE)
+    return Response(picture, media_type=SVG_MEDIA_TYPE, headers=NO_STORE)
 
 
 def _render_qr_svg(text: str) -> bytes:
