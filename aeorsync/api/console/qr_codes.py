@@ -26,7 +26,7 @@ class QrText(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 @routes.add("POST", "/console/qr", access=Access.USER, request=QrText, media=(SVG_MEDIA_TYPE,))
-async def draw(call: Call) -> Response:
+async def render_qr_code(call: Call) -> Response:
     """Render text as a QR code. The text is sent in the body because it may be secret."""
     request = await call.body(QrText, limits.MAX_LOGIN_JSON)
     picture = await blocking.run(_render_qr_svg, request.text)
