@@ -34,7 +34,7 @@ from aeorsync.runtime import blocking
 from aeorsync.storage.records.accounts import Accounts
 from aeorsync.wire import limits
 
-_COOKIE = Parameter(
+_SET_COOKIE_HEADER = Parameter(
     "Set-Cookie", {"type": "string"}, "Sets or clears the session cookie.", "header"
 )
 routes = Routes()
@@ -81,7 +81,7 @@ class Session(msgspec.Struct, frozen=True, kw_only=True):
     version: str
 
 
-@routes.add("POST", "/console/session", access=Access.GUEST, request=SignIn, tells=(_COOKIE,))
+@routes.add("POST", "/console/session", access=Access.GUEST, request=SignIn, tells=(_SET_COOKIE_HEADER,))
 async def sign_in(call: Call) -> Json[Session]:
     """Sign a browser in. The response sets a cookie."""
     node = call.node
@@ -121,7 +121,7 @@ async def _check_link(call: Call, code: str) -> KeyRecord:
     return record
 
 
-@routes.add("GET", "/console/session", access=Access.GUEST, tells=(_COOKIE,))
+@routes.add("GET", "/console/session", access=Access.GUEST, tells=(_SET_COOKIE_HEADER,))
 async def show_session(call: Call) -> Json[Session | None]:
     """Get the current session, or null if no one is signed in."""
     if call.caller is ANONYMOUS:
@@ -133,7 +133,7 @@ async def show_session(call: Call) -> Json[Session | None]:
     return reply
 
 
-@routes.add("DELETE", "/console/session", access=Access.GUEST, status=204, tells=(_COOKIE,))
+@routes.add("DELETE", "/console/session", access=Access.GUEST, status=204, tells=(_SET_COOKIE_HEADER,))
 async def sign_out(call: Call) -> Response:
     """Sign out. All nodes then reject the cookie."""
     if call.caller.session is not None:
