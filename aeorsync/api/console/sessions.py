@@ -94,7 +94,7 @@ async def sign_in(call: Call) -> Json[Session]:
     if looks_like_code(credential):
         record = await redeem_code(call, credential, request.name)
     else:
-        record = await (verify_login_key(call, credential) if request.key else _check_link(call, credential))
+        record = await (verify_login_key(call, credential) if request.key else _redeem_sign_in_link(call, credential))
     token = await blocking.await_result(
         node.accounts.sessions.begin(record.key_id, record.expires_at, in_browser=True)
     )
@@ -107,7 +107,7 @@ async def sign_in(call: Call) -> Json[Session]:
     return reply
 
 
-async def _check_link(call: Call, code: str) -> KeyRecord:
+async def _redeem_sign_in_link(call: Call, code: str) -> KeyRecord:
     """Redeem a sign-in link and return the record of its API key."""
     node = call.node
     key_id = node.sign_in_links.redeem(code, node.wall.monotonic())
