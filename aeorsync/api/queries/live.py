@@ -60,7 +60,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Head
 from aeorsync.storage.tree.views import PinnedViews
 
-_MARK: Final = re.compile(r"([0-9a-f]{16})([0-9a-f]{16})-([0-9]{1,12})")
+_EVENT_ID_PATTERN: Final = re.compile(r"([0-9a-f]{16})([0-9a-f]{16})-([0-9]{1,12})")
 _NAME_BYTES: Final = 8
 _PAUSE_S: Final = 1.0
 _CONTEXT: Final = "aeorsync 2026 trees in event ids of live queries v1"
@@ -185,7 +185,7 @@ class _Client:
         if last is None:
             self._transition = self._make_transition(None, current)
             return []
-        event_id = _MARK.fullmatch(last)
+        event_id = _EVENT_ID_PATTERN.fullmatch(last)
         if event_id is not None:
             start, end = self._find_tree(event_id[1]), self._find_tree(event_id[2])
             if end is not None and (start is not None or event_id[1] == self._scope.tree_name(EMPTY_ROOT)):
