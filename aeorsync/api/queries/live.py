@@ -62,7 +62,7 @@ from aeorsync.storage.tree.views import PinnedViews
 
 _EVENT_ID_PATTERN: Final = re.compile(r"([0-9a-f]{16})([0-9a-f]{16})-([0-9]{1,12})")
 _NAME_BYTES: Final = 8
-_PAUSE_S: Final = 1.0
+_OVERLOAD_PAUSE_S: Final = 1.0
 _CONTEXT: Final = "aeorsync 2026 trees in event ids of live queries v1"
 ROWS: Final = 500
 """Number of changes read at a time. A step with fewer is read once for all streams."""
@@ -228,7 +228,7 @@ class _Client:
         except LostTreeError:
             return self._reset_events(await blocking.run(self._diffs.pin_current_head))
         except OverloadedError:
-            await asyncio.sleep(_PAUSE_S)
+            await asyncio.sleep(_OVERLOAD_PAUSE_S)
             return ()
 
     def _find_tree(self, name: str) -> Head | None:
