@@ -63,7 +63,7 @@ from aeorsync.storage.tree.views import PinnedViews
 _EVENT_ID_PATTERN: Final = re.compile(r"([0-9a-f]{16})([0-9a-f]{16})-([0-9]{1,12})")
 _NAME_BYTES: Final = 8
 _OVERLOAD_PAUSE_S: Final = 1.0
-_CONTEXT: Final = "aeorsync 2026 trees in event ids of live queries v1"
+_TREE_NAME_CONTEXT: Final = "aeorsync 2026 trees in event ids of live queries v1"
 ROWS: Final = 500
 """Number of changes read at a time. A step with fewer is read once for all streams."""
 PACE_S: Final = 0.1
@@ -129,7 +129,7 @@ class _QueryScope:
     @cached_property
     def _key(self) -> bytes:
         material = self.secret + self.query.digest
-        return blake3(material, derive_key_context=_CONTEXT).digest()
+        return blake3(material, derive_key_context=_TREE_NAME_CONTEXT).digest()
 
     def tree_name(self, root: bytes) -> str:
         """Return the name of a tree in event ids."""
