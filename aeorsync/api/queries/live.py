@@ -64,7 +64,7 @@ _EVENT_ID_PATTERN: Final = re.compile(r"([0-9a-f]{16})([0-9a-f]{16})-([0-9]{1,12
 _NAME_BYTES: Final = 8
 _OVERLOAD_PAUSE_S: Final = 1.0
 _TREE_NAME_CONTEXT: Final = "aeorsync 2026 trees in event ids of live queries v1"
-ROWS: Final = 500
+CHANGES_PER_READ: Final = 500
 """Number of changes read at a time. A step with fewer is read once for all streams."""
 PACE_S: Final = 0.1
 _STEPS: Final = 8
@@ -266,12 +266,12 @@ class _Client:
 
     def _events(self, transition: _Transition) -> Iterator[bytes]:
         """Yield the events of the next changes; after the last, the client has the later tree."""
-        changes = list(islice(transition.changes, ROWS))
+        changes = list(islice(transition.changes, CHANGES_PER_READ))
         for change in changes:
             event = self._event_for_change(transition, *change)
             if event is not None:
                 yield event
-        if len(changes) < ROWS:
+        if len(changes) < CHANGES_PER_READ:
             self._head, self._transition = transition.end, None
 
     def _event_for_change(
@@ -372,8 +372,8 @@ class SharedTreeDiffs:
 
     def _compare(self, at: Head, newest: Head) -> Step:
         with self.retain_trees(at, newest):
-            found = list(islice(self._repository.diff_trees(at.root, newest.root), ROWS))
-        return Step(newest, found if len(found) < ROWS else None)
+            found = list(islice(self._repository.diff_trees(at.root, newest.root), CHANGES_PER_READ))
+        return Step(newest, found if len(found) < CHANGES_PER_READ else None)
 
     @contextmanager
     def retain_trees(self, *heads: Head) -> Iterator[None]:

@@ -177,7 +177,7 @@ async def test_trees_are_kept_for_resuming_but_never_block_garbage_collection(
 async def test_stream_resets_if_its_trees_are_released_midway(
     there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(live, "ROWS", 5)
+    monkeypatch.setattr(live, "CHANGES_PER_READ", 5)
 
     node = there.here.node
     put_many(node.repository, [f"/{at:02}" for at in range(20)])
@@ -212,7 +212,7 @@ async def test_lagging_stream_resets_instead_of_using_a_released_tree(there: Ser
 async def test_large_change_is_reported_in_batches(
     there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(live, "ROWS", 3)
+    monkeypatch.setattr(live, "CHANGES_PER_READ", 3)
 
     put_many(there.here.node.repository, [f"/d/{at}" for at in range(7)])
     async with watching(there, type="file") as stream:
@@ -406,7 +406,7 @@ async def change(here: Running, chance: random.Random) -> None:
 async def test_client_that_applies_each_event_ends_with_the_query_result(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, seed: int
 ) -> None:
-    monkeypatch.setattr(live, "ROWS", 2 if seed % 2 else 500)
+    monkeypatch.setattr(live, "CHANGES_PER_READ", 2 if seed % 2 else 500)
 
     chance = random.Random(seed)
     async with running(tmp_path, repository=memory_repository()) as here:
