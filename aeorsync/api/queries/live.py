@@ -66,7 +66,7 @@ _OVERLOAD_PAUSE_S: Final = 1.0
 _TREE_NAME_CONTEXT: Final = "aeorsync 2026 trees in event ids of live queries v1"
 CHANGES_PER_READ: Final = 500
 """Number of changes read at a time. A step with fewer is read once for all streams."""
-PACE_S: Final = 0.1
+MIN_STEP_INTERVAL_S: Final = 0.1
 _STEPS: Final = 8
 
 Changed: TypeAlias = tuple[bytes, bytes | None, bytes | None]
@@ -326,7 +326,7 @@ class SharedTreeDiffs:
     Each commit creates a new tree. The first stream to request a step diffs the newest tree
     against its own, and caches the result for the other streams. All streams therefore advance
     together, and a thousand cost little more than one. Under a steady flow of commits, one step is
-    computed every `PACE_S`.
+    computed every `MIN_STEP_INTERVAL_S`.
     """
 
     def __init__(self, repository: Repository, pinned: PinnedViews) -> None:
@@ -367,7 +367,7 @@ class SharedTreeDiffs:
             clock = asyncio.get_running_loop().time
             await asyncio.sleep(self._next_step_at - clock())
             newest = self._newest = await blocking.run(self.pin_current_head)
-            self._next_step_at = clock() + PACE_S
+            self._next_step_at = clock() + MIN_STEP_INTERVAL_S
         return await blocking.run(self._compare, at, newest)
 
     def _compare(self, at: Head, newest: Head) -> Step:

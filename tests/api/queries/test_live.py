@@ -29,7 +29,7 @@ Told = list[tuple[str | None, str | None]]
 
 @pytest.fixture(autouse=True)
 def _at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(live, "PACE_S", 0.0)
+    monkeypatch.setattr(live, "MIN_STEP_INTERVAL_S", 0.0)
 
 
 async def write(there: Served, path: str, size: int = 1) -> None:
