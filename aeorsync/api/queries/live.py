@@ -67,7 +67,7 @@ _TREE_NAME_CONTEXT: Final = "aeorsync 2026 trees in event ids of live queries v1
 CHANGES_PER_READ: Final = 500
 """Number of changes read at a time. A step with fewer is read once for all streams."""
 MIN_STEP_INTERVAL_S: Final = 0.1
-_STEPS: Final = 8
+_MAX_CACHED_STEPS: Final = 8
 
 Changed: TypeAlias = tuple[bytes, bytes | None, bytes | None]
 """The key of an entry, and its data before and after. None means no entry."""
@@ -357,7 +357,7 @@ class SharedTreeDiffs:
                 step = await self._compute_step(at)
                 self._steps.pop(at.root, None)
                 self._steps[at.root] = step
-                if len(self._steps) > _STEPS:
+                if len(self._steps) > _MAX_CACHED_STEPS:
                     del self._steps[next(iter(self._steps))]
         return step
 
