@@ -69,7 +69,7 @@ CHANGES_PER_READ: Final = 500
 MIN_STEP_INTERVAL_S: Final = 0.1
 _MAX_CACHED_STEPS: Final = 8
 
-Changed: TypeAlias = tuple[bytes, bytes | None, bytes | None]
+EntryChange: TypeAlias = tuple[bytes, bytes | None, bytes | None]
 """The key of an entry, and its data before and after. None means no entry."""
 
 
@@ -143,7 +143,7 @@ class _Transition:
     end: Head  # the later tree
     # The trees that must be read. Empty if all differences have already been read.
     trees: tuple[Head, ...]
-    changes: Iterator[Changed]  # the differences that are not processed yet
+    changes: Iterator[EntryChange]  # the differences that are not processed yet
     before: _QueryScope  # the query and permissions at the start
     after: _QueryScope  # the current query and permissions
     name: str  # names both trees in event ids
@@ -246,7 +246,7 @@ class _Client:
         return [self._format("reset", {"reason": reason})]
 
     def _make_transition(
-        self, start: Head | None, end: Head, changes: list[Changed] | None = None
+        self, start: Head | None, end: Head, changes: list[EntryChange] | None = None
     ) -> _Transition:
         """Return the transition between two trees, using ``changes`` if they are known."""
         trees = tuple(head for head in (start, end) if head is not None and changes is None)
@@ -254,7 +254,7 @@ class _Client:
         name = self._scope.tree_name(_root(start)) + self._scope.tree_name(end.root)
         return _Transition(end, trees, found, self._scope, self._scope, name)
 
-    def _differences(self, start: Head | None, end: Head) -> Iterator[Changed]:
+    def _differences(self, start: Head | None, end: Head) -> Iterator[EntryChange]:
         query, repository = self._scope.query, self._node.repository
         found = repository.diff_trees(_root(start), end.root, to_key(query.folder))
         return takewhile(lambda change: not query.is_after_folder(change[0]), found)
@@ -317,7 +317,7 @@ class Step:
     """A later tree and the changes that lead to it."""
 
     head: Head
-    changes: list[Changed] | None  # None if there are too many to cache
+    changes: list[EntryChange] | None  # None if there are too many to cache
 
 
 class SharedTreeDiffs:
