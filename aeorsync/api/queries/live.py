@@ -85,7 +85,7 @@ class Left(msgspec.Struct, frozen=True):
     entry_type: int
 
 
-def listen(call: Call, query: FileQuery, last: str | None) -> Response:
+def open_live_query(call: Call, query: FileQuery, last: str | None) -> Response:
     """Open the stream of a query; ``last`` is the id of the client's last event, if any."""
     if not call.node.is_current_tree:
         raise BadRequestError(

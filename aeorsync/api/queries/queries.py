@@ -99,7 +99,7 @@ async def query(call: Call) -> Json[Listing] | Response:
         if paging != ("name", "asc", None, None):
             text = "an event stream includes all matches: omit sort, order, limit and after"
             raise BadRequestError(text)
-        return live.listen(call, file_query, last)
+        return live.open_live_query(call, file_query, last)
     page = _Page.read(request)
     if page.needs_sorting:
         return await walk_response(
