@@ -92,10 +92,10 @@ def open_live_query(call: Call, query: FileQuery, last: str | None) -> Response:
             "a live query follows the current tree: omit snapshot, version and fork"
         )
     reserve_stream(call)
-    return EventStream(_stream(call, query, last), keepalive_interval(call))
+    return EventStream(_generate_events(call, query, last), keepalive_interval(call))
 
 
-async def _stream(
+async def _generate_events(
     call: Call, query: FileQuery, last: str | None
 ) -> AsyncGenerator[bytes, None]:
     # Listen first, then read the head, so that no commit between the two is missed.
