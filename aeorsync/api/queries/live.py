@@ -101,7 +101,7 @@ async def _generate_events(
     # Listen first, then read the head, so that no commit between the two is missed.
     with call.node.bus.listen(limit=1) as listener:
         watch = StreamWatcher(call, listener, follows_rules=True)
-        client = _Client(call.node, query, call.memory.owner)
+        client = _LiveQueryStream(call.node, query, call.memory.owner)
         for event in await blocking.run(client.begin, last):
             yield event
         # Each wakeup checks the key. Send nothing between the check and the read, because a client
@@ -151,7 +151,7 @@ class _Transition:
     already_received: int = 0  # number of events that the client had when it reconnected
 
 
-class _Client:
+class _LiveQueryStream:
     """Produces the events for one client and tracks its position."""
 
     def __init__(self, node: Node, query: FileQuery, owner: bytes = b"") -> None:

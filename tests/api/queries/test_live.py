@@ -181,7 +181,7 @@ async def test_stream_resets_if_its_trees_are_released_midway(
 
     node = there.here.node
     put_many(node.repository, [f"/{at:02}" for at in range(20)])
-    client = live._Client(node, question())
+    client = live._LiveQueryStream(node, question())
     client.begin(None)
     first = parsed([*await client.next_events()])
     await write(there, "/00", 2)
@@ -196,7 +196,7 @@ async def test_stream_resets_if_its_trees_are_released_midway(
 
 async def test_lagging_stream_resets_instead_of_using_a_released_tree(there: Served) -> None:
     node = there.here.node
-    first, second = clients = [live._Client(node, question()) for _ in range(2)]
+    first, second = clients = [live._LiveQueryStream(node, question()) for _ in range(2)]
     for client in clients:
         client.begin(None)
         while not client.is_current:
@@ -225,7 +225,7 @@ async def test_many_streams_share_one_tree_comparison(
     there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node = there.here.node
-    clients = [live._Client(node, question(glob=f"{at % 10}")) for at in range(50)]
+    clients = [live._LiveQueryStream(node, question(glob=f"{at % 10}")) for at in range(50)]
     for client in clients:
         client.begin(None)
         while not client.is_current:
@@ -353,13 +353,13 @@ class Replica:
         self.asked = question(path="/in", type="file", size={"min": 3})
         self.items: dict[str, Any] = {}
         self.last: str | None = None
-        self.client: live._Client | None = None
+        self.client: live._LiveQueryStream | None = None
         self.resets = 0
 
     async def hear(self, *, all_of_it: bool = False) -> None:
         """Apply some events and lose the rest in a disconnect."""
         if self.client is None:
-            self.client = live._Client(self.here.node, self.asked)
+            self.client = live._LiveQueryStream(self.here.node, self.asked)
             self.take(parsed(self.client.begin(self.last)))
         while not self.client.is_current:
             events = parsed([*await self.client.next_events()])
