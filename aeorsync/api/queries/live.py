@@ -169,7 +169,7 @@ class _LiveQueryStream:
     def is_current(self) -> bool:
         """Whether the client has caught up and has received ``ready``."""
         root = self._node.repository.head.root
-        return self._is_ready and self._transition is None and _root(self._head) == root
+        return self._is_ready and self._transition is None and _root_hash(self._head) == root
 
     @property
     def event_id(self) -> str:
@@ -177,7 +177,7 @@ class _LiveQueryStream:
         if self._transition is not None:
             count = max(self._transition.generated, self._transition.already_received)
             return f"{self._transition.name}-{count}"
-        return f"{2 * self._scope.tree_name(_root(self._head))}-0"
+        return f"{2 * self._scope.tree_name(_root_hash(self._head))}-0"
 
     def begin(self, last: str | None) -> list[bytes]:
         """Determine where the client resumes, and return the first events. Blocking."""
@@ -251,12 +251,12 @@ class _LiveQueryStream:
         """Return the transition between two trees, using ``changes`` if they are known."""
         trees = tuple(head for head in (start, end) if head is not None and changes is None)
         found = self._differences(start, end) if changes is None else iter(changes)
-        name = self._scope.tree_name(_root(start)) + self._scope.tree_name(end.root)
+        name = self._scope.tree_name(_root_hash(start)) + self._scope.tree_name(end.root)
         return _Transition(end, trees, found, self._scope, self._scope, name)
 
     def _differences(self, start: Head | None, end: Head) -> Iterator[EntryChange]:
         query, repository = self._scope.query, self._node.repository
-        found = repository.diff_trees(_root(start), end.root, to_key(query.folder))
+        found = repository.diff_trees(_root_hash(start), end.root, to_key(query.folder))
         return takewhile(lambda change: not query.is_after_folder(change[0]), found)
 
     def _read_joined_events(self, transition: _Transition) -> list[bytes]:
@@ -301,7 +301,7 @@ class _LiveQueryStream:
         )
 
 
-def _root(head: Head | None) -> bytes:
+def _root_hash(head: Head | None) -> bytes:
     return EMPTY_ROOT if head is None else head.root
 
 
