@@ -313,7 +313,7 @@ class LostTreeError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class TreeStep:
     """A later tree and the changes that lead to it."""
 
     head: Head
@@ -333,7 +333,7 @@ class SharedTreeDiffs:
         self._repository = repository
         self._pinned = pinned
         self._lock = asyncio.Lock()
-        self._steps: dict[bytes, Step] = {}  # by starting root hash
+        self._steps: dict[bytes, TreeStep] = {}  # by starting root hash
         self._newest: Head | None = None
         self._next_step_at = 0.0
 
@@ -343,7 +343,7 @@ class SharedTreeDiffs:
         self._pinned.put(view)
         return view.head
 
-    async def next_step(self, at: Head) -> Step | None:
+    async def next_step(self, at: Head) -> TreeStep | None:
         """Return the next step from a tree, or None if the tree is current.
 
         Raises:
@@ -361,7 +361,7 @@ class SharedTreeDiffs:
                     del self._steps[next(iter(self._steps))]
         return step
 
-    async def _compute_step(self, at: Head) -> Step:
+    async def _compute_step(self, at: Head) -> TreeStep:
         newest = self._newest
         if newest is None or newest.seq <= at.seq or not self._pinned.touch(newest):
             clock = asyncio.get_running_loop().time
@@ -370,10 +370,10 @@ class SharedTreeDiffs:
             self._next_step_at = clock() + MIN_STEP_INTERVAL_S
         return await blocking.run(self._compare, at, newest)
 
-    def _compare(self, at: Head, newest: Head) -> Step:
+    def _compare(self, at: Head, newest: Head) -> TreeStep:
         with self.retain_trees(at, newest):
             found = list(islice(self._repository.diff_trees(at.root, newest.root), CHANGES_PER_READ))
-        return Step(newest, found if len(found) < CHANGES_PER_READ else None)
+        return TreeStep(newest, found if len(found) < CHANGES_PER_READ else None)
 
     @contextmanager
     def retain_trees(self, *heads: Head) -> Iterator[None]:
