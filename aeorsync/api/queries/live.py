@@ -158,7 +158,7 @@ class _LiveQueryStream:
         self._node = node
         self._owner = owner
         self._scope = _QueryScope(query, node.seal_secret)
-        self._diffs = _steps.setdefault(
+        self._diffs = _shared_diffs.setdefault(
             node.bus, SharedTreeDiffs(node.repository, node.files.live_query_views)
         )
         self._head: Head | None = None
@@ -394,4 +394,4 @@ class SharedTreeDiffs:
             raise LostTreeError
 
 
-_steps: WeakKeyDictionary[Bus[Committed], SharedTreeDiffs] = WeakKeyDictionary()
+_shared_diffs: WeakKeyDictionary[Bus[Committed], SharedTreeDiffs] = WeakKeyDictionary()
