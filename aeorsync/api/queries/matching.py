@@ -24,8 +24,8 @@ from aeorsync.runtime.blocking import raise_if_cancelled
 from aeorsync.storage.tree.views import Child, key_range_inside
 from aeorsync.wire.headers import NS_PER_MS
 
-Fact = Literal["size", "mtime", "created_at", "updated_at"]
-FACTS: Final[dict[Fact, Callable[[Version], int]]] = {
+NumericField = Literal["size", "mtime", "created_at", "updated_at"]
+FACTS: Final[dict[NumericField, Callable[[Version], int]]] = {
     "size": lambda version: version.content.size,
     "mtime": lambda version: version.mtime // NS_PER_MS,
     "created_at": lambda version: version.created,
@@ -88,7 +88,7 @@ class FileQuery:
     kind: Kind | None  # the kind of entries; None for all
     # Lowercase pattern for the media types of files. None matches all.
     media_type: Glob | None
-    ranges: tuple[tuple[Fact, float, float], ...]  # fields with their minimum and maximum
+    ranges: tuple[tuple[NumericField, float, float], ...]  # fields with their minimum and maximum
     access: Access
     _first: bytes = field(init=False, repr=False)
     _stop: bytes | None = field(init=False, repr=False)
@@ -109,7 +109,7 @@ class FileQuery:
             raise BadRequestError("size selects only files: omit size or type")
         media = Glob.parse(media_type.lower()) if media_type else None
         check_match_cost([media] if media else [])
-        bounds: dict[Fact, Between | None] = {name: getattr(request, name) for name in FACTS}
+        bounds: dict[NumericField, Between | None] = {name: getattr(request, name) for name in FACTS}
         return cls(
             folder=folder,
             glob=parse_glob(glob) if glob else None,
