@@ -25,7 +25,7 @@ from aeorsync.storage.tree.views import Child, key_range_inside
 from aeorsync.wire.headers import NS_PER_MS
 
 NumericField = Literal["size", "mtime", "created_at", "updated_at"]
-FACTS: Final[dict[NumericField, Callable[[Version], int]]] = {
+NUMERIC_FIELDS: Final[dict[NumericField, Callable[[Version], int]]] = {
     "size": lambda version: version.content.size,
     "mtime": lambda version: version.mtime // NS_PER_MS,
     "created_at": lambda version: version.created,
@@ -109,7 +109,7 @@ class FileQuery:
             raise BadRequestError("size selects only files: omit size or type")
         media = Glob.parse(media_type.lower()) if media_type else None
         check_match_cost([media] if media else [])
-        bounds: dict[NumericField, Between | None] = {name: getattr(request, name) for name in FACTS}
+        bounds: dict[NumericField, Between | None] = {name: getattr(request, name) for name in NUMERIC_FIELDS}
         return cls(
             folder=folder,
             glob=parse_glob(glob) if glob else None,
@@ -153,7 +153,7 @@ class FileQuery:
             return False
         # Avoid a generator, because this runs for every entry of a tree.
         for name, minimum, maximum in self.ranges:
-            if not minimum <= FACTS[name](version) <= maximum:
+            if not minimum <= NUMERIC_FIELDS[name](version) <= maximum:
                 return False
         if self.media_type is None:
             return True

@@ -23,7 +23,7 @@ from starlette.responses import Response
 from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import MAX_INLINE_ROWS, listing_item
 from aeorsync.api.queries import live
-from aeorsync.api.queries.matching import FACTS, FileQuery, QueryRequest
+from aeorsync.api.queries.matching import NUMERIC_FIELDS, FileQuery, QueryRequest
 from aeorsync.api.request.paging import (
     DEFAULT_PAGE_SIZE,
     Paging,
@@ -157,7 +157,7 @@ class _Page:
 
     def value(self, row: Child) -> int:
         """Return the primary sort value of an entry. Ties are sorted by path."""
-        getter = FACTS.get(self.sort)  # type: ignore[call-overload]  # None for the name
+        getter = NUMERIC_FIELDS.get(self.sort)  # type: ignore[call-overload]  # None for the name
         return 0 if getter is None or row.version is None else getter(row.version)
 
     def cursor_after(self, row: Child) -> str:
