@@ -54,7 +54,7 @@ from aeorsync.runtime import blocking
 from aeorsync.storage.tree.views import Child, View
 from aeorsync.wire.limits import MAX_PAGE, MAX_QUERY_JSON, MIB
 
-_EVENTS: Final = "text/event-stream"
+_EVENT_STREAM_TYPE: Final = "text/event-stream"
 _CURSOR: Final = re.compile(r"(-?[0-9]{1,18})?(/.*)", re.DOTALL)
 _SIGN: Final = 1 << 63
 _VALUE: Final = 9
@@ -72,7 +72,7 @@ routes = Routes()
     access=Access.USER,
     request=QueryRequest,
     parts=(Item, live.Left),
-    media=(_EVENTS,),
+    media=(_EVENT_STREAM_TYPE,),
     tells=(KEEPALIVE_HEADER,),
     parameters=(
         SNAPSHOT,
@@ -90,7 +90,7 @@ routes = Routes()
 async def query(call: Call) -> Json[Listing] | Response:
     """Query files, folders and symlinks, optionally as a live event stream."""
     request = await call.body(QueryRequest, MAX_QUERY_JSON)
-    is_live = _EVENTS in call.request.headers.get("accept", "")
+    is_live = _EVENT_STREAM_TYPE in call.request.headers.get("accept", "")
     last = call.request.headers.get("last-event-id") or None if is_live else None
     folder = await blocking.run(_folder, call, request.path, is_resuming=last is not None)
     file_query = FileQuery.read(request, folder, call.caller.access)
