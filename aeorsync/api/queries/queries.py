@@ -56,7 +56,7 @@ from aeorsync.wire.limits import MAX_PAGE, MAX_QUERY_JSON, MIB
 
 _EVENT_STREAM_TYPE: Final = "text/event-stream"
 _CURSOR: Final = re.compile(r"(-?[0-9]{1,18})?(/.*)", re.DOTALL)
-_SIGN: Final = 1 << 63
+_SIGN_OFFSET: Final = 1 << 63
 _VALUE: Final = 9
 _KEY_COST: Final = 48
 _START: Final = b""
@@ -190,7 +190,7 @@ class _Page:
 
 
 def _encode_sort_number(value: int) -> bytes:
-    return (value + _SIGN).to_bytes(_VALUE, "big")
+    return (value + _SIGN_OFFSET).to_bytes(_VALUE, "big")
 
 
 def _page_by_name(
