@@ -57,7 +57,7 @@ from aeorsync.wire.limits import MAX_PAGE, MAX_QUERY_JSON, MIB
 _EVENT_STREAM_TYPE: Final = "text/event-stream"
 _CURSOR: Final = re.compile(r"(-?[0-9]{1,18})?(/.*)", re.DOTALL)
 _SIGN_OFFSET: Final = 1 << 63
-_VALUE: Final = 9
+_SORT_VALUE_BYTES: Final = 9
 _KEY_COST: Final = 48
 _START: Final = b""
 _END: Final = b"\xff"
@@ -190,14 +190,14 @@ class _Page:
 
 
 def _encode_sort_number(value: int) -> bytes:
-    return (value + _SIGN_OFFSET).to_bytes(_VALUE, "big")
+    return (value + _SIGN_OFFSET).to_bytes(_SORT_VALUE_BYTES, "big")
 
 
 def _page_by_name(
     node: Node, file_query: FileQuery, page: _Page, memory: MemoryReservation
 ) -> Response:
     paging = Paging("", page.limit)
-    start = page.after[_VALUE:]
+    start = page.after[_SORT_VALUE_BYTES:]
 
     def build_page(view: View, max_rows: int | None = None) -> Listing:
         items = view.walk(file_query.folder, after=start)
@@ -223,7 +223,7 @@ def _sorted_page(
             known, size = _sorted_keys(view, file_query, page, memory)
             node.files.sorted_folders.put(name, known, size)
             keys = page.select_keys(known) or []
-        found = (file_query.match_entry(key[_VALUE:], view.live_data(key[_VALUE:])) for key in keys)
+        found = (file_query.match_entry(key[_SORT_VALUE_BYTES:], view.live_data(key[_SORT_VALUE_BYTES:])) for key in keys)
         rows = [row for row in found if row is not None]
     is_last = len(rows) <= page.limit
     rows = rows[: page.limit]
