@@ -60,7 +60,7 @@ _SIGN_OFFSET: Final = 1 << 63
 _SORT_VALUE_BYTES: Final = 9
 _KEY_COST: Final = 48
 _START_KEY: Final = b""
-_END: Final = b"\xff"
+_END_KEY: Final = b"\xff"
 """Sentinels that sort before and after all keys, marking the ends of the results."""
 
 routes = Routes()
@@ -140,7 +140,7 @@ class _Page:
         if limit < 1:
             raise BadRequestError("limit must be a whole number of at least 1")
         is_descending = request.order == "desc"
-        after = _END if is_descending else _START_KEY
+        after = _END_KEY if is_descending else _START_KEY
         if request.after:
             cursor = _CURSOR.fullmatch(request.after)
             if cursor is None or (cursor[1] is None) is not (request.sort == "name"):
@@ -175,7 +175,7 @@ class _Page:
             is_known = stop < len(keys)
         else:
             start = bisect_right(keys, self.after)
-            found, end = keys[start : start + self.limit + 1], _END
+            found, end = keys[start : start + self.limit + 1], _END_KEY
             is_known = start > 0
         if is_known and found[-1:] == [end]:
             return found[:-1]
@@ -235,7 +235,7 @@ def _sorted_keys(
     view: View, file_query: FileQuery, page: _Page, memory: MemoryReservation
 ) -> tuple[list[bytes], int]:
     """Return the sorted keys of the matches and their size. Large results are windowed."""
-    keys = [_START_KEY, _END]
+    keys = [_START_KEY, _END_KEY]
     first, last = keys
     size = reserved = 0
     for key, data in view.walk(file_query.folder):
