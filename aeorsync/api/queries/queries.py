@@ -87,7 +87,7 @@ routes = Routes()
     ),
     sees=Revisions.ALL,
 )
-async def query(call: Call) -> Json[Listing] | Response:
+async def run_query(call: Call) -> Json[Listing] | Response:
     """Query files, folders and symlinks, optionally as a live event stream."""
     request = await call.body(QueryRequest, MAX_QUERY_JSON)
     is_live = _EVENT_STREAM_TYPE in call.request.headers.get("accept", "")
