@@ -92,7 +92,7 @@ async def run_query(call: Call) -> Json[Listing] | Response:
     request = await call.body(QueryRequest, MAX_QUERY_JSON)
     is_live = _EVENT_STREAM_TYPE in call.request.headers.get("accept", "")
     last = call.request.headers.get("last-event-id") or None if is_live else None
-    folder = await blocking.run(_folder, call, request.path, is_resuming=last is not None)
+    folder = await blocking.run(_resolve_query_folder, call, request.path, is_resuming=last is not None)
     file_query = FileQuery.read(request, folder, call.caller.access)
     if is_live:
         paging = request.sort, request.order, request.limit, request.after
@@ -108,7 +108,7 @@ async def run_query(call: Call) -> Json[Listing] | Response:
     return await blocking.run(_page_by_name, call.node, file_query, page, call.memory)
 
 
-def _folder(call: Call, text: str, *, is_resuming: bool) -> TreePath:
+def _resolve_query_folder(call: Call, text: str, *, is_resuming: bool) -> TreePath:
     """Return the folder to search, following symlinks.
 
     If the client is resuming, the folder may no longer exist.
