@@ -100,7 +100,7 @@ async def run_query(call: Call) -> Json[Listing] | Response:
             text = "an event stream includes all matches: omit sort, order, limit and after"
             raise BadRequestError(text)
         return live.open_live_query(call, file_query, last)
-    page = _Page.read(request)
+    page = _QueryPaging.read(request)
     if page.needs_sorting:
         return await walk_response(
             call, partial(_sorted_page, call.node, file_query, page, call.memory)
@@ -124,7 +124,7 @@ def _resolve_query_folder(call: Call, text: str, *, is_resuming: bool) -> TreePa
 
 
 @dataclass(frozen=True, slots=True)
-class _Page:
+class _QueryPaging:
     """The sort order and pagination of a query."""
 
     sort: str
@@ -134,7 +134,7 @@ class _Page:
     after: bytes
 
     @classmethod
-    def read(cls, request: QueryRequest) -> "_Page":
+    def read(cls, request: QueryRequest) -> "_QueryPaging":
         """Parse the sort and pagination fields of a request."""
         limit = DEFAULT_PAGE_SIZE if request.limit is None else request.limit
         if limit < 1:
@@ -194,7 +194,7 @@ def _encode_sort_number(value: int) -> bytes:
 
 
 def _page_by_name(
-    node: Node, file_query: FileQuery, page: _Page, memory: MemoryReservation
+    node: Node, file_query: FileQuery, page: _QueryPaging, memory: MemoryReservation
 ) -> Response:
     paging = Paging("", page.limit)
     start = page.after[_SORT_VALUE_BYTES:]
@@ -214,7 +214,7 @@ def _page_by_name(
 
 
 def _sorted_page(
-    node: Node, file_query: FileQuery, page: _Page, memory: MemoryReservation
+    node: Node, file_query: FileQuery, page: _QueryPaging, memory: MemoryReservation
 ) -> Listing:
     with node.tree.view() as view:
         name = file_query.digest + page.sort.encode() + view.folder_digest(file_query.folder)
@@ -232,7 +232,7 @@ def _sorted_page(
 
 
 def _sorted_keys(
-    view: View, file_query: FileQuery, page: _Page, memory: MemoryReservation
+    view: View, file_query: FileQuery, page: _QueryPaging, memory: MemoryReservation
 ) -> tuple[list[bytes], int]:
     """Return the sorted keys of the matches and their size. Large results are windowed."""
     keys = [_START_KEY, _END_KEY]
