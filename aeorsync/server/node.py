@@ -310,7 +310,9 @@ async def _start(
         joined=data.joined,
         shares_keys=data.shares_keys,
         is_open=node.is_auth_disabled,
-        console=await startup_console_url(node, url, data.new_root_key) if settings.console else None,
+        console=await startup_console_url(node, url, data.new_root_key)
+        if settings.console
+        else None,
         fingerprint=tls.fingerprint,
     )
 

@@ -51,7 +51,9 @@ async def prepare_archive(call: Call) -> Json[ArchiveLink]:
     if not request.paths:
         raise BadRequestError("paths must not be empty")
     selected = await zip_download.check_archive_paths(call, request.paths)
-    name = call.node.download_selections.add(call.caller.owner, selected, call.node.wall.monotonic())
+    name = call.node.download_selections.add(
+        call.caller.owner, selected, call.node.wall.monotonic()
+    )
     return json_response(ArchiveLink(f"/console/archives/{name}"), 201)
 
 

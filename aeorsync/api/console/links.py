@@ -51,4 +51,6 @@ async def startup_console_url(node: Node, url: str, root_key: str | None) -> str
 def _console_url(node: Node, url: str, key_id: UUID | None) -> str:
     if key_id is None:
         return url + CONSOLE_PREFIX
-    return f"{url}{CONSOLE_PREFIX}#sign-in={node.sign_in_links.create(key_id, node.wall.monotonic())}"
+    return (
+        f"{url}{CONSOLE_PREFIX}#sign-in={node.sign_in_links.create(key_id, node.wall.monotonic())}"
+    )

@@ -104,7 +104,9 @@ class ConsolePages:
         path = scope["raw_path"].decode("latin-1")
         if path.startswith(_LINK_PREFIX):
             return self._respond_for_links(scope, path, not_ready)
-        if not self.has_console or (path not in {"/", CONSOLE_PREFIX[:-1]} and not path.startswith(CONSOLE_PREFIX)):
+        if not self.has_console or (
+            path not in {"/", CONSOLE_PREFIX[:-1]} and not path.startswith(CONSOLE_PREFIX)
+        ):
             return None
         name = path[len(CONSOLE_PREFIX) :] or _INDEX
         file = self._find_file(name, scope)
@@ -129,7 +131,9 @@ class ConsolePages:
         wanted = [*(form for tag in tags for form in (tag, tag.partition("-")[0])), _ENGLISH]
         return next(filter(None, (self._files.get(f"texts/{tag}.json") for tag in wanted)), None)
 
-    def _respond_for_links(self, scope: Scope, path: str, not_ready: str | None) -> Response | None:
+    def _respond_for_links(
+        self, scope: Scope, path: str, not_ready: str | None
+    ) -> Response | None:
         headers = dict(scope["headers"])
         if path.startswith(LINK_ASSETS_PREFIX):
             file = self._find_file(path[len(LINK_ASSETS_PREFIX) :], scope)

@@ -81,7 +81,9 @@ class Session(msgspec.Struct, frozen=True, kw_only=True):
     version: str
 
 
-@routes.add("POST", "/console/session", access=Access.GUEST, request=SignIn, tells=(_SET_COOKIE_HEADER,))
+@routes.add(
+    "POST", "/console/session", access=Access.GUEST, request=SignIn, tells=(_SET_COOKIE_HEADER,)
+)
 async def sign_in(call: Call) -> Json[Session]:
     """Sign a browser in. The response sets a cookie."""
     node = call.node
@@ -94,7 +96,11 @@ async def sign_in(call: Call) -> Json[Session]:
     if looks_like_code(credential):
         record = await redeem_code(call, credential, request.name)
     else:
-        record = await (verify_login_key(call, credential) if request.key else _redeem_sign_in_link(call, credential))
+        record = await (
+            verify_login_key(call, credential)
+            if request.key
+            else _redeem_sign_in_link(call, credential)
+        )
     token = await blocking.await_result(
         node.accounts.sessions.begin(record.key_id, record.expires_at, in_browser=True)
     )
@@ -133,7 +139,9 @@ async def show_session(call: Call) -> Json[Session | None]:
     return reply
 
 
-@routes.add("DELETE", "/console/session", access=Access.GUEST, status=204, tells=(_SET_COOKIE_HEADER,))
+@routes.add(
+    "DELETE", "/console/session", access=Access.GUEST, status=204, tells=(_SET_COOKIE_HEADER,)
+)
 async def sign_out(call: Call) -> Response:
     """Sign out. All nodes then reject the cookie."""
     if call.caller.session is not None:

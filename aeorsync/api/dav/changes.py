@@ -15,11 +15,11 @@ from starlette.responses import Response
 from aeorsync.api.dav import patches, resources
 from aeorsync.api.dav.annotations import clear_annotations
 from aeorsync.api.dav.clients import (
-    USER_AGENT_HEADER,
+    DAV_ROUTE,
     DAV_ROUTE_OPTIONS,
     DEPTH_HEADER,
     IF_HEADER,
-    DAV_ROUTE,
+    USER_AGENT_HEADER,
     dav_response,
     header_parameter,
     read_depth,
@@ -67,9 +67,13 @@ CONDITION_HEADERS: Final = (
     header_parameter("If-None-Match", "With `*`, only if the path does not exist."),
     header_parameter("If-Unmodified-Since", "Only if the file still has this date."),
 )
-_MTIME_HEADER: Final = header_parameter("X-OC-Mtime", "Modification time in seconds, as ownCloud clients send it.")
+_MTIME_HEADER: Final = header_parameter(
+    "X-OC-Mtime", "Modification time in seconds, as ownCloud clients send it."
+)
 _CHECKSUM_HEADER: Final = header_parameter("OC-Checksum", "SHA1 or MD5 that the body must have.")
-_EXPECTED_LENGTH_HEADER: Final = header_parameter("X-Expected-Entity-Length", "Length of a body in chunks, from Finder.")
+_EXPECTED_LENGTH_HEADER: Final = header_parameter(
+    "X-Expected-Entity-Length", "Length of a body in chunks, from Finder."
+)
 WRITE_ERRORS: Final = (ConflictError, PreconditionError, LockedError)
 _MTIME_PATTERN: Final = re.compile(r"([0-9]{1,11})(?:\.([0-9]{1,9})[0-9]*)?\Z")
 _FOLDER_METHODS: Final = ("PROPFIND", "PROPPATCH", "DELETE", "COPY", "MOVE", "LOCK", "UNLOCK")
@@ -196,13 +200,19 @@ def _check_put(call: Call, headers: Headers, mtime: int | None) -> tuple[TreePat
         path = gate.content_path(gate.path)
         gate.require_writable(path, Op.CREATE, Op.UPDATE)
         existing = view.visible_at(path)
-        base = ClientReads(call, view).base(path, names_etag=_is_etag_conditional(headers, gate.tags, existing))
+        base = ClientReads(call, view).base(
+            path, names_etag=_is_etag_conditional(headers, gate.tags, existing)
+        )
     # A restored file may have this very mtime, and still show another date.
-    is_restored = mtime is not None and existing is not None and existing.winner.base == RESTORED_BASE
+    is_restored = (
+        mtime is not None and existing is not None and existing.winner.base == RESTORED_BASE
+    )
     return path, Conditions(base=base, force_new_version=is_restored)
 
 
-def _is_etag_conditional(headers: Headers, tags: Container[str], existing: VisibleVersions | None) -> bool:
+def _is_etag_conditional(
+    headers: Headers, tags: Container[str], existing: VisibleVersions | None
+) -> bool:
     """Whether a request is conditional on a specific ETag. ``tags`` are those in If."""
     if headers.get(b"if-match", b"*").strip() != b"*":
         return True
@@ -271,7 +281,9 @@ async def delete(call: Call) -> Response:
     def operation(draft: Draft) -> None:
         copy = find_conflict_copy(call.node.repository, draft, path, access)
         check_conditions(
-            call, content_path, draft.live(content_path) if copy is None else VisibleVersions(copy.version)
+            call,
+            content_path,
+            draft.live(content_path) if copy is None else VisibleVersions(copy.version),
         )
         require_infinite_depth(call, draft, path)
         if copy is None:
@@ -306,7 +318,9 @@ def _check_delete(call: Call) -> tuple[TreePath, TreePath, bool]:
         gate = WriteGate(call, view)
         refuse_symlink_above(view, parse_dav_path(call.raw_path), call.caller.access)
         gate.require_writable(gate.path, Op.DELETE, is_deep=True)
-        names_etag = _is_etag_conditional(request_headers(call), gate.tags, view.visible_at(gate.path))
+        names_etag = _is_etag_conditional(
+            request_headers(call), gate.tags, view.visible_at(gate.path)
+        )
         return gate.path, gate.content_path(gate.path), names_etag
 
 

@@ -69,7 +69,9 @@ class _UsedNames:
         return live_versions(self.entries.entry(to_key(join(self.folder, str(name))))) is not None
 
 
-def conflict_copies_of(repository: Repository, entries: EntryReader, path: TreePath) -> list[ConflictCopy]:
+def conflict_copies_of(
+    repository: Repository, entries: EntryReader, path: TreePath
+) -> list[ConflictCopy]:
     """Return the conflict copies of the file at a path."""
     visible = live_versions(entries.entry(to_key(path)))
     if visible is None or visible.winner.kind != Kind.FILE:

@@ -116,9 +116,13 @@ class DeadProperties:
         """Remove the caller's unused records, or everyone's if the total quota is nearly full."""
         is_short = self._index.total_cost + MAX_PER_CALLER > MAX_TOTAL
         records = self._index.entries_under(ROOT)
-        self.remove_unused(one for one in records if is_short or one.quota_account == self._account)
+        self.remove_unused(
+            one for one in records if is_short or one.quota_account == self._account
+        )
 
-    def prepare_move(self, records: Iterable[PropertyRecord], path: TreePath, to: TreePath) -> None:
+    def prepare_move(
+        self, records: Iterable[PropertyRecord], path: TreePath, to: TreePath
+    ) -> None:
         """Copy the records below a path to the reserved destination of a move."""
         for record in self._records_in_use(records):
             with self._index.write_lock:
@@ -127,7 +131,10 @@ class DeadProperties:
                     raise _quota_error()
                 if data := self._store.get_record(_RECORDS.space, record.name):
                     self._write(
-                        _path_after_move(record, path, to), record.value, data, record.quota_account
+                        _path_after_move(record, path, to),
+                        record.value,
+                        data,
+                        record.quota_account,
                     )
 
     def finish_move(self, records: Iterable[PropertyRecord], path: TreePath, to: TreePath) -> None:
@@ -138,7 +145,9 @@ class DeadProperties:
                 created = _creation_time(view, target)
                 has_left = _creation_time(view, record.path) != record.value
                 if has_left and created is not None and created != record.value:
-                    prepared = self._store.get_record(_RECORDS.space, _record_name(target, record.value))
+                    prepared = self._store.get_record(
+                        _RECORDS.space, _record_name(target, record.value)
+                    )
                     if prepared:
                         self._write(target, created, prepared, record.quota_account)
 

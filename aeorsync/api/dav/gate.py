@@ -16,7 +16,7 @@ from typing import Final, NamedTuple, TypeVar
 from aeorsync.api.dav import resources
 from aeorsync.api.dav.conflict_copies import find_conflict_copy
 from aeorsync.api.dav.locks import Locks
-from aeorsync.api.dav.resources import to_tree_path, parse_address, parse_dav_path, require_any_op
+from aeorsync.api.dav.resources import parse_address, parse_dav_path, require_any_op, to_tree_path
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import TreePath, is_inside, to_key
@@ -146,7 +146,10 @@ class WriteGate:
         self.tokens = {one.token for one in named if one.token}  # those that the client has shown
         self.tags = {one.tag for one in named if one.tag and not one.is_negated}
         if lists and not any(
-            all(self._evaluate_condition(part.address, one) != one.is_negated for one in part.conditions)
+            all(
+                self._evaluate_condition(part.address, one) != one.is_negated
+                for one in part.conditions
+            )
             for part in lists
         ):
             raise PreconditionError("the If header is not satisfied; nothing was changed")

@@ -10,11 +10,11 @@ from starlette.responses import Response
 from aeorsync.api.bodies.media_types import content_type
 from aeorsync.api.dav import documents
 from aeorsync.api.dav.clients import (
-    USER_AGENT_HEADER,
+    DAV_ROUTE,
     DAV_ROUTE_OPTIONS,
     DEPTH_HEADER,
     IF_HEADER,
-    DAV_ROUTE,
+    USER_AGENT_HEADER,
     dav_response,
     header_parameter,
     read_depth,
@@ -67,7 +67,9 @@ async def lock(call: Call) -> Response:
     lock_info = await documents.read_body(call, MAX_BODY, _optional_document)
     timeout_s = _read_timeout(call)
     if lock_info is None:
-        return _lock_response(call, await run_path_lookups(call, partial(_refresh_lock, call, timeout_s)))
+        return _lock_response(
+            call, await run_path_lookups(call, partial(_refresh_lock, call, timeout_s))
+        )
     grant = partial(_grant_lock, call, lock_info, timeout_s, is_deep=read_depth(call) is None)
     granted, is_new = await run_path_lookups(call, grant)
     if is_new:
@@ -102,7 +104,9 @@ def _read_timeout(call: Call) -> int:
     return MAX_TIMEOUT_S if found is None else min(max(1, int(found[1])), MAX_TIMEOUT_S)
 
 
-def _grant_lock(call: Call, lock_info: Element, timeout_s: int, *, is_deep: bool) -> tuple[Lock, bool]:
+def _grant_lock(
+    call: Call, lock_info: Element, timeout_s: int, *, is_deep: bool
+) -> tuple[Lock, bool]:
     """Grant the requested lock. Return it, and whether its file must still be created."""
     scope = lock_info.find(f"{DAV}lockscope")
     if (

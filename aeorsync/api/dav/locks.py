@@ -70,7 +70,9 @@ class Locks:
 
     def active_at(self, path: TreePath) -> Iterator[Lock]:
         """Yield the locks that currently protect a path, the caller's own first."""
-        locks = sorted(self._locks_covering(path), key=lambda one: one.holder != self._caller.owner)
+        locks = sorted(
+            self._locks_covering(path), key=lambda one: one.holder != self._caller.owner
+        )
         return (one for one in locks if not self._is_expired(one) and self._protects(one, path))
 
     def get(self, token: str) -> Lock | None:
@@ -99,7 +101,9 @@ class Locks:
                 if not one.value.is_deep
             ]
         own = self._caller.owner
-        presented = {one.token: one for one in overlapping if one.token in tokens and one.holder == own}
+        presented = {
+            one.token: one for one in overlapping if one.token in tokens and one.holder == own
+        }
         # A client with one of several shared locks may write.
         is_sharing = any(one.is_shared for one in presented.values())
         for lock in overlapping:

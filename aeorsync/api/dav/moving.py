@@ -17,11 +17,11 @@ from aeorsync.api.dav.changes import (
     run_or_deny,
 )
 from aeorsync.api.dav.clients import (
-    USER_AGENT_HEADER,
+    DAV_ROUTE,
     DAV_ROUTE_OPTIONS,
     DEPTH_HEADER,
     IF_HEADER,
-    DAV_ROUTE,
+    USER_AGENT_HEADER,
     dav_response,
     header_parameter,
     read_depth,
@@ -175,11 +175,15 @@ class _Transfer:
             if content_path != gate.path and is_inside(content_path, to):
                 raise DeniedError(f"{gate.path} is a symlink, and cannot replace what it leads to")
             is_respelled = to == path
-            gate.require_writable(destination if is_respelled else to, Op.CREATE, Op.UPDATE, is_deep=True)
+            gate.require_writable(
+                destination if is_respelled else to, Op.CREATE, Op.UPDATE, is_deep=True
+            )
             if is_move or gate.exists(to):
                 refuse_symlink_above(view, destination, access)
         replaces = call.request.headers.get("overwrite", "T").strip().upper() != "F"
-        return cls(call, path, content_path, destination if is_respelled else to, replaces, is_move)
+        return cls(
+            call, path, content_path, destination if is_respelled else to, replaces, is_move
+        )
 
     async def commit(self) -> Response:
         """Make the change, and return the response."""
@@ -223,7 +227,9 @@ class _Transfer:
         self._update_read_records(draft, client, sources, before)
         return exists
 
-    def _move_or_copy(self, client: ClientReads, conflict_copy: ConflictCopy | None, draft: Draft) -> None:
+    def _move_or_copy(
+        self, client: ClientReads, conflict_copy: ConflictCopy | None, draft: Draft
+    ) -> None:
         access, seen = self.call.caller.access, client.base(self.to)
         if self.is_move:
             links = self.call.node.accounts.public_links

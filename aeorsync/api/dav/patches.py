@@ -17,7 +17,13 @@ from xml.etree.ElementTree import Element
 from starlette.responses import Response
 
 from aeorsync.api.dav import documents, resources
-from aeorsync.api.dav.clients import USER_AGENT_HEADER, DAV_ROUTE_OPTIONS, IF_HEADER, DAV_ROUTE, dav_response
+from aeorsync.api.dav.clients import (
+    DAV_ROUTE,
+    DAV_ROUTE_OPTIONS,
+    IF_HEADER,
+    USER_AGENT_HEADER,
+    dav_response,
+)
 from aeorsync.api.dav.dead_properties import DeadProperties, QuotaError
 from aeorsync.api.dav.documents import DAV, format_element, format_propstat
 from aeorsync.api.dav.gate import WriteGate, run_path_lookups
@@ -46,7 +52,11 @@ MAX_CHANGES: Final = 1000
 _MAX_INLINE_ELEMENTS: Final = 200
 """Maximum number of elements that are serialized and stored without a walk slot."""
 _WIN32_PREFIX: Final = "{urn:schemas-microsoft-com:}Win32"
-_DATE_PROPERTIES: Final = {f"{_WIN32_PREFIX}LastModifiedTime", f"{DAV}getlastmodified", f"{DAV}lastmodified"}
+_DATE_PROPERTIES: Final = {
+    f"{_WIN32_PREFIX}LastModifiedTime",
+    f"{DAV}getlastmodified",
+    f"{DAV}lastmodified",
+}
 _PROTECTED_PROPERTIES: Final = {
     f"{DAV}{name}"
     for name in (
@@ -186,7 +196,9 @@ def _check_proppatch(call: Call) -> TreePath:
         return path
 
 
-async def apply_property_changes(call: Call, path: TreePath, changes: Sequence[PropertyChange]) -> None:
+async def apply_property_changes(
+    call: Call, path: TreePath, changes: Sequence[PropertyChange]
+) -> None:
     """Apply changes that have already been validated.
 
     Raises:
@@ -200,7 +212,9 @@ async def apply_property_changes(call: Call, path: TreePath, changes: Sequence[P
                 raise
             raise FullError(f"{path} was created, but its properties do not fit") from error
     mtime = next((one.mtime for one in reversed(changes) if one.mtime is not None), None)
-    executable = next((one.executable for one in reversed(changes) if one.executable is not None), None)
+    executable = next(
+        (one.executable for one in reversed(changes) if one.executable is not None), None
+    )
     if mtime is None and executable is None:
         return
 
@@ -225,7 +239,9 @@ async def apply_property_changes(call: Call, path: TreePath, changes: Sequence[P
     await await_result(call.node.tree.commit(operation, call.intent))
 
 
-async def _store_dead_properties(call: Call, path: TreePath, changes: Mapping[str, Element | None]) -> None:
+async def _store_dead_properties(
+    call: Call, path: TreePath, changes: Mapping[str, Element | None]
+) -> None:
     """Set dead properties, and remove those whose element is None."""
 
     def store() -> None:

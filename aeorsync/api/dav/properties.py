@@ -17,9 +17,9 @@ from xml.sax.saxutils import escape
 
 from aeorsync.api.dav.clients import is_windows
 from aeorsync.api.dav.dead_properties import DeadProperties, Properties
-from aeorsync.api.dav.documents import DAV, parse_document, format_element, format_propstat
+from aeorsync.api.dav.documents import DAV, format_element, format_propstat, parse_document
 from aeorsync.api.dav.locks import Lock, Locks
-from aeorsync.api.dav.resources import Resource, format_href, dav_etag
+from aeorsync.api.dav.resources import Resource, dav_etag, format_href
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import ROOT, TreePath
@@ -111,7 +111,9 @@ class PropertySerializer:
         if request.is_allprop:
             details = () if is_member and self._has_short_rows else _EXTRA_PROPERTIES
             texts = ((name, self._live_getters[name](resource)) for name in details)
-            found = dead | {name: format_element(name, one) for name, one in texts if one is not None}
+            found = dead | {
+                name: format_element(name, one) for name, one in texts if one is not None
+            }
         if not request.wants_values:
             return _format_response(
                 resource, path, map(format_element, [*_default_names(resource), *found])
@@ -135,7 +137,11 @@ class PropertySerializer:
         is_requested = self._request.is_allprop or any(
             name not in self._live_getters for name in self._request.names
         )
-        return self._dead_properties.get(resource.content_path, resource.created) if is_requested else {}
+        return (
+            self._dead_properties.get(resource.content_path, resource.created)
+            if is_requested
+            else {}
+        )
 
     @cached_property
     def _dead_properties(self) -> DeadProperties:
@@ -156,7 +162,11 @@ class PropertySerializer:
         # Disk usage reveals the activity of other users.
         if not resource.is_folder or not self._access.may(ROOT, Op.CONFIGURE):
             return None
-        return None if self._disk_free_and_used[0] > _UNLIMITED else str(self._disk_free_and_used[which])
+        return (
+            None
+            if self._disk_free_and_used[0] > _UNLIMITED
+            else str(self._disk_free_and_used[which])
+        )
 
     def _supported_locks(self, resource: Resource) -> str | None:
         return _SUPPORTED_LOCKS_XML if self._access.may(resource.content_path, Op.UPDATE) else None
@@ -222,7 +232,9 @@ def _default_properties(resource: Resource) -> str:
 
 @lru_cache(4096)
 def _iso_date(seconds: int) -> str:
-    return datetime.fromtimestamp(min(seconds, _MAX_TIMESTAMP_S), UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    return datetime.fromtimestamp(min(seconds, _MAX_TIMESTAMP_S), UTC).strftime(
+        "%Y-%m-%dT%H:%M:%SZ"
+    )
 
 
 def _etag_property(resource: Resource) -> str | None:

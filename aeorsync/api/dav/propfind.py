@@ -18,7 +18,7 @@ from aeorsync.api.dav.clients import read_depth
 from aeorsync.api.dav.conflict_copies import find_conflict_copy, with_conflict_copies
 from aeorsync.api.dav.gate import run_path_lookups
 from aeorsync.api.dav.properties import PropertySerializer, PropfindRequest
-from aeorsync.api.dav.resources import Resource, is_walkable, to_tree_path, parse_dav_path
+from aeorsync.api.dav.resources import Resource, is_walkable, parse_dav_path, to_tree_path
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import not_found_error
 from aeorsync.core.paths import TreePath
@@ -96,12 +96,16 @@ class _PropfindListing:
         page = bytearray()
         access, is_deep = self._call.caller.access, self._depth is None
         with self._call.node.tree.view() as view:
-            rows = resources.walk_resources(view, self._folder, access, self._last, is_deep=is_deep)
+            rows = resources.walk_resources(
+                view, self._folder, access, self._last, is_deep=is_deep
+            )
             for count, (path, resource) in enumerate(rows, 1):
                 raise_if_cancelled()
                 self._last = path
                 if resource and is_walkable(resource, is_behind_symlink=self._is_behind_symlink):
-                    for one in with_conflict_copies(self._call.node.repository, view, resource, access):
+                    for one in with_conflict_copies(
+                        self._call.node.repository, view, resource, access
+                    ):
                         page += self._serialize_member(one)
                 if count >= max_rows or len(page) >= max_bytes:
                     return bytes(page)

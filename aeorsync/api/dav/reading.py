@@ -9,10 +9,10 @@ from starlette.types import Scope
 from aeorsync.api.bodies.streaming import FileResponse, with_recovery
 from aeorsync.api.dav import propfind, resources
 from aeorsync.api.dav.clients import (
-    USER_AGENT_HEADER,
+    DAV_ROUTE,
     DAV_ROUTE_OPTIONS,
     DEPTH_HEADER,
-    DAV_ROUTE,
+    USER_AGENT_HEADER,
     dav_response,
     is_windows,
     request_headers,
@@ -20,7 +20,7 @@ from aeorsync.api.dav.clients import (
 )
 from aeorsync.api.dav.conflict_copies import find_conflict_copy
 from aeorsync.api.dav.gate import WriteGate
-from aeorsync.api.dav.resources import to_tree_path, parse_dav_path
+from aeorsync.api.dav.resources import parse_dav_path, to_tree_path
 from aeorsync.api.dav.saves import ClientReads
 from aeorsync.api.files import resolve
 from aeorsync.api.files.downloads import ReadRequest, version_response
@@ -89,13 +89,17 @@ async def list_methods(_call: Call) -> Response:
 )
 async def get(call: Call) -> Response:
     """Download a file. For a folder, return a short page for browsers."""
-    response, read = await with_recovery(call.node, _response_and_read_record, call, parse_dav_path(call.raw_path))
+    response, read = await with_recovery(
+        call.node, _response_and_read_record, call, parse_dav_path(call.raw_path)
+    )
     if read is not None:
         call.node.files.dav_reads.add(call.caller.owner, read)
     return response
 
 
-def _response_and_read_record(call: Call, requested: TreePath) -> tuple[Response, ReadRecord | None]:
+def _response_and_read_record(
+    call: Call, requested: TreePath
+) -> tuple[Response, ReadRecord | None]:
     """Return the response, and the record of this read if it needs one. Blocking."""
     node, access = call.node, call.caller.access
     with node.tree.view() as view:
@@ -135,7 +139,9 @@ def _without_dates(headers: Headers) -> Headers:
 
 
 def _holds_lock(call: Call, view: View, path: TreePath) -> bool:
-    return any(lock.holder == call.caller.owner for lock in WriteGate(call, view).locks.active_at(path))
+    return any(
+        lock.holder == call.caller.owner for lock in WriteGate(call, view).locks.active_at(path)
+    )
 
 
 def _folder_page() -> Response:

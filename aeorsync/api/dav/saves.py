@@ -10,7 +10,8 @@ someone else has changed the file since:
     writes it, or moves or copies a file over it   is kept as a conflict
     deletes it, or deletes or replaces its folder  is kept, and the request is rejected once
     deletes it again, or moves it away             is removed, but returns as a conflict if the
-                                                   client writes to the path within `SAVE_WINDOW_MS`
+                                                   client writes to the path within
+                                                   `SAVE_WINDOW_MS`
 
 A client that has not read the file simply replaces or deletes it.
 
@@ -122,7 +123,9 @@ class ClientReads:
             return self._new_record(file, seen)
         if is_reread and (before := self._known_version(last)).content != seen.content:
             reread = Reread(self._now_ms, before)
-        read = self._new_record(file, seen, reread=reread, displaced=self._displaced_versions(path))
+        read = self._new_record(
+            file, seen, reread=reread, displaced=self._displaced_versions(path)
+        )
         is_same = replace(last, at_ms=read.at_ms) == read
         return None if is_same and self._is_recent(last.at_ms, _REFRESH_MS) else read
 
@@ -139,16 +142,21 @@ class ClientReads:
         if read is not None and not (names_etag and self._known_version(read) is read.seen):
             return None if self._is_backup(path, read, entry) else self._read_context(read, entry)
         # Conflict copies are files of their own to the client, so they stay.
-        has_copies = visible.losers and conflict_copies_of(self._call.node.repository, self._entries, path)
+        has_copies = visible.losers and conflict_copies_of(
+            self._call.node.repository, self._entries, path
+        )
         return visible.winner.context if names_etag or has_copies else None
 
     # Deleting and moving
 
-    def source_files(self, draft: Draft, path: TreePath, *, names_etag: bool = False) -> list[SourceFile]:
+    def source_files(
+        self, draft: Draft, path: TreePath, *, names_etag: bool = False
+    ) -> list[SourceFile]:
         """Return the file at a path, or the files in a folder of which the client has a record."""
         inside = [one for one in map(from_key, draft.keys_inside(path)) if self._last_read(one)]
         found = (
-            self._source_file(one, names_etag=names_etag and one == path) for one in (path, *inside)
+            self._source_file(one, names_etag=names_etag and one == path)
+            for one in (path, *inside)
         )
         return [one for one in found if one is not None]
 
@@ -173,7 +181,10 @@ class ClientReads:
         """Record that a file was just deleted, or moved ``to`` another path."""
         if source.read is None or draft.live(source.path) is not None:
             return
-        displaced, unread = self._displaced_versions(source.path), source.unread[:MAX_OPEN_VERSIONS]
+        displaced, unread = (
+            self._displaced_versions(source.path),
+            source.unread[:MAX_OPEN_VERSIONS],
+        )
         if unread:
             draft.write_tombstones(
                 discarded_version_record(to_key(source.path), one) for one in unread
@@ -255,7 +266,9 @@ class ClientReads:
 
     def _allow_deletion(self, file: bytes, contents: bytes) -> None:
         if (read := self._last_read_by_digest(file)) is not None:
-            self._table.put(self._new_record(file, read.seen, reread=read.reread, deletable=contents))
+            self._table.put(
+                self._new_record(file, read.seen, reread=read.reread, deletable=contents)
+            )
 
     # Records
 
@@ -326,7 +339,9 @@ class ClientReads:
 
     def _to_seen_version(self, version: Version) -> SeenVersion:
         context = version.context
-        return SeenVersion(self._content_digest(version), context if len(context) <= MAX_CONTEXT else ())
+        return SeenVersion(
+            self._content_digest(version), context if len(context) <= MAX_CONTEXT else ()
+        )
 
     def _path_digest(self, path: TreePath) -> bytes:
         return digest(self._secret, to_key(path))

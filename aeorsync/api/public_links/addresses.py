@@ -19,10 +19,15 @@ from typing import Final
 
 from starlette.responses import Response
 
-from aeorsync.api.console.pages import PAGE_HEADERS, LINK_ASSETS_PREFIX
+from aeorsync.api.console.pages import LINK_ASSETS_PREFIX, PAGE_HEADERS
 from aeorsync.api.public_links import contents
 from aeorsync.api.public_links.contents import DownloadAddress, SharedReply
-from aeorsync.api.public_links.visits import AUTH_HEADERS, LINK_PREFIX, LinkVisit, authenticate_visit
+from aeorsync.api.public_links.visits import (
+    AUTH_HEADERS,
+    LINK_PREFIX,
+    LinkVisit,
+    authenticate_visit,
+)
 from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS, VALIDATOR_HEADERS
 from aeorsync.api.request.paging import PAGING_PARAMETERS
 from aeorsync.api.request.parameters import Query
@@ -165,10 +170,15 @@ def _link_page(title: str = UNTITLED, state: str = "open", status: int = 200) ->
     or ``later``.
     """
     styles = "\n".join(
-        f'  <link rel="stylesheet" href="{LINK_ASSETS_PREFIX}css/{name}.css">' for name in _STYLESHEETS
+        f'  <link rel="stylesheet" href="{LINK_ASSETS_PREFIX}css/{name}.css">'
+        for name in _STYLESHEETS
     )
     text = _PAGE_TEMPLATE.format(
-        title=escape(title), state=state, styles=styles, parts=LINK_ASSETS_PREFIX, hint=_NOSCRIPT_HINT
+        title=escape(title),
+        state=state,
+        styles=styles,
+        parts=LINK_ASSETS_PREFIX,
+        hint=_NOSCRIPT_HINT,
     )
     return Response(text, status, PAGE_HEADERS, "text/html; charset=utf-8")
 

@@ -140,7 +140,9 @@ def _build_listing(visit: LinkVisit) -> SharedReply:
     return msgspec.structs.replace(reply, items=items, next=last)
 
 
-def _visible_items(view: View, visit: LinkVisit, folder: TreePath, after: str) -> Iterator[SharedItem]:
+def _visible_items(
+    view: View, visit: LinkVisit, folder: TreePath, after: str
+) -> Iterator[SharedItem]:
     """Yield the visible entries of a folder that sort after a name."""
     totals = cache(partial(_FolderTotals.count, view, visit, folder))
     for child in view.children(folder, after=tree_key_of(f"{folder}/{after}") if after else b""):
@@ -328,4 +330,6 @@ async def start_download(visit: LinkVisit) -> Json[DownloadAddress]:
         await _download_archive(visit, found)
     await count_download(visit)
     download_pass = visit.make_pass(visit.download_purpose())
-    return json_response(DownloadAddress(f"{visit.path_url()}?download=1&pass={download_pass}"), 201)
+    return json_response(
+        DownloadAddress(f"{visit.path_url()}?download=1&pass={download_pass}"), 201
+    )

@@ -111,7 +111,9 @@ async def upload_file(call: Call) -> Json[HandedIn]:
     unfinished = call.node.limits.link_usage.unfinished_uploads
     meter = UploadMeter(unfinished, link_visit.key.key_id, link_visit.link.space, call.node.wall)
     try:
-        reply = await _store_upload(call, link_visit, _MeteredBody(link_visit, headers, before, meter))
+        reply = await _store_upload(
+            call, link_visit, _MeteredBody(link_visit, headers, before, meter)
+        )
     except BaseException:
         meter.abandon()
         raise

@@ -214,7 +214,9 @@ async def count_download(visit: LinkVisit) -> None:
     publish_link_use(visit, "download", visit.path)
 
 
-def publish_link_use(visit: LinkVisit, action: Literal["download", "hand_in"], path: TreePath) -> None:
+def publish_link_use(
+    visit: LinkVisit, action: Literal["download", "hand_in"], path: TreePath
+) -> None:
     """Publish an event about the use of a link."""
     used = LinkUsed(visit.key.key_id, visit.key.label, action, path)
     publish_event(visit.call.node, LINKS_USED, LinksUsed((used,)))

@@ -188,7 +188,9 @@ class _LiveQueryStream:
         event_id = _EVENT_ID_PATTERN.fullmatch(last)
         if event_id is not None:
             start, end = self._find_tree(event_id[1]), self._find_tree(event_id[2])
-            if end is not None and (start is not None or event_id[1] == self._scope.tree_name(EMPTY_ROOT)):
+            if end is not None and (
+                start is not None or event_id[1] == self._scope.tree_name(EMPTY_ROOT)
+            ):
                 self._transition = self._make_transition(start, end)
                 self._transition.already_received = int(event_id[3])
                 return []
@@ -232,7 +234,9 @@ class _LiveQueryStream:
             return ()
 
     def _find_tree(self, name: str) -> Head | None:
-        return self._node.files.live_query_views.find(lambda root: self._scope.tree_name(root) == name)
+        return self._node.files.live_query_views.find(
+            lambda root: self._scope.tree_name(root) == name
+        )
 
     def _ready_events(self) -> list[bytes]:
         if self._is_ready:
@@ -292,7 +296,11 @@ class _LiveQueryStream:
         else:
             return None
         transition.generated += 1
-        return self._format(kind, payload) if transition.generated > transition.already_received else None
+        return (
+            self._format(kind, payload)
+            if transition.generated > transition.already_received
+            else None
+        )
 
     def _format(self, kind: str, payload: object) -> bytes:
         event_id = self.event_id
@@ -372,7 +380,9 @@ class SharedTreeDiffs:
 
     def _compare(self, at: Head, newest: Head) -> TreeStep:
         with self.retain_trees(at, newest):
-            found = list(islice(self._repository.diff_trees(at.root, newest.root), CHANGES_PER_READ))
+            found = list(
+                islice(self._repository.diff_trees(at.root, newest.root), CHANGES_PER_READ)
+            )
         return TreeStep(newest, found if len(found) < CHANGES_PER_READ else None)
 
     @contextmanager

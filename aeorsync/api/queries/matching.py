@@ -109,7 +109,9 @@ class FileQuery:
             raise BadRequestError("size selects only files: omit size or type")
         media = Glob.parse(media_type.lower()) if media_type else None
         check_match_cost([media] if media else [])
-        bounds: dict[NumericField, Between | None] = {name: getattr(request, name) for name in NUMERIC_FIELDS}
+        bounds: dict[NumericField, Between | None] = {
+            name: getattr(request, name) for name in NUMERIC_FIELDS
+        }
         return cls(
             folder=folder,
             glob=parse_glob(glob) if glob else None,

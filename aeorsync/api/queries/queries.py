@@ -92,7 +92,9 @@ async def run_query(call: Call) -> Json[Listing] | Response:
     request = await call.body(QueryRequest, MAX_QUERY_JSON)
     is_live = _EVENT_STREAM_TYPE in call.request.headers.get("accept", "")
     last = call.request.headers.get("last-event-id") or None if is_live else None
-    folder = await blocking.run(_resolve_query_folder, call, request.path, is_resuming=last is not None)
+    folder = await blocking.run(
+        _resolve_query_folder, call, request.path, is_resuming=last is not None
+    )
     file_query = FileQuery.read(request, folder, call.caller.access)
     if is_live:
         paging = request.sort, request.order, request.limit, request.after
@@ -202,10 +204,11 @@ def _page_by_name(
     def build_page(view: View, max_rows: int | None = None) -> Listing:
         items = view.walk(file_query.folder, after=start)
         found = (
-            file_query.match_entry(*item) for item in (items if max_rows is None else limit_rows(items, max_rows))
+            file_query.match_entry(*item)
+            for item in (items if max_rows is None else limit_rows(items, max_rows))
         )
         rows, last = paging.take_page((row for row in found if row is not None), page.cursor_after)
-        return Listing(items=_items(node, file_query, rows), limit=page.limit, next=last)
+        return Listing(items=_listing_items(node, file_query, rows), limit=page.limit, next=last)
 
     with node.tree.view() as view:
         return page_response(
@@ -223,12 +226,17 @@ def _sorted_page(
             known, size = _sorted_keys(view, file_query, page, memory)
             node.files.sorted_folders.put(name, known, size)
             keys = page.select_keys(known) or []
-        found = (file_query.match_entry(key[_SORT_VALUE_BYTES:], view.live_data(key[_SORT_VALUE_BYTES:])) for key in keys)
+        found = (
+            file_query.match_entry(
+                key[_SORT_VALUE_BYTES:], view.live_data(key[_SORT_VALUE_BYTES:])
+            )
+            for key in keys
+        )
         rows = [row for row in found if row is not None]
     is_last = len(rows) <= page.limit
     rows = rows[: page.limit]
     last = None if is_last else page.cursor_after(rows[-1])
-    return Listing(items=_items(node, file_query, rows), limit=page.limit, next=last)
+    return Listing(items=_listing_items(node, file_query, rows), limit=page.limit, next=last)
 
 
 def _sorted_keys(
@@ -261,5 +269,5 @@ def _sorted_keys(
     return keys, size
 
 
-def _items(node: Node, file_query: FileQuery, rows: list[Child]) -> list[Item]:
+def _listing_items(node: Node, file_query: FileQuery, rows: list[Child]) -> list[Item]:
     return [listing_item(node, row, file_query.access) for row in rows]

@@ -22,8 +22,8 @@ from aeorsync.api.snapshots.restores import (
     MomentReply,
     RestoredPathReply,
     precondition_check,
-    restore_subtree_at_time,
     restore_past_version,
+    restore_subtree_at_time,
 )
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (

@@ -106,6 +106,8 @@ def test_translation_is_selected_by_accept_language(
     }
     for liked, language in likes.items():
         scope = {"raw_path": f"{place}texts.json".encode(), "method": "GET"}
-        reply = pages.ConsolePages().respond({**scope, "headers": [(b"accept-language", liked)]}, None)
+        reply = pages.ConsolePages().respond(
+            {**scope, "headers": [(b"accept-language", liked)]}, None
+        )
         assert reply.body.decode() == reply.headers["content-language"] == language, liked
         assert "Accept-Language" in reply.headers["vary"]
