@@ -70,7 +70,7 @@ from aeorsync.api.files import (
 )
 from aeorsync.api.forwarding import forward_for_repair, forward_if_needed
 from aeorsync.api.operations import gc_endpoint, health, metrics, stats, tasks
-from aeorsync.api.public_links import addresses, link_uploads
+from aeorsync.api.public_links import link_pages, link_uploads
 from aeorsync.api.queries import queries
 from aeorsync.api.request import consistency, credentials, parameters, revision
 from aeorsync.api.request.authenticator import Authenticator, query_token
@@ -120,7 +120,7 @@ API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
         *(deleted_paths, absence, orphans, conflicts, events, peer_events),
         *(reading, dav_changes, moving, patches, locking),
         *(metrics, stats, gc_endpoint, tasks, retention, sessions, links, qr_codes, archives),
-        *(addresses, link_uploads),
+        *(link_pages, link_uploads),
     )
     for endpoint in module.routes
 )
