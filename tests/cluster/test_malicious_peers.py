@@ -244,7 +244,7 @@ def test_manifest_that_expands_to_billions_of_chunks_fails_only_its_own_file(
         name, size = piece(liar, pack_references([(name, size)] * 128)), size * 128
     # 8 GiB of one-byte chunks, which is within every size limit.
     forged = Content(bytes(32), size * 32, 4, pack_references([(name, size)] * 32))
-    assert "too many chunks for its size" in refused(ours, liar, forged)
+    assert "more chunks than any file needs" in refused(ours, liar, forged)
     assert ours.chunks_to_fetch([forged]) == ({}, False)
 
 
