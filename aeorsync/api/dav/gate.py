@@ -154,7 +154,7 @@ class WriteGate:
         ):
             raise PreconditionError("the If header is not satisfied; nothing was changed")
 
-    def find(self, requested: TreePath) -> TreePath:
+    def tree_path(self, requested: TreePath) -> TreePath:
         """Return the tree path that a client's path refers to."""
         return to_tree_path(self._view, requested, self._access)
 
@@ -202,7 +202,7 @@ class WriteGate:
 
     def _resolve_resource(self, address: str) -> tuple[TreePath, str]:
         """Return the `content_path` and the ETag, if any, of a condition list's resource."""
-        path = self.find(parse_address(address)) if address else self.path
+        path = self.tree_path(parse_address(address)) if address else self.path
         resource = resources.resource_at(self._view, path, self._access)
         if resource is None:
             return path, ""

@@ -164,7 +164,7 @@ class _Transfer:
         access, destination = call.caller.access, _read_destination(call)
         with call.node.tree.view() as view:
             gate = WriteGate(call, view)
-            content_path, to = gate.content_path(gate.path), gate.find(destination)
+            content_path, to = gate.content_path(gate.path), gate.tree_path(destination)
             # Clients are unaware of symlinks. Editing a copied symlink would change the original.
             path = gate.path if is_move else content_path
             if is_move:
