@@ -184,7 +184,7 @@ def _unlock(call: Call) -> None:
     with call.node.tree.view() as view:
         gate = WriteGate(call, view)
         path = gate.content_path(gate.path)
-    lock = gate.locks.find(found[1], path)
+    lock = gate.locks.find_covering(found[1], path)
     may_release = call.caller.is_root or (lock is not None and lock.holder == call.caller.owner)
     if lock is None or not (may_release or call.caller.access.may_know_exists(path)):
         raise ConflictError("there is no such lock here")

@@ -80,7 +80,7 @@ class Locks:
         entry = self._index.get(token)
         return None if entry is None else entry.value
 
-    def find(self, token: str, path: TreePath) -> Lock | None:
+    def find_covering(self, token: str, path: TreePath) -> Lock | None:
         """Return the lock with a token if it covers this path, even if it has expired."""
         lock = self.get(token)
         return lock if lock is not None and lock.covers(path) else None
@@ -125,7 +125,7 @@ class Locks:
     def refresh(self, token: str, path: TreePath, timeout_s: int) -> Lock | None:
         """Extend a lock of the caller that covers a path; None if it has no such lock."""
         with self._index.write_lock:
-            lock = self.find(token, path)
+            lock = self.find_covering(token, path)
             if lock is None or lock.holder != self._caller.owner:
                 return None
             if not self._protects(lock, lock.path):
