@@ -83,7 +83,7 @@ class _StaticFile:
         self.media_type = _MEDIA_TYPES.get(name.rpartition(".")[2], "application/octet-stream")
 
     @cached_property
-    def packed(self) -> bytes:
+    def gzipped(self) -> bytes:
         return gzip.compress(self.body, mtime=0)
 
 
@@ -167,7 +167,7 @@ def _static_response(file: _StaticFile, headers: dict[bytes, bytes]) -> Response
         return Response(status_code=304, headers=fields)
     if accepts_gzip(headers.get(b"accept-encoding", b"").decode("latin-1")):
         fields["Content-Encoding"] = "gzip"
-        return Response(file.packed, 200, fields, file.media_type)
+        return Response(file.gzipped, 200, fields, file.media_type)
     return Response(file.body, 200, fields, file.media_type)
 
 
