@@ -157,14 +157,14 @@ class _QueryPaging:
         """Whether the page needs another order than that of the tree."""
         return self.is_descending or self.sort != "name"
 
-    def value(self, row: Child) -> int:
+    def sort_value(self, row: Child) -> int:
         """Return the primary sort value of an entry. Ties are sorted by path."""
         getter = NUMERIC_FIELDS.get(self.sort)  # type: ignore[call-overload]  # None for the name
         return 0 if getter is None or row.version is None else getter(row.version)
 
     def cursor_after(self, row: Child) -> str:
         """Return the cursor of the page after an entry."""
-        return row.path if self.sort == "name" else f"{self.value(row)}{row.path}"
+        return row.path if self.sort == "name" else f"{self.sort_value(row)}{row.path}"
 
     def select_keys(self, keys: list[bytes]) -> list[bytes] | None:
         """Return the keys of the page, plus one more if there is another page.
@@ -250,7 +250,7 @@ def _sorted_keys(
         row = file_query.match_entry(key, data)
         if (
             row is None
-            or not first < (sort_key := _encode_sort_number(page.value(row)) + key) < last
+            or not first < (sort_key := _encode_sort_number(page.sort_value(row)) + key) < last
         ):
             continue
         keys.append(sort_key)
