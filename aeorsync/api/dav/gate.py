@@ -143,7 +143,7 @@ class WriteGate:
         _check_if_length(sum(map(len, lines)))
         lists = [part for line in lines for part in parse_if(line)]
         named = [one for part in lists for one in part.conditions]
-        self.tokens = {one.token for one in named if one.token}  # those that the client has shown
+        self.tokens = {one.token for one in named if one.token}  # the client's lock tokens
         self.tags = {one.tag for one in named if one.tag and not one.is_negated}
         if lists and not any(
             all(

@@ -360,7 +360,7 @@ class ClientReads:
 def _load_displaced_versions(
     draft: Draft, path: TreePath, displaced: DisplacedVersions
 ) -> Iterator[Version]:
-    """Yield the tombstones that `ClientReads.record_removal` wrote, unless they were purged since."""
+    """Yield the tombstones that `ClientReads.record_removal` wrote, unless purged since."""
     for incarnation, n in displaced.dots:
         storage_key = discarded_version_key(to_key(path), f"{incarnation:x}-{n:x}")
         entry = None if storage_key is None else draft.entry(storage_key)
