@@ -120,7 +120,7 @@ def test_a_folder_that_cannot_be_converted_is_refused_and_unchanged(run, client,
     assert "not a folder" in refused("new", f"{docs}-typo", "-y", code=Exit.NOT_FOUND)
     client.mkdir(f"{docs}-other")
     assert "is synced with" in refused("docs", f"{docs}-other", "-y", code=Exit.USAGE)
-    assert "private already" in refused("new", f"{root}/part", "-y", code=Exit.FAILED)
+    assert "already private" in refused("new", f"{root}/part", "-y", code=Exit.FAILED)
     key = told(run("keys", "create", "limited", "--write", docs, "--json"))["key"]
     refused("docs", docs, "-y", code=Exit.NODE_REFUSED, AEORSYNC_KEY=key)
     for side in (b"one", b"other"):
