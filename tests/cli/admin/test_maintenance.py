@@ -120,7 +120,7 @@ def test_a_truncated_export_file_is_named_and_has_its_own_exit_code(
     aeorsync("export", "-D", data, file)
     file.write_bytes(file.read_bytes()[:-30])
     done = aeorsync("import", "-D", tmp_path / "target", file, code=21)
-    assert "all.export is torn" in done.err
+    assert "all.export is truncated" in done.err
     assert "nothing was changed" in done.err
     assert not (tmp_path / "target").exists()
 
