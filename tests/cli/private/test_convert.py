@@ -79,7 +79,7 @@ def test_versions_from_before_a_move_are_reported_with_a_command(run, client, do
     assert list(client.trash(f"{docs}-draft")) == []
 
 
-@pytest.mark.parametrize("step", ["_copy", "finish", "_write_marker"])
+@pytest.mark.parametrize("step", ["_encrypt_missing", "verify_and_purge", "_write_marker"])
 def test_an_interrupted_conversion_continues(run, client, docs, monkeypatch, step):
     async def fail(*_):
         raise ConflictError("interrupted")
