@@ -27,7 +27,7 @@ class FakePlacement:
         del path
         return self.nodes
 
-    def share(self, key: bytes) -> None:
+    def group_of(self, key: bytes) -> None:
         del key
 
     def mark_content_missing(self) -> None:
