@@ -577,7 +577,7 @@ class _CommitOperation:
     response: Json[CommitReply] = field(default_factory=Json)  # the encoded response
 
     def run(self, draft: Draft) -> Outcome:
-        """Make the changes; see `storage.changes.origins.apply_batch_with_origins`. Runs in the writer thread."""
+        """Make the changes in the writer thread; see `storage.changes.origins`."""
         outcome = origins.apply_batch_with_origins(
             draft, self.node.accounts.public_links, self.changes, self.origins
         )

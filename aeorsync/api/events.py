@@ -2,7 +2,7 @@
 
 File events come from the feed, and an event id is a feed row. A client that reconnects with
 ``Last-Event-ID`` receives the events that it missed. If the feed does not reach back that far, or
-the id is from another database, the client receives a ``reset_event`` and must list everything
+the id is from another database, the client receives a ``reset`` and must list everything
 again. The bus only wakes the stream, which then reads the feed. A slow client therefore misses
 nothing and uses no extra memory.
 
@@ -140,7 +140,7 @@ class _EventFilter:
         )
 
     def resume_position(self, repository: Repository, text: str) -> int:
-        """Return the feed row of an event id, or `_LOST_POSITION` if the stream cannot resume from it."""
+        """Return the feed row of an event id, or `_LOST_POSITION` if it cannot be resumed."""
         position = (
             _split_event_id(text) if self.is_unrestricted else self.positions.decrypt_row(text)
         )
@@ -368,7 +368,7 @@ class _EventProducer:
         return self._filter.event_id(self._position, self._node.repository.epoch)
 
     def reset_event(self) -> bytes:
-        """Skip to the end of the feed and return a ``reset_event`` event, which no filter hides."""
+        """Skip to the end of the feed and return a ``reset`` event, which no filter hides."""
         self._position = self._node.repository.head.seq
         reason = "missed events are no longer available; list everything again"
         return self._format("reset", self._node.wall.now_ms(), {"reason": reason})

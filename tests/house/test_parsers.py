@@ -24,9 +24,13 @@ HINT = re.compile("decode|load|unpack|fromhex")
 """One of these is in whatever `CALLS` finds."""
 # Its own bytes, which nobody else could have changed, or no bytes at all.
 OWN = {
-    "cluster.members.polls:TombstonePolls._read_records": "skips invalid records; see `test_polls`",
+    "cluster.members.polls:TombstonePolls._read_records": (
+        "skips invalid records; see `test_polls`"
+    ),
     "cluster.members.absence:MissedDeletionGuard._revive_entries": "a record in our own database",
-    "cluster.members.absence:MissedDeletionGuard._read_last_running_time": "a record in our own database",
+    "cluster.members.absence:MissedDeletionGuard._read_last_running_time": (
+        "a record in our own database"
+    ),
     "storage.records.exposed_keys:ExposedKeys._known": "a record in our own database",
     "cli.private.decrypt:_unlock": "a slot is typed, and left out if it is not",
     "folder.ledger.private_key:read_key": "a file beside our own ledger",

@@ -267,7 +267,7 @@ async def stream_in_threads(
     generator: Generator[bytes, None, None],
     run: Callable[[Callable[[], bytes]], Awaitable[bytes]] = blocking.run,
 ) -> AsyncGenerator[bytes, None]:
-    """Run a blocking generator in threads, and yield its bytes in pieces of about `BATCH_BYTES`."""
+    """Run a blocking generator in threads, and yield pieces of about `BATCH_BYTES`."""
     try:
         while batch := await run(partial(next_batch, generator)):
             yield batch
@@ -276,7 +276,7 @@ async def stream_in_threads(
 
 
 def next_batch(generator: Iterator[bytes]) -> bytes:
-    """Return the next pieces of a generator, about `BATCH_BYTES` bytes; none at its end. Blocking."""
+    """Return about `BATCH_BYTES` of pieces from a generator; none at its end. Blocking."""
     pieces: list[bytes] = []
     size = 0
     for piece in generator:

@@ -93,7 +93,8 @@ class DeadProperties:
                 return
             if sum(len(name) + len(text) for name, text in properties.items()) > MAX_PER_PATH:
                 raise FullError(
-                    f"a file or folder has at most {MAX_PER_PATH // KIB} KiB of properties; nothing"
+                    f"a file or folder has at most {MAX_PER_PATH // KIB} "
+                    "KiB of properties; nothing"
                     " was changed"
                 )
             data = _RECORDS.encoding.encode(properties)

@@ -608,7 +608,7 @@ class _SortKeys:
 
 
 class _HeldView:
-    """Provides the tree as it was when the listing began, or the current tree after `VIEW_HOLD_S`."""
+    """Provides the tree from the start of the listing, or the current one after `VIEW_HOLD_S`."""
 
     def __init__(self, tree: Revision) -> None:
         self._tree = tree

@@ -242,7 +242,7 @@ async def archive_response(
 
 
 async def check_archive_paths(call: Call, texts: Sequence[str]) -> list[TreePath]:
-    """Return the paths of an archive, raising any error that `archive_response` would raise now."""
+    """Return the paths of an archive, raising the errors that `archive_response` would."""
     chosen = await blocking.run(_distinct_paths, texts)
     await blocking.run(_plan_archive, call, chosen)
     return chosen

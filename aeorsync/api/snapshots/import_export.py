@@ -1,4 +1,4 @@
-"""`/versions/export`, `export_patch`, `import`, `restore_by_root_hash`: exports and imports a tree as a file.
+"""`/versions/export`, `diff`, `import`, `promote`: exports and imports a tree as a file.
 
 The file has the format of `aeorsync export` (``docs/formats.md``) and is generated as it is sent.
 It is complete only with its last frame, and an import rejects a file without that frame.

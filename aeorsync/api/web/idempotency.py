@@ -112,7 +112,8 @@ class IdempotentRequest:
             return
         if first.request_digest not in (digest, b""):
             raise ReusedIdError(
-                f"the {REQUEST_ID_HEADER} of this request was already used for a different request; "
+                f"the {REQUEST_ID_HEADER} of this request was already used "
+                "for a different request; "
                 "nothing was changed: use a new key for each request"
             )
         raise AlreadyExecutedError(to_http_response(first), address)
@@ -199,6 +200,7 @@ def _read_idempotency_key(header_value: bytes) -> str:
         text = text[1:-1]
     if not (0 < len(text) <= MAX_KEY_LEN and text.isascii() and text.isprintable()):
         raise BadRequestError(
-            f"{REQUEST_ID_HEADER} must be 1 to {MAX_KEY_LEN} printable ASCII characters, ideally a random UUID"
+            f"{REQUEST_ID_HEADER} must be 1 to {MAX_KEY_LEN} printable ASCII "
+            "characters, ideally a random UUID"
         )
     return text

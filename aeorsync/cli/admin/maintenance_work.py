@@ -81,7 +81,9 @@ def export(
     _print(f"{file}: {done.entries} entries, {done.chunks} chunks, {decimal(done.size)}")
     if done.forgotten:
         _print(
-            f"The export omits {format_count(done.forgotten, 'deletion')} that this node no longer "
+            "The export omits "
+            f"{format_count(done.forgotten, 'deletion')} that this node "
+            "no longer "
             "records, so importing it will not delete those files. Import a full export into "
             "a new folder instead."
         )

@@ -58,7 +58,8 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
         if old is not None or consequences:
             known = "(missing)" if old is None else old.fingerprint
             confirm(
-                f"{consequences}Replace the signing key {known} of {location} with {key.fingerprint}? "
+                f"{consequences}Replace the signing key {known} of "
+                f"{location} with {key.fingerprint}? "
                 "All tokens, ETags and bases it signed become invalid.",
                 is_agreed=is_agreed,
             )

@@ -74,7 +74,8 @@ def create(
 def delete(snapshot: SnapshotArgument, *, yes: YesOption = False, caller: RequestOptions) -> None:
     """Delete a snapshot on all nodes. Files that exist only in it are lost."""
     confirm_at_terminal(
-        f"Delete the snapshot {escape_unprintable(snapshot)}? Files that exist only in it cannot be "
+        f"Delete the snapshot {escape_unprintable(snapshot)}? Files "
+        "that exist only in it cannot be "
         "restored.",
         is_agreed=yes,
     )

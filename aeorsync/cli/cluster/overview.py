@@ -225,7 +225,9 @@ def _describe_pending_work(node: JsonResponse) -> Iterator[str]:
         rate, left = moves["bytes_per_s"], moves["lacking_bytes"]
         time = f", about {format_duration(left // rate)} left" if rate and left > rate else ""
         some = f", first {moves['paths'][0]}" if moves.get("paths") else ""
-        yield f"fetching {format_count(moves['lacking'], 'file')} ({format_size(left)}{some}){time}"
+        yield (
+            f"fetching {format_count(moves['lacking'], 'file')} ({format_size(left)}{some}){time}"
+        )
     if moves and moves["problem"]:
         yield moves["problem"]
 
@@ -241,7 +243,10 @@ def describe_leaving(state: JsonResponse) -> str:
     if state["problem"]:
         return f"leaving: {state['problem']}"
     if state["files"]:
-        return f"leaving: {format_count(state['files'], 'file')} ({format_size(state['bytes'])}) to hand over"
+        return (
+            f"leaving: {format_count(state['files'], 'file')} "
+            f"({format_size(state['bytes'])}) to hand over"
+        )
     return "leaving"
 
 

@@ -500,7 +500,10 @@ class ConflictList(Screen[None]):
         conflict = self._selected
         if conflict is None:
             self._selected = self._conflicts[event.cursor_row]
-            head = f"{escape_unprintable(self._selected.path)}: select the version to keep and press Enter"
+            head = (
+                f"{escape_unprintable(self._selected.path)}: select the "
+                "version to keep and press Enter"
+            )
             self._show(head, [format_version_line(one) for one in self._selected.versions])
             return
         version = conflict.versions[event.cursor_row]

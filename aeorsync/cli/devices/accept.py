@@ -125,7 +125,10 @@ def accept(
     summary = f"{format_count(setup.files, 'file')} {'is' if setup.files == 1 else 'are'} here."
     state = "The folder stays in sync"
     if setup.problems:
-        summary += f" {format_count(setup.problems, 'path')} could not be synced; see aeorsync sync status."
+        summary += (
+            f" {format_count(setup.problems, 'path')} could not be "
+            "synced; see aeorsync sync status."
+        )
         state = "The rest stays in sync"
     if setup.stays is ServiceManager.NO:
         print_lines(Text(f"{summary} {describe_missing_service(local)}"))
@@ -151,7 +154,8 @@ def _confirm_sharing(local: Path, advice: str) -> None:
     """Ask before sharing a folder that is not empty or is hidden."""
     state = "is not empty" if _has_user_files(local) else "is a hidden folder"
     text = (
-        f"{escape_unprintable(str(local))} {state}. Whoever invited you could read and change everything"
+        f"{escape_unprintable(str(local))} {state}. Whoever invited you "
+        "could read and change everything"
         " in it."
     )
     if not (sys.stdin.isatty() and ask_yes_no(f"{text} Share it?")):

@@ -180,7 +180,10 @@ def describe_missing_service(local: Path) -> str:
     """Describe what happens to a configured folder that has no service."""
     if any(one.local == local and is_actively_syncing(one) for one in configured_folders()):
         return f"No service was set up, but another aeorsync process is syncing {local}."
-    return f"No service was set up, so nothing keeps syncing {local}. To do that, run: {WATCH_ALL_COMMAND}"
+    return (
+        f"No service was set up, so nothing keeps syncing {local}. To do "
+        f"that, run: {WATCH_ALL_COMMAND}"
+    )
 
 
 def _not_in_sync_error(folder: SyncFolder, manager: ServiceManager, code: int) -> CommandError:

@@ -141,7 +141,10 @@ def _log_in(url: str, data: Path, process: "subprocess.Popen[bytes] | None") -> 
     try:
         key = folder.root_key_path.read_text("ascii").strip()
     except OSError as error:
-        text = f"the root key of {data} is not in {folder.root_key_path}; log in: aeorsync login {url}"
+        text = (
+            f"the root key of {data} is not in {folder.root_key_path}; "
+            f"log in: aeorsync login {url}"
+        )
         raise CommandError(text, Exit.CONFIG) from error
     name = profiles.unused_name("node") if profiles.get(DEFAULT_PROFILE) else DEFAULT_PROFILE
     profiles.save(Profile(name, url, key, authority))

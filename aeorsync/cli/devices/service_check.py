@@ -150,7 +150,10 @@ def _progress_counters(stored: StatusRecord) -> tuple[int, int, int]:
 
 def _restart_advice(manager: ServiceManager) -> str:
     restart = service.restart_command(SYNC_SERVICE, manager)
-    return f"To see its output, run `{_FOREGROUND_COMMAND}`. When that works, run `{restart}` instead."
+    return (
+        f"To see its output, run `{_FOREGROUND_COMMAND}`. When that "
+        f"works, run `{restart}` instead."
+    )
 
 
 def _replace_process_advice(stored: StatusRecord, manager: ServiceManager) -> str:

@@ -24,7 +24,8 @@ def print_diff(path: str, old: tuple[str, bytes], new: tuple[str, bytes]) -> Non
     if old_lines is None or new_lines is None:
         print_lines(
             Text(
-                f"{escape_unprintable(path)} is not text: {format_size(len(old_bytes))} in {old_name},"
+                f"{escape_unprintable(path)} is not text: "
+                f"{format_size(len(old_bytes))} in {old_name},"
                 f" {format_size(len(new_bytes))} in {new_name}"
             )
         )

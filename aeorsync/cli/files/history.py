@@ -68,7 +68,10 @@ def history(
         typer.Option(
             min=1,
             max=100_000,
-            help=f"Versions to show ({_DEFAULT_VERSION_LIMIT}), or lines of a timeline ({_DEFAULT_TIMELINE_LIMIT}).",
+            help=(
+                f"Versions to show ({_DEFAULT_VERSION_LIMIT}), or lines of a "
+                f"timeline ({_DEFAULT_TIMELINE_LIMIT})."
+            ),
         ),
     ] = None,
     before: Annotated[

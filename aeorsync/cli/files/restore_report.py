@@ -77,7 +77,10 @@ class RestoreFailures:
             for path, reason in sorted(reasons.items()):
                 groups.setdefault(reason, []).append(path)
             for reason, paths in groups.items():
-                heading = f"{format_count(len(paths), 'path')} {verb}{location}: {escape_unprintable(reason)}"
+                heading = (
+                    f"{format_count(len(paths), 'path')} {verb}{location}: "
+                    f"{escape_unprintable(reason)}"
+                )
                 yield Text(heading, "yellow")
                 yield from (Text(f"    {escape_unprintable(path)}") for path in paths)
         yield from skipped_private_lines(self.private)

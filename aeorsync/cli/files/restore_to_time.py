@@ -118,7 +118,8 @@ async def _preview_on_server(client: BaseClient, where: ServerPath, moment: int)
     if plan.earliest is not None:
         command = path_command("restore", where, "--at", format_exact_time(plan.earliest))
         raise CommandError(
-            f"{display_path(where)} had no files on the server {format_moment(moment)}, so a restore"
+            f"{display_path(where)} had no files on the server "
+            f"{format_moment(moment)}, so a restore"
             " would delete everything. Nothing was changed. Its history begins"
             f" {format_moment(plan.earliest)}; to return to that time: {command}",
             Exit.NOT_FOUND,

@@ -71,9 +71,12 @@ class TransferReport:
         self.exit_code = Exit.PROBLEMS
 
     def warn_of_same_name_folder(self, own: str, target: str) -> None:
-        """Note that a folder's contents went to ``target``, not to the folder of that name in it."""
+        """Note that a folder's contents went to ``target``, not to its subfolder of that name."""
         target = target.rstrip("/")
-        text = f"the contents of {own} went directly into {target or '/'}; {target}/{own} is unchanged"
+        text = (
+            f"the contents of {own} went directly into {target or '/'}; "
+            f"{target}/{own} is unchanged"
+        )
         self.notes.append(escape_unprintable(text))
 
     def end(self, verb: str, *, as_json: bool, is_quiet: bool) -> None:
@@ -88,7 +91,10 @@ class TransferReport:
             print_json({**fields, "problems": problems})
         elif not is_quiet and make_console(err=True).is_terminal:
             same = f", {self.skipped:,} there already" if self.skipped else ""
-            text = f"{format_count(len(self.transferred), 'file')} {verb}{same}, {format_size(self.size)}"
+            text = (
+                f"{format_count(len(self.transferred), 'file')} "
+                f"{verb}{same}, {format_size(self.size)}"
+            )
             print_lines(Text(text, "dim"), err=True)
         for note in self.notes:
             print_lines(Text(f"note: {note}", "yellow"), err=True)

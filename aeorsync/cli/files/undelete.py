@@ -101,7 +101,8 @@ def preview_undelete(where: ServerPath, *, as_json: bool) -> None:
         rows = [(format_moment(one.deleted_at), escape_unprintable(one.path)) for one in deleted]
         print_lines(
             Text(
-                f"A restore of {display_path(where)} brings back {format_count(len(rows), 'path')}:"
+                f"A restore of {display_path(where)} brings back "
+                f"{format_count(len(rows), 'path')}:"
             )
         )
         print_lines(*aligned_lines(("DELETED", "PATH"), rows))

@@ -191,7 +191,8 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
 def _print_renewed(where: ServerPath, done: renewal.RenewalResult) -> None:
     say_wrapped(
         f"{where.path} has a new key; {format_count(done.files, 'file')} re-encrypted, "
-        f"{format_size(done.size)}. Your new passphrase opens it, and so do the following, which are "
+        f"{format_size(done.size)}. Your new passphrase opens it, and so "
+        "do the following, which are "
         "shown only once:"
     )
     rows = [(generated, escape_unprintable(name)) for name, generated in done.passphrases.items()]

@@ -121,7 +121,8 @@ def _only_held_side(ledger: Ledger, root: Path) -> list[Side]:
             )
     if len(held) > 1:
         choices = (
-            f"To delete the files {holds.SIDE_PHRASES[side]}, run `{holds.release_command(root, side)}`"
+            f"To delete the files {holds.SIDE_PHRASES[side]}, run "
+            f"`{holds.release_command(root, side)}`"
             for side in held
         )
         reason = "deletions are held on both sides, so nothing was changed"

@@ -249,12 +249,12 @@ class MovableRecords:
         return self._postgres.rows(query, (*after[:3], limit))
 
     def nodes(self, after: bytes, limit: int) -> dict[bytes, bytes]:
-        """See `Movable`."""
+        """See `MovableStore`."""
         query = "SELECT name, body FROM nodes WHERE name > %s ORDER BY name LIMIT %s"
         return dict(self._postgres.rows(query, (after, limit)))
 
     def metadata(self) -> StoreMetadata:
-        """See `Movable`."""
+        """See `MovableStore`."""
         rows = self._postgres.rows
         notes = rows(
             "SELECT space, name, value FROM notes WHERE space <> %s", (UNREADABLE_CHUNKS.space,)
@@ -269,7 +269,7 @@ class MovableRecords:
         )
 
     def replace_metadata(self, metadata: StoreMetadata) -> None:
-        """See `Movable`."""
+        """See `MovableStore`."""
         # The write is idempotent, so it is safe to retry after a lost connection.
         self._postgres.write(lambda db: _replace_metadata(db, metadata))
         self.invalidate_cached_head()

@@ -274,7 +274,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         return None if row[0] is None else str(row[0])
 
     def other_process_urls(self) -> list[str]:
-        """See `Movable`."""
+        """See `MovableStore`."""
         rows = self._postgres.rows(OTHERS, (self._processes.own,))
         return [url or "a process that is starting" for (url,) in rows]
 

@@ -69,7 +69,7 @@ _MAX_PROBLEMS: Final = 100
 
 
 class EmbeddedRecords:
-    """Base class of `storage.store.embedded.EmbeddedStore`. `Movable` documents its methods.
+    """Base class of `storage.store.embedded.EmbeddedStore`. `MovableStore` documents its methods.
 
     The folder lock excludes other processes.
     """

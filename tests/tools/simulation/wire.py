@@ -1,4 +1,4 @@
-"""One node's face to another, without a network; stands in for `Remote`.
+"""One node's face to another, without a network; stands in for `PeerClient`.
 
 What is asked is answered by the functions that the API answers by. One message of a conversation
 may have a fault:
