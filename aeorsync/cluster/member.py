@@ -330,7 +330,7 @@ class Member:
         return peer
 
     async def remove_peer(self, node_id: int) -> PeerConnectionRemoval:
-        """Remove the link to a peer, then ask the peer to do the same, within `REMOVAL_NOTICE_TIMEOUT_S`.
+        """Remove a peer connection, then notify the peer within `REMOVAL_NOTICE_TIMEOUT_S`.
 
         The mesh does not recreate the link until a user adds it again.
         """

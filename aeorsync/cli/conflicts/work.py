@@ -417,8 +417,10 @@ async def _read_base_content(client: BaseClient, conflict: Conflict) -> tuple[st
         if is_base and not row.conflict and row.size <= MAX_DIFF_BYTES:
             body = await client.read(conflict.path, version=row.version)
             return (
-                f"base ({format_time(row.updated_at)}, snapshot "
-                f"{escape_unprintable(row.snapshot)})",
+                (
+                    f"base ({format_time(row.updated_at)}, snapshot "
+                    f"{escape_unprintable(row.snapshot)})"
+                ),
                 body,
             )
     if base is not None and base.href is not None:

@@ -89,7 +89,7 @@ def search(
 def _validate_search_kind(word: str) -> Literal["both", "name", "content"]:
     if word not in {"both", "name", "content"}:
         raise typer.BadParameter("one of both, name, content", param_hint="--kind")
-    return cast("Literal['both', 'styled_name', 'content']", word)
+    return cast("Literal['both', 'name', 'content']", word)
 
 
 def _format_match(match: "Match") -> list[Text]:

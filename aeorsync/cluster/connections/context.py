@@ -41,8 +41,8 @@ class PeerConnectionContext:
     knowledge_interval_s: float = 3600.0
     defaults: PeerConnectionDefaults = field(default_factory=PeerConnectionDefaults)
     rights: WriteRights = UNRESTRICTED_WRITE_RIGHTS
-    # Returns the acknowledgement to send after a cycle; None to send none. `ConsistencyGuarantees` sets this
-    # callback and the next one, because they depend on the links.
+    # Returns the acknowledgement to send after a cycle; None to send none.
+    # `ConsistencyGuarantees` sets this callback and the next one, which need the peer connections.
     acknowledge: Callable[[PeerConnectionRecord, CycleReport], Awaitable[Taken]] | None = None
     # Records a peer's acknowledgement of pushed changes.
     record_acknowledgement: Callable[[int, Taken], Awaitable[None]] | None = None

@@ -39,7 +39,7 @@ class DroppableFiles:
         ``placement`` is the `ContentPlacement.digest` from when their holders were determined.
         ``is_fresh`` returns whether the holders' confirmations are still valid.
         """
-        # The store's `EVICTION_PERMIT` value while this release is valid; empty if no permit is needed.
+        # The store's `EVICTION_PERMIT` while this is valid; empty if no permit is needed.
         self.permit = permit
         self._marks = frozenset(marks)
         self._placement = placement

@@ -1,6 +1,6 @@
 """The store shared by the processes of one node: rows in PostgreSQL, bytes in S3.
 
-One process commits at a time. That process locks the row in the table ``write_lock`` (the write
+One process commits at a time. That process locks the row in the table ``turn`` (the write
 lock), so the next lock holder sees its head. If the connection breaks during a commit, the outcome
 is unknown. Each commit therefore has a random token. After reconnecting, the process acquires the
 write lock, which waits for the old transaction to end, and then looks for the token.

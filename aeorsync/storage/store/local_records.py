@@ -7,7 +7,7 @@
     _CURSORS.at(name).read(store)
 
 Local records do not replicate. Their names and encodings exist in released data folders, so
-neither may change. The database table that holds them is called ``list_records``.
+neither may change. The database table that holds them is called ``notes``.
 """
 
 from collections.abc import Callable
