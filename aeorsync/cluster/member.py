@@ -66,7 +66,7 @@ from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.paths import TreePath
 from aeorsync.core.policies import has_writer
-from aeorsync.core.replication.failure_detector import Availability
+from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.write_permissions import EVERYTHING
 from aeorsync.errors import AeorError, ConflictError, NotFoundError
 from aeorsync.remote.connection import TokenFactory
@@ -442,4 +442,4 @@ class Member:
 
 def _latency_sort_key(link: PeerConnection) -> tuple[bool, float]:
     """Return a sort key by round-trip time, with peers that may be offline last."""
-    return link.presence.state is not Availability.ACTIVE, link.status.clock.round_trip_ms
+    return link.presence.state is not Presence.ACTIVE, link.status.clock.round_trip_ms

@@ -12,7 +12,7 @@ from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
 from aeorsync.cluster.peers.records import PeerState
 from aeorsync.cluster.srv_peers import SrvState
 from aeorsync.core.paths import ROOT
-from aeorsync.core.replication.failure_detector import Availability
+from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.runtime import blocking
 
 routes = Routes()
@@ -127,7 +127,7 @@ def _describe_peer(peer: PeerState) -> PeerShown:
         last_probe_ok=_optional_datetime(peer.heard_at),
         last_probe_rtt_ms=peer.round_trip_ms,
         last_probe_error="" if peer.state == "active" else peer.reason or "",
-        reachable=peer.presence is Availability.ACTIVE,
+        reachable=peer.presence is Presence.ACTIVE,
     )
 
 

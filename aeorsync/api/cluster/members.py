@@ -18,7 +18,7 @@ from aeorsync.api.web.replies import ListReply
 from aeorsync.cluster.acknowledgements.guarantees import PeerLag
 from aeorsync.cluster.peers.records import PeerState
 from aeorsync.cluster.peers.scope import ALL_PATHS, PeerScope
-from aeorsync.core.replication.failure_detector import Availability
+from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.replication.knowledge import Ack
 from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import (
@@ -79,7 +79,7 @@ class MemberState(msgspec.Struct, frozen=True, kw_only=True):
     zone: str | None
     topology: Topology | None
     is_linked: bool
-    presence: Availability | None
+    presence: Presence | None
     phi: float | None
     replica_only: bool
     reject_local_writes: bool
@@ -232,9 +232,9 @@ def _member_state(
     )
 
 
-def _presence(node: Node, member: Membership, link: PeerState | None) -> Availability | None:
+def _presence(node: Node, member: Membership, link: PeerState | None) -> Presence | None:
     if member.is_removed:
-        return Availability.REMOVED
+        return Presence.REMOVED
     if member.node_id == node.member.node_id:
-        return Availability.ACTIVE
+        return Presence.ACTIVE
     return None if link is None else link.presence

@@ -22,7 +22,7 @@ from aeorsync.api.state.counters import Counters, ScrapeValues
 from aeorsync.cluster.peers.lag import lag_ms
 from aeorsync.cluster.peers.sync_stats import CycleTotals
 from aeorsync.cluster.placement.rebalancer import Moves
-from aeorsync.core.replication.failure_detector import Availability
+from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.replication.peer_state import ConnectionState
 from aeorsync.runtime.clock import WallClock
 from aeorsync.search.service import SearchState
@@ -32,7 +32,7 @@ from aeorsync.storage.store.base import StoreSizes
 
 _CYCLE_RESULTS: Final = tuple(status for status in STATUSES if status != "running")
 
-_PRESENCES: Final = (Availability.ACTIVE, Availability.SUSPECTED, Availability.FAILED)
+_PRESENCES: Final = (Presence.ACTIVE, Presence.SUSPECTED, Presence.FAILED)
 
 
 def counter_totals(counters: Counters) -> dict[str, float]:

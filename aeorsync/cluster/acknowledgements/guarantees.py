@@ -27,7 +27,7 @@ from aeorsync.core.replication.consistency import (
     parse_level,
     strictest_level,
 )
-from aeorsync.core.replication.failure_detector import Availability
+from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.errors import AeorError, BadRequestError, QuorumError, UnavailableError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
@@ -103,7 +103,7 @@ class ConsistencyGuarantees:
         if link is None:
             return is_listening
         is_pushed_to = link.is_active and link.pusher.is_needed
-        return (is_listening or is_pushed_to) and link.presence.state is Availability.ACTIVE
+        return (is_listening or is_pushed_to) and link.presence.state is Presence.ACTIVE
 
     def _wake_event_streams(self) -> None:
         """Wake the event streams of all peers."""

@@ -43,7 +43,7 @@ from aeorsync.cluster.peers.records import (
 )
 from aeorsync.cluster.peers.scope import PeerScope, scope_for_node
 from aeorsync.core.addresses import is_tls_downgrade, parse_address, replace_host, with_https
-from aeorsync.core.replication.failure_detector import Availability
+from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.errors import DECODE_ERRORS, AeorError, ConflictError, NotFoundError
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
@@ -122,7 +122,7 @@ class PeerConnectionRegistry:
             if link.is_active
             and link.record.pulls
             and not link.record.is_filtered
-            and link.presence.state is Availability.ACTIVE
+            and link.presence.state is Presence.ACTIVE
         }
 
     def record_incoming_request(self, node_id: int) -> None:

@@ -21,9 +21,9 @@ import msgspec
 
 from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerState, SyncStatus
 from aeorsync.core.replication.failure_detector import (
-    Availability,
     DetectorSettings,
     FailureDetector,
+    Presence,
 )
 from aeorsync.core.replication.peer_state import (
     ClockEstimate,
@@ -231,7 +231,7 @@ class PeerPresence:
         self._on_change = on_change
 
     @property
-    def state(self) -> Availability:
+    def state(self) -> Presence:
         """The peer's presence according to the failure detector."""
         return self._detector.presence
 

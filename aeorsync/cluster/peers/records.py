@@ -18,7 +18,7 @@ from msgspec.structs import asdict
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.globs import Filter, Globs, validate_peer_globs
 from aeorsync.core.labels import MAX_LABEL, is_label
-from aeorsync.core.replication.failure_detector import Availability, DetectorSettings
+from aeorsync.core.replication.failure_detector import DetectorSettings, Presence
 from aeorsync.core.start_times import parse_start, to_glob
 from aeorsync.core.write_permissions import Filters
 from aeorsync.errors import BadRequestError
@@ -402,7 +402,7 @@ class PeerState(msgspec.Struct, frozen=True, kw_only=True):
     added_at: int = 0
     inherited: tuple[str, ...] = ()
     auto_sync: bool = True
-    presence: Availability = Availability.SUSPECTED
+    presence: Presence = Presence.SUSPECTED
     phi: float = 0.0
     heard_at: int | None = None
     start_time: int | None = None

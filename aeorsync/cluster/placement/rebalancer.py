@@ -28,7 +28,7 @@ from aeorsync.cluster.placement.content_scan import (
 )
 from aeorsync.cluster.pull.fetch import group_by_size
 from aeorsync.core.paths import from_key
-from aeorsync.core.replication.failure_detector import Availability
+from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.versions import Content
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
@@ -174,7 +174,7 @@ class Rebalancer:
         failed = frozenset(
             link.record.peer_id
             for link in self._links().values()
-            if link.presence.state is Availability.FAILED
+            if link.presence.state is Presence.FAILED
             and (link.presence.silence_s or 0.0) > self._replace_after_s
         )
         if failed == self._placement.failed:

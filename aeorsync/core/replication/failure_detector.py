@@ -31,7 +31,7 @@ _MIN_SAMPLES: Final = 10
 """Minimum number of intervals needed to estimate their variation."""
 
 
-class Availability(Enum):
+class Presence(Enum):
     """The availability of a node. The value is displayed to users."""
 
     ACTIVE = "active"
@@ -57,7 +57,7 @@ class FailureDetector:
     def __init__(self, settings: DetectorSettings, now: float) -> None:
         """Start with a node from which no heartbeat has been received."""
         # The node's availability. It is suspected until the first heartbeat.
-        self.presence = Availability.SUSPECTED
+        self.presence = Presence.SUSPECTED
         self.phi = 0.0  # phi at the last call of `evaluate`
         self.last_heartbeat_at: float | None = None  # time of the last heartbeat, if any
         self._settings = settings
@@ -80,11 +80,11 @@ class FailureDetector:
             self._intervals.append(min(max(now - self._silent_since, due_s), self._max_silence_s))
         self._silent_since, self._due_s = now, due_s
         self.last_heartbeat_at = now
-        self.presence, self.phi = Availability.ACTIVE, 0.0
+        self.presence, self.phi = Presence.ACTIVE, 0.0
 
     def record_disconnect(self, now: float) -> None:
         """Record that the connection that carried the heartbeats was lost."""
-        if self.presence is Availability.ACTIVE:
+        if self.presence is Presence.ACTIVE:
             self._silent_since = now
         self._lost, self._due_s = now, 0.0
         self._intervals.clear()
@@ -94,15 +94,15 @@ class FailureDetector:
         self._silent_since = min(now, self._silent_since + missed_s)
         self._suspected = min(now, self._suspected + missed_s)
 
-    def evaluate(self, now: float) -> Availability:
+    def evaluate(self, now: float) -> Presence:
         """Update and return the node's availability as of ``now``."""
         settings, silence = self._settings, now - self._silent_since
         self.phi = self._phi(silence)
-        if self.presence is Availability.ACTIVE:
+        if self.presence is Presence.ACTIVE:
             if self.phi >= settings.phi_threshold or silence >= self._max_silence_s:
-                self.presence, self._suspected = Availability.SUSPECTED, now
+                self.presence, self._suspected = Presence.SUSPECTED, now
         elif now - self._suspected >= settings.confirmation_s:
-            self.presence = Availability.FAILED
+            self.presence = Presence.FAILED
         return self.presence
 
     @property

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from aeorsync.adapters.aeordb.peers import AeordbSession
 from aeorsync.adapters.aeordb.state_store import AeordbStateStore
 from aeorsync.cluster.connections.status import PeerPresence
-from aeorsync.core.replication.failure_detector import Availability, DetectorSettings
+from aeorsync.core.replication.failure_detector import DetectorSettings, Presence
 from aeorsync.core.replication.peer_state import ClockEstimate
 from aeorsync.runtime.clock import WallClock
 from tests.tools.simulation.loop import Loop
@@ -26,7 +26,7 @@ class _Healthy:
 
 
 def test_aeordb_node_is_online_until_it_misses_three_intervals() -> None:
-    told: list[Availability] = []
+    told: list[Presence] = []
 
     async def main() -> None:
         presence = PeerPresence(DetectorSettings(), lambda: told.append(presence.state))
@@ -44,11 +44,11 @@ def test_aeordb_node_is_online_until_it_misses_three_intervals() -> None:
             await session.check_sync_blocker()
             await pass_by(INTERVAL_S)
         await session.check_sync_blocker()
-        assert told == [Availability.ACTIVE]
+        assert told == [Presence.ACTIVE]
         await pass_by(3 * INTERVAL_S)
-        assert told == [Availability.ACTIVE]
+        assert told == [Presence.ACTIVE]
         await pass_by(20)
-        assert told == [Availability.ACTIVE, Availability.SUSPECTED, Availability.FAILED]
+        assert told == [Presence.ACTIVE, Presence.SUSPECTED, Presence.FAILED]
 
     loop = Loop()
     try:

@@ -18,7 +18,7 @@ from aeorsync.cluster.peers.records import PeerState, SyncStatus
 from aeorsync.cluster.peers.sync_stats import CycleTotals, SyncStats
 from aeorsync.cluster.placement.rebalancer import Moves
 from aeorsync.core.auth.api_keys import KeyRule
-from aeorsync.core.replication.failure_detector import Availability
+from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.storage.records.sync_history import SyncHistory
 from aeorsync.storage.store.base import StoreSizes
 from tests.api.conftest import Browser, Start
@@ -39,7 +39,7 @@ PEER = PeerState(
     since=NOW,
     clock_offset_ms=250.0,
     round_trip_ms=4.0,
-    presence=Availability.FAILED,
+    presence=Presence.FAILED,
     phi=9.5,
 )
 Samples = dict[tuple[str, frozenset[tuple[str, str]]], float]

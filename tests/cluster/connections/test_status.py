@@ -10,7 +10,7 @@ import pytest
 from aeorsync.cluster.connections.registry import PresenceWatch
 from aeorsync.cluster.connections.status import RECENT_PUSH_MS, PeerConnectionStatus, PeerPresence
 from aeorsync.cluster.peers.records import PeerConnectionRecord
-from aeorsync.core.replication.failure_detector import Availability, DetectorSettings
+from aeorsync.core.replication.failure_detector import DetectorSettings, Presence
 from aeorsync.core.replication.peer_state import ConnectionEvent
 from aeorsync.storage.repository import Repository
 from tests.cluster.pairs import SORRY, linked, settled, status
@@ -106,7 +106,7 @@ class Watched:
     """A fake peer connection that records changes of the peer's presence."""
 
     is_active: bool = True
-    told: list[Availability] = field(default_factory=list)
+    told: list[Presence] = field(default_factory=list)
     wall: FakeClock = field(default_factory=FakeClock)
 
     def __post_init__(self) -> None:
@@ -145,9 +145,9 @@ def test_resuming_from_suspend_does_not_mark_peers_as_suspected(
         else:
             loop.jump(3600)
         await asyncio.sleep(1.5)
-        assert link.told == [Availability.ACTIVE]
+        assert link.told == [Presence.ACTIVE]
         await asyncio.sleep(6)
-        assert link.told == [Availability.ACTIVE, Availability.SUSPECTED]
+        assert link.told == [Presence.ACTIVE, Presence.SUSPECTED]
         link.task.cancel()
 
     run(loop, main())
@@ -165,10 +165,10 @@ def test_unreachable_peer_counts_as_active_while_it_sends_requests() -> None:
         for _ in range(5):
             link.presence.record_incoming_request()
             await asyncio.sleep(15)
-        was_heard = [Availability.ACTIVE, Availability.SUSPECTED, Availability.ACTIVE]
+        was_heard = [Presence.ACTIVE, Presence.SUSPECTED, Presence.ACTIVE]
         assert link.told == was_heard
         await asyncio.sleep(20)
-        assert link.told == [*was_heard, Availability.SUSPECTED, Availability.FAILED]
+        assert link.told == [*was_heard, Presence.SUSPECTED, Presence.FAILED]
         link.task.cancel()
 
     run(Loop(), main())

@@ -34,7 +34,7 @@ from aeorsync.core.chunks.manifest import ReferenceListBuilder
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key, parse, to_key
-from aeorsync.core.replication.failure_detector import Availability
+from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.replication.topology import Topology
 from aeorsync.core.tree import merkle
 from aeorsync.core.versions import Content, Dot, Entry, Kind, Version, decode_entry, references
@@ -276,7 +276,7 @@ class Placed(Small):
                 is_active=talks,
                 versionless=None,
                 presence=SimpleNamespace(
-                    state=Availability.FAILED if is_missed else Availability.ACTIVE,
+                    state=Presence.FAILED if is_missed else Presence.ACTIVE,
                     silence_s=2 * REPLACE_S if is_missed else 0.0,
                 ),
             )
