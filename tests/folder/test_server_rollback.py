@@ -277,7 +277,7 @@ class Lagging(NoMember):
         facts |= {"last_sync_at": None, "sync_status": SyncStatus(), "sync_paths": None}
         return [PeerState(**facts, reason=None, since=0, behind_since=1)]  # type: ignore[arg-type]
 
-    async def trigger(self) -> None:
+    async def trigger_sync(self) -> None:
         pass
 
 

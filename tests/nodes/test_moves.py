@@ -84,7 +84,7 @@ def test_srv_records_connect_nodes_and_a_dns_failure_changes_nothing(tmp_path: P
         server.records, server.fails = [f"0 0 {b.port} 127.0.0.1."], False
         wait_until(lambda: {one["node_id"] for one in c.peers()} == {a.node_id, b.node_id})
         assert srv(c)["error"] is None
-        warned = [json.loads(line) for line in c.log.splitlines() if "SRV records" in line]
+        warned = [json.loads(line) for line in c.log.splitlines() if "SRV lookup failed" in line]
         assert len(warned) == 1
 
 

@@ -355,7 +355,7 @@ def entry_from_headers(path: str, headers: Mapping[str, str]) -> Entry:
         FailedError: The response did not come from a node.
     """
     if "x-aeordb-type" not in headers and "json" not in headers.get("content-type", ""):
-        raise FailedError(f"{path} was answered with a web page: {NOT_A_NODE_HINT}")
+        raise FailedError(f"{path}: the server responded with a web page: {NOT_A_NODE_HINT}")
     path = "/" + path.strip("/")
     kind = _TYPES.get(headers.get("x-aeordb-type", "directory"), FILE)
     mode = headers.get(MODE.lower())

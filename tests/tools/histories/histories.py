@@ -325,7 +325,7 @@ class Link(NoMember):
         )
         return [state]
 
-    async def trigger(self) -> None:
+    async def trigger_sync(self) -> None:
         if not self._world.is_cut:
             await pull(self._world.hosts[self._number], self._world.hosts[1 - self._number])
 

@@ -152,7 +152,9 @@ DEFECTS: dict[str, Defect] = {
     "confirms what another process drops": _patched(
         StorageConfirmations, "_end_release", _end_own_release
     ),
-    "leaves with what only it has": _patched(FileHandover, "complete", _complete_at_once),
+    "leaves with what only it has": _patched(
+        FileHandover, "wait_until_confirmed", _complete_at_once
+    ),
     "shows only the winner": lambda: patch(
         "tests.tools.simulation.history.visible_versions",
         lambda entry: merge.VisibleVersions(merge.visible_versions(entry).winner),

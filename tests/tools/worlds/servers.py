@@ -98,10 +98,10 @@ class Member(Link):
         here = self._servers.hosts[self.node_id - 1].repository
         return WriteRights(self.node_id, lambda: here.policies.table)
 
-    async def trigger(self) -> None:
+    async def trigger_sync(self) -> None:
         """Hear what the other node has, if it may say anything."""
         if 2 - self.node_id not in self._servers.closed:
-            await super().trigger()
+            await super().trigger_sync()
 
     def dial_restricted_peers(self) -> list[PeerClient]:
         """The other node, if it may not write everywhere."""
