@@ -442,7 +442,9 @@ def call(loop: asyncio.Runner, tmp_path: Path) -> Iterator[Browser]:
 @pytest.fixture
 def few_tries(start: Start) -> Browser:
     """A node that allows three logins or hellos per key and ten failures per address."""
-    with patch.multiple("aeorsync.wire.limits", MAX_LOGINS=3, MAX_HELLOS=3, MAX_ADDRESS_LOGINS=10):
+    with patch.multiple(
+        "aeorsync.wire.limits", MAX_LOGINS=3, MAX_INVITATION_ATTEMPTS=3, MAX_ADDRESS_LOGINS=10
+    ):
         return start()
 
 

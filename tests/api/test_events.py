@@ -362,7 +362,7 @@ async def test_replayed_events_are_filtered_like_live_events(there: Served) -> N
 
 async def test_replay_searches_only_the_end_of_the_feed(there: Served) -> None:
     write(there, "/a", "/b", "/c", "/d", "/e", "/f")
-    with patch.multiple(file_events, PAGE_ROWS=2, MAX_BACK=4):
+    with patch.multiple(file_events, PAGE_ROWS=2, MAX_PAST_ROWS=4):
         async with there.listen(f"{EVENTS}?last=9") as stream:
             assert [path for _, [path] in await told(stream, 4)] == ["/c", "/d", "/e", "/f"]
             write(there, "/g")
@@ -513,8 +513,8 @@ async def test_slow_client_receives_no_event_from_after_its_key_was_revoked(
 @pytest.mark.parametrize(
     ("path", "step"),
     [
-        (EVENTS, "events._Reader.news"),
-        ("/query", "queries.live._Client.news"),
+        (EVENTS, "events._EventProducer.read_file_events"),
+        ("/query", "queries.live._LiveQueryStream.next_events"),
         (EVENTS, "web.sse.EventStream.__call__"),
     ],
 )

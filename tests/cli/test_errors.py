@@ -153,6 +153,6 @@ def test_invite_exits_with_a_documented_code_if_its_node_is_killed(
 ) -> None:
     monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
     monkeypatch.setattr(
-        "aeorsync.cli.devices.local_node.command_of", lambda _: ["sh", "-c", "kill -9 $$"]
+        "aeorsync.cli.devices.local_node.service_command", lambda _: ["sh", "-c", "kill -9 $$"]
     )
     aeorsync("invite", "--node", "--no-service", "--json", "--url", NOBODY, code=Exit.FAILED)

@@ -103,7 +103,7 @@ def test_after_clusters_merge_an_offline_deletion_removes_only_the_version_it_sa
     bob.delete("todo", "his")
     loop.run(pull(ada.host, bob.host))
     loop.run(ada.host.stop())
-    ada.host.changes["formerly"] = (bob.host.here.node.cluster,)
+    ada.host.changes["previous_fingerprints"] = (bob.host.here.node.cluster,)
     loop.run(ada.host.start())
     bob.host, bob.token = ada.host, ada.token
     sync(bob, ada)

@@ -404,7 +404,7 @@ def test_an_unrecorded_download_is_not_mistaken_for_the_replaced_version(
 ) -> None:
     edit_concurrently(a, b)
     sync(a, b)
-    sync_with_failure(a, _Pull, "_record", RuntimeError("killed"))
+    sync_with_failure(a, _Pull, "_record_and_report", RuntimeError("killed"))
     assert a.read("f.txt") == "by b"
     a.write("f.txt", "by b, and then by a") if then == "edits" else a.delete("f.txt")
     sync(a, b, a)

@@ -347,7 +347,11 @@ def test_a_cluster_with_a_new_signing_key_is_the_same_one(
     b.sync()
     loop.run(host.stop())
     secret, formerly = bytes(range(32)), (host.here.node.cluster,)
-    host.changes = {"signing_key": SigningKey(secret), "seal_secret": secret, "formerly": formerly}
+    host.changes = {
+        "signing_key": SigningKey(secret),
+        "seal_secret": secret,
+        "previous_fingerprints": formerly,
+    }
     loop.run(host.start())
     a.token = b.token = host.here.make_key()[0]
     a.write("x", "by a")

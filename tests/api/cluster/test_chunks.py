@@ -93,7 +93,7 @@ def test_oversized_json_response_is_refused_before_it_begins(
 ) -> None:
     ids = store(common, b"a" * 300, b"b" * 300, b"c" * 300)
     hashes = [name.hex() for name in ids]
-    with patch("aeorsync.api.cluster.chunks.PROJECTED_MAX", fitting * 528):
+    with patch("aeorsync.api.cluster.chunks.MAX_CHUNKS_JSON_BYTES", fitting * 528):
         reply = common("POST", "/sync/chunks", json={"hashes": [UNKNOWN.hex(), *hashes]})
         assert (reply.status_code, reply.json()["code"]) == (413, "PAYLOAD_TOO_LARGE")
         assert reply.json()["chunks_so_far"] == fitting + 1

@@ -74,7 +74,7 @@ def test_frames_deliver_every_key_despite_concurrent_writes(
 ) -> None:
     with (
         closing(memory_repository()) as repository,
-        patch.multiple(feed, PAGE_ITEMS=page, MAX_SCAN=scan),
+        patch.multiple(feed, PAGE_ITEMS=page, MAX_ROWS_PER_PAGE=scan),
     ):
         for reader in read_along(history, repository, lambda: FrameReader(repository)):
             assert reader.entries == everything(repository)

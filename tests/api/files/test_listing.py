@@ -245,7 +245,7 @@ def test_long_listing_matches_a_short_listing(
 
     monkeypatch.setattr(listing, "MAX_INLINE_ROWS", 1000)
     short = answers()
-    for name, small in (("SHORT", 3), ("_SPARE", 2), ("_ROWS", 4)):
+    for name, small in (("MAX_INLINE_ROWS", 3), ("_SPARE_KEYS", 2), ("_ROWS_PER_BATCH", 4)):
         monkeypatch.setattr(listing, name, small)
     assert answers() == short
     monkeypatch.setattr(many.here.node.files.sorted_folders, "get", lambda _: None)

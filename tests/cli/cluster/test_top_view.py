@@ -21,7 +21,7 @@ async def test_unreplicated_data_is_listed_before_a_node_is_removed(
 ) -> None:
     view = ClusterView(TargetNode(NOBODY, None))
     row = SimpleNamespace(node_id=7, name="attic", cells=("attic", "away"), note="")
-    for name in ("_refresh_status", "_listen"):
+    for name in ("_refresh_status", "_listen_for_events"):
         monkeypatch.setattr(view, name, AsyncMock())
     monkeypatch.setattr(view, "_selected_row", lambda: row)
     async with view.run_test() as pilot:

@@ -105,7 +105,7 @@ def test_a_file_that_is_put_to_the_root_goes_into_the_folder(run, client, root, 
     elif harm == "deleted":
         client.delete(root)
     (here / "diary").write_text("text")
-    assert (b"sign" in run("put", "diary", root).stderr) == (harm != "none")
+    assert (b"marker file" in run("put", "diary", root).stderr) == (harm != "none")
     run("put", "diary", root.removesuffix("diary"), code=1)
     assert (client.read(root), contents(diary)) == (MARKER_CONTENT, {"diary": b"text"})
 

@@ -68,7 +68,7 @@ def test_an_unrecorded_download_is_deleted_if_it_was_deleted_remotely(
     create_and_sync(a, b, "old")
     a.create_files("new")
     a.sync()
-    sync_with_failure(b, _Pull, "_record_done", REFUSED)
+    sync_with_failure(b, _Pull, "_record_in_ledger", REFUSED)
     assert b.read("new") == "new"
     a.move("new", "moved")
     a.sync()

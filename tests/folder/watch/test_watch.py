@@ -262,11 +262,16 @@ UNSEEN = {
         Mock(side_effect=OSError(errno.EMFILE, "")),
         "max_user_instances",
     ),
-    "no descriptors": (SafeRoot, "walk", Mock(side_effect=OSError(errno.EMFILE, "")), "max_user"),
+    "no descriptors": (
+        SafeRoot,
+        "open_descriptor",
+        Mock(side_effect=OSError(errno.EMFILE, "")),
+        "max_user",
+    ),
     "no inotify": (inotify, "_library", None, ""),
-    "nfs": (mounts, "kind", lambda _: "nfs4", ""),
-    "cifs": (mounts, "kind", lambda _: "cifs", ""),
-    "sshfs": (mounts, "kind", lambda _: "fuse.sshfs", ""),
+    "nfs": (mounts, "file_system_type", lambda _: "nfs4", ""),
+    "cifs": (mounts, "file_system_type", lambda _: "cifs", ""),
+    "sshfs": (mounts, "file_system_type", lambda _: "fuse.sshfs", ""),
 }
 
 
