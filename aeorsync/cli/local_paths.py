@@ -105,7 +105,7 @@ def _means_server_path(
     is_only_local = text.startswith("~") or ".." in names
     if is_only_local or target.is_unconfigured() or (is_same_path and server.node == node):
         return False
-    if not text.startswith("/") and _would_send_foreign_key(node, synced.status, server):
+    if not text.startswith("/") and _has_other_servers_key(node, synced.status, server):
         return True
     is_private = synced.status.is_private
     if (above := len(names) - len(synced.relative.parts)) > 0:  # it names the folder itself
@@ -120,7 +120,7 @@ def _means_server_path(
     return not run_with_client(node, lambda client: _exists_or_is_in_trash(client, first))
 
 
-def _would_send_foreign_key(node: TargetNode, status: StatusRecord, server: ServerOptions) -> bool:
+def _has_other_servers_key(node: TargetNode, status: StatusRecord, server: ServerOptions) -> bool:
     """Whether a folder's node would receive a key that may be meant for the default server."""
     is_same_key = node.key is not None and node.key == server.node.key
     return is_same_key and not (

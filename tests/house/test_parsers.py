@@ -31,11 +31,11 @@ OWN = {
     "cluster.members.absence:MissedDeletionGuard._read_last_running_time": (
         "a record in our own database"
     ),
-    "storage.records.exposed_keys:ExposedKeys._known": "a record in our own database",
+    "storage.records.exposed_keys:ExposedKeyScanner._load_position": "a record in our own database",
     "cli.private.decrypt:_unlock": "a slot is typed, and left out if it is not",
     "folder.ledger.private_key:read_key": "a file beside our own ledger",
     "remote.proxies:_parse": "an environment variable",
-    "cli.admin.trusting:parse_code": "hands it to `Code.parse`",
+    "cli.admin.trust:parse_code": "hands it to `Code.parse`",
     "cli.amounts:parse_moment": "a command-line argument",
     "cli.amounts:parse_size": "a command-line argument",
     "cli.file_client:parse_server_path": "a command-line argument",
@@ -46,9 +46,9 @@ OWN = {
     "config.folders:_write_table": "a file that was just loaded, and what we made of it",
     "config.settings:_parse_shared_location": "a startup setting",
     "config.settings:parse_shared": "a startup setting",
-    "storage.shared.opening:_read": "a file that the operator provides",
-    "storage.shared.bucket:_unsent": "data from the kernel",
-    "storage.shared.packs:ObjectPacks.index": "has a hash; `test_packs` damages it",
+    "storage.shared.opening:_read_credentials": "a file that the operator provides",
+    "storage.shared.bucket:_unacknowledged_bytes": "data from the kernel",
+    "storage.shared.packs:ObjectPacks.read_index": "has a hash; `test_packs` damages it",
     "core.auth.access:_Rule.parse": "part of `Rules.parse`",
     "runtime.disk.birth_time:birth_time_ns": "data from the kernel",
     "core.etags:_from_base64": "part of `read_etag`; its callers check the form first",
@@ -56,12 +56,12 @@ OWN = {
     "folder.chunks:verify_and_unpack": "hands zstd to `expand`, and compares the hash",
     "storage.content.files:FileReader._unpack": "hands zstd to `expand`, and compares the hash",
     "storage.records.json_records:_Record.from_json": "what records promise; each has its own",
-    "wire.framing:Decoder._take": "part of `Decoder.feed`",
+    "wire.framing:Decoder._extract_frame": "part of `Decoder.feed`",
     "api.request.positions:_decode": "what it opened was sealed by a node of the cluster",
-    "api.request.positions:FeedPositions.open_sealed": "the same",
+    "api.request.positions:FeedPositions.decrypt_value": "the same",
     "core.chunks.chunking:Chunker.feed": "bytes of a file, which nobody reads",
     "core.stored_responses:ResponseKey.decrypt": "what it opened was sealed by this node",
-    "api.web.steps:Steps._load_results": "the same",
+    "api.web.steps:IdempotentSteps._load_results": "the same",
     "core.versions:decode_entry": "what this node stored itself",
     "core.json_documents:_read_members": "part of `merge_patch`",
     "core.json_documents:_get_child": "part of `resolve_pointer`",
@@ -89,8 +89,8 @@ TRUSTED = {
 }  # fmt: skip
 # One decoder each, in a class that talks to a server; the shapes are those of the table.
 ANSWERS = {
-    "client.call", "client.calls.events", "client.calls.reading", "client.calls.syncing",
-    "client.calls.writing", "remote.peer", "remote.admin", "remote.connection",
+    "client.call", "client.calls.events", "client.calls.reads", "client.calls.sync",
+    "client.calls.writes", "remote.peer", "remote.admin", "remote.connection",
     "remote.messages", "remote.invitations", "cluster.push", "api.files.search",
 }  # fmt: skip
 

@@ -144,10 +144,10 @@ class NameFilter:
         for key, data in items:
             folded = fold_case(key.decode())
             if self._can_match(folded):
-                yield from self._matches_along_path(key, data, folded.split("\0"), before)
+                yield from self._matches_in_path(key, data, folded.split("\0"), before)
             before = key
 
-    def _matches_along_path(
+    def _matches_in_path(
         self, key: bytes, data: bytes, folded: list[str], before: bytes
     ) -> Iterator[Child]:
         names = key.split(b"\0")

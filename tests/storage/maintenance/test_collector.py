@@ -127,7 +127,7 @@ def test_a_deleted_file_that_is_only_partly_here_costs_no_other_file_its_chunks(
 ) -> None:
     data = noise(1_000_000)
     with closing(memory_repository()) as other:
-        with patch.multiple(manifest, INLINE=5, _PIECE_MAX=3):
+        with patch.multiple(manifest, MAX_INLINE_REFS=5, _PIECE_MAX=3):
             put_large(node, "/big", data)
             put_large(other, "/a longer one", data + b"more")
         ours, theirs = winner(node, "/big").content, winner(other, "/a longer one").content

@@ -793,8 +793,8 @@ PARSERS: Final[tuple[Parser, ...]] = (
         [PACK(COMMIT)],
         (
             "api.commits:_parse_header",
-            "api.commits:_plain",
-            "api.commits:_count",
+            "api.commits:_unpack_header",
+            "api.commits:_count_header_changes",
         ),
         PACK,
     ),
@@ -989,7 +989,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "event mark",
         lambda data: cursor_or_refusal(events._split_event_id(text(data))),
         [b"12-ab"],
-        ("api.events:_parse",),
+        ("api.events:_split_event_id",),
     ),
     Parser(
         "hash",
@@ -1010,7 +1010,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "hex of a root",
         spelled(diff._validate_since_hash),
         [HEX.encode()],
-        ("api.cluster.diff:_check_hex",),
+        ("api.cluster.diff:_validate_since_hash",),
     ),
     # who asks
     Parser(
@@ -1085,7 +1085,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "use of a public link",
         LinkUsage.from_json,
         [LinkUsage(downloads=3, handed_in=1, size=9, last_used_at=2).to_json()],
-        ("storage.records.public_links:LinkUse.from_json",),
+        ("storage.records.public_links:LinkUsage.from_json",),
         to_json,
     ),
     Parser(
@@ -1140,7 +1140,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "path in a batch",
         lambda data: cursor_or_refusal(change_groups._valid_path_or_none(text(data))),
         PATHS,
-        ("api.files.change_groups:_parse",),
+        ("api.files.change_groups:_valid_path_or_none",),
         raw,
     ),
     Parser(
@@ -1503,7 +1503,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "facts about a node",
         node_metadata.parse_facts,
         lines('{"name":"nas","addresses":["http://nas:1"],"zone":"a","topology":"mesh"}'),
-        ("storage.records.node_facts:parse_facts",),
+        ("storage.records.node_metadata:parse_facts",),
     ),
     Parser(
         "record of a purge",
@@ -1537,7 +1537,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "name of a replaced version",
         lambda data: replaced_versions.parse(data, TOMBSTONE),
         lines("0180000000000000.7.1f-2a", "1.1.1-1.deleted"),
-        ("storage.commit.past:parse",),
+        ("storage.commit.replaced_versions:parse",),
     ),
     Parser(
         "message of the cluster port",
