@@ -110,7 +110,7 @@ def test_limited_key_sees_history_only_of_readable_files(
     expect(page.get_by_role("button", name="Restore plan.md")).to_have_count(0)
     check_layout(page, "history-limited")
     page.get_by_role("link", name="plan.md", exact=True).click()
-    press(page, "Restore")
+    press(page.get_by_role("article", name="Differences"), "Restore")
     expect(page.get_by_role("alert")).to_contain_text(
         "Your key does not have permission to write to that location."
     )

@@ -31,7 +31,7 @@ OWN = {
     "cluster.members.absence:MissedDeletionGuard._read_last_running_time": (
         "a record in our own database"
     ),
-    "storage.records.exposed_keys:ExposedKeyScanner._load_position": "a record in our own database",
+    "storage.records.exposed_keys:ExposedKeyScanner._load_position": "a record in our database",
     "cli.private.decrypt:_unlock": "a slot is typed, and left out if it is not",
     "folder.ledger.private_key:read_key": "a file beside our own ledger",
     "remote.proxies:_parse": "an environment variable",
