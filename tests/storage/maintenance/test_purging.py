@@ -317,7 +317,7 @@ def test_purge_resumes_after_a_crash_at_any_step(tmp_path: Path, clock: FakeCloc
         fill(node, clock)
         snapshot(node, "monday")
         purge(node)
-    for step in ("Repository.remove_tombstones", "remove_purged_versions", "Collector.run"):
+    for step in ("Repository.remove_tombstones", "remove_purged_versions", "GarbageCollector.run"):
         crash = patch(
             f"{PurgeWorker.__module__}.{step}", side_effect=UnavailableError("it ends here")
         )
