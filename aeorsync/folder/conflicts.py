@@ -130,17 +130,19 @@ async def _resolve_identical_versions(
 
 def adopt_conflict_copies(
     context: PassContext,
-    local_changes: dict[str, LocalChange],
+    local_changes: Mapping[str, LocalChange],
     remote_changes: Iterable[tuple[str, bytes]],
-) -> None:
+) -> dict[str, LocalChange]:
     """Recognize conflict copies among new local files, so they are not uploaded. Blocking.
 
-    The copies are removed from ``local_changes``.
+    Returns:
+        The local changes without the conflict copies.
     """
+    remaining = dict(local_changes)
     new = [one for one in local_changes.values() if one.synced is None and one.copy is None]
     copies = [one.path for one in new if looks_like_copy(local.name(one.path))]
     if not copies:
-        return
+        return remaining
     changes = {path: remote.decode(row) for path, row in remote_changes}
     others = cache(partial(_copies_of_other_pairs, context))  # read once, if at all
     for copy in copies:
@@ -153,7 +155,8 @@ def adopt_conflict_copies(
             continue  # the server has an ordinary file with this name
         names = {(local.name(copy), inode) for inode in (fingerprint.inode, _ANY_INODE)}
         if _adopt_if_copy(context, copy, fingerprint, changes) or not others().isdisjoint(names):
-            del local_changes[copy]
+            del remaining[copy]
+    return remaining
 
 
 def _adopt_if_copy(

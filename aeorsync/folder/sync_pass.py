@@ -127,7 +127,7 @@ class SyncPass:
         await self._report_problems(changes, planned)
         plan = planned.plan
         if plan.remote_deletes:  # hash new files, so the guard does not count moves as deletions
-            await blocking.run(hash_possibly_moved_files, pair.root, plan)
+            plan = await blocking.run(hash_possibly_moved_files, pair.root, plan)
         is_dry = self._options.dry_run
         if (
             not is_dry

@@ -10,7 +10,8 @@ a crash leaves the state from before or after it, and a pass can be repeated.
     permissions  entry with known read permissions     `record_synced`
     copies       conflict copy (`ConflictCopy`)        `add_copy`, `drop_copy`
     pending      remote change not yet applied         `add_pending`, `clear_pending`
-    partials     interrupted download                  `add_partial_download`
+    partials     interrupted download                  `add_partial_download`,
+                                                       `remove_partial_download`
     recent_*     file added or deleted in the last day `recent`
     notes        named value: cursor, folder ID, ...   `journal`
 

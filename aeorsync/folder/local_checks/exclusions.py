@@ -20,6 +20,8 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Final
 
+from msgspec.structs import replace
+
 from aeorsync.client.calls.changes import diff_pages
 from aeorsync.core import internal_files
 from aeorsync.core.hashing import content_hash
@@ -166,15 +168,17 @@ def find_outside_links(
 
 
 def keep_parent_directories(
-    ledger: Ledger, excluded: Iterable[str], local_changes: dict[str, LocalChange]
-) -> None:
-    """Do not sync the deletion of directories that contain excluded paths. Blocking."""
+    ledger: Ledger, excluded: Iterable[str], local_changes: Mapping[str, LocalChange]
+) -> dict[str, LocalChange]:
+    """Return the changes without deletions of directories that contain excluded paths.
+
+    The synced state of those directories is dropped. Blocking.
+    """
     gone = {path for path, found in local_changes.items() if found.fingerprint is None}
     kept = gone & local.ancestor_folders(excluded) if gone else gone
-    for path in kept:
-        del local_changes[path]
     if kept:
         ledger.forget(kept)
+    return {path: change for path, change in local_changes.items() if path not in kept}
 
 
 def exclude_key_files(ledger: Ledger, read: Mapping[str, bytes]) -> list[Problem]:
@@ -313,8 +317,8 @@ def remote_private_folders(ledger: Ledger, candidates: Iterable[str]) -> set[str
     return markers
 
 
-def block_uploads_to_private_folders(context: PassContext, plan: Plan) -> None:
-    """Remove unencrypted uploads into remote private folders from a plan. Blocking.
+def block_uploads_to_private_folders(context: PassContext, plan: Plan) -> Plan:
+    """Return the plan without unencrypted uploads into remote private folders. Blocking.
 
     The server would reject most of them, but only after receiving the names and contents.
     """
@@ -322,16 +326,17 @@ def block_uploads_to_private_folders(context: PassContext, plan: Plan) -> None:
     folders = clashes | local.ancestor_folders(upload.path for upload in plan.uploads)
     markers = remote_private_folders(context.ledger, folders)
     if not markers:
-        return
+        return plan
     blocked = markers.intersection(
         ancestor for upload in plan.uploads for ancestor in local.path_and_ancestors(upload.path)
     )
     blocked |= markers & clashes
-    plan.uploads = [
+    uploads = [
         upload
         for upload in plan.uploads
         if blocked.isdisjoint(local.path_and_ancestors(upload.path))
     ]
-    plan.problems = [problem for problem in plan.problems if problem.path not in blocked]
+    problems = [problem for problem in plan.problems if problem.path not in blocked]
     for path in sorted(blocked):
         context.report_problem(path, ProblemReason.CLASH, _REMOTE_PRIVATE_MESSAGE)
+    return replace(plan, uploads=uploads, problems=problems)

@@ -15,6 +15,7 @@ records the path until one of these happens:
                                file stays on the server and is downloaded again
 """
 
+from collections.abc import Mapping
 from contextlib import suppress
 
 from aeorsync.core.versions import Kind
@@ -95,28 +96,30 @@ class PlaceholderDetector:
 
 
 def filter_local_changes(
-    root: SafeRoot, ledger: Ledger, local_changes: dict[str, LocalChange]
-) -> bool:
-    """Remove placeholders and the paths they represent from the local changes. Blocking.
+    root: SafeRoot, ledger: Ledger, local_changes: Mapping[str, LocalChange]
+) -> tuple[dict[str, LocalChange], bool]:
+    """Filter out placeholders and the paths that they represent. Blocking.
 
     Returns:
-        Whether synced state was dropped, so that a full listing is needed.
+        The other local changes, and whether synced state was dropped, so that a full listing is
+        needed.
     """
+    remaining = dict(local_changes)
     recorded = ledger.journal.placeholders.all().keys()
     with_placeholder, lost = set[str](), set[str]()
     placeholders = PlaceholderDetector(root)
-    for path, change in list(local_changes.items()):
+    for path, change in local_changes.items():
         now = change.fingerprint
         if now is not None:
             is_new_file = change.synced is None and now.kind is Kind.FILE
             if is_new_file and program_files.is_placeholder(local.name(path), now.size):
-                del local_changes[path]
+                del remaining[path]
         elif change.copy is None and placeholders.has_placeholder(path):
             with_placeholder.add(path)
         elif path in recorded:
             lost.add(path)
     for path in with_placeholder | lost:
-        del local_changes[path]
+        del remaining[path]
     returned = {
         path for path in recorded - with_placeholder - lost if root.fingerprint(path) is not None
     }
@@ -125,4 +128,4 @@ def filter_local_changes(
             ledger.journal.placeholders.remove(lost | returned)
             ledger.journal.placeholders.update(dict.fromkeys(with_placeholder, True))
             ledger.forget(lost)
-    return bool(lost)
+    return remaining, bool(lost)

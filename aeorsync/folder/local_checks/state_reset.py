@@ -168,22 +168,23 @@ def begin_fresh_start(ledger: Ledger, *, trusts_dates: bool = True) -> None:
 
 async def adopt_outdated_files(
     context: PassContext,
-    local_changes: dict[str, LocalChange],
+    local_changes: Mapping[str, LocalChange],
     remote_changes: Iterable[tuple[str, bytes]],
     *,
     is_rolled_back: bool,
-) -> dict[str, bytes]:
+) -> tuple[dict[str, LocalChange], dict[str, bytes]]:
     """Record local files as synced if the server recognizes them as older versions.
 
-    The pass then replaces or deletes them. They are removed from ``local_changes``, and the
-    contents read of other files are stored there. ``is_rolled_back`` means that the folder or its
-    ledger was restored to an older state.
+    The pass then replaces or deletes them. ``is_rolled_back`` means that the folder or its ledger
+    was restored to an older state.
 
     Returns:
-        New pending changes: deletions that the server had no reason to report.
+        The local changes without these files, including any contents that were read. Also the new
+        pending changes: deletions that the server had no reason to report.
     """
+    remaining = dict(local_changes)
     if not local_changes:
-        return {}
+        return remaining, {}
     remote_states = {path: remote.decode(row) for path, row in remote_changes}
     new = {
         path
@@ -196,7 +197,7 @@ async def adopt_outdated_files(
         is_first = bool(copies) and await blocking.run(context.ledger.is_empty)
         new = copies if is_first else set()
     if not (new or remote_states):
-        return {}
+        return remaining, {}
     files = {
         path: found
         for path, found in local_changes.items()
@@ -204,7 +205,7 @@ async def adopt_outdated_files(
         and (path in new or _may_be_outdated(found, remote_states, is_rolled_back=is_rolled_back))
     }
     if not files:
-        return {}
+        return remaining, {}
     # An unrecorded conflict copy may be left over from a resolved conflict.
     original_paths = {path: path for path in files}
     for path in copies & files.keys():
@@ -215,8 +216,9 @@ async def adopt_outdated_files(
     differing = {path: contents[path] for path in contents.keys() - matching}
     older = (matching & copies) | await _find_in_history(context, differing, original_paths)
     for path, one in contents.items():
-        local_changes[path] = replace(files[path], content=one, is_unread=False)
-    return await record_as_outdated(context, local_changes, older, remote_states)
+        remaining[path] = replace(files[path], content=one, is_unread=False)
+    deletions = await record_as_outdated(context, remaining, older, remote_states)
+    return remaining, deletions
 
 
 async def record_as_outdated(

@@ -304,15 +304,15 @@ def _restore_hidden(context: PassContext, visible: Mapping[str, SyncedState]) ->
         context.ledger.journal.cursor = None
 
 
-def withhold_hidden(context: PassContext, plan: Plan) -> None:
-    """Remove the uploads of hidden files, under any name, from a plan. Blocking."""
+def withhold_hidden(context: PassContext, plan: Plan) -> Plan:
+    """Return the plan without the uploads of hidden files, under any name. Blocking."""
     hidden_states = {
         path: synced.fingerprint
         for path, synced in context.ledger.journal.hidden.all().items()
         if synced.kind is not Kind.DIRECTORY
     }
     if not hidden_states:
-        return
+        return plan
     inodes: dict[int, list[tuple[str, Fingerprint]]] = {}
     for path, fingerprint in hidden_states.items():
         inodes.setdefault(fingerprint.inode, []).append((path, fingerprint))
@@ -335,4 +335,5 @@ def withhold_hidden(context: PassContext, plan: Plan) -> None:
         upload.path for upload in plan.uploads if upload.fingerprint.kind is not Kind.DIRECTORY
     ]
     kept |= local.ancestor_folders(kept) - local.ancestor_folders(set(sent) - kept)
-    plan.uploads = [upload for upload in plan.uploads if upload.path not in kept]
+    uploads = [upload for upload in plan.uploads if upload.path not in kept]
+    return msgspec.structs.replace(plan, uploads=uploads)

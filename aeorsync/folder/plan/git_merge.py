@@ -61,27 +61,28 @@ _MAX_READ_BYTES: Final = 64 * MIB
 
 async def merge_repositories(
     context: PassContext,
-    local_changes: dict[str, LocalChange],
+    local_changes: Mapping[str, LocalChange],
     remote_changes: list[tuple[str, bytes]],
     *,
     is_rolled_back: bool,
     writes: bool,
-) -> list[tuple[str, bytes]]:
+) -> tuple[dict[str, LocalChange], list[tuple[str, bytes]]]:
     """Merge the git repositories whose files cannot be reconciled one by one.
 
-    Returns the remote changes for this pass. Outdated files are removed from ``local_changes``.
+    Returns the local changes without outdated files, and the remote changes for this pass.
     ``is_rolled_back`` means that the folder or its ledger was restored to an older state.
     ``writes`` is False in a dry run.
     """
+    remaining = dict(local_changes)
     if not (local_changes and remote_changes):
-        return remote_changes
+        return remaining, remote_changes
     rows = dict(remote_changes)
     prefixes = await blocking.run(
         _find_repositories, context, local_changes, rows, is_rolled_back=is_rolled_back
     )
     for prefix in prefixes:
         try:
-            older = await _RepositoryMerge(context, prefix, local_changes, rows).merge_branches(
+            older = await _RepositoryMerge(context, prefix, remaining, rows).merge_branches(
                 writes=writes
             )
         except (StaleError, DiskError, BadNameError, DamagedChunkError) as error:
@@ -92,12 +93,12 @@ async def merge_repositories(
             )
             text = f"its branches cannot be compared with the server's, so it waits: {error}"
             context.report_problem(prefix.rstrip("/"), reason, text)
-            for some in (local_changes, rows):
+            for some in (remaining, rows):
                 for path in [path for path in some if path.startswith(prefix)]:
                     del some[path]
         else:
-            rows |= await record_as_outdated(context, local_changes, older, rows)
-    return sorted(rows.items()) if prefixes else remote_changes
+            rows |= await record_as_outdated(context, remaining, older, rows)
+    return remaining, sorted(rows.items()) if prefixes else remote_changes
 
 
 def _find_repositories(

@@ -86,25 +86,27 @@ class StaleCopyFinder:
         self,
         context: PassContext,
         options: Options,
-        local_changes: dict[str, LocalChange],
+        local_changes: Mapping[str, LocalChange],
         pending: PendingChanges,
     ) -> None:
-        """Prepare the search, which removes stale copies from ``local_changes``."""
+        """Prepare the search among the local and the pending remote changes."""
         self._context = context
         self._journal = context.ledger.journal
         self._options = options
-        self._local_changes = local_changes
+        self._local_changes = dict(local_changes)
         self._rows = dict(pending)
         self._may_delete_local = options.direction is not Direction.PUSH and options.delete_local
 
-    async def find(self, *, is_full: bool) -> PendingChanges:
-        """Return the pending changes, with the deletions of stale copies.
+    async def find(self, *, is_full: bool) -> tuple[dict[str, LocalChange], PendingChanges]:
+        """Return the local changes without stale copies, and the pending changes.
+
+        The pending changes include the deletions of the stale copies.
 
         Raises:
             MassDeletionError: The folder may be a backup of an emptied server.
         """
         if not (self._local_changes or self._rows or is_full):
-            return []
+            return {}, []
         is_fresh, earlier, new = await blocking.run(self._select_candidates, is_full=is_full)
         if earlier:
             await self._recheck_restorable(earlier)
@@ -123,7 +125,7 @@ class StaleCopyFinder:
         purged = sorted(path for path, one in deleted.items() if one.is_purged)
         if purged and self._options.direction is not Direction.PULL:
             self._report_purged(await blocking.run(self._outside_private_folders, purged))
-        return sorted(self._rows.items())
+        return self._local_changes, sorted(self._rows.items())
 
     def _select_candidates(
         self, *, is_full: bool

@@ -230,10 +230,11 @@ class ChangeCollector:
         found = scan.all_changes() if paths is None else scan.changes_at(paths)
         changes = {change.path: change for change in found}
         self._context.stats.unscanned |= scan.unread
-        exclusions.keep_parent_directories(self._ledger, self._exclusions, changes)
-        self._has_lost_placeholders |= placeholders.filter_local_changes(
+        changes = exclusions.keep_parent_directories(self._ledger, self._exclusions, changes)
+        changes, has_lost = placeholders.filter_local_changes(
             self._pair.root, self._ledger, changes
         )
+        self._has_lost_placeholders |= has_lost
         return LocalScan(changes, scan)
 
     def _clean_temp_files(self, scan: Scan) -> None:

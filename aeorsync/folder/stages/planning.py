@@ -221,9 +221,9 @@ class _PlanBuilder:
             self._ledger.journal.cursor = None
             self._context.remaining.needs_full_pass = True
         if plan.uploads:
-            withhold_hidden(self._context, plan)
+            plan = withhold_hidden(self._context, plan)
         if plan.uploads or plan.problems:
-            exclusions.block_uploads_to_private_folders(self._context, plan)
+            plan = exclusions.block_uploads_to_private_folders(self._context, plan)
         return plan
 
 
@@ -252,11 +252,11 @@ def read_files_changed_remotely(
     return frozenset(results.failed)
 
 
-def hash_possibly_moved_files(root: SafeRoot, plan: Plan) -> None:
-    """Read new files that may be moved ones, so a move is not counted as a deletion.
+def hash_possibly_moved_files(root: SafeRoot, plan: Plan) -> Plan:
+    """Return the plan with the hashes of new files that may be moved ones. Blocking.
 
-    Blocking. Files in a renamed directory keep their fingerprints and are not read again, because
-    any write would have changed their ctime.
+    The hashes keep a move from being counted as a deletion. Files in a renamed directory keep
+    their fingerprints and are not read again, because any write would have changed their ctime.
     """
     gone = {
         delete.synced.fingerprint: delete.synced
@@ -279,4 +279,5 @@ def hash_possibly_moved_files(root: SafeRoot, plan: Plan) -> None:
     }
     # A file that could not be read is reported when it is sent.
     known |= read_files(root, some, keep_data=False).contents
-    plan.uploads = [upload.with_content(known.get(upload.path)) for upload in plan.uploads]
+    uploads = [upload.with_content(known.get(upload.path)) for upload in plan.uploads]
+    return replace(plan, uploads=uploads)

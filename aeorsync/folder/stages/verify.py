@@ -60,20 +60,21 @@ async def verify_changes(
 ) -> VerifiedChanges:
     """Run the checks and return the corrected changes. ``rescan`` scans the folder again."""
     options, is_rolled_back = pair.options, pair.is_rolled_back
-    # The checks remove the changes that they explain from this copy.
-    local_changes, scan = dict(changes.local.changes), changes.local.scan
+    scan = changes.local.scan
     pending = await blocking.run(_pending_in_scope, pair.ledger, scan_scope, changes)
-    await blocking.run(adopt_conflict_copies, context, local_changes, pending)
+    local_changes = await blocking.run(
+        adopt_conflict_copies, context, changes.local.changes, pending
+    )
     if is_rolled_back or options.direction is not Direction.PUSH:
-        deletions = await state_reset.adopt_outdated_files(
+        local_changes, deletions = await state_reset.adopt_outdated_files(
             context, local_changes, pending, is_rolled_back=is_rolled_back
         )
         pending = sorted([*pending, *deletions.items()])
     finder = stale_copies.StaleCopyFinder(context, options, local_changes, pending)
-    pending = await finder.find(is_full=scan_scope.paths is None)
+    local_changes, pending = await finder.find(is_full=scan_scope.paths is None)
     if options.direction is Direction.BOTH:
         writes = not options.dry_run
-        pending = await git_merge.merge_repositories(
+        local_changes, pending = await git_merge.merge_repositories(
             context, local_changes, pending, is_rolled_back=is_rolled_back, writes=writes
         )
     if is_rolled_back:
@@ -83,8 +84,10 @@ async def verify_changes(
     )
     if status.hidden:  # these paths no longer have a synced state
         scanned = await blocking.run(rescan)
-        local_changes, scan = dict(scanned.changes), scanned.scan
-        await blocking.run(adopt_conflict_copies, context, local_changes, pending)
+        scan = scanned.scan
+        local_changes = await blocking.run(
+            adopt_conflict_copies, context, scanned.changes, pending
+        )
     if pair.private is not None:
         from aeorsync.folder.observe import forgeries  # noqa: PLC0415  # loads the ciphers
 
