@@ -21,11 +21,11 @@ class AeorError(Exception):
     code = "INTERNAL_ERROR"  # stable upper-case error code
     status = 500
     retry = False  # whether the unchanged call may succeed later
-    is_passing = False  # whether the error is transient, so clients retry automatically
+    is_transient = False  # whether the error is transient, so clients retry automatically
     # Whether the same request was sent before, with an unknown outcome.
-    is_doubtful = False
+    may_have_been_applied = False
     retry_after: int | None = None  # seconds to wait before retrying, if known
-    told: str = ""  # the error message from the remote side, if any
+    remote_message: str = ""  # the error message from the remote side, if any
 
     def __init__(self, message: str) -> None:
         super().__init__(message)
@@ -64,7 +64,7 @@ class ReusedIdError(BadRequestError):
     status = 422
 
 
-class TooDeepError(BadRequestError):
+class PathTooLongError(BadRequestError):
     """A path in a private folder exceeds the maximum path length once it is encrypted."""
 
     code = "TOO_DEEP"
@@ -120,7 +120,7 @@ class ReadOnlyError(DeniedError):
     code = "READ_ONLY"
 
 
-class TwinError(DeniedError):
+class DuplicateNodeError(DeniedError):
     """A second process uses a node's ID, because its data folder is a copy."""
 
     code = "TWIN"
@@ -133,7 +133,7 @@ class NotFoundError(AeorError):
     status = 404
 
 
-class EndedError(AeorError):
+class LinkExpiredError(AeorError):
     """A public link is no longer valid.
 
     It was revoked, has expired, has reached its download limit, or its creator has lost access.
@@ -175,7 +175,7 @@ class RateLimitedError(AeorError):
 
     code = "RATE_LIMITED"
     status = 429
-    retry = is_passing = True
+    retry = is_transient = True
     retry_after: int
 
     def __init__(self, message: str, retry_after: int) -> None:
@@ -188,7 +188,7 @@ class OverloadedError(AeorError):
 
     code = "OVERLOADED"
     status = 429
-    retry = is_passing = True
+    retry = is_transient = True
 
     def __init__(self, message: str) -> None:
         super().__init__(message)
@@ -200,7 +200,7 @@ class StaleError(AeorError):
 
     code = "STALE"
     status = 409
-    retry = is_passing = True
+    retry = is_transient = True
 
 
 class BusyError(AeorError):
@@ -230,7 +230,7 @@ class PassphraseError(AeorError):
     code = "WRONG_PASSPHRASE"
 
 
-class OtherFolderError(AeorError):
+class FolderMismatchError(AeorError):
     """The node has no private folder at the expected path, or has one with a different key."""
 
     code = "OTHER_FOLDER"
@@ -241,21 +241,21 @@ class UnavailableError(AeorError):
 
     code = "SERVICE_UNAVAILABLE"
     status = 503
-    retry = is_passing = True
+    retry = is_transient = True
 
 
-class AwayError(UnavailableError):
+class LongOfflineError(UnavailableError):
     """A node was offline for a long time and cannot sync until it learns of deletions."""
 
     code = "AWAY"
 
 
-class FullError(UnavailableError):
+class DiskFullError(UnavailableError):
     """A local or remote disk is full. The call can succeed once space is freed."""
 
     code = "DISK_FULL"
     status = 507
-    is_passing = False
+    is_transient = False
 
 
 class QuorumError(UnavailableError):
@@ -264,25 +264,25 @@ class QuorumError(UnavailableError):
     code = "QUORUM_UNAVAILABLE"
 
 
-class SilentError(UnavailableError):
+class ResponseTimeoutError(UnavailableError):
     """A peer did not respond before the timeout, even on another connection."""
 
 
-class FailedError(UnavailableError):
+class UnexpectedResponseError(UnavailableError):
     """A peer sent an unexpected response, such as a redirect or an internal error."""
 
-    is_passing = False
+    is_transient = False
 
 
-class PlainError(UnavailableError):
+class HttpsExpectedError(UnavailableError):
     """A server closed an ``http://`` connection in a way that suggests it expects HTTPS."""
 
 
 class UntrustedError(UnavailableError):
     """An ``https://`` peer failed certificate verification. Nothing was sent to it."""
 
-    is_passing = False
-    is_unknown = False  # whether the certificate was signed by an unknown CA
+    is_transient = False
+    is_unknown_ca = False  # whether the certificate was signed by an unknown CA
 
 
 class UnconfirmedError(AeorError):
@@ -303,7 +303,7 @@ class StartupError(AeorError):
         self.exit_code = exit_code
 
 
-class NotYetError(StartupError):
+class RetryableStartupError(StartupError):
     """The node cannot start yet, because a node to join, a volume or disk space is missing."""
 
 

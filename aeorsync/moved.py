@@ -5,10 +5,13 @@ uses are internal, and have no entries here.
 """
 
 import sys
+from collections.abc import Callable
 from importlib import import_module
 from importlib.machinery import ModuleSpec
 from types import ModuleType
-from typing import Any, Final
+from typing import Any, Final, TypeVar
+
+_Class = TypeVar("_Class", bound=type)
 
 _MOVED: Final = {
     "aeorsync.client.calling": "aeorsync.client.call",
@@ -60,9 +63,19 @@ _RENAMED: Final = {
         "Flow": "BatchedIterator",
     },
     "aeorsync.client.blocking": {
+        "Client.committed": "commit_result",
+        "Client.deleted": "deleted_versions",
+        "Client.deletions": "deletion_times",
+        "Client.give_up": "discard_version",
+        "Client.knows_deltas": "supports_deltas",
+        "Client.older": "find_replaced_contents",
+        "Client.parts": "chunk_parts",
+        "Client.seen": "version_status",
         "LONGEST_LINE": "MAX_LINE_SIZE",
     },
     "aeorsync.client.call": {
+        "BaseCalls.beside": "with_same_connection",
+        "BaseCalls.rest": "sleep_backoff",
         "Caller": "BaseCalls",
         "IDEMPOTENT": "IDEMPOTENT_METHODS",
         "Items": "ItemsPage",
@@ -90,6 +103,7 @@ _RENAMED: Final = {
         "lumps": "coalesce",
     },
     "aeorsync.client.calls.conflicts": {
+        "ConflictCalls.give_up": "discard_version",
         "Conflicts": "ConflictsPage",
     },
     "aeorsync.client.calls.downloads": {
@@ -100,17 +114,22 @@ _RENAMED: Final = {
         "SILENCE_S": "IDLE_TIMEOUT_S",
     },
     "aeorsync.client.calls.point_in_time": {
+        "Moment": "PointInTime",
         "MomentCalls": "PointInTimeCalls",
         "version_of": "version_from_entry",
     },
     "aeorsync.client.calls.queries": {
+        "Between": "ValueRange",
         "Kind": "ChangeKind",
     },
     "aeorsync.client.calls.reads": {
+        "ReadCalls.patiently_open": "open_with_retries",
         "entry_of": "entry_from_headers",
         "missing": "explain_not_found",
     },
     "aeorsync.client.calls.sources": {
+        "LocalFile.check": "require_unchanged",
+        "LocalFile.facts": "file_stat",
         "opened": "open_source",
     },
     "aeorsync.client.calls.sync": {
@@ -118,6 +137,13 @@ _RENAMED: Final = {
         "MAX_CHECKED": "MAX_CHECK_HASHES",
         "MAX_SENT": "MAX_BATCH_SIZE",
         "PACKED_FROM": "MIN_PACKED_CHUNKS",
+        "SyncCalls.committed": "commit_result",
+        "SyncCalls.deleted": "deleted_versions",
+        "SyncCalls.deletions": "deletion_times",
+        "SyncCalls.knows_deltas": "supports_deltas",
+        "SyncCalls.older": "find_replaced_contents",
+        "SyncCalls.parts": "chunk_parts",
+        "SyncCalls.seen": "version_status",
     },
     "aeorsync.client.calls.trees": {
         "MAX_COUNTED": "MAX_OFFSET_PAGE_ROWS",
@@ -138,9 +164,25 @@ _RENAMED: Final = {
         "PIECE": "READ_SIZE",
         "SMALL": "MAX_SINGLE_REQUEST_SIZE",
         "Wish": "WriteOptions",
+        "WriteOptions.completed": "with_file_defaults",
+        "WriteOptions.fields": "headers",
+    },
+    "aeorsync.client.folder_client": {
+        "FolderClient.give_up": "discard_version",
     },
     "aeorsync.client.history": {
         "versions_of": "merge_versions",
+    },
+    "aeorsync.client.model": {
+        "Copied": "CopyResult",
+        "Found": "SearchResults",
+        "Promoted": "PromoteResult",
+        "Resolved": "ResolveResult",
+        "Restored": "RestoreResult",
+        "Trashed": "TrashEntry",
+        "Unanswered": "UnsearchedNode",
+        "Undeleted": "UndeleteResult",
+        "Written": "WriteResult",
     },
     "aeorsync.client.private.deletion_records": {
         "DeletionNotes": "DeletionRecords",
@@ -207,9 +249,24 @@ _RENAMED: Final = {
         "deletion": "delete_change",
     },
     "aeorsync.errors": {
+        "AeorError.is_doubtful": "may_have_been_applied",
+        "AeorError.is_passing": "is_transient",
+        "AeorError.told": "remote_message",
+        "AwayError": "LongOfflineError",
+        "EndedError": "LinkExpiredError",
+        "FailedError": "UnexpectedResponseError",
+        "FullError": "DiskFullError",
+        "NotYetError": "RetryableStartupError",
+        "OtherFolderError": "FolderMismatchError",
+        "PlainError": "HttpsExpectedError",
+        "SilentError": "ResponseTimeoutError",
+        "TooDeepError": "PathTooLongError",
+        "TwinError": "DuplicateNodeError",
         "UNREADABLE": "DECODE_ERRORS",
+        "UntrustedError.is_unknown": "is_unknown_ca",
     },
     "aeorsync.wire.blobs": {
+        "Committed": "CommittedPath",
         "MAX_OP": "MAX_OP_ID_LENGTH",
     },
     "aeorsync.wire.brief": {
@@ -225,6 +282,15 @@ _RENAMED: Final = {
         "accept": "accept_encoding_header",
         "accepted": "negotiate_encoding",
         "takes_gzip": "accepts_gzip",
+    },
+    "aeorsync.wire.conflicts": {
+        "BesideCopy": "SavedConflictCopy",
+        "Kept": "RetainedVersion",
+        "Meta": "ConflictDetails",
+        "SettleRequest": "BulkResolveRequest",
+        "Settled": "BulkResolveResult",
+        "SettledReply": "BulkResolveReply",
+        "Side": "ConflictSide",
     },
     "aeorsync.wire.dates": {
         "MAX_DATE": "MAX_DATE_LENGTH",
@@ -263,6 +329,8 @@ _RENAMED: Final = {
     },
     "aeorsync.wire.invitations": {
         "Guest": "Invitee",
+        "TakeReply": "RedeemReply",
+        "TakeRequest": "RedeemRequest",
         "Welcome": "InvitationGrant",
         "local_name": "local_folder_name",
     },
@@ -277,20 +345,39 @@ _RENAMED: Final = {
     "aeorsync.wire.peers": {
         "ClockTold": "ClockReadings",
         "Count": "CycleCounter",
+        "CycleTold": "ReportedCycle",
+        "CyclesNoted": "CycleReportsReply",
+        "CyclesTold": "CycleReports",
         "Hello": "HelloEvent",
         "PeerTerms": "PeerSettings",
         "RootMoved": "RootChangedEvent",
+        "Standing": "VotingStatus",
+        "Taken": "SyncAcknowledgement",
+    },
+    "aeorsync.wire.responses": {
+        "Copied": "CopyResult",
+        "MomentChange": "PointInTimeChange",
+        "Promoted": "PromoteResult",
+        "Trashed": "TrashEntry",
+        "Unanswered": "UnsearchedNode",
+        "Undeleted": "UndeleteResult",
     },
     "aeorsync.wire.sync": {
+        "Held": "ClientVersion",
         "Item": "KeyedEntry",
         "SaidFilters": "ConfiguredFilters",
+        "SeenReply": "VersionStatusReply",
+        "SeenRequest": "VersionStatusRequest",
     },
     "aeorsync.wire.tree_nodes": {
         "ANSWER_BYTES": "MAX_RESPONSE_BYTES",
         "MAX_NODES": "MAX_TREE_NODES",
+        "PeerAside": "SkippedPeer",
     },
 }
-"""For each current module, maps the former names of its contents to their current names."""
+"""For each current module, maps the former names of its contents to their current names.
+
+A key such as ``Class.member`` is the former name of a method or attribute."""
 
 
 def add_released_names(module_name: str) -> None:
@@ -299,13 +386,47 @@ def add_released_names(module_name: str) -> None:
     The type checker does not see these aliases, so our own code cannot use them.
     """
     names = vars(sys.modules[module_name])
-    names.update({old: names[new] for old, new in _RENAMED[module_name].items()})
+    for old, new in _RENAMED[module_name].items():
+        class_name, _, member = old.rpartition(".")
+        if class_name:
+            setattr(names[class_name], member, _MemberAlias(new))
+        else:
+            names[old] = names[new]
+
+
+def schema_name(name: str) -> Callable[[_Class], _Class]:
+    """Return a decorator that keeps a renamed class's released name in the OpenAPI document."""
+
+    def set_name(cls: _Class) -> _Class:
+        cls.__name__ = name
+        return cls
+
+    return set_name
 
 
 def find(name: str) -> ModuleSpec | None:
     """Return the import specification of a module that has moved, or None for any other name."""
     loader: Any = _AliasLoader()  # its base class, `importlib.abc.Loader`, is slow to import
     return ModuleSpec(name, loader) if name in _MOVED else None
+
+
+class _MemberAlias:
+    """Forwards the former name of a method or attribute to its current name.
+
+    The lookup happens on each access, so it finds the overrides in subclasses.
+    """
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def __get__(self, instance: object, owner: type | None = None) -> object:
+        return getattr(owner if instance is None else instance, self._name)
+
+    def __set__(self, instance: object, value: object) -> None:
+        setattr(instance, self._name, value)
+
+    def __delete__(self, instance: object) -> None:
+        delattr(instance, self._name)
 
 
 class _AliasLoader:

@@ -85,7 +85,7 @@ from aeorsync.wire.blobs import (
     CommitLink,
     CommitReply,
     CommitRequest,
-    Committed,
+    CommittedPath,
 )
 from aeorsync.wire.framing import Frame
 from aeorsync.wire.framing import Kind as FrameKind
@@ -633,7 +633,7 @@ def _commit_reply(node: Node, outcome: Outcome, files: int) -> CommitReply:
     return CommitReply(committed=count, deletes=deletes, folders=folders, files=made, links=links)
 
 
-def _describe_changes(node: Node, changes: Iterable[Done]) -> list[Committed]:
+def _describe_changes(node: Node, changes: Iterable[Done]) -> list[CommittedPath]:
     found = []
     for done in changes:
         version = done.version
@@ -641,10 +641,10 @@ def _describe_changes(node: Node, changes: Iterable[Done]) -> list[Committed]:
             done.is_conflict and node.repository.policies.at(done.path).needs_manual_resolution
         )
         if version is None:
-            found.append(Committed(path=done.path, conflict=is_conflict))
+            found.append(CommittedPath(path=done.path, conflict=is_conflict))
             continue
         found.append(
-            Committed(
+            CommittedPath(
                 path=done.path,
                 size=0 if version.deleted else version.content.size,
                 etag=etag_headers.version_etag(node, done.path, version),

@@ -69,18 +69,18 @@ from aeorsync.storage.snapshots.history import history
 from aeorsync.wire import limits
 from aeorsync.wire.conflicts import (
     Ancestor,
-    BesideCopy,
+    BulkResolveReply,
+    BulkResolveRequest,
+    BulkResolveResult,
+    ConflictDetails,
+    ConflictSide,
     ConflictsReply,
     DismissedReply,
-    Kept,
-    Meta,
     PickRequest,
     ResolvedReply,
     ResolveRequest,
-    Settled,
-    SettledReply,
-    SettleRequest,
-    Side,
+    RetainedVersion,
+    SavedConflictCopy,
     VersionMeta,
 )
 
@@ -91,7 +91,7 @@ _IF_MATCH = Parameter(
     "If-Match", {"type": "string"}, "Proceed only if the conflict still has this ETag.", "header"
 )
 T = TypeVar("T")
-_SubmittedDecisions: TypeAlias = "list[tuple[TreePath, Future[Settled] | AeorError]]"
+_SubmittedDecisions: TypeAlias = "list[tuple[TreePath, Future[BulkResolveResult] | AeorError]]"
 """Paths with their submitted commits, or the errors that prevented them."""
 _SELECTION_STEP = "paths"
 
@@ -112,7 +112,7 @@ async def list_conflicts(call: Call) -> Json[ConflictsReply]:
 
 
 @routes.add("GET", "/sync/conflicts/{path:path}", access=Access.USER, errors=(NotFoundError,))
-async def show_conflict(call: Call) -> Json[Meta]:
+async def show_conflict(call: Call) -> Json[ConflictDetails]:
     """Get one conflict."""
     permissions.require(call, call.path, Op.READ, no_conflict_error(call.path).message)
     return json_response(
@@ -129,7 +129,7 @@ def _list_conflicts(node: Node, access: rules.Access, paging: Paging) -> Conflic
     )
 
 
-def _get_conflict(node: Node, path: TreePath, access: rules.Access) -> Meta:
+def _get_conflict(node: Node, path: TreePath, access: rules.Access) -> ConflictDetails:
     conflict = node.repository.conflict(path)
     shown = None if conflict is None else visible_conflict(node, conflict, access)
     if shown is None:
@@ -155,14 +155,16 @@ def visible_conflict(node: Node, conflict: Conflict, access: rules.Access) -> Co
     )
 
 
-def _describe_conflict(node: Node, conflict: Conflict, *, is_whole: bool = False) -> Meta:
+def _describe_conflict(
+    node: Node, conflict: Conflict, *, is_whole: bool = False
+) -> ConflictDetails:
     path, sight = conflict.path, conflict.visible
     versions = (sight.winner, *sight.losers)
-    loser = _conflict_side(path, sight.losers[0]) if sight.losers else Side()
+    loser = _conflict_side(path, sight.losers[0]) if sight.losers else ConflictSide()
     kind = sight.conflict_type
     if kind is None or conflict.is_file_and_folder:
         kind = _FILE_AND_FOLDER
-    return Meta(
+    return ConflictDetails(
         path=path,
         conflict_type=kind,
         auto_winner="winner",
@@ -203,10 +205,10 @@ def _href(path: TreePath, version_id: str) -> str:
     return f"/files{quote(path)}?version={version_id}"
 
 
-def _conflict_side(path: TreePath, version: Version) -> Side:
+def _conflict_side(path: TreePath, version: Version) -> ConflictSide:
     if version.deleted:
-        return Side(virtual_time=version.updated, node_id=version.node)
-    return Side(
+        return ConflictSide(virtual_time=version.updated, node_id=version.node)
+    return ConflictSide(
         hash=identity_of(path, version),
         virtual_time=version.updated,
         node_id=version.node,
@@ -248,8 +250,8 @@ class DecisionResult(msgspec.Struct, frozen=True):
     """The outcome of a decision."""
 
     version: Version  # the version that readers see from now on
-    kept: list[Kept]  # the discarded versions, and how to restore each
-    copies: list[BesideCopy] = []  # the versions that were saved as conflict copies
+    kept: list[RetainedVersion]  # the discarded versions, and how to restore each
+    copies: list[SavedConflictCopy] = []  # the versions that were saved as conflict copies
     resolved: bool = True  # whether the path is no longer in conflict
 
 
@@ -342,8 +344,8 @@ def _require_manual_policy(call: Call, draft: Draft, path: TreePath) -> None:
         raise no_conflict_error(path)
 
 
-def _conflict_copies(copies: list[ConflictCopy]) -> list[BesideCopy]:
-    return [BesideCopy(copy.path, copy.version.id) for copy in copies]
+def _conflict_copies(copies: list[ConflictCopy]) -> list[SavedConflictCopy]:
+    return [SavedConflictCopy(copy.path, copy.version.id) for copy in copies]
 
 
 # Resolving one path
@@ -467,15 +469,15 @@ async def _commit_decision(
     "POST",
     "/sync/conflicts",
     access=Access.USER,
-    request=SettleRequest,
+    request=BulkResolveRequest,
     sees=Revisions.CURRENT,
     parameters=(IDEMPOTENCY_KEY,),
 )
-async def resolve_many(call: Call) -> Json[SettledReply]:
+async def resolve_many(call: Call) -> Json[BulkResolveReply]:
     """Resolve many conflicts in the same way, or undo resolutions, each independently."""
     permissions.require_login(call)
-    request = await call.body(SettleRequest, limits.MAX_BLOBS_JSON)
-    steps, more = IdempotentSteps(call, Settled), False
+    request = await call.body(BulkResolveRequest, limits.MAX_BLOBS_JSON)
+    steps, more = IdempotentSteps(call, BulkResolveResult), False
     if request.undo is None:
         selected, more = await _select_paths_once(call, request)
         how = (None, "") if request.pick == "both" else (request.pick, None)
@@ -494,11 +496,11 @@ async def resolve_many(call: Call) -> Json[SettledReply]:
             raise BadRequestError("undo names its own paths: omit pick, paths and prefix")
         submitted = await _submit_undos(call, steps, request.undo)
     items = [await _await_decision(path, future) for path, future in submitted]
-    return json_response(SettledReply(items, more))
+    return json_response(BulkResolveReply(items, more))
 
 
 async def _submit_undos(
-    call: Call, steps: IdempotentSteps[Settled], wanted: dict[str, str]
+    call: Call, steps: IdempotentSteps[BulkResolveResult], wanted: dict[str, str]
 ) -> _SubmittedDecisions:
     _check_path_count(wanted)
     submitted: _SubmittedDecisions = []
@@ -518,10 +520,12 @@ async def _submit_undos(
     return submitted
 
 
-def _apply_decision(call: Call, path: TreePath, decision: Decision, draft: Draft) -> Settled:
+def _apply_decision(
+    call: Call, path: TreePath, decision: Decision, draft: Draft
+) -> BulkResolveResult:
     """Apply a decision and return its result for the response."""
     done = decision(draft)
-    return Settled(
+    return BulkResolveResult(
         path=path,
         resolved=done.resolved,
         version=done.version.id,
@@ -531,7 +535,9 @@ def _apply_decision(call: Call, path: TreePath, decision: Decision, draft: Draft
     )
 
 
-async def _await_decision(path: TreePath, submitted: "Future[Settled] | AeorError") -> Settled:
+async def _await_decision(
+    path: TreePath, submitted: "Future[BulkResolveResult] | AeorError"
+) -> BulkResolveResult:
     """Wait for a decision and return its result for the response."""
     try:
         if isinstance(submitted, AeorError):
@@ -540,10 +546,12 @@ async def _await_decision(path: TreePath, submitted: "Future[Settled] | AeorErro
     except ReadOnlyError:
         raise
     except AeorError as error:
-        return Settled(path=path, resolved=False, error=error.message, code=error.code)
+        return BulkResolveResult(path=path, resolved=False, error=error.message, code=error.code)
 
 
-async def _select_paths_once(call: Call, request: SettleRequest) -> tuple[list[TreePath], bool]:
+async def _select_paths_once(
+    call: Call, request: BulkResolveRequest
+) -> tuple[list[TreePath], bool]:
     """Return the paths selected by the first attempt, so that a retry reports the same paths."""
     selected = await blocking.run(_select_paths, call, request)
     if request.prefix is None:
@@ -553,7 +561,7 @@ async def _select_paths_once(call: Call, request: SettleRequest) -> tuple[list[T
     return await blocking.await_result(choice.commit(_SELECTION_STEP, lambda _: selected))
 
 
-def _select_paths(call: Call, request: SettleRequest) -> tuple[list[TreePath], bool]:
+def _select_paths(call: Call, request: BulkResolveRequest) -> tuple[list[TreePath], bool]:
     """Return the paths to resolve, and whether the folder has further conflicts."""
     if request.pick is None:
         raise InvalidFieldError("specify pick or undo")

@@ -17,7 +17,7 @@ from aeorsync.storage.commit import replaced_versions
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.resolved_conflicts import PastVersion, discarded_version_key
 from aeorsync.storage.content.files import LostChunkError
-from aeorsync.wire.conflicts import Kept
+from aeorsync.wire.conflicts import RetainedVersion
 
 T = TypeVar("T")
 _BATCH_SIZE = 200
@@ -25,7 +25,7 @@ _BATCH_SIZE = 200
 
 def with_discarded_versions(
     draft: Draft, path: TreePath, operation: Callable[[Draft], T], access: Access
-) -> tuple[T, list[Kept]]:
+) -> tuple[T, list[RetainedVersion]]:
     """Run an operation in the writer thread and return the versions that it discards.
 
     No versions are returned to a caller that may not read the path.
@@ -39,7 +39,9 @@ def with_discarded_versions(
     return done, retained_versions(draft, path, discarded_versions(before, after))
 
 
-def retained_versions(draft: Draft, path: TreePath, replaced: Iterable[Version]) -> list[Kept]:
+def retained_versions(
+    draft: Draft, path: TreePath, replaced: Iterable[Version]
+) -> list[RetainedVersion]:
     """Return the replaced versions that the current operation retains for a restore."""
     return [
         describe_past_version(path, PastVersion(one, draft.now_ms, "given up"))
@@ -59,10 +61,10 @@ def _is_retained(draft: Draft, key: bytes, version: Version) -> bool:
     )
 
 
-def describe_past_version(path: TreePath, found: PastVersion) -> Kept:
+def describe_past_version(path: TreePath, found: PastVersion) -> RetainedVersion:
     """Return the description of a past version, and how to restore it."""
     version = found.version
-    return Kept(
+    return RetainedVersion(
         version=version.id,
         kind=Kind(version.kind).name.lower(),
         size=version.content.size,

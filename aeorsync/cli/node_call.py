@@ -22,17 +22,17 @@ from aeorsync.config.settings import (
 from aeorsync.errors import (
     AeorError,
     DeniedError,
-    FailedError,
+    DiskFullError,
+    FolderMismatchError,
     ForgedError,
-    FullError,
     NotFoundError,
-    OtherFolderError,
     PassphraseError,
     QuorumError,
     StartupError,
     UnauthorizedError,
     UnavailableError,
     UnconfirmedError,
+    UnexpectedResponseError,
     UntrustedError,
 )
 from aeorsync.runtime.redact import escape_unprintable
@@ -73,12 +73,12 @@ ProfileOption = Annotated[
 JsonOption = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
 
 REQUEST_TIMEOUT_S: Final = 30.0
-_SERVER_SIDE_ERRORS: Final = FailedError | FullError | QuorumError
+_SERVER_SIDE_ERRORS: Final = UnexpectedResponseError | DiskFullError | QuorumError
 """Errors that come from a reachable server."""
 _EXIT_CODES: Final = {
     NotFoundError: Exit.NOT_FOUND,
     ForgedError: Exit.PROBLEMS,
-    OtherFolderError: Exit.FOLDER_GONE,
+    FolderMismatchError: Exit.FOLDER_GONE,
     PassphraseError: Exit.LOCKED,
 }
 
@@ -101,7 +101,7 @@ class CommandError(AeorError):
 
 def to_command_error(node: TargetNode, error: AeorError) -> CommandError:
     """Convert the error of a rejected or failed request into a `CommandError`."""
-    if isinstance(error, UntrustedError) and error.is_unknown:
+    if isinstance(error, UntrustedError) and error.is_unknown_ca:
         return CommandError(hints.unknown_ca_hint(node), Exit.NODE_UNREACHABLE)
     if isinstance(error, UnavailableError):
         # A server that responded is running, so do not explain how to start one.
@@ -128,7 +128,7 @@ def error_text(error: AeorError | OSError) -> str:
     if isinstance(error, OSError):
         name = f"{error.filename}: " if error.filename else ""
         return f"{name}{error.strerror or error}"
-    return error.told or error.message
+    return error.remote_message or error.message
 
 
 def send_request(

@@ -21,7 +21,7 @@ from aeorsync.config.settings import (
     load,
     misspelled_variable_warnings,
 )
-from aeorsync.errors import NotYetError, StartupError
+from aeorsync.errors import RetryableStartupError, StartupError
 
 EPILOG: Final = """\
 Examples:
@@ -135,7 +135,7 @@ def start(  # noqa: PLR0913  # one flag per setting; a test compares them with t
                 raise
             confirm("\n".join((*error.lines, "Merge the two clusters?")), is_agreed=False)
             settings = msgspec.structs.replace(settings, merge=True)
-        except NotYetError as error:
+        except RetryableStartupError as error:
             # Machines and volumes start in any order, and a service manager soon stops retrying.
             if not is_service():
                 raise

@@ -74,7 +74,7 @@ class AsyncClient(BaseClient, metaclass=ABCMeta):
 
         Raises:
             PassphraseError: The passphrase is wrong.
-            OtherFolderError: The path is not a private folder.
+            FolderMismatchError: The path is not a private folder.
 
         Example:
             >>> diary = client.private("/diary", passphrase=passphrase)

@@ -399,7 +399,7 @@ class Client:
     resolve = _wrap_coroutine(AsyncClient.resolve)
     keep_both = _wrap_coroutine(AsyncClient.keep_both)
     undo_resolve = _wrap_coroutine(AsyncClient.undo_resolve)
-    give_up = _wrap_coroutine(AsyncClient.give_up)
+    discard_version = _wrap_coroutine(AsyncClient.discard_version)
 
     events = _wrap_generator(AsyncClient.events)
 
@@ -417,18 +417,18 @@ class Client:
     placement = _wrap_coroutine(AsyncClient.placement)
 
     blob_config = _wrap_coroutine(AsyncClient.blob_config)
-    knows_deltas = _wrap_coroutine(AsyncClient.knows_deltas)
+    supports_deltas = _wrap_coroutine(AsyncClient.supports_deltas)
     diff = _wrap_coroutine(AsyncClient.diff)
-    seen = _wrap_coroutine(AsyncClient.seen)
-    older = _wrap_coroutine(AsyncClient.older)
-    deletions = _wrap_coroutine(AsyncClient.deletions)
-    deleted = _wrap_coroutine(AsyncClient.deleted)
+    version_status = _wrap_coroutine(AsyncClient.version_status)
+    find_replaced_contents = _wrap_coroutine(AsyncClient.find_replaced_contents)
+    deletion_times = _wrap_coroutine(AsyncClient.deletion_times)
+    deleted_versions = _wrap_coroutine(AsyncClient.deleted_versions)
     check = _wrap_coroutine(AsyncClient.check)
     send_chunks = _wrap_coroutine(AsyncClient.send_chunks)
-    parts = _wrap_coroutine(AsyncClient.parts)
+    chunk_parts = _wrap_coroutine(AsyncClient.chunk_parts)
     send_recipes = _wrap_coroutine(AsyncClient.send_recipes)
     commit = _wrap_coroutine(AsyncClient.commit)
-    committed = _wrap_coroutine(AsyncClient.committed)
+    commit_result = _wrap_coroutine(AsyncClient.commit_result)
     chunks = _wrap_generator(AsyncClient.chunks)
 
 

@@ -9,11 +9,12 @@ retried only if the server reported that it did nothing.
     -----                            -------
     UnavailableError                 if the request is safe to retry, as every request is when the
                                      server deduplicates them (`wire.headers.REQUEST_ID_HEADER`)
-    SilentError                      like UnavailableError, but the time without a response counts
+    ResponseTimeoutError             like UnavailableError, but the time without a response counts
                                      toward the retry timeout
     StaleError, RateLimitedError     always, because nothing was done
-    FailedError, UntrustedError,     never (see `remote.messages` for the rule)
-    FullError, all others
+    UnexpectedResponseError,         never (see `remote.messages` for the rule)
+    UntrustedError, DiskFullError,
+    all others
 
 If the server sends a retry delay, the client waits that long, up to `RETRY_TIMEOUT_S`.
 """
@@ -34,7 +35,7 @@ from aeorsync.errors import (
     AeorError,
     BadRequestError,
     RateLimitedError,
-    SilentError,
+    ResponseTimeoutError,
     StaleError,
     TooLargeError,
     UnavailableError,
@@ -199,7 +200,7 @@ class BaseCalls:
         """Base URL of the server."""
         return self._connection.address
 
-    def beside(self, kind: type[C]) -> C:
+    def with_same_connection(self, kind: type[C]) -> C:
         """Return another group of calls that shares this connection. Close only one of them."""
         other = kind(self._connection, self._retry_timeout_s)
         other._has_responded = self._has_responded  # noqa: SLF001  # an object of the same base class
@@ -307,7 +308,7 @@ class BaseCalls:
                 result = await attempt()
             except (UnavailableError, StaleError, RateLimitedError) as error:
                 pause = backoff.next(error)
-                waits_since = began if isinstance(error, SilentError) else clock()
+                waits_since = began if isinstance(error, ResponseTimeoutError) else clock()
                 end = end or waits_since + self._retry_timeout_s
                 if clock() + pause > end or not await self._should_retry(error, is_repeatable):
                     raise
@@ -316,13 +317,13 @@ class BaseCalls:
                 self._has_responded = True
                 return result
 
-    async def rest(self, pauses: "Backoff") -> None:
+    async def sleep_backoff(self, pauses: "Backoff") -> None:
         """Sleep for the next backoff delay before resuming an interrupted operation."""
         await asyncio.sleep(pauses.next())
 
     async def _should_retry(self, error: AeorError, is_repeatable: bool) -> bool:  # noqa: FBT001
-        if not error.is_passing or not isinstance(error, UnavailableError):
-            return error.is_passing
+        if not error.is_transient or not isinstance(error, UnavailableError):
+            return error.is_transient
         return self._has_responded and (is_repeatable or bool(await self._deduplicates_requests()))
 
     async def _deduplicates_requests(self) -> bool | None:

@@ -7,6 +7,7 @@ from typing import Any
 from aeorsync.client.call import RETRY_TIMEOUT_S, Call, connect, consistency_headers, url_path
 from aeorsync.client.calls.events import EventCalls
 from aeorsync.client.calls.sync import SyncCalls
+from aeorsync.moved import add_released_names
 
 
 class FolderClient(SyncCalls):
@@ -38,7 +39,7 @@ class FolderClient(SyncCalls):
         call = Call(method="POST", path=where, body={"pick": pick}, headers=headers)
         return await self._request_json(call, Any)
 
-    async def give_up(self, path: str, version: str) -> Any:  # noqa: ANN401  # unused result
+    async def discard_version(self, path: str, version: str) -> Any:  # noqa: ANN401  # unused result
         """Discard one losing version of a conflict. See `ConflictCalls`."""
         where = url_path("/sync/conflicts", path)
         return await self._request_json(
@@ -49,4 +50,7 @@ class FolderClient(SyncCalls):
         self, kinds: Iterable[str] = (), prefix: str | None = None, last_id: str | None = None
     ) -> AsyncGenerator[Any, None]:
         """Yield server events until closed. See `EventCalls`."""
-        return self.beside(EventCalls).events(kinds, prefix, last_id)
+        return self.with_same_connection(EventCalls).events(kinds, prefix, last_id)
+
+
+add_released_names(__name__)

@@ -18,13 +18,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from aeorsync.client.model import DIRECTORY, FILE, HistoryRow, Kept, Version
+from aeorsync.client.model import DIRECTORY, FILE, HistoryRow, RetainedVersion, Version
 from aeorsync.moved import add_released_names
 
 _KINDS: Final = {FILE: "file", DIRECTORY: "directory"}
 
 
-def merge_versions(rows: Sequence[HistoryRow], kept: Sequence[Kept]) -> list[Version]:
+def merge_versions(rows: Sequence[HistoryRow], kept: Sequence[RetainedVersion]) -> list[Version]:
     """Return all versions of a path: the current version, then the others, newest first."""
     old_versions = {one.version: _version_from_retained(one) for one in kept}
     current: list[Version] = []
@@ -70,7 +70,7 @@ def _version_from_row(row: HistoryRow) -> Version:
     )
 
 
-def _version_from_retained(one: Kept) -> Version:
+def _version_from_retained(one: RetainedVersion) -> Version:
     return Version(
         id=one.version,
         # Older servers do not report when the version was written.

@@ -14,18 +14,19 @@ from typing import Any, Final, Literal
 import msgspec
 from msgspec import UNSET, UnsetType
 
+from aeorsync.moved import add_released_names
 from aeorsync.wire.conflicts import Ancestor as Ancestor  # noqa: PLC0414  # public here
 from aeorsync.wire.conflicts import Author as Author  # noqa: PLC0414  # public here
-from aeorsync.wire.conflicts import BesideCopy as BesideCopy  # noqa: PLC0414  # public here
 from aeorsync.wire.conflicts import ConflictVersion as ConflictVersion  # noqa: PLC0414  # public here
-from aeorsync.wire.conflicts import Kept as Kept  # noqa: PLC0414  # public here
-from aeorsync.wire.responses import Copied as Copied  # noqa: PLC0414  # public here
+from aeorsync.wire.conflicts import RetainedVersion as RetainedVersion  # noqa: PLC0414  # public here
+from aeorsync.wire.conflicts import SavedConflictCopy as SavedConflictCopy  # noqa: PLC0414  # public here
+from aeorsync.wire.responses import CopyResult as CopyResult  # noqa: PLC0414  # public here
 from aeorsync.wire.responses import Difference as Difference  # noqa: PLC0414  # public here
-from aeorsync.wire.responses import MomentChange as MomentChange  # noqa: PLC0414  # public here
-from aeorsync.wire.responses import Promoted as Promoted  # noqa: PLC0414  # public here
-from aeorsync.wire.responses import Trashed as Trashed  # noqa: PLC0414  # public here
-from aeorsync.wire.responses import Unanswered as Unanswered  # noqa: PLC0414  # public here
-from aeorsync.wire.responses import Undeleted as Undeleted  # noqa: PLC0414  # public here
+from aeorsync.wire.responses import PointInTimeChange as PointInTimeChange  # noqa: PLC0414  # public here
+from aeorsync.wire.responses import PromoteResult as PromoteResult  # noqa: PLC0414  # public here
+from aeorsync.wire.responses import TrashEntry as TrashEntry  # noqa: PLC0414  # public here
+from aeorsync.wire.responses import UndeleteResult as UndeleteResult  # noqa: PLC0414  # public here
+from aeorsync.wire.responses import UnsearchedNode as UnsearchedNode  # noqa: PLC0414  # public here
 
 Kind = Literal["file", "directory", "symlink"]
 
@@ -105,7 +106,7 @@ class Page(msgspec.Struct, frozen=True):
     next: str | UnsetType | None = UNSET
 
 
-class Written(msgspec.Struct, frozen=True, kw_only=True):
+class WriteResult(msgspec.Struct, frozen=True, kw_only=True):
     """The result of writing a file or link.
 
     Attributes:
@@ -144,7 +145,7 @@ class Conflict(msgspec.Struct, frozen=True, kw_only=True):
     base: Ancestor | None = None
 
 
-class Resolved(msgspec.Struct, frozen=True):
+class ResolveResult(msgspec.Struct, frozen=True):
     """The result of resolving a conflict.
 
     Attributes:
@@ -157,8 +158,8 @@ class Resolved(msgspec.Struct, frozen=True):
 
     path: str
     version: str
-    kept: list[Kept] = []
-    copies: list[BesideCopy] = []
+    kept: list[RetainedVersion] = []
+    copies: list[SavedConflictCopy] = []
 
 
 class Event(msgspec.Struct, frozen=True):
@@ -278,7 +279,7 @@ class Fork(msgspec.Struct, frozen=True, kw_only=True):
     available: bool = True
 
 
-class Restored(msgspec.Struct, frozen=True, kw_only=True):
+class RestoreResult(msgspec.Struct, frozen=True, kw_only=True):
     """The result of a restore, or the preview from a dry run.
 
     Attributes:
@@ -311,8 +312,8 @@ class Restored(msgspec.Struct, frozen=True, kw_only=True):
     auto_snapshot: str | None = None
     path: str | None = None
     name: str | None = None
-    kept: list[Kept] = []
-    changes: list[MomentChange] = []
+    kept: list[RetainedVersion] = []
+    changes: list[PointInTimeChange] = []
     unknown: list[str] = []
     before: int | None = None
     stays: int = 0
@@ -397,7 +398,7 @@ class History(msgspec.Struct, frozen=True):
     path: str
     history: list[HistoryRow]
     unavailable: list[str] = []
-    kept: list[Kept] = []
+    kept: list[RetainedVersion] = []
     next: str | None = None
     versions: list[Version] = []
 
@@ -430,7 +431,7 @@ class Match(msgspec.Struct, frozen=True):
     snippet: Snippet
 
 
-class Found(msgspec.Struct, frozen=True):
+class SearchResults(msgspec.Struct, frozen=True):
     """One page of results from `search_texts`.
 
     Attributes:
@@ -443,9 +444,12 @@ class Found(msgspec.Struct, frozen=True):
     items: list[Match]
     next: str | None = None
     indexed: float = 1.0
-    unanswered: list[Unanswered] = []
+    unanswered: list[UnsearchedNode] = []
 
 
 def to_json(value: object) -> Any:  # noqa: ANN401  # any JSON
     """Convert a value from this module, or a container of them, to plain JSON types."""
     return msgspec.to_builtins(value)
+
+
+add_released_names(__name__)

@@ -4,8 +4,8 @@ from aeorsync.client.asynchronous import AsyncClient
 from aeorsync.client.blocking import Client, PrivateFolder, Reader
 from aeorsync.client.call import Consistency
 from aeorsync.client.calls.downloads import Progress
-from aeorsync.client.calls.point_in_time import Moment
-from aeorsync.client.calls.queries import Between
+from aeorsync.client.calls.point_in_time import PointInTime
+from aeorsync.client.calls.queries import ValueRange
 from aeorsync.client.calls.reads import Download
 from aeorsync.client.calls.sources import Source
 from aeorsync.client.calls.trees import Sort
@@ -13,33 +13,33 @@ from aeorsync.client.calls.writes import OnConflict
 from aeorsync.client.model import (
     Ancestor,
     Author,
-    BesideCopy,
     Change,
     Conflict,
     ConflictVersion,
-    Copied,
+    CopyResult,
     Difference,
     Entry,
     Event,
     Fork,
-    Found,
     History,
     HistoryRow,
-    Kept,
     Key,
     Match,
-    MomentChange,
-    Promoted,
+    PointInTimeChange,
+    PromoteResult,
     PublicLink,
-    Resolved,
-    Restored,
+    ResolveResult,
+    RestoreResult,
+    RetainedVersion,
+    SavedConflictCopy,
+    SearchResults,
     Snapshot,
     Snippet,
-    Trashed,
-    Unanswered,
-    Undeleted,
+    TrashEntry,
+    UndeleteResult,
+    UnsearchedNode,
     Version,
-    Written,
+    WriteResult,
     to_json,
 )
 from aeorsync.client.private.folder import AsyncPrivateFolder
@@ -51,26 +51,26 @@ from aeorsync.errors import (
     ConflictError,
     CorruptError,
     DeniedError,
-    FailedError,
+    DiskFullError,
+    FolderMismatchError,
     ForgedError,
-    FullError,
+    HttpsExpectedError,
     NotFoundError,
-    OtherFolderError,
     OverloadedError,
     PassphraseError,
-    PlainError,
+    PathTooLongError,
     PreconditionError,
     QuorumError,
     RateLimitedError,
     ReadOnlyError,
-    SilentError,
+    ResponseTimeoutError,
     StaleError,
     StartupError,
-    TooDeepError,
     TooLargeError,
     UnauthorizedError,
     UnavailableError,
     UnconfirmedError,
+    UnexpectedResponseError,
     UntrustedError,
 )
 from aeorsync.remote.connection import Connection
@@ -82,21 +82,21 @@ from aeorsync.wire.blobs import (
     CommitOrigin,
     CommitReply,
     CommitRequest,
-    Committed,
+    CommittedPath,
     ConfigReply,
 )
 from aeorsync.wire.deltas import Delta
 from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.sync import (
     Changes,
+    ClientVersion,
     DiffReply,
     FileAdded,
     FolderAdded,
-    Held,
     LinkAdded,
     Loser,
     PathOnly,
-    SeenReply,
+    VersionStatusReply,
 )
 from aeorsync.wire.timeline import Timeline, TimelineEntry
 from aeorsync.wire.trash import DeletedPath, DeletedVersion, TrashReply, TrashRequest
@@ -115,6 +115,7 @@ __all__ = [
     "Changes",
     "Chunk",
     "Client",
+    "ClientVersion",
     "Codec",
     "CommitDelete",
     "CommitFile",
@@ -124,6 +125,7 @@ __all__ = [
     "CommitReply",
     "CommitRequest",
     "Committed",
+    "CommittedPath",
     "ConfigReply",
     "Conflict",
     "ConflictError",
@@ -131,6 +133,7 @@ __all__ = [
     "Connection",
     "Consistency",
     "Copied",
+    "CopyResult",
     "CorruptError",
     "DeletedPath",
     "DeletedVersion",
@@ -138,12 +141,14 @@ __all__ = [
     "DeniedError",
     "DiffReply",
     "Difference",
+    "DiskFullError",
     "Download",
     "Entry",
     "Event",
     "FailedError",
     "FileAdded",
     "FolderAdded",
+    "FolderMismatchError",
     "ForgedEntry",
     "ForgedError",
     "Fork",
@@ -152,6 +157,7 @@ __all__ = [
     "Held",
     "History",
     "HistoryRow",
+    "HttpsExpectedError",
     "Kept",
     "Key",
     "LinkAdded",
@@ -165,18 +171,28 @@ __all__ = [
     "OverloadedError",
     "PassphraseError",
     "PathOnly",
+    "PathTooLongError",
     "PlainError",
+    "PointInTime",
+    "PointInTimeChange",
     "PreconditionError",
     "PrivateFolder",
     "Progress",
+    "PromoteResult",
     "Promoted",
     "PublicLink",
     "QuorumError",
     "RateLimitedError",
     "ReadOnlyError",
     "Reader",
+    "ResolveResult",
     "Resolved",
+    "ResponseTimeoutError",
+    "RestoreResult",
     "Restored",
+    "RetainedVersion",
+    "SavedConflictCopy",
+    "SearchResults",
     "SeenReply",
     "SilentError",
     "Snapshot",
@@ -189,6 +205,7 @@ __all__ = [
     "TimelineEntry",
     "TooDeepError",
     "TooLargeError",
+    "TrashEntry",
     "TrashReply",
     "TrashRequest",
     "Trashed",
@@ -196,9 +213,40 @@ __all__ = [
     "UnauthorizedError",
     "UnavailableError",
     "UnconfirmedError",
+    "UndeleteResult",
     "Undeleted",
+    "UnexpectedResponseError",
+    "UnsearchedNode",
     "UntrustedError",
+    "ValueRange",
     "Version",
+    "VersionStatusReply",
+    "WriteResult",
     "Written",
     "to_json",
 ]
+
+# The names from earlier releases. They are assigned here so that type checkers see them too.
+BesideCopy = SavedConflictCopy
+Between = ValueRange
+Committed = CommittedPath
+Copied = CopyResult
+FailedError = UnexpectedResponseError
+Found = SearchResults
+FullError = DiskFullError
+Held = ClientVersion
+Kept = RetainedVersion
+Moment = PointInTime
+MomentChange = PointInTimeChange
+OtherFolderError = FolderMismatchError
+PlainError = HttpsExpectedError
+Promoted = PromoteResult
+Resolved = ResolveResult
+Restored = RestoreResult
+SeenReply = VersionStatusReply
+SilentError = ResponseTimeoutError
+TooDeepError = PathTooLongError
+Trashed = TrashEntry
+Unanswered = UnsearchedNode
+Undeleted = UndeleteResult
+Written = WriteResult

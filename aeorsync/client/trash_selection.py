@@ -2,13 +2,13 @@
 
 from collections.abc import Sequence
 
-from aeorsync.client.model import DIRECTORY, Entry, Trashed
+from aeorsync.client.model import DIRECTORY, Entry, TrashEntry
 from aeorsync.core.deletion_series import series_start
 
 
 def deleted_together(
-    path: str, deleted: Sequence[Trashed], current: Entry | None, *, recursive: bool
-) -> list[Trashed]:
+    path: str, deleted: Sequence[TrashEntry], current: Entry | None, *, recursive: bool
+) -> list[TrashEntry]:
     """Return the latest deletion at a path and the entries deleted together with it.
 
     ``deleted`` must be sorted newest first.

@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.core.versions import HASH_SIZE, Content
-from aeorsync.errors import CorruptError, FullError
+from aeorsync.errors import CorruptError, DiskFullError
 from aeorsync.storage.content.files import matches_content
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoredChunk
@@ -78,7 +78,7 @@ def store_inline(
         )
         stored = [StoredChunk(*chunk) for chunk in received.values()]
         plain = dict(zip(received, repository.receive_chunks(stored), strict=True))
-    except (CorruptError, FullError):
+    except (CorruptError, DiskFullError):
         return NO_INLINE
     is_all = (
         may_be_all

@@ -12,7 +12,7 @@ from aeorsync.cluster.connections.peer_connection import (
     active_aeorsync_connections,
 )
 from aeorsync.errors import AeorError
-from aeorsync.wire.tree_nodes import PeerAside, RepairResult
+from aeorsync.wire.tree_nodes import RepairResult, SkippedPeer
 
 SYNC_TIMEOUT_S: Final = 60.0
 """Timeout for one peer's cycle."""
@@ -136,7 +136,7 @@ class RepairSummary:
     """The results of repairs over several links."""
 
     results: list[RepairResult]
-    skipped: list[PeerAside]  # inactive links, and those to versionless peers
+    skipped: list[SkippedPeer]  # inactive links, and those to versionless peers
 
 
 async def repair_all(links: Sequence[PeerConnection]) -> RepairSummary:
@@ -146,7 +146,10 @@ async def repair_all(links: Sequence[PeerConnection]) -> RepairSummary:
     skipped = [link.peer_state() for link in links if link not in selected]
     return RepairSummary(
         list(results),
-        [PeerAside(state.node_id, state.state, state.reason or "not active") for state in skipped],
+        [
+            SkippedPeer(state.node_id, state.state, state.reason or "not active")
+            for state in skipped
+        ],
     )
 
 

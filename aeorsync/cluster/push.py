@@ -87,7 +87,7 @@ from aeorsync.wire.framing import (
     parse_missing,
 )
 from aeorsync.wire.limits import GIB, MIB
-from aeorsync.wire.peers import Taken
+from aeorsync.wire.peers import SyncAcknowledgement
 from aeorsync.wire.push import OfferedChunksReply, OfferHeader, OfferProblem, OfferReply
 
 MAX_PAGE_CONTENT_BYTES: Final = GIB
@@ -110,7 +110,7 @@ class PushReport(CycleReport, frozen=True):
     peer_pulls: bool = False  # whether the peer pulls from this node by itself
     peer_accepts: bool = True  # whether the peer accepts any changes from this node
     # The peer's acknowledgement of this node's changes; None if it sends none.
-    acknowledgement: Taken | None = None
+    acknowledgement: SyncAcknowledgement | None = None
 
 
 async def run_push(
@@ -237,12 +237,12 @@ class _PushCycle:
         was_narrow = any(self._peer_filters or ())
         return to_vector(known) if is_whole and is_asked and not was_narrow else None
 
-    def peer_acknowledgement(self, reply: OfferReply) -> Taken | None:
+    def peer_acknowledgement(self, reply: OfferReply) -> SyncAcknowledgement | None:
         """Return the peer's acknowledgement after the last page; None if it sends none."""
         if reply.standing is None or not self._records_position or self.is_unnecessary(reply):
             return None
         cursor = None if self.report.is_partial else self.report.final_cursor
-        return Taken(cursor, reply.sync_paths, reply.excludes, reply.standing)
+        return SyncAcknowledgement(cursor, reply.sync_paths, reply.excludes, reply.standing)
 
     def is_unnecessary(self, reply: OfferReply) -> bool:
         """Return whether the peer accepts nothing, or pulls itself and no user asked to push."""

@@ -32,7 +32,7 @@ from aeorsync.errors import (
     BadRequestError,
     ConflictError,
     DeniedError,
-    FullError,
+    DiskFullError,
     NotFoundError,
     PreconditionError,
     StaleError,
@@ -67,7 +67,7 @@ _REJECTION_ERRORS: Final = (
     BadRequestError,
     ConflictError,
     DeniedError,
-    FullError,
+    DiskFullError,
     NotFoundError,
     PreconditionError,
 )
@@ -440,7 +440,7 @@ async def _push_copy_deletion(context: PassContext, edit: ConflictCopyEdit) -> N
 
 async def _discard_version(context: PassContext, path: str, edit: ConflictCopyEdit) -> None:
     try:
-        await context.server.give_up(path, edit.copy.version)
+        await context.server.discard_version(path, edit.copy.version)
     except NotFoundError:
         # Another client discarded it, or this key may not. In that case, download the copy again.
         if edit.path not in context.conflict_updates and not edit.copy.is_provisional:

@@ -24,7 +24,7 @@ from msgspec.structs import replace
 
 from aeorsync.core.chunks.chunking import PLAIN
 from aeorsync.core.hashing import content_hash
-from aeorsync.errors import AeorError, OtherFolderError, StartupError
+from aeorsync.errors import AeorError, FolderMismatchError, StartupError
 from aeorsync.folder.context import MAX_TRIES, PassStats, RemainingWork, UrgentChanges
 from aeorsync.folder.disk import identity, names
 from aeorsync.folder.disk.root import DiskClock, SafeRoot
@@ -448,7 +448,7 @@ class FolderSync:
 
     def _make_pair(self, ledger: Ledger) -> SyncPair:
         if self._private is None and ledger.is_private:
-            raise OtherFolderError(
+            raise FolderMismatchError(
                 "this folder is private, but its key is missing. Nothing was sent"
             )
         if self._private is not None and not ledger.is_private:

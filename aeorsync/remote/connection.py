@@ -1,8 +1,8 @@
 """Sends HTTP requests to one node, with pooled connections, a bearer token and timeouts.
 
 Failures are raised as this package's errors: `UnavailableError` if the node is unreachable, and
-`SilentError` on a timeout. An error response raises the error for its status, with the node's own
-message.
+`ResponseTimeoutError` on a timeout. An error response raises the error for its status, with the
+node's own message.
 
 A request is retried once if its connection turns out to be dead (`remote.liveness`) or was just
 closed. All requests between nodes allow this. A client can disable it with `Request.may_repeat`.
@@ -21,8 +21,8 @@ from aeorsync.core.auth.serials import format_serial
 from aeorsync.errors import (
     AeorError,
     BadRequestError,
-    PlainError,
-    SilentError,
+    HttpsExpectedError,
+    ResponseTimeoutError,
     UnavailableError,
 )
 from aeorsync.remote.messages import (
@@ -226,19 +226,19 @@ class Connection:
 
     @asynccontextmanager
     async def deadline(self, seconds: float) -> AsyncIterator[asyncio.Timeout]:
-        """Raise SilentError if the ``with`` block times out. The block can move the deadline."""
+        """Raise ResponseTimeoutError if the block times out. The block can move the deadline."""
         try:
             async with asyncio.timeout(seconds) as timer:
                 yield timer
         except TimeoutError as error:
             text = f"{self.address} did not finish its response within {seconds:g} s"
-            raise SilentError(text) from error
+            raise ResponseTimeoutError(text) from error
 
     async def _send(self, original: Request, headers: dict[str, str]) -> httpx.Response:
         if self._client.is_closed:
             # A peer connection can be closed while another task is fetching content from it.
             error = UnavailableError(f"the connection to {self.address} was closed locally")
-            error.is_passing = False
+            error.is_transient = False
             raise error
         try:
             return await self._client.send(self._build_request(original, headers), stream=True)
@@ -275,7 +275,7 @@ class Connection:
         # A body that is not JSON comes from a proxy or another server, not from a node.
         by = "" if body.startswith(b"{") else self._via_proxy
         error = error_from_response(self.address + by, status, wait, bytes(body), location)
-        error.is_doubtful = RETRY_HEADER in response.request.headers
+        error.may_have_been_applied = RETRY_HEADER in response.request.headers
         return error
 
     async def _translate_stream_errors(self, pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
@@ -289,7 +289,7 @@ class Connection:
         try:
             yield
         except httpx.TimeoutException as error:
-            raise SilentError(
+            raise ResponseTimeoutError(
                 f"{self.address} did not respond in time{self._via_proxy}"
             ) from error
         except httpx.TransportError as error:
@@ -302,7 +302,7 @@ class Connection:
             if is_plain and isinstance(error, httpx.RemoteProtocolError):
                 # A TLS server closes a connection that does not begin with a handshake.
                 hint = "; if the server uses HTTPS, its address must begin with https://"
-                raise PlainError(text.rstrip(".") + hint) from error
+                raise HttpsExpectedError(text.rstrip(".") + hint) from error
             raise UnavailableError(text) from error
         except (httpx.HTTPError, httpx.InvalidURL, httpx.StreamError) as error:
             raise UnavailableError(f"{self.address}: {redact(str(error))}") from error

@@ -29,8 +29,8 @@ from aeorsync.wire.invitations import (
     HelloRequest,
     InvitationGrant,
     Invitee,
-    TakeReply,
-    TakeRequest,
+    RedeemReply,
+    RedeemRequest,
 )
 
 T = TypeVar("T")
@@ -42,7 +42,7 @@ _DEADLINE_S: Final = 15.0
 
 def is_unsupported_by_node(error: AeorError) -> bool:
     """Whether an error came from a node that is too old to support invitation codes."""
-    return error.told == "no such endpoint"
+    return error.remote_message == "no such endpoint"
 
 
 async def redeem_invitation(address: str, code: InvitationCode, guest: Invitee) -> InvitationGrant:
@@ -84,7 +84,7 @@ async def _redeem(connection: Connection, code: InvitationCode, guest: Invitee) 
     ours = await blocking.run(start_exchange)
     hello = await _post(connection, f"{prefix}/hello", HelloRequest(ours.message), HelloReply)
     secret: SharedSecret = await blocking.run(ours.derive_secret, hello.message)
-    request = TakeRequest(hello.exchange, secret.encrypt(msgspec.json.encode(guest)))
+    request = RedeemRequest(hello.exchange, secret.encrypt(msgspec.json.encode(guest)))
     plaintext = secret.decrypt(
         (await _post_with_retries(connection, f"{prefix}/take", request)).sealed
     )
@@ -93,16 +93,18 @@ async def _redeem(connection: Connection, code: InvitationCode, guest: Invitee) 
     return _read_json(connection, plaintext, InvitationGrant)
 
 
-async def _post_with_retries(connection: Connection, path: str, request: TakeRequest) -> TakeReply:
+async def _post_with_retries(
+    connection: Connection, path: str, request: RedeemRequest
+) -> RedeemReply:
     """Retry until there is a response, because the first request may have used up the code."""
     for _ in range(_MAX_ATTEMPTS - 1):
         try:
-            return await _post(connection, path, request, TakeReply)
+            return await _post(connection, path, request, RedeemReply)
         except AeorError as error:
-            if not error.is_passing:
+            if not error.is_transient:
                 raise
         await asyncio.sleep(_PAUSE_S)
-    return await _post(connection, path, request, TakeReply)
+    return await _post(connection, path, request, RedeemReply)
 
 
 async def _post(connection: Connection, path: str, body: object, shape: type[T]) -> T:

@@ -1,6 +1,6 @@
 """Defines requests and responses, and converts error responses into this package's errors.
 
-Each status maps to an error that carries the node's own message. The error's `is_passing` says
+Each status maps to an error that carries the node's own message. The error's `is_transient` says
 whether the request should be retried soon. Clients and nodes follow the same rule:
 
     a broken or timed-out connection           yes
@@ -23,8 +23,8 @@ from aeorsync.errors import (
     BusyError,
     ConflictError,
     DeniedError,
-    FailedError,
-    FullError,
+    DiskFullError,
+    DuplicateNodeError,
     InvalidFieldError,
     NotFoundError,
     PreconditionError,
@@ -35,10 +35,10 @@ from aeorsync.errors import (
     RevokedError,
     StaleError,
     TooLargeError,
-    TwinError,
     UnauthorizedError,
     UnavailableError,
     UnconfirmedError,
+    UnexpectedResponseError,
     WouldMergeError,
 )
 from aeorsync.runtime import randomness
@@ -70,7 +70,7 @@ _ERRORS_BY_STATUS: Final[dict[int, type[AeorError]]] = {
     HTTPStatus.REQUEST_ENTITY_TOO_LARGE: TooLargeError,
     HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE: BadRequestError,
     HTTPStatus.UNPROCESSABLE_ENTITY: InvalidFieldError,
-    HTTPStatus.INSUFFICIENT_STORAGE: FullError,
+    HTTPStatus.INSUFFICIENT_STORAGE: DiskFullError,
 }
 _TRANSIENT_STATUSES: Final = {
     # The server waited for the rest of a request, and closed the connection.
@@ -82,7 +82,7 @@ _TRANSIENT_STATUSES: Final = {
 _ERRORS_BY_CODE: Final[dict[tuple[int, str], type[AeorError]]] = {
     (HTTPStatus.FORBIDDEN, RemovedError.code): RemovedError,
     (HTTPStatus.FORBIDDEN, RevokedError.code): RevokedError,
-    (HTTPStatus.FORBIDDEN, TwinError.code): TwinError,
+    (HTTPStatus.FORBIDDEN, DuplicateNodeError.code): DuplicateNodeError,
     (HTTPStatus.FORBIDDEN, ReadOnlyError.code): ReadOnlyError,
     (HTTPStatus.CONFLICT, StaleError.code): StaleError,
     (HTTPStatus.CONFLICT, BusyError.code): BusyError,
@@ -150,7 +150,7 @@ def error_from_response(
     else:
         error = (_ERRORS_BY_CODE.get((status, decoded.code)) or _error_class(status))(text)
         error.retry_after = pause
-    error.told = decoded.error
+    error.remote_message = decoded.error
     if decoded.path is not None:
         error.details["path"] = decoded.path
     if decoded.missing:
@@ -173,13 +173,13 @@ def _error_class(status: int) -> type[AeorError]:
     if status in _TRANSIENT_STATUSES:
         return UnavailableError
     is_ours = HTTPStatus.BAD_REQUEST <= status < HTTPStatus.INTERNAL_SERVER_ERROR
-    return _ERRORS_BY_STATUS.get(status, BadRequestError if is_ours else FailedError)
+    return _ERRORS_BY_STATUS.get(status, BadRequestError if is_ours else UnexpectedResponseError)
 
 
 def undecodable_response_error(address: str, body: bytes, error: Exception) -> AeorError:
     """Return the exception for a successful response whose body cannot be decoded."""
     if _is_html(body):
-        return FailedError(f"{address} responded with a web page: {NOT_A_NODE_HINT}")
+        return UnexpectedResponseError(f"{address} responded with a web page: {NOT_A_NODE_HINT}")
     return BadRequestError(f"{address} sent a malformed response: {error}")
 
 

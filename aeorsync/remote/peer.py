@@ -46,12 +46,12 @@ from aeorsync.wire.sync import (
     FRAMES_TYPE,
     IDS_TYPE,
     NODE_HEADER,
+    ClientVersion,
     DiffEnd,
     DiffHeader,
     DiffRequest,
-    Held,
-    SeenReply,
-    SeenRequest,
+    VersionStatusReply,
+    VersionStatusRequest,
     pack,
 )
 from aeorsync.wire.tree_nodes import NodesHeader
@@ -166,9 +166,9 @@ class PeerClient:
             "/sync/wake", WakeRequest(node_id, repair), WakeReply, PROBE_TIMEOUT_S
         )
 
-    async def query_seen_versions(self, versions: dict[str, Held]) -> SeenReply:
+    async def query_seen_versions(self, versions: dict[str, ClientVersion]) -> VersionStatusReply:
         """Ask the peer which of some versions it has, or has had."""
-        return await self._post("/sync/seen", SeenRequest(versions), SeenReply)
+        return await self._post("/sync/seen", VersionStatusRequest(versions), VersionStatusReply)
 
     async def leave(self, node_id: int, peer_id: int | None, deadline_s: float) -> bool:
         """Ask a peer to remove its connection to this node, and return whether it had one."""

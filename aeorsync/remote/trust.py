@@ -109,7 +109,7 @@ def tls_error(address: str, error: BaseException) -> UntrustedError | None:
     for cause in _iter_causes(error):
         if isinstance(cause, ssl.SSLCertVerificationError):
             untrusted = UntrustedError(f"{address} {_explain_verification_error(cause)}")
-            untrusted.is_unknown = cause.verify_code in UNKNOWN_CA_CODES
+            untrusted.is_unknown_ca = cause.verify_code in UNKNOWN_CA_CODES
             return untrusted
         if isinstance(cause, ssl.SSLError):
             return UntrustedError(f"{address} {_explain_handshake_error(cause)}")

@@ -256,7 +256,7 @@ class Joiner:
             yield
         except AeorError as error:
             # A busy node may be processing this same request, if it was sent twice.
-            has_response = bool(error.told) and not isinstance(error, BusyError)
+            has_response = bool(error.remote_message) and not isinstance(error, BusyError)
             is_refused = has_response or isinstance(error, NotFoundError)
             if is_refused and node_id not in await self.member.roster.current_ids():
                 if stored.id in before:

@@ -20,7 +20,13 @@ from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.text import decode_text
 from aeorsync.core.thinning import KEEP_VERSIONS_S
-from aeorsync.errors import AeorError, BadRequestError, NotYetError, StartupError, UnavailableError
+from aeorsync.errors import (
+    AeorError,
+    BadRequestError,
+    RetryableStartupError,
+    StartupError,
+    UnavailableError,
+)
 from aeorsync.runtime import randomness
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.disk.durable import sync_folder, sync_open_folder, write_atomically
@@ -297,7 +303,7 @@ def read_identity(path: Path) -> Identity | None:
     return identity
 
 
-def missing_identity_error(path: Path) -> NotYetError:
+def missing_identity_error(path: Path) -> RetryableStartupError:
     """Return the error for a node whose identity file is missing."""
     return _not_ready_error(
         f"{path} does not exist, but the data belongs to an existing node; nothing was "
@@ -342,8 +348,8 @@ def _unusable_data_error(text: str) -> StartupError:
     return StartupError(text, DATA_UNUSABLE)
 
 
-def _not_ready_error(text: str) -> NotYetError:
-    return NotYetError(text, DATA_UNUSABLE)
+def _not_ready_error(text: str) -> RetryableStartupError:
+    return RetryableStartupError(text, DATA_UNUSABLE)
 
 
 def open_repository(

@@ -17,7 +17,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from aeorsync.moved import add_released_names
+from aeorsync.moved import add_released_names, schema_name
 
 HASH_ALGORITHM = "blake3_256"
 CHUNK_PREFIX = "chunk:"
@@ -237,7 +237,8 @@ class CommitRequest(
     origins: list[CommitOrigin] = []
 
 
-class Committed(msgspec.Struct, frozen=True, kw_only=True):
+@schema_name("Committed")
+class CommittedPath(msgspec.Struct, frozen=True, kw_only=True):
     """The state of one path after a commit.
 
     Attributes:
@@ -268,10 +269,10 @@ class CommitReply(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     committed: int
-    files: list[Committed]
-    deletes: list[Committed] = []
-    folders: list[Committed] = []
-    links: list[Committed] = []
+    files: list[CommittedPath]
+    deletes: list[CommittedPath] = []
+    folders: list[CommittedPath] = []
+    links: list[CommittedPath] = []
     root_hash: str = ""
     above: tuple[str, ...] = ()
 

@@ -8,8 +8,11 @@ from typing import Literal
 
 import msgspec
 
+from aeorsync.moved import add_released_names, schema_name
 
-class Side(msgspec.Struct, frozen=True):
+
+@schema_name("Side")
+class ConflictSide(msgspec.Struct, frozen=True):
     """One side of a conflict, in AeorDB's format. Deletions and folders have no hash.
 
     Attributes:
@@ -104,7 +107,8 @@ class Ancestor(msgspec.Struct, frozen=True):
     href: str | None = None
 
 
-class Meta(msgspec.Struct, frozen=True, kw_only=True):
+@schema_name("Meta")
+class ConflictDetails(msgspec.Struct, frozen=True, kw_only=True):
     """A conflict at one path.
 
     Attributes:
@@ -125,14 +129,15 @@ class Meta(msgspec.Struct, frozen=True, kw_only=True):
     conflict_type: str
     auto_winner: str
     created_at: int
-    winner: Side
-    loser: Side
+    winner: ConflictSide
+    loser: ConflictSide
     versions: list[VersionMeta]
     etag: str
     base: Ancestor | None = None
 
 
-class Kept(msgspec.Struct, frozen=True, kw_only=True):
+@schema_name("Kept")
+class RetainedVersion(msgspec.Struct, frozen=True, kw_only=True):
     """A replaced, deleted or discarded version, which is retained on all nodes.
 
     Attributes:
@@ -174,12 +179,13 @@ class ConflictsReply(msgspec.Struct, frozen=True):
         next: The path after which the next page starts; None on the last page.
     """
 
-    items: list[Meta]
+    items: list[ConflictDetails]
     more: bool = False
     next: str | None = None
 
 
-class BesideCopy(msgspec.Struct, frozen=True):
+@schema_name("BesideCopy")
+class SavedConflictCopy(msgspec.Struct, frozen=True):
     """A conflict copy: a losing version that was saved as a file next to its path.
 
     Attributes:
@@ -212,7 +218,8 @@ class PickRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     undo: str | None = None
 
 
-class SettleRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+@schema_name("SettleRequest")
+class BulkResolveRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A request to resolve many conflicts (``pick``), or to reopen them (``undo``).
 
     Attributes:
@@ -229,7 +236,8 @@ class SettleRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     undo: dict[str, str] | None = None
 
 
-class Settled(msgspec.Struct, frozen=True, kw_only=True):
+@schema_name("Settled")
+class BulkResolveResult(msgspec.Struct, frozen=True, kw_only=True):
     """The result for one path of a bulk resolution.
 
     Attributes:
@@ -249,18 +257,19 @@ class Settled(msgspec.Struct, frozen=True, kw_only=True):
     etag: str | None = None
     error: str | None = None
     code: str | None = None
-    kept: list[Kept] = []
-    copies: list[BesideCopy] = []
+    kept: list[RetainedVersion] = []
+    copies: list[SavedConflictCopy] = []
 
 
-class SettledReply(msgspec.Struct, frozen=True):
+@schema_name("SettledReply")
+class BulkResolveReply(msgspec.Struct, frozen=True):
     """The results of a bulk resolution, one per path.
 
     Attributes:
         more: Whether the folder has more conflicts, so that the request should be repeated.
     """
 
-    items: list[Settled]
+    items: list[BulkResolveResult]
     more: bool = False
 
 
@@ -296,8 +305,8 @@ class ResolvedReply(msgspec.Struct, frozen=True, kw_only=True):
     given_up: str | None = None
     version: str
     etag: str
-    kept: list[Kept] = []
-    copies: list[BesideCopy] = []
+    kept: list[RetainedVersion] = []
+    copies: list[SavedConflictCopy] = []
 
 
 class DismissedReply(msgspec.Struct, frozen=True):
@@ -311,4 +320,7 @@ class DismissedReply(msgspec.Struct, frozen=True):
     dismissed: bool
     path: str
     version: str
-    kept: list[Kept] = []
+    kept: list[RetainedVersion] = []
+
+
+add_released_names(__name__)

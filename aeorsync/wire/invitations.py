@@ -9,7 +9,7 @@ from uuid import UUID
 import msgspec
 
 from aeorsync.core.paths import ROOT, TreePath, to_names
-from aeorsync.moved import add_released_names
+from aeorsync.moved import add_released_names, schema_name
 
 
 class HelloRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -34,7 +34,8 @@ class HelloReply(msgspec.Struct, frozen=True):
     message: bytes
 
 
-class TakeRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+@schema_name("TakeRequest")
+class RedeemRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A request to redeem an invitation.
 
     Attributes:
@@ -46,7 +47,8 @@ class TakeRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     sealed: bytes
 
 
-class TakeReply(msgspec.Struct, frozen=True):
+@schema_name("TakeReply")
+class RedeemReply(msgspec.Struct, frozen=True):
     """The credentials of a redeemed invitation.
 
     Attributes:

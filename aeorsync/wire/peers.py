@@ -4,7 +4,8 @@ joining the cluster       `JoinRequest`, `JoinReply`
 asking a node to join     `JoiningRequest`, `JoiningReply`
 comparing clocks          `ClockRequest`, `ClockReply`
 waking a peer             `WakeRequest`, `WakeReply`
-reporting sync cycles     `CyclesTold`, `CycleTold`, `Taken`, `CyclesNoted`
+reporting sync cycles     `CycleReports`, `ReportedCycle`, `SyncAcknowledgement`,
+                          `CycleReportsReply`
 ``GET /sync/events``      `HelloEvent`, `RootChangedEvent`, `Heartbeat`
 connection settings       `PeerSettings`, `PeerRequest`, `PeerPatch`
 removing a connection     `LeaveRequest`, `LeaveReply`
@@ -15,7 +16,7 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta
 
-from aeorsync.moved import add_released_names
+from aeorsync.moved import add_released_names, schema_name
 from aeorsync.wire.limits import MAX_CYCLES, MAX_MEMBERS
 from aeorsync.wire.sync import NodeId
 
@@ -126,7 +127,8 @@ class WakeReply(msgspec.Struct, frozen=True):
     linked: bool = False
 
 
-class CycleTold(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+@schema_name("CycleTold")
+class ReportedCycle(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """The report of a finished sync cycle that changed something.
 
     Attributes:
@@ -146,7 +148,8 @@ class CycleTold(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_
     error: str | None = None
 
 
-class Standing(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+@schema_name("Standing")
+class VotingStatus(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """A node's voting status for the writes of other nodes.
 
     Attributes:
@@ -158,7 +161,10 @@ class Standing(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_f
     members: Annotated[list[NodeId], Meta(max_length=MAX_MEMBERS)] = []
 
 
-class Taken(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+@schema_name("Taken")
+class SyncAcknowledgement(
+    msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True
+):
     """A node's acknowledgement of the changes that it has stored durably, with their files.
 
     Attributes:
@@ -173,11 +179,12 @@ class Taken(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fiel
     cursor: str | None
     sync_paths: tuple[str, ...] | None = None
     excludes: tuple[str, ...] | None = None
-    standing: Standing = Standing()
+    standing: VotingStatus = VotingStatus()
     hears: Annotated[list[NodeId], Meta(max_length=MAX_MEMBERS)] = []
 
 
-class CyclesTold(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+@schema_name("CyclesTold")
+class CycleReports(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """A report of the sync cycles that the calling node ran with this node.
 
     Attributes:
@@ -185,11 +192,12 @@ class CyclesTold(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown
         taken: The caller's current acknowledgement; None if it is unchanged.
     """
 
-    cycles: Annotated[list[CycleTold], Meta(max_length=MAX_CYCLES)] = []
-    taken: Taken | None = None
+    cycles: Annotated[list[ReportedCycle], Meta(max_length=MAX_CYCLES)] = []
+    taken: SyncAcknowledgement | None = None
 
 
-class CyclesNoted(msgspec.Struct, frozen=True):
+@schema_name("CyclesNoted")
+class CycleReportsReply(msgspec.Struct, frozen=True):
     """The result of adding reported cycles to the sync history.
 
     Attributes:

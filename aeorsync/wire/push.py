@@ -8,7 +8,7 @@ Requests are framed (`wire.framing`), and responses are JSON.
 
 import msgspec
 
-from aeorsync.wire.peers import Standing
+from aeorsync.wire.peers import VotingStatus
 from aeorsync.wire.sync import ConfiguredFilters, NodeId
 
 
@@ -84,7 +84,7 @@ class OfferReply(msgspec.Struct, frozen=True, kw_only=True):
     conflicts: int = 0
     problems: list[OfferProblem] = []
     problem_count: int = 0
-    standing: Standing | None = None
+    standing: VotingStatus | None = None
 
 
 class OfferedChunksReply(msgspec.Struct, frozen=True):

@@ -9,17 +9,19 @@ from typing import Final
 
 import msgspec
 
+from aeorsync.moved import add_released_names, schema_name
+
 _FILE: Final = 2
 
 
-class Copied(msgspec.Struct, frozen=True):
+class CopyResult(msgspec.Struct, frozen=True):
     """The paths that were copied, and an error for each source that was not."""
 
     copied: list[str]
     errors: list[str] = []
 
 
-class Trashed(msgspec.Struct, frozen=True, kw_only=True):
+class TrashEntry(msgspec.Struct, frozen=True, kw_only=True):
     """A deleted entry in the trash, which can be restored.
 
     Attributes:
@@ -37,7 +39,7 @@ class Trashed(msgspec.Struct, frozen=True, kw_only=True):
     moved_to: str | None = None
 
 
-class Undeleted(msgspec.Struct, frozen=True, kw_only=True):
+class UndeleteResult(msgspec.Struct, frozen=True, kw_only=True):
     """The result of restoring from the trash. An older server sends no ``paths``.
 
     Attributes:
@@ -75,7 +77,7 @@ class Difference(msgspec.Struct, frozen=True, kw_only=True):
     size: int = 0
 
 
-class Promoted(msgspec.Struct, frozen=True, kw_only=True):
+class PromoteResult(msgspec.Struct, frozen=True, kw_only=True):
     """The result of applying a fork.
 
     Attributes:
@@ -95,7 +97,8 @@ class Promoted(msgspec.Struct, frozen=True, kw_only=True):
     private: list[str] = []
 
 
-class MomentChange(msgspec.Struct, frozen=True, kw_only=True):
+@schema_name("MomentChange")
+class PointInTimeChange(msgspec.Struct, frozen=True, kw_only=True):
     """A path that was different at a given point in time.
 
     Attributes:
@@ -121,7 +124,8 @@ class MomentChange(msgspec.Struct, frozen=True, kw_only=True):
     others: list[str] = []
 
 
-class Unanswered(msgspec.Struct, frozen=True):
+@schema_name("Unanswered")
+class UnsearchedNode(msgspec.Struct, frozen=True):
     """A node that did not take part in a search.
 
     Attributes:
@@ -133,3 +137,6 @@ class Unanswered(msgspec.Struct, frozen=True):
     node_id: int
     name: str | None
     reason: str
+
+
+add_released_names(__name__)

@@ -14,7 +14,7 @@ from typing import Annotated, TypeAlias
 
 import msgspec
 
-from aeorsync.moved import add_released_names
+from aeorsync.moved import add_released_names, schema_name
 
 FRAMES_TYPE = "application/vnd.aeorsync.frames"
 IDS_TYPE = "application/vnd.aeorsync.ids"
@@ -283,7 +283,8 @@ class DiffReply(msgspec.Struct, frozen=True, kw_only=True):
 # POST /sync/seen
 
 
-class Held(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+@schema_name("Held")
+class ClientVersion(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """A version that a client has. Both strings are empty for a folder, which has no version.
 
     Attributes:
@@ -297,7 +298,10 @@ class Held(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     deleted: bool = False
 
 
-class SeenRequest(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+@schema_name("SeenRequest")
+class VersionStatusRequest(
+    msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True
+):
     """A request for the status of the versions that the caller has.
 
     Attributes:
@@ -306,11 +310,12 @@ class SeenRequest(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknow
             example after its disk was restored from a backup.
     """
 
-    versions: dict[str, Held]
+    versions: dict[str, ClientVersion]
     contents: dict[str, str] = {}
 
 
-class SeenReply(msgspec.Struct, frozen=True, omit_defaults=True):
+@schema_name("SeenReply")
+class VersionStatusReply(msgspec.Struct, frozen=True, omit_defaults=True):
     """The status of the caller's versions. The node has never seen an unlisted version.
 
     Attributes:
@@ -348,7 +353,7 @@ class DeletionsRequest(
             the caller may not delete, are skipped.
     """
 
-    versions: dict[str, Held]
+    versions: dict[str, ClientVersion]
     confirm: bool = False
 
 

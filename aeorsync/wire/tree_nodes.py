@@ -10,7 +10,7 @@ Hashes and times are written as in `wire.sync`.
 
 import msgspec
 
-from aeorsync.moved import add_released_names
+from aeorsync.moved import add_released_names, schema_name
 
 MAX_TREE_NODES = 1_000
 """Maximum number of tree nodes in one request."""
@@ -112,7 +112,8 @@ class RepairResult(msgspec.Struct, frozen=True, kw_only=True):
     error: str | msgspec.UnsetType = msgspec.UNSET
 
 
-class PeerAside(msgspec.Struct, frozen=True):
+@schema_name("PeerAside")
+class SkippedPeer(msgspec.Struct, frozen=True):
     """A peer that was skipped, with the reason."""
 
     node_id: int
@@ -130,7 +131,7 @@ class RepairReply(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     results: list[RepairResult]
-    skipped: list[PeerAside]
+    skipped: list[SkippedPeer]
     root_hash: str
 
 

@@ -152,7 +152,7 @@ def test_errors_with_the_same_status_are_distinguished_by_code_and_carry_a_path(
     for code, error in [(b"BUSY", BusyError), (b"ALREADY_EXISTS", ConflictError)]:
         with pytest.raises(error) as caught:
             run(client_to(Server(answer(409, body % code))).call("GET", "/x"))
-        assert (caught.value.path, caught.value.told) == ("/a", "no")
+        assert (caught.value.path, caught.value.remote_message) == ("/a", "no")
 
 
 def test_retry_after_zero_still_backs_off() -> None:

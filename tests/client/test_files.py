@@ -166,14 +166,14 @@ def test_a_file_that_changes_while_it_is_read_is_not_stored(
     client: Client, folder: str, tmp_path: Path, size: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     file = write(tmp_path / "a", b"x" * size)
-    check = writes.LocalFile.check
+    check = writes.LocalFile.require_unchanged
 
     def disturbed(self: writes.LocalFile) -> None:
         with file.open("ab") as more:
             more.write(b"more")
         check(self)
 
-    monkeypatch.setattr(writes.LocalFile, "check", disturbed)
+    monkeypatch.setattr(writes.LocalFile, "require_unchanged", disturbed)
     with pytest.raises(StaleError, match="changed while it was read"):
         client.put(f"{folder}/a", file)
     assert not client.exists(f"{folder}/a")

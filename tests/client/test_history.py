@@ -1,7 +1,7 @@
 """The server's two history lists are merged into one list without duplicates."""
 
 from aeorsync.client.history import merge_versions
-from aeorsync.client.model import HistoryRow, Kept, Version
+from aeorsync.client.model import HistoryRow, RetainedVersion, Version
 
 
 def row(snapshot: str, change: str, version: str | None = None, at: int = 0) -> HistoryRow:
@@ -17,8 +17,8 @@ def row(snapshot: str, change: str, version: str | None = None, at: int = 0) -> 
     )
 
 
-def kept(version: str, end: str, since: int, until: int, of: str = "") -> Kept:
-    return Kept(
+def kept(version: str, end: str, since: int, until: int, of: str = "") -> RetainedVersion:
+    return RetainedVersion(
         version=version,
         end=end,
         written_at=since,
@@ -65,7 +65,7 @@ def test_file_restored_after_a_deletion_is_a_separate_version() -> None:
 
 def test_history_works_with_a_server_that_keeps_only_snapshots_and_discarded_versions() -> None:
     rows = [row("HEAD", "deleted"), row("monday", "added", "a", 10)]
-    past = [Kept(version="b", mtime=15, given_up_at=20)]
+    past = [RetainedVersion(version="b", mtime=15, given_up_at=20)]
     assert told(merge_versions(rows, past)) == [
         ("b", 15, "given up", 20, None),
         ("a", 10, "deleted", 0, "monday"),

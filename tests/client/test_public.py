@@ -1,6 +1,7 @@
 """All public types are importable from `aeorsync`, and released names stay importable."""
 
 import inspect
+import pickle
 import subprocess
 import sys
 from importlib import import_module
@@ -198,6 +199,29 @@ def test_moved_name_is_the_same_object_and_unknown_modules_still_fail() -> None:
         import_module("aeorsync.wire.nothing")
 
 
+def test_former_type_names_are_exported_and_schemas_keep_them() -> None:
+    assert aeorsync.Kept is aeorsync.RetainedVersion
+    assert aeorsync.SilentError is aeorsync.ResponseTimeoutError
+    assert {"Kept", "RetainedVersion"} <= set(aeorsync.__all__)
+    assert "Kept" in msgspec.json.schema(aeorsync.RetainedVersion)["$defs"]
+    version = aeorsync.RetainedVersion(version="1-1")
+    assert pickle.loads(pickle.dumps(version)) == version  # noqa: S301
+
+
+def test_former_attribute_name_reads_and_writes_the_current_attribute() -> None:
+    error = aeorsync.UnavailableError("offline")
+    error.told = "from the server"
+    assert (error.remote_message, error.told) == ("from the server", "from the server")
+    assert (error.is_passing, aeorsync.DiskFullError.is_passing) == (True, False)
+
+
+@pytest.mark.parametrize("name", ["Client", "AsyncClient", "PrivateFolder", "AsyncPrivateFolder"])
+def test_former_method_name_resolves_to_the_override_of_each_client(name: str) -> None:
+    client = getattr(aeorsync, name)
+    assert client.give_up is client.discard_version
+    assert client.seen is client.version_status
+
+
 def _types(hint: object) -> set[type]:
     """Return this package's types in an annotation, including the types of their fields."""
     found = {one for inner in get_args(hint) for one in _types(inner)}
@@ -209,7 +233,7 @@ def _types(hint: object) -> set[type]:
 
 
 def test_all_parameter_and_return_types_are_exported_from_aeorsync() -> None:
-    plumbing = {"beside", "patiently_open", "rest"}
+    plumbing = {"with_same_connection", "open_with_retries", "sleep_backoff"}
     calls = [call for name, call in inspect.getmembers(AsyncClient, callable) if name[0] != "_"]
     used = {
         one.__name__
@@ -233,7 +257,8 @@ def test_every_call_about_paths_takes_a_fork_and_a_consistency() -> None:
         stat exists open read get put list walk search query mkdir link delete move copy patch
     """
     everywhere = """
-        trash undelete history restore conflicts conflict resolve keep_both give_up undo_resolve
+        trash undelete history restore conflicts conflict resolve keep_both discard_version
+        undo_resolve
         snapshots snapshot forks fork promote abandon keys make_key share revoke_key commit
     """
     assert set(in_forks.split()) <= taking("fork")

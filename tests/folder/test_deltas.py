@@ -74,7 +74,7 @@ def test_a_server_without_delta_support_gets_no_delta_requests(
 ) -> None:
     for call in ("parts", "send_recipes"):
         monkeypatch.delattr(SyncCalls, call)
-    with patch.object(SyncCalls, "knows_deltas", return_value=False):
+    with patch.object(SyncCalls, "supports_deltas", return_value=False):
         assert min(measure_transfer(a, b, edited(data, 1))) > 60_000
 
 

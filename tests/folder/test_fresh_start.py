@@ -182,12 +182,12 @@ def test_a_dry_run_lists_stale_copies_and_decides_nothing(a: Person, b: Person) 
 @pytest.fixture
 def lose_bytes(monkeypatch: pytest.MonkeyPatch):
     """Return a function that makes the server report every deleted file as not restorable."""
-    deleted = SyncCalls.deleted
+    deleted = SyncCalls.deleted_versions
 
     async def without_bytes(self: SyncCalls, request: TrashRequest) -> TrashReply:
         return replace(await deleted(self, request), restorable=[])
 
-    return lambda: monkeypatch.setattr(SyncCalls, "deleted", without_bytes)
+    return lambda: monkeypatch.setattr(SyncCalls, "deleted_versions", without_bytes)
 
 
 def test_a_file_that_the_server_cannot_restore_is_uploaded(a, b, lose_bytes) -> None:
@@ -213,7 +213,7 @@ def test_a_postponed_deletion_checks_again_that_the_file_is_restorable(a, b, los
 def test_an_interrupted_first_pass_does_not_undo_deletions(a: Person, b: Person) -> None:
     delete_and_rename(a, b)
     delete_ledger(b)
-    for step in ("client.calls.sync.SyncCalls.deleted", "folder.sync_pass.pull"):
+    for step in ("client.calls.sync.SyncCalls.deleted_versions", "folder.sync_pass.pull"):
         crash = patch(f"aeorsync.{step}", side_effect=KeyboardInterrupt)
         with crash, pytest.raises(KeyboardInterrupt):
             b.sync()

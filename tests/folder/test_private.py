@@ -12,7 +12,7 @@ from aeorsync.client.private import deletion_records
 from aeorsync.client.private.server import PrivateServer
 from aeorsync.core.private import layout
 from aeorsync.core.reconcile import Direction
-from aeorsync.errors import OtherFolderError
+from aeorsync.errors import FolderMismatchError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Noted, ProblemReason
 from aeorsync.folder.model.options import Options
@@ -300,7 +300,7 @@ def test_a_device_stops_and_uploads_nothing_if_the_node_lacks_its_folder(diary, 
         diary.call(lambda client: client.put(f"{diary.root}/plain", b"text"))
     a.write("new", "text")
     for look in (ScanScope(), ScanScope("local", frozenset({"new"}), remote=False)):
-        with pytest.raises(OtherFolderError):
+        with pytest.raises(FolderMismatchError):
             a.look(look)
     assert a.names == ["new", "old"]
     assert not diary.call(lambda client: client.exists(diary.hidden("new")))
@@ -313,7 +313,7 @@ def test_a_plain_client_refuses_the_ledger_of_a_private_folder(diary):
         # Released clients refuse every schema version except 1.
         assert ledger.execute("PRAGMA user_version").fetchone() == (2,)
     a.private = None
-    with pytest.raises(OtherFolderError):
+    with pytest.raises(FolderMismatchError):
         a.sync()
 
 

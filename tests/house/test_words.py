@@ -6,8 +6,8 @@ from pathlib import Path
 
 from tests.house.test_house import PACKAGE, ROOT
 
-OTHERWISE = {"SettleRequest", "on_demand"}
-"""Exceptions: a released OpenAPI schema name, and a name where the word has another meaning."""
+OTHERWISE = {"on_demand"}
+"""Exceptions: a name where the word has another meaning."""
 
 
 def retired() -> set[str]:

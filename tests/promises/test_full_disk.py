@@ -9,7 +9,7 @@ import httpx
 import pytest
 
 from aeorsync import Client
-from aeorsync.errors import FullError
+from aeorsync.errors import DiskFullError
 from tests.support.cycles import noise
 from tests.support.nodes import NodeProcess, is_active, wait_until
 from tests.support.small_disk import empty, fill, tmpfs
@@ -103,7 +103,7 @@ def test_full_server_fails_large_uploads_early_and_other_changes_still_sync(
         sync = [sys.executable, "-m", "aeorsync", "sync", str(folder), f"{node.url}/f", *key]
         (folder / "gone").write_bytes(BODY)
         subprocess.run(sync, check=True, capture_output=True)
-        with pytest.raises(FullError, match=r"MB needed, .* MB free"):
+        with pytest.raises(DiskFullError, match=r"MB needed, .* MB free"):
             client.put("/big", BIG)
         (folder / "gone").unlink()
         (folder / "big").write_bytes(BIG)

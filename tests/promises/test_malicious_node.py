@@ -12,7 +12,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.observe import forgeries
 from aeorsync.folder.plan.holds import release_forged
 from aeorsync.runtime import randomness
-from aeorsync.wire.sync import SeenReply
+from aeorsync.wire.sync import VersionStatusReply
 from tests.support.nodes import NodeProcess, pair, root_of, wait_until
 from tests.support.people import Model, tree
 from tests.support.private import YEAR_MS, Diary, Skewed, forged
@@ -199,11 +199,11 @@ def test_node_cannot_change_files_unnoticed_by_lying_about_seen_versions(
     before = files(operator.a)
 
     async def seen(_, versions):
-        return SeenReply(
+        return VersionStatusReply(
             **{"stands": [], "past": [], **({lie: [*versions]} if lie != "unseen" else {})}
         )
 
-    monkeypatch.setattr(AsyncClient, "seen", seen)
+    monkeypatch.setattr(AsyncClient, "version_status", seen)
     for _ in range(2):
         operator.a.sync()
     assert all(state in files(operator.a).values() for state in before.values())

@@ -12,12 +12,12 @@ from aeorsync.errors import (
     BadRequestError,
     ConflictError,
     DeniedError,
-    FailedError,
     NotFoundError,
     RateLimitedError,
     TooLargeError,
     UnauthorizedError,
     UnavailableError,
+    UnexpectedResponseError,
 )
 from aeorsync.remote import messages
 from aeorsync.remote.connection import Connection
@@ -50,11 +50,11 @@ def call(
         (429, RateLimitedError),
         (405, BadRequestError),
         (408, UnavailableError),
-        (500, FailedError),
+        (500, UnexpectedResponseError),
         (502, UnavailableError),
         (503, UnavailableError),
         (504, UnavailableError),
-        (301, FailedError),
+        (301, UnexpectedResponseError),
     ],
 )
 def test_an_error_response_raises_the_error_for_its_status_with_its_message(
@@ -95,7 +95,7 @@ def test_peer_error_text_is_truncated_and_sanitized(body: bytes, shown: str) -> 
     ],
 )
 def test_a_redirect_is_not_followed_and_its_target_is_reported(location: str, shown: str) -> None:
-    with pytest.raises(FailedError) as caught:
+    with pytest.raises(UnexpectedResponseError) as caught:
         call(answer(301, b"<html>301</html>", Location=location))
     assert shown in caught.value.message
 

@@ -7,7 +7,7 @@ from contextlib import AbstractAsyncContextManager, suppress
 
 import pytest
 
-from aeorsync.errors import SilentError, UnavailableError
+from aeorsync.errors import ResponseTimeoutError, UnavailableError
 from aeorsync.remote import liveness
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.liveness import LivenessTimeouts
@@ -112,7 +112,7 @@ async def test_expect_continue_is_dropped_if_a_proxy_rejects_it() -> None:
 
 async def test_server_that_accepts_but_never_responds_is_detected_quickly() -> None:
     async with checked_connection(lambda reader, _: reader.read()) as way, asyncio.timeout(3):
-        with pytest.raises(SilentError):
+        with pytest.raises(ResponseTimeoutError):
             await way.call("POST", "/", b"{}", deadline_s=600)
 
 

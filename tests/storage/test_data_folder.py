@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.errors import NotYetError
+from aeorsync.errors import RetryableStartupError
 from aeorsync.storage.data_folder import DataFolder, Identity, read_identity, write_identity
 from aeorsync.storage.records.accounts import new_root_key
 
@@ -25,7 +25,7 @@ def test_first_writer_of_a_shared_identity_file_wins(tmp_path: Path) -> None:
 def test_a_node_waits_for_the_disk_that_a_symlink_points_to(tmp_path: Path, link: str) -> None:
     (tmp_path / link).parent.mkdir(exist_ok=True)
     (tmp_path / link).symlink_to(tmp_path / "disk")
-    with pytest.raises(NotYetError, match="mount its disk"):
+    with pytest.raises(RetryableStartupError, match="mount its disk"):
         DataFolder(tmp_path / "data").check_usable()
     (tmp_path / "disk").mkdir()
     DataFolder(tmp_path / "data").check_usable()

@@ -15,10 +15,10 @@ from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.folder.model.events import Event, Outcome
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.session import FolderSync
-from aeorsync.wire.blobs import CommitReply, CommitRequest, Committed
+from aeorsync.wire.blobs import CommitReply, CommitRequest, CommittedPath
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk, Codec
-from aeorsync.wire.sync import DiffReply, Held, SeenReply
+from aeorsync.wire.sync import ClientVersion, DiffReply, VersionStatusReply
 from aeorsync.wire.trash import TrashReply, TrashRequest
 from tests.support.loops import run
 
@@ -112,28 +112,28 @@ class HostileServer:
             found["directories_added"] += [{"path": one.path} for one in request.folders]
         return found
 
-    async def seen(self, versions: Mapping[str, Held]) -> SeenReply:
+    async def version_status(self, versions: Mapping[str, ClientVersion]) -> VersionStatusReply:
         """Claim that every version was replaced."""
-        return SeenReply([], [*versions])
+        return VersionStatusReply([], [*versions])
 
-    async def deletions(
-        self, versions: Mapping[str, Held], *, confirm: bool = False
+    async def deletion_times(
+        self, versions: Mapping[str, ClientVersion], *, confirm: bool = False
     ) -> dict[str, int]:
         """Report no deletion times."""
         del versions, confirm
         return {}
 
-    async def older(self, contents: Mapping[str, bytes]) -> set[str]:
+    async def find_replaced_contents(self, contents: Mapping[str, bytes]) -> set[str]:
         """Report that none of these contents ever existed."""
         del contents
         return set()
 
-    async def deleted(self, request: TrashRequest) -> TrashReply:
+    async def deleted_versions(self, request: TrashRequest) -> TrashReply:
         """Report no deleted versions."""
         del request
         return TrashReply([])
 
-    async def committed(self, op: str) -> CommitReply:
+    async def commit_result(self, op: str) -> CommitReply:
         """Report that the commit is unknown."""
         raise NotFoundError(op)
 
@@ -152,11 +152,11 @@ class HostileServer:
         del volatile, coming
         self.sent += chunks
 
-    async def knows_deltas(self) -> bool:
+    async def supports_deltas(self) -> bool:
         """Return False."""
         return False
 
-    async def parts(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
+    async def chunk_parts(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
         """Return no parts."""
         del ids
         return {}
@@ -176,8 +176,8 @@ class HostileServer:
         self.taken.append(request)
         self.sent += chunks
 
-        def done(items: Iterable[Any]) -> list[Committed]:
-            return [Committed(path=one.path, etag='"e"', version="9-9") for one in items]
+        def done(items: Iterable[Any]) -> list[CommittedPath]:
+            return [CommittedPath(path=one.path, etag='"e"', version="9-9") for one in items]
 
         return CommitReply(
             committed=1,
@@ -202,7 +202,7 @@ class HostileServer:
     async def resolve(self, path: str, pick: str, if_match: str | None = None) -> None:
         """Do nothing."""
 
-    async def give_up(self, path: str, version: str) -> None:
+    async def discard_version(self, path: str, version: str) -> None:
         """Do nothing."""
 
     async def events(

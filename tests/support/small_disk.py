@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.errors import FullError
+from aeorsync.errors import DiskFullError
 from aeorsync.storage.store.disk_space import StorageSpace
 
 
@@ -31,7 +31,7 @@ class SmallRoom(StorageSpace):
     def claim_bytes(self, size: int) -> None:
         if self.truly is not None and size > self.truly:
             self.free = self.truly = 0
-            raise FullError("others were faster")
+            raise DiskFullError("others were faster")
         self.require(size)
         self.free -= size
         if self.truly is not None:

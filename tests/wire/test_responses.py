@@ -5,17 +5,17 @@ import pytest
 
 from aeorsync.api.snapshots.forks import PromotedReply
 from aeorsync.api.web.replies import CopiedReply, RestoredReply
-from aeorsync.client.model import Copied, Promoted, Undeleted
+from aeorsync.client.model import CopyResult, PromoteResult, UndeleteResult
 
 
 @pytest.mark.parametrize(
     ("answer", "sent", "read"),
     [
-        (CopiedReply(["/a"]), b'{"copied":["/a"]}', Copied(["/a"], [])),
+        (CopiedReply(["/a"]), b'{"copied":["/a"]}', CopyResult(["/a"], [])),
         (
             RestoredReply(restored=True, path="/a"),
             b'{"restored":true,"path":"/a"}',
-            Undeleted(path="/a", changed=1),
+            UndeleteResult(path="/a", changed=1),
         ),
         (
             PromotedReply(promoted=True, name="try", changed=0, conflicts=0),
@@ -23,7 +23,7 @@ from aeorsync.client.model import Copied, Promoted, Undeleted
                 b'{"promoted":true,"name":"try","changed":0,"conflicts":0,"auto_snapshot":null,'
                 b'"private":[]}'
             ),
-            Promoted(name="try", changed=0, conflicts=0),
+            PromoteResult(name="try", changed=0, conflicts=0),
         ),
     ],
 )

@@ -167,7 +167,7 @@ class AeordbPeers:
         """Identify the AeorDB node of a peer connection, and start a session.
 
         Raises:
-            AwayError: This node may not sync yet. See `cluster.members.absence`.
+            LongOfflineError: This node may not sync yet. See `cluster.members.absence`.
             ConflictError: Another peer connection leads to that node.
             DeniedError: This node has a shared store.
             UnavailableError: No AeorDB node responds.

@@ -47,8 +47,8 @@ from aeorsync.wire.invitations import (
     HelloRequest,
     InvitationGrant,
     Invitee,
-    TakeReply,
-    TakeRequest,
+    RedeemReply,
+    RedeemRequest,
     local_folder_name,
 )
 
@@ -193,13 +193,13 @@ async def begin_code_exchange(call: Call) -> Json[HelloReply]:
     "POST",
     "/invitations/{number}/take",
     access=Access.OPEN,
-    request=TakeRequest,
+    request=RedeemRequest,
     errors=(UnauthorizedError, NotFoundError, StaleError, ConflictError),
 )
-async def redeem_invitation(call: Call) -> Json[TakeReply]:
+async def redeem_invitation(call: Call) -> Json[RedeemReply]:
     """Redeem an invitation. A retry within a minute receives the same response."""
     node = call.node
-    request = await call.body(TakeRequest, limits.MAX_LOGIN_JSON)
+    request = await call.body(RedeemRequest, limits.MAX_LOGIN_JSON)
     found, now = _find_invitation(call), node.wall.monotonic()
     try:
         secret, plain = found.decrypt_message(request.exchange, request.sealed, now)
@@ -219,7 +219,9 @@ async def redeem_invitation(call: Call) -> Json[TakeReply]:
         authority=(await blocking.run(get_cluster_ca, node.signing_key)).certificate,
         addresses=tuple(dict.fromkeys(filter(None, (base_url(call.request.scope), node.address)))),
     )
-    return json_response(TakeReply(secret.encrypt(msgspec.json.encode(welcome))), headers=NO_STORE)
+    return json_response(
+        RedeemReply(secret.encrypt(msgspec.json.encode(welcome))), headers=NO_STORE
+    )
 
 
 async def redeem_code(call: Call, text: str, name: str) -> KeyRecord:

@@ -13,7 +13,7 @@ from aeorsync.cluster.peers.sync_stats import CycleStopped
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime import blocking
 from aeorsync.wire.headers import FROM_HEADER
-from aeorsync.wire.peers import CyclesNoted, CyclesTold
+from aeorsync.wire.peers import CycleReports, CycleReportsReply
 
 _DIRECTIONS = ("pull", "push")
 
@@ -75,15 +75,15 @@ async def stop_sync(call: Call) -> Json[StopReply]:
 @routes.add(
     "POST",
     "/sync/cycles",
-    request=CyclesTold,
+    request=CycleReports,
     parameters=(Parameter(FROM_HEADER, {"type": "integer"}, "Node id of the caller.", "header"),),
 )
-async def record_cycles(call: Call) -> Json[CyclesNoted]:
+async def record_cycles(call: Call) -> Json[CycleReportsReply]:
     """Report the sync cycles that the caller ran with this node, for the history.
 
     The caller also reports how far it has replicated this node's changes.
     """
-    request, peer = await call.body(CyclesTold), caller_node_id(call.request.scope)
+    request, peer = await call.body(CycleReports), caller_node_id(call.request.scope)
     if peer is None:
         raise BadRequestError(f"{FROM_HEADER} must name the node that ran the cycles")
     link = call.node.member.links.by_node_id(peer)
@@ -93,4 +93,4 @@ async def record_cycles(call: Call) -> Json[CyclesNoted]:
     if request.taken is not None and call.caller.is_peer:
         run = caller_run_id(call.request.scope) or 0
         await call.node.member.guarantees.record_acknowledgement(peer, request.taken, run)
-    return json_response(CyclesNoted(len(request.cycles)))
+    return json_response(CycleReportsReply(len(request.cycles)))

@@ -23,7 +23,7 @@ from aeorsync.core.paths import TreePath, from_key
 from aeorsync.core.versions import Version, decode_entry
 from aeorsync.core.write_permissions import EVERYTHING
 from aeorsync.errors import AeorError, UnavailableError
-from aeorsync.wire.sync import Held, SeenReply
+from aeorsync.wire.sync import ClientVersion, VersionStatusReply
 
 _PAGE_SIZE: Final = 1000
 
@@ -91,11 +91,11 @@ def _diverged_changes(
 
 async def _paths_seen_by_peers(node: Node, versions: dict[TreePath, Version]) -> set[str]:
     """Return the paths whose version another node has, or has had."""
-    held: dict[str, Held] = {
-        path: Held(version.id, etag_headers.version_etag(node, path, version))
+    held: dict[str, ClientVersion] = {
+        path: ClientVersion(version.id, etag_headers.version_etag(node, path, version))
         for path, version in versions.items()
     }
-    reply: SeenReply | None = None
+    reply: VersionStatusReply | None = None
     for remote in node.member.dial_active_peers():
         if reply is None:
             with suppress(AeorError):

@@ -22,9 +22,9 @@ from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.replication.knowledge import Ack
 from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import (
-    AwayError,
     ConflictError,
     DeniedError,
+    LongOfflineError,
     NotFoundError,
 )
 from aeorsync.runtime import blocking
@@ -168,7 +168,7 @@ async def require_not_away(call: Call) -> None:
     node_id = caller_node_id(call.request.scope) if call.caller.is_peer else None
     try:
         await member.absence.require_may_sync(for_node=node_id is not None)
-    except AwayError:
+    except LongOfflineError:
         if node_id is not None and member.absence.may_sync:
             member.wake_peer_connection(node_id)  # query that node while it waits
         raise

@@ -69,7 +69,13 @@ from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.snapshots.history import discarded_versions
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
-from aeorsync.wire.sync import DeletionsReply, DeletionsRequest, Held, SeenReply, SeenRequest
+from aeorsync.wire.sync import (
+    ClientVersion,
+    DeletionsReply,
+    DeletionsRequest,
+    VersionStatusReply,
+    VersionStatusRequest,
+)
 
 _DOT_FIELD_BITS = 64
 _PULL_TIMEOUT_S = 3.0
@@ -87,12 +93,14 @@ class VersionStatus(Enum):
     AHEAD = "unseen, and made from all that is here"
 
 
-@routes.add("POST", "/sync/seen", access=Access.SYNC, request=SeenRequest, sees=Revisions.CURRENT)
-async def get_version_statuses(call: Call) -> Json[SeenReply]:
+@routes.add(
+    "POST", "/sync/seen", access=Access.SYNC, request=VersionStatusRequest, sees=Revisions.CURRENT
+)
+async def get_version_statuses(call: Call) -> Json[VersionStatusReply]:
     """Get the status of versions that a client holds."""
     permissions.require_login(call)
     await require_not_away(call)
-    request = await call.body(SeenRequest, limits.MAX_BLOBS_JSON)
+    request = await call.body(VersionStatusRequest, limits.MAX_BLOBS_JSON)
     if len(request.versions) + len(request.contents) > limits.MAX_PAGE:
         raise TooLargeError(f"one request asks about at most {limits.MAX_PAGE} versions")
     access = call.caller.access
@@ -117,7 +125,9 @@ async def get_version_statuses(call: Call) -> Json[SeenReply]:
     older = await blocking.run(_superseded_paths, node, request.contents, access)
     ended = {path: request.versions[path] for path in past}
     confirmed = await blocking.run(_confirmed_deletions, node, ended, access) if ended else []
-    return json_response(SeenReply(stands, past, waits, hidden, diverged, older, confirmed))
+    return json_response(
+        VersionStatusReply(stands, past, waits, hidden, diverged, older, confirmed)
+    )
 
 
 @routes.add(
@@ -158,7 +168,7 @@ async def query_deletions(call: Call) -> Json[DeletionsReply]:
 
 
 def _find_deletions(
-    node: Node, view: View, versions: Mapping[str, Held], access: rules.Access
+    node: Node, view: View, versions: Mapping[str, ClientVersion], access: rules.Access
 ) -> Iterator[tuple[str, bytes, Version]]:
     """Yield the path, tree key and deletions of each version whose path is deleted now."""
     for text, held in versions.items():
@@ -173,7 +183,7 @@ def _find_deletions(
 
 
 def _confirmed_deletions(
-    node: Node, versions: Mapping[str, Held], access: rules.Access
+    node: Node, versions: Mapping[str, ClientVersion], access: rules.Access
 ) -> list[str]:
     """Return the paths whose versions were deleted with a confirmation."""
     with node.repository.view() as view:
@@ -181,7 +191,7 @@ def _confirmed_deletions(
         return sorted({text for text, key, one in found if records.is_confirmed(key, one.dot)})
 
 
-async def _paths_withheld_by_peers(node: Node, versions: Mapping[str, Held]) -> list[str]:
+async def _paths_withheld_by_peers(node: Node, versions: Mapping[str, ClientVersion]) -> list[str]:
     """Return the paths whose state is on a peer that may not replicate it by any route."""
     found: set[str] = set()
     for remote in node.member.dial_restricted_peers() if versions else ():
@@ -236,7 +246,7 @@ def _has_any_permission(access: rules.Access, path: str) -> bool:
 
 
 def _paths_not_caught_up(
-    versions: Mapping[str, Held], statuses: Mapping[str, VersionStatus]
+    versions: Mapping[str, ClientVersion], statuses: Mapping[str, VersionStatus]
 ) -> list[str]:
     """Return the paths where this node has not seen everything that the client has."""
     return [
@@ -248,7 +258,7 @@ def _paths_not_caught_up(
 
 
 def _version_statuses(
-    node: Node, versions: Mapping[str, Held], access: rules.Access
+    node: Node, versions: Mapping[str, ClientVersion], access: rules.Access
 ) -> dict[str, VersionStatus]:
     # Read before the view is opened, so that the view contains everything that is known.
     known = node.repository.known_versions()
@@ -299,7 +309,7 @@ def _folder_status(entry: Entry | None) -> VersionStatus:
 
 
 def _verify_held_version(
-    node: Node, path: paths.TreePath, held: Held
+    node: Node, path: paths.TreePath, held: ClientVersion
 ) -> tuple[Dot, Vector] | None:
     """Return the dot of a version and the versions that its ETag covers.
 

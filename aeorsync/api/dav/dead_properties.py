@@ -22,7 +22,7 @@ from aeorsync.api.state.path_index import IndexEntry
 from aeorsync.core.auth.access import Op, not_found_error
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath
-from aeorsync.errors import FullError
+from aeorsync.errors import DiskFullError
 from aeorsync.storage.store.local_records import RAW, LocalRecordMap, as_json
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import KIB, MIB
@@ -47,7 +47,7 @@ _RECORDS: Final = LocalRecordMap("webdav properties", as_json(Properties))
 _QUOTA_ACCOUNTS: Final = LocalRecordMap("webdav property payers", RAW)
 
 
-class QuotaError(FullError):
+class QuotaError(DiskFullError):
     """The properties of a caller, or those of all callers, take too much space."""
 
 
@@ -76,7 +76,7 @@ class DeadProperties:
 
         Raises:
             QuotaError: The quota is used up; `reclaim_quota` may help.
-            FullError: The path would have too many.
+            DiskFullError: The path would have too many.
         """
         self.remove_unused(self._index.next_round_robin(_CHECKED_PER_WRITE))
         with self._index.write_lock:
@@ -92,7 +92,7 @@ class DeadProperties:
                     self._remove(old)
                 return
             if sum(len(name) + len(text) for name, text in properties.items()) > MAX_PER_PATH:
-                raise FullError(
+                raise DiskFullError(
                     f"a file or folder has at most {MAX_PER_PATH // KIB} "
                     "KiB of properties; nothing"
                     " was changed"

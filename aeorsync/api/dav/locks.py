@@ -24,7 +24,7 @@ from aeorsync.api.state.path_index import IndexEntry, PathIndex
 from aeorsync.core.auth import tokens as bearer_tokens
 from aeorsync.core.auth.access import EVERYTHING, NOTHING, Access, Op
 from aeorsync.core.paths import ROOT, TreePath, ancestors, is_inside, parent
-from aeorsync.errors import BadRequestError, FullError, LockedError
+from aeorsync.errors import BadRequestError, DiskFullError, LockedError
 from aeorsync.storage.store.local_records import LocalRecordMap, msgpack_encoding
 from aeorsync.wire.limits import KIB
 
@@ -220,7 +220,7 @@ class Locks:
                 self.remove(entry.value)
             if fits():
                 return
-        raise FullError("there are too many locks; nothing was changed; unlock some files")
+        raise DiskFullError("there are too many locks; nothing was changed; unlock some files")
 
     def _remove_expired(self, lock: Lock) -> None:
         with self._index.write_lock:

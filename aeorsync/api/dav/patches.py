@@ -35,7 +35,7 @@ from aeorsync.core.auth.access import EVERYTHING, Op, not_found_error
 from aeorsync.core.paths import TreePath
 from aeorsync.core.restore_marker import RESTORED_BASE
 from aeorsync.core.versions import Kind, clamp_mtime
-from aeorsync.errors import BadRequestError, FullError, LockedError, PreconditionError
+from aeorsync.errors import BadRequestError, DiskFullError, LockedError, PreconditionError
 from aeorsync.runtime.blocking import await_result, run
 from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.conditions import Conditions
@@ -202,15 +202,15 @@ async def apply_property_changes(
     """Apply changes that have already been validated.
 
     Raises:
-        FullError: There is no space for more properties. Nothing was changed.
+        DiskFullError: There is no space for more properties. Nothing was changed.
     """
     if dead := {one.name: one.element for one in changes if one.is_dead}:
         try:
             await _store_dead_properties(call, path, dead)
-        except FullError as error:
+        except DiskFullError as error:
             if call.request.method != "MKCOL":
                 raise
-            raise FullError(f"{path} was created, but its properties do not fit") from error
+            raise DiskFullError(f"{path} was created, but its properties do not fit") from error
     mtime = next((one.mtime for one in reversed(changes) if one.mtime is not None), None)
     executable = next(
         (one.executable for one in reversed(changes) if one.executable is not None), None

@@ -29,9 +29,9 @@ from aeorsync.core import paths
 from aeorsync.errors import AeorError, BadRequestError, TooLargeError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.wire import limits
-from aeorsync.wire.conflicts import Kept
+from aeorsync.wire.conflicts import RetainedVersion
 
-_PreparedChange: TypeAlias = Callable[[Draft], list[Kept]] | AeorError
+_PreparedChange: TypeAlias = Callable[[Draft], list[RetainedVersion]] | AeorError
 _CONCURRENCY: Final = 4
 """Number of changes that are prepared concurrently, each in a thread."""
 
@@ -78,7 +78,7 @@ class BatchResult(msgspec.Struct, frozen=True):
     status: int
     error: str | UnsetType = UNSET
     code: str | UnsetType = UNSET
-    kept: list[Kept] | UnsetType = UNSET
+    kept: list[RetainedVersion] | UnsetType = UNSET
 
 
 class BatchResults(msgspec.Struct, frozen=True):
@@ -99,7 +99,7 @@ async def apply_batch(call: Call) -> Json[BatchResults]:
     """Delete, move and restore multiple paths. Each change succeeds or fails independently."""
     requested = {str(at): one for at, one in enumerate((await call.body(BatchRequest)).changes)}
     _validate_batch(list(requested.values()))
-    steps = IdempotentSteps(call, list[Kept])
+    steps = IdempotentSteps(call, list[RetainedVersion])
     await steps.load_results(requested)
     results: list[BatchResult] = []
 
@@ -153,15 +153,17 @@ async def _prepare_changes(
 
 
 def _submit_change(
-    steps: IdempotentSteps[list[Kept]], label: str, prepared: _PreparedChange | None
-) -> "Future[list[Kept]] | AeorError":
+    steps: IdempotentSteps[list[RetainedVersion]], label: str, prepared: _PreparedChange | None
+) -> "Future[list[RetainedVersion]] | AeorError":
     """Submit a change to the writer thread. None means an earlier attempt committed it."""
     if prepared is None:
         return steps.replay(label)
     return prepared if isinstance(prepared, AeorError) else steps.commit(label, prepared)
 
 
-async def _prepare_operation(call: Call, change: BatchChange) -> Callable[[Draft], list[Kept]]:
+async def _prepare_operation(
+    call: Call, change: BatchChange
+) -> Callable[[Draft], list[RetainedVersion]]:
     path, is_folder = paths.parse(change.path), change.path.endswith("/")
     if change.op == "delete":
         deleting = await changes.prepare_delete(
@@ -174,14 +176,16 @@ async def _prepare_operation(call: Call, change: BatchChange) -> Callable[[Draft
         else trash.prepare_restore(call, path)
     )
 
-    def run_without_result(draft: Draft) -> list[Kept]:
+    def run_without_result(draft: Draft) -> list[RetainedVersion]:
         operation(draft)
         return []
 
     return run_without_result
 
 
-async def _await_batch_result(submitted: "Future[list[Kept]] | AeorError") -> BatchResult:
+async def _await_batch_result(
+    submitted: "Future[list[RetainedVersion]] | AeorError",
+) -> BatchResult:
     result = await result_or_error(submitted)
     if isinstance(result, AeorError):
         return BatchResult(result.status, result.message, result.code)

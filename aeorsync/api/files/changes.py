@@ -69,7 +69,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
 from aeorsync.wire import limits
-from aeorsync.wire.conflicts import Kept
+from aeorsync.wire.conflicts import RetainedVersion
 from aeorsync.wire.headers import CONFIRMED
 
 _KIND_NAMES: dict[Kind, Literal["file", "symlink", "directory"]] = {
@@ -108,7 +108,7 @@ async def delete(call: Call) -> Json[DeletedReply]:
     conditions = etag_headers.write_conditions(call.node, path, call.headers())
     ready = await prepare_delete(call, path, conditions, recursive=recursive, is_folder=is_folder)
 
-    def make_reply(done: tuple[Kind, list[Kept]]) -> Json[DeletedReply]:
+    def make_reply(done: tuple[Kind, list[RetainedVersion]]) -> Json[DeletedReply]:
         kind, kept = done
         word = _KIND_NAMES[kind]
         shown = path.removeprefix("/")
@@ -126,7 +126,7 @@ async def prepare_delete(
     *,
     recursive: bool,
     is_folder: bool = False,
-) -> Callable[[Draft], tuple[Kind, list[Kept]]]:
+) -> Callable[[Draft], tuple[Kind, list[RetainedVersion]]]:
     """Return an operation that deletes a path and returns its kind and discarded versions."""
     permissions.require(call, path, Op.DELETE)
     is_confirmed = call.request.headers.get(CONFIRMED) == "true"

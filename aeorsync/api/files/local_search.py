@@ -38,7 +38,7 @@ from aeorsync.search.service import SearchService
 from aeorsync.search.words import parse_query
 from aeorsync.storage.tree.private_folders import is_in_private_store
 from aeorsync.storage.tree.views import Child, View
-from aeorsync.wire.responses import Unanswered
+from aeorsync.wire.responses import UnsearchedNode
 
 MAX_RESULTS: Final = 100
 """Maximum number of results per page."""
@@ -74,7 +74,7 @@ class SearchReply(msgspec.Struct, frozen=True):
     items: list[Match]
     next: str | None
     indexed: float
-    unanswered: list[Unanswered] | UnsetType = UNSET
+    unanswered: list[UnsearchedNode] | UnsetType = UNSET
 
 
 @dataclass(frozen=True, slots=True)

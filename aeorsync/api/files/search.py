@@ -48,7 +48,7 @@ from aeorsync.search.finder import SEARCH_FIELDS, SearchFields
 from aeorsync.search.service import SearchService
 from aeorsync.search.words import MAX_QUERY_CHARS, parse_query
 from aeorsync.storage.tree.private_folders import private_root
-from aeorsync.wire.responses import Unanswered
+from aeorsync.wire.responses import UnsearchedNode
 
 DEFAULT_LIMIT: Final = 20
 """The page size if the client sets no limit."""
@@ -224,11 +224,11 @@ async def _search_all_nodes(
     )
 
 
-def _describe_unresponsive(peer: PeerState, reason: str, access: rules.Access) -> Unanswered:
+def _describe_unresponsive(peer: PeerState, reason: str, access: rules.Access) -> UnsearchedNode:
     """Describe a node that did not respond. A key with rules sees only its id."""
     if access.is_unrestricted:
-        return Unanswered(peer.node_id, peer.name or peer.label, reason)
-    return Unanswered(peer.node_id, None, "it did not respond")
+        return UnsearchedNode(peer.node_id, peer.name or peer.label, reason)
+    return UnsearchedNode(peer.node_id, None, "it did not respond")
 
 
 async def _search_peer(remote: PeerClient, body: NodeSearch) -> SearchReply | str:

@@ -57,7 +57,7 @@ from aeorsync.storage.changes.permissions import require_put
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.content.files import Upload
 from aeorsync.wire import limits
-from aeorsync.wire.conflicts import Kept
+from aeorsync.wire.conflicts import RetainedVersion
 from aeorsync.wire.headers import MODE, MTIME, parse_closed, parse_mode, parse_mtime
 
 MAX_SMALL_BODY = 64 * limits.KIB
@@ -246,7 +246,7 @@ async def put(call: Call) -> Json[FileReply]:
     headers = call.headers()
     request = UploadRequest.read(call, headers)
 
-    def make_reply(written: WriteResult, kept: list[Kept]) -> Json[FileReply]:
+    def make_reply(written: WriteResult, kept: list[RetainedVersion]) -> Json[FileReply]:
         return upload_response(call, request, *written, kept=kept)
 
     return await store_upload(call, headers, request, make_reply)
@@ -256,7 +256,7 @@ async def store_upload(
     call: Call,
     headers: etag_headers.Headers,
     request: UploadRequest,
-    make_reply: Callable[[WriteResult, list[Kept]], Reply],
+    make_reply: Callable[[WriteResult, list[RetainedVersion]], Reply],
     around: WriteWrapper = _write_unwrapped,
 ) -> Reply:
     """Receive a file and commit it as a new version, unless nothing would change.
@@ -372,7 +372,7 @@ def upload_response(
     entry: Entry,
     *,
     status: int = 201,
-    kept: Sequence[Kept] = (),
+    kept: Sequence[RetainedVersion] = (),
 ) -> Json[FileReply]:
     """Return the response to a successful upload."""
     path = request.path

@@ -36,7 +36,7 @@ from aeorsync.core.auth.public_links import UNTITLED
 from aeorsync.errors import (
     AeorError,
     BadRangeError,
-    EndedError,
+    LinkExpiredError,
     NotFoundError,
     PreconditionError,
     UnauthorizedError,
@@ -56,7 +56,7 @@ _OPEN_PARAMETERS: Final = (
     *READ_CONDITIONS,
     *RANGE_HEADERS,
 )
-_ERRORS: Final = (NotFoundError, EndedError)
+_ERRORS: Final = (NotFoundError, LinkExpiredError)
 _LINK_ROUTE: Final = f"{LINK_PREFIX}{{path:path}}"
 _STYLESHEETS: Final = ("base", "parts", "pages", "file", "public")
 _PAGE_TEMPLATE: Final = """<!doctype html>
@@ -187,5 +187,5 @@ def _error_page(error: AeorError) -> Response:
     """Return the page for a visitor who has no access, or no access yet."""
     if isinstance(error, UnauthorizedError):
         return _link_page(state="password", status=error.status)
-    states = {EndedError.status: "ended", NotFoundError.status: "nothing"}
+    states = {LinkExpiredError.status: "ended", NotFoundError.status: "nothing"}
     return _link_page(state=states.get(error.status, "later"), status=error.status)

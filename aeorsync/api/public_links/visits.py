@@ -36,7 +36,7 @@ from aeorsync.core.auth.access import Access
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.auth.public_links import SECRET_PATTERN, PublicLink
 from aeorsync.core.paths import TreePath
-from aeorsync.errors import BadRequestError, EndedError, NotFoundError, UnauthorizedError
+from aeorsync.errors import BadRequestError, LinkExpiredError, NotFoundError, UnauthorizedError
 from aeorsync.runtime import blocking
 from aeorsync.storage.records.public_links import LinkUsage
 
@@ -121,7 +121,7 @@ async def authenticate_visit(call: Call) -> LinkVisit:
         raise NotFoundError("there is no such link; perhaps its address was not copied whole")
     key, link, access, use = found
     if not key.is_usable(node.wall.now_ms()) or access is None:
-        raise EndedError("this link has ended; ask whoever sent it")
+        raise LinkExpiredError("this link has ended; ask whoever sent it")
     visit = LinkVisit(
         call=replace(call, caller=Caller(key.user_id, key_id=key.key_id, access=access)),
         key=key,
@@ -131,7 +131,7 @@ async def authenticate_visit(call: Call) -> LinkVisit:
     )
     visit = replace(visit, is_counted=_has_download_pass(visit))
     if link.downloads is not None and use.downloads >= link.downloads and not visit.is_counted:
-        raise EndedError("this link has had its last download; ask whoever sent it")
+        raise LinkExpiredError("this link has had its last download; ask whoever sent it")
     visit = replace(visit, cookie=await _check_password(visit))
     if await blocking.run(_is_suspended, node, key, link):
         raise NotFoundError("what was shared here is not there now; ask whoever sent the link")
@@ -201,7 +201,7 @@ async def _check_password(visit: LinkVisit) -> str | None:
 async def count_download(visit: LinkVisit) -> None:
     """Count a download. With a download limit, it may start only after it is counted.
 
-    Raises `EndedError` if someone else has used the last download in the meantime.
+    Raises `LinkExpiredError` if someone else has used the last download in the meantime.
     """
     if visit.is_counted:
         return

@@ -115,7 +115,7 @@ class Authenticator:
             DeniedError: The caller may not use the endpoint.
             RemovedError: The caller is a node that was removed from the cluster.
             RevokedError: The caller is a node whose certificate was revoked.
-            TwinError: The caller is a copy of another node.
+            DuplicateNodeError: The caller is a copy of another node.
         """
         caller = await self._authenticate(scope, access)
         if caller.is_root and scope.get("scheme") == "https":

@@ -23,7 +23,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
 from aeorsync.storage.snapshots.snapshots import Fork
-from aeorsync.wire.responses import Promoted
+from aeorsync.wire.responses import PromoteResult
 
 routes = Routes()
 
@@ -68,7 +68,7 @@ class ForksReply(ListReply, frozen=True):
     items: list[ForkReply]
 
 
-class PromotedReply(Promoted, frozen=True):
+class PromotedReply(PromoteResult, frozen=True):
     """The result of promoting a fork: its changes are applied and the fork is removed.
 
     Attributes:

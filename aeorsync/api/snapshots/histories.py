@@ -27,7 +27,7 @@ from aeorsync.runtime import blocking
 from aeorsync.storage.commit.resolved_conflicts import PastVersion
 from aeorsync.storage.snapshots.history import HistoryStep, history
 from aeorsync.storage.tree.snapshot_records import Snapshot
-from aeorsync.wire.conflicts import Author, Kept
+from aeorsync.wire.conflicts import Author, RetainedVersion
 
 _DEFAULT_LIMIT, _MAX_LIMIT = 200, 1000
 _END_CURSOR = "-"
@@ -107,7 +107,7 @@ class HistoryReply(msgspec.Struct, frozen=True):
     path: str
     history: list[HistoryRow]
     unavailable: list[str]
-    kept: list[Kept]
+    kept: list[RetainedVersion]
     next: str | None
     earlier_paths: list[EarlierPath] | UnsetType = UNSET
     moved_to: str | UnsetType = UNSET
@@ -164,7 +164,7 @@ def _history_reply(call: Call, paging: Paging, positions: FeedPositions) -> Hist
     return HistoryReply(path.removeprefix("/"), rows, unseen, past_versions, cursor, *moves)
 
 
-def _kept(call: Call, one: PastVersion) -> Kept:
+def _kept(call: Call, one: PastVersion) -> RetainedVersion:
     node, version = call.node, one.version
     is_missing = version.kind == Kind.FILE and bool(missing_chunks(node, version.content))
     return msgspec.structs.replace(

@@ -44,8 +44,8 @@ from aeorsync.storage.snapshots.point_in_time import (
 )
 from aeorsync.storage.tree.private_folders import private_root, reject_private_restore
 from aeorsync.storage.tree.snapshot_records import Snapshot
-from aeorsync.wire.conflicts import Kept
-from aeorsync.wire.responses import MomentChange
+from aeorsync.wire.conflicts import RetainedVersion
+from aeorsync.wire.responses import PointInTimeChange
 
 _MAX_LISTED: Final = 1000
 """Maximum number of paths listed in a response."""
@@ -73,7 +73,7 @@ class RestoredPathReply(msgspec.Struct, frozen=True):
     changed: int
     from_snapshot: str | UnsetType = UNSET
     from_version: str | UnsetType = UNSET
-    kept: list[Kept] = []
+    kept: list[RetainedVersion] = []
     private: list[str] | UnsetType = UNSET
 
 
@@ -107,7 +107,7 @@ class MomentReply(msgspec.Struct, frozen=True):
     path: str
     at: int
     changed: int
-    changes: list[MomentChange]
+    changes: list[PointInTimeChange]
     unknown: list[str]
     before: int | None = None
     stays: int = 0
@@ -142,7 +142,7 @@ async def restore_past_version(
         await require_contents(node, lambda: [version.content])
     require = precondition_check(call)
 
-    def operation(draft: Draft) -> list[Kept] | None:
+    def operation(draft: Draft) -> list[RetainedVersion] | None:
         require(draft)
         replaced = restore.restore_discarded_version(draft, path, version, access)
         return None if replaced is None else retained_versions(draft, path, replaced)
@@ -301,10 +301,10 @@ def _moment_reply(
     )
 
 
-def _moment_change(difference: PathDifference) -> MomentChange:
+def _moment_change(difference: PathDifference) -> PointInTimeChange:
     if difference.was is None:
-        return MomentChange(path=difference.path, change="gone")
-    return MomentChange(
+        return PointInTimeChange(path=difference.path, change="gone")
+    return PointInTimeChange(
         path=difference.path,
         change="back" if difference.now is None else "older",
         version=difference.was.id,

@@ -24,7 +24,7 @@ from aeorsync.errors import (
     AeorError,
     BadRequestError,
     DeniedError,
-    FullError,
+    DiskFullError,
     InvalidFieldError,
     NotFoundError,
     RateLimitedError,
@@ -209,7 +209,7 @@ def _error_descriptions(row: Endpoint) -> dict[str, str]:
     """Describe the errors by status, each with the first line of its class's docstring."""
     kinds: list[type[AeorError]] = [*row.errors, UnavailableError, RateLimitedError]
     if row.method not in {"GET", "HEAD"}:
-        kinds.append(FullError)
+        kinds.append(DiskFullError)
     if row.access is not Access.OPEN:
         kinds += [UnauthorizedError, DeniedError]
     if not row.is_watched or "{" in row.path:

@@ -16,7 +16,7 @@ from aeorsync.errors import (
     BadRangeError,
     BadRequestError,
     CorruptError,
-    FullError,
+    DiskFullError,
     NotFoundError,
     OverloadedError,
     TooLargeError,
@@ -112,6 +112,6 @@ def _headers(error: AeorError) -> Iterable[tuple[str, str]]:
         yield "Retry-After", str(error.retry_after)
     elif isinstance(error, OverloadedError):
         yield "Retry-After", "1"
-    elif isinstance(error, (TooLargeError, FullError)):
+    elif isinstance(error, (TooLargeError, DiskFullError)):
         # Otherwise the server would have to read and discard the rest of the body.
         yield "Connection", "close"

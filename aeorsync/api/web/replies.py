@@ -10,8 +10,8 @@ from typing import Literal
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from aeorsync.wire.conflicts import Kept
-from aeorsync.wire.responses import Copied, Trashed, Undeleted
+from aeorsync.wire.conflicts import RetainedVersion
+from aeorsync.wire.responses import CopyResult, TrashEntry, UndeleteResult
 
 
 class Problem(msgspec.Struct, frozen=True):
@@ -168,7 +168,7 @@ class FileReply(msgspec.Struct, frozen=True):
     content_hash: str
     etag: str
     conflict: bool = False
-    kept: list[Kept] | UnsetType = UNSET
+    kept: list[RetainedVersion] | UnsetType = UNSET
 
 
 class LinkReply(msgspec.Struct, frozen=True):
@@ -260,7 +260,7 @@ class DeletedReply(msgspec.Struct, frozen=True):
     deleted: bool
     path: str
     entry_type: Literal["symlink", "directory"] | UnsetType = UNSET
-    kept: list[Kept] | UnsetType = UNSET
+    kept: list[RetainedVersion] | UnsetType = UNSET
 
 
 class RenamedReply(msgspec.Struct, frozen=True):
@@ -290,7 +290,7 @@ class MadeReply(msgspec.Struct, frozen=True):
     created: bool
 
 
-class CopiedReply(Copied, frozen=True, omit_defaults=True):
+class CopiedReply(CopyResult, frozen=True, omit_defaults=True):
     """The result of a copy.
 
     Attributes:
@@ -299,7 +299,7 @@ class CopiedReply(Copied, frozen=True, omit_defaults=True):
     """
 
 
-class DeletedItem(Trashed, frozen=True):
+class DeletedItem(TrashEntry, frozen=True):
     """A deleted entry that can be restored."""
 
 
@@ -316,7 +316,7 @@ class DeletedListing(msgspec.Struct, frozen=True, kw_only=True):
     next: str | UnsetType | None = UNSET
 
 
-class RestoredReply(Undeleted, frozen=True, omit_defaults=True):
+class RestoredReply(UndeleteResult, frozen=True, omit_defaults=True):
     """The result of restoring a deleted entry.
 
     Attributes:

@@ -313,7 +313,7 @@ class ClusterView(App[None]):
                 ) as events:
                     async for event in events:
                         self._handle_event(event)
-            await self._client.rest(pauses)
+            await self._client.sleep_backoff(pauses)
 
     def _handle_event(self, event: Event) -> None:
         if event.kind in _LOGGED_EVENTS:

@@ -28,7 +28,13 @@ from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private, run_on_paths
 from aeorsync.cli.suggested_commands import node_command, undo_command, undo_resolving_command
 from aeorsync.client.base import BaseClient
-from aeorsync.client.model import Conflict, ConflictVersion, Kept, Resolved, to_json
+from aeorsync.client.model import (
+    Conflict,
+    ConflictVersion,
+    ResolveResult,
+    RetainedVersion,
+    to_json,
+)
 from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.core.globs import Glob
@@ -127,7 +133,7 @@ class _Resolution(NamedTuple):
 
     conflict: Conflict
     chosen: ConflictVersion
-    kept: Sequence[Kept] = ()
+    kept: Sequence[RetainedVersion] = ()
 
 
 def resolve(
@@ -170,7 +176,9 @@ def keep_both(
 ) -> None:
     """Resolve conflicts, saving the other versions as copies."""
 
-    async def keep(client: BaseClient, conflict: Conflict, where: ServerPath | None) -> Resolved:
+    async def keep(
+        client: BaseClient, conflict: Conflict, where: ServerPath | None
+    ) -> ResolveResult:
         kept_id = None if pick is None else _chosen_version(conflict, pick, where).id
         return await client.keep_both(conflict.path, name, kept_id, if_match=conflict.etag)
 
@@ -250,8 +258,8 @@ def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) ->
 
 async def _undo_resolutions(
     client: BaseClient, wanted: Sequence[ServerPath], version: str | None, undone: list[str]
-) -> tuple[list[Resolved], _Failures]:
-    done: list[Resolved] = []
+) -> tuple[list[ResolveResult], _Failures]:
+    done: list[ResolveResult] = []
     failed: _Failures = []
     for where in wanted:
         try:

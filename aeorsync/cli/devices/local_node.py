@@ -32,7 +32,7 @@ from aeorsync.config.target import is_unconfigured, stored_key
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.addresses import DEFAULT_PORT
 from aeorsync.core.auth.fingerprints import fingerprint
-from aeorsync.errors import AeorError, SilentError, UnavailableError
+from aeorsync.errors import AeorError, ResponseTimeoutError, UnavailableError
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.trust import trust_any_certificate
 from aeorsync.runtime.disk import durable
@@ -42,7 +42,7 @@ _DEFAULT_NODE_URL: Final = f"https://localhost:{DEFAULT_PORT}"
 _READY_TIMEOUT_S: Final = 60
 _POLL_INTERVAL_S: Final = 0.2
 _PROBE_TIMEOUT_S: Final = 5.0
-_NO_RESPONSE_ERRORS: Final = (UnavailableError, SilentError)
+_NO_RESPONSE_ERRORS: Final = (UnavailableError, ResponseTimeoutError)
 
 
 @contextmanager

@@ -238,6 +238,6 @@ class _RetryTimer:
         now = self._clock.monotonic()
         if done > self._done:
             self._done, self._since, self._backoff = done, now, Backoff()
-        if not error.is_passing or now - self._since > RETRY_TIMEOUT_S:
+        if not error.is_transient or now - self._since > RETRY_TIMEOUT_S:
             raise error
-        await client.rest(self._backoff)
+        await client.sleep_backoff(self._backoff)

@@ -66,7 +66,7 @@ async def _list_matching_names(context: typer.Context, folder: str, start: str) 
         connect(node.url, node.key, node.cluster_ca), _COMPLETION_TIMEOUT_S
     ) as client:
         found: list[str] = []
-        if await PrivateRootFinder(client.beside(ReadCalls)).containing_root(
+        if await PrivateRootFinder(client.with_same_connection(ReadCalls)).containing_root(
             folder, is_folder=True
         ):
             return found  # what was typed is a private name

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from aeorsync.cli.files.transfer_report import TransferReport
 from aeorsync.cli.private.opening import as_private
 from aeorsync.client.base import BaseClient
-from aeorsync.client.model import Entry, MomentChange
+from aeorsync.client.model import Entry, PointInTimeChange
 from aeorsync.core.hashing import parse_hash
 from aeorsync.core.private.layout import SUFFIX
 from aeorsync.core.versions import Kind
@@ -30,7 +30,7 @@ class FolderAtTime:
 
     path: str
     at: int
-    changes: dict[str, MomentChange] = field(default_factory=dict)
+    changes: dict[str, PointInTimeChange] = field(default_factory=dict)
     unknown: list[str] = field(default_factory=list)
     private: list[str] = field(default_factory=list)
     sources: dict[str, tuple[str, str]] = field(default_factory=dict)

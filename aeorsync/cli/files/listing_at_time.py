@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from aeorsync.cli.files.folder_at_time import FolderAtTime, fetch_folder_at_time
 from aeorsync.client.base import BaseClient
-from aeorsync.client.model import Entry, MomentChange
+from aeorsync.client.model import Entry, PointInTimeChange
 from aeorsync.core import paths
 from aeorsync.core.private.layout import SUFFIX
 from aeorsync.core.versions import Kind
@@ -116,7 +116,7 @@ def _direct_child_path(folder: str, path: str) -> str:
     return "/".join(path.split("/")[: folder.rstrip("/").count("/") + 2])
 
 
-async def _entry_from_change(client: BaseClient, change: MomentChange) -> Entry:
+async def _entry_from_change(client: BaseClient, change: PointInTimeChange) -> Entry:
     if change.kind == "symlink":  # a change does not have the target
         entry = await client.stat(change.was_at or change.path, version=change.version)
     else:

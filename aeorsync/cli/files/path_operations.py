@@ -24,7 +24,7 @@ from aeorsync.errors import AeorError, ConflictError, NotFoundError
 
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
-    from aeorsync.client.model import Copied
+    from aeorsync.client.model import CopyResult
 
 MKDIR_EPILOG: Final = """\
 Examples:
@@ -167,9 +167,9 @@ def cp(
     """
     *sources, to = _resolve_sources_and_target(paths, caller)
 
-    async def copy(client: "BaseClient") -> "Copied":
+    async def copy(client: "BaseClient") -> "CopyResult":
         from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loads HTTP
-        from aeorsync.client.model import Copied  # noqa: PLC0415
+        from aeorsync.client.model import CopyResult  # noqa: PLC0415
 
         roots = [
             one.path for one in sources if await whole_folders.is_private_root(client, one.path)
@@ -178,7 +178,7 @@ def cp(
             rest = [one.path for one in sources if one.path not in roots]
             for path in rest:
                 await whole_folders.refuse_marker_overwrite(client, join(to.path, name(path)))
-            done = await client.copy(rest, to.path) if rest else Copied([], [])
+            done = await client.copy(rest, to.path) if rest else CopyResult([], [])
             for root in roots:
                 done.copied.extend(
                     (await whole_folders.copy(client, root, join(to.path, name(root)))).copied

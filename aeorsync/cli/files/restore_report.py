@@ -22,7 +22,7 @@ from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
     from aeorsync.cli.sync.restoring import LocalFolder
-    from aeorsync.client.model import Restored
+    from aeorsync.client.model import RestoreResult
 
 _CHANGE_LABELS: Final = {"older": "older", "back": "back", "gone": "deleted"}
 """The label for each kind of change that a restore makes."""
@@ -120,7 +120,7 @@ def _disk_advice(folder: "LocalFolder") -> list[str]:
     return [*_REPLACE_ADVICE]
 
 
-def preview_lines(where: ServerPath, moment: int, plan: "Restored") -> Iterable[Text]:
+def preview_lines(where: ServerPath, moment: int, plan: "RestoreResult") -> Iterable[Text]:
     """Yield what a restore to a time would change."""
     kinds = Counter(_CHANGE_LABELS.get(one.change, one.change) for one in plan.changes)
     sums = ", ".join(f"{number:,} {word}" for word, number in kinds.items())

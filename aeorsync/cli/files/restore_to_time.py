@@ -28,7 +28,7 @@ from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.suggested_commands import path_command
 from aeorsync.client.base import BaseClient
-from aeorsync.client.model import MomentChange, Restored, to_json
+from aeorsync.client.model import PointInTimeChange, RestoreResult, to_json
 from aeorsync.config.settings import Exit
 from aeorsync.core.reconcile import Direction
 from aeorsync.folder.model.events import ProblemReason
@@ -88,7 +88,7 @@ def restore_to_time(
     failures.raise_if_any(where)
 
 
-async def _fetch_differences(client: BaseClient, path: str, moment: int) -> Restored:
+async def _fetch_differences(client: BaseClient, path: str, moment: int) -> RestoreResult:
     """Return everything that a restore would change or leave, from all pages."""
     first = page = await client.restore(path, at=moment, dry_run=True, limit=MAX_RESTORE_PAGE)
     changes, unknown, blocked = [*page.changes], [*page.unknown], [*page.blocked]
@@ -102,7 +102,7 @@ async def _fetch_differences(client: BaseClient, path: str, moment: int) -> Rest
     return replace(first, changes=changes, unknown=unknown, blocked=blocked, next=None)
 
 
-async def _preview_on_server(client: BaseClient, where: ServerPath, moment: int) -> Restored:
+async def _preview_on_server(client: BaseClient, where: ServerPath, moment: int) -> RestoreResult:
     """Return what would change on the server.
 
     Raises:
@@ -129,7 +129,7 @@ async def _preview_on_server(client: BaseClient, where: ServerPath, moment: int)
 
 async def _restore_on_server(
     client: BaseClient, path: str, moment: int
-) -> tuple[Restored, Restored]:
+) -> tuple[RestoreResult, RestoreResult]:
     """Restore on the server; return its reply, and what differs from that time afterwards."""
     plan = await _fetch_differences(client, path, moment)
     if not plan.changed:
@@ -137,14 +137,16 @@ async def _restore_on_server(
     return await client.restore(path, at=moment), await _fetch_differences(client, path, moment)
 
 
-def _collect_failures(plan: Restored) -> RestoreFailures:
+def _collect_failures(plan: RestoreResult) -> RestoreFailures:
     reasons = dict.fromkeys(plan.unknown, NO_VERSION_REASON) | dict.fromkeys(
         plan.blocked, _BLOCKED_REASON
     )
     return RestoreFailures(reasons, private=plan.private)
 
 
-def _with_local_changes(plan: Restored, target: RestoreTarget) -> tuple[Restored, RestoreFailures]:
+def _with_local_changes(
+    plan: RestoreResult, target: RestoreTarget
+) -> tuple[RestoreResult, RestoreFailures]:
     """Add what changes only on the disk to the server's plan; also return what will stay."""
     failures, folder = _collect_failures(plan), target.folder
     target.record_unusable_folder(failures)
@@ -164,7 +166,7 @@ def _with_local_changes(plan: Restored, target: RestoreTarget) -> tuple[Restored
         del local_changes[copy]
         local_changes.setdefault(target.before.copies[copy], "older")
     for path in local_changes.keys() - changes.keys() - failures.on_server.keys():
-        changes[path] = MomentChange(
+        changes[path] = PointInTimeChange(
             path=path, change=local_changes[path] if folder.has(path) else "back"
         )
     for path, one in changes.items():
@@ -181,7 +183,7 @@ def _with_local_changes(plan: Restored, target: RestoreTarget) -> tuple[Restored
 
 
 def _preview_lines(
-    target: RestoreTarget, moment: int, plan: Restored, expected: RestoreFailures
+    target: RestoreTarget, moment: int, plan: RestoreResult, expected: RestoreFailures
 ) -> Iterator[Text]:
     if plan.changed:
         yield from preview_lines(target.where, moment, plan)
@@ -199,7 +201,7 @@ def _preview_lines(
 
 
 def _confirm_restore(
-    target: RestoreTarget, moment: int, plan: Restored, expected: RestoreFailures
+    target: RestoreTarget, moment: int, plan: RestoreResult, expected: RestoreFailures
 ) -> None:
     """Ask at a terminal, unless only one file changes."""
     where = target.where
@@ -213,7 +215,7 @@ def _confirm_restore(
 
 
 def _format_summary(
-    target: RestoreTarget, moment: int, done: Restored, failures: RestoreFailures
+    target: RestoreTarget, moment: int, done: RestoreResult, failures: RestoreFailures
 ) -> Text:
     where = target.where
     name, at = display_path(where), format_moment(moment)
@@ -231,7 +233,7 @@ def _format_summary(
     return Text(f"{name} is as it was {at}: {changed}")
 
 
-def _undo_lines(where: ServerPath, done: Restored) -> list[Text]:
+def _undo_lines(where: ServerPath, done: RestoreResult) -> list[Text]:
     if done.before is None:
         return []
     only = done.changes[0] if done.changed == len(done.changes) == 1 else None

@@ -13,7 +13,7 @@ from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.suggested_commands import path_command
 from aeorsync.client.base import BaseClient
-from aeorsync.client.model import Restored
+from aeorsync.client.model import RestoreResult
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime.clock import format_exact_time
 
@@ -28,7 +28,7 @@ def restore_version(
         known = run_with_client(where.node, lambda client: client.snapshots())
         snapshot = latest_pre_restore_snapshot([one.name for one in known])
 
-    async def restore(client: BaseClient) -> tuple[Restored, bool]:
+    async def restore(client: BaseClient) -> tuple[RestoreResult, bool]:
         existed = await client.exists(where.path)
         return await client.restore(where.path, snapshot=snapshot, version=version), existed
 
@@ -71,7 +71,7 @@ async def _require_version_exists(
             raise
 
 
-def _format_summary(target: RestoreTarget, done: Restored, failures: RestoreFailures) -> Text:
+def _format_summary(target: RestoreTarget, done: RestoreResult, failures: RestoreFailures) -> Text:
     name = display_path(target.where)
     if not (done.changed or target.local_change_count or failures):
         return Text(f"{name} is as it was already")
@@ -82,7 +82,7 @@ def _format_summary(target: RestoreTarget, done: Restored, failures: RestoreFail
     return Text(f"{name} {state}{kept_as or ''}")
 
 
-def _undo_lines(where: ServerPath, done: Restored) -> list[Text]:
+def _undo_lines(where: ServerPath, done: RestoreResult) -> list[Text]:
     if done.kept:
         commands = (path_command("restore", where, "--version", one.version) for one in done.kept)
         return suggestion_lines("the replaced version is kept; to restore it", *commands)

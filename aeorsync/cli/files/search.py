@@ -13,7 +13,7 @@ from aeorsync.cli.private.opening import run_unless_private
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.client.model import Found, Match, Snippet
+    from aeorsync.client.model import Match, SearchResults, Snippet
 
 EPILOG: Final = """\
 Examples:
@@ -109,7 +109,7 @@ def _highlight_snippet(snippet: "Snippet") -> Text:
     return shown.append(escape_unprintable(snippet.text[at:]), "dim")
 
 
-def _warn_if_incomplete(found: "Found") -> None:
+def _warn_if_incomplete(found: "SearchResults") -> None:
     """Report on standard error why the results may be incomplete."""
     if not found.items:
         print_lines(Text("nothing was found", "dim"), err=True)

@@ -25,7 +25,7 @@ from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private, run_on_paths
 from aeorsync.cli.suggested_commands import path_command
 from aeorsync.client.base import BaseClient
-from aeorsync.client.model import Trashed, Undeleted
+from aeorsync.client.model import TrashEntry, UndeleteResult
 from aeorsync.client.trash_selection import deleted_together
 from aeorsync.core.deletion_series import MAX_GAP_MS
 from aeorsync.core.paths import TreePath, ancestors
@@ -49,7 +49,7 @@ class _PathStillExists:
     """
 
     error: ConflictError
-    inside: Sequence[Trashed] = ()
+    inside: Sequence[TrashEntry] = ()
 
 
 def undelete(where: ServerPath, *, as_json: bool) -> None:
@@ -57,15 +57,19 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
     target = RestoreTarget(where)
     with target.locked():
         found = _undelete_on_server(where)
-        done = found if isinstance(found, Undeleted) else Undeleted(path=where.path, changed=0)
+        done = (
+            found
+            if isinstance(found, UndeleteResult)
+            else UndeleteResult(path=where.path, changed=0)
+        )
         reasons = dict.fromkeys(done.missing, _NO_CONTENT_REASON) | dict.fromkeys(
             done.taken, _PATH_TAKEN_REASON
         )
         failures = RestoreFailures(reasons, private=done.private)
         target.download_missing(failures)
-    hint = [] if isinstance(found, Undeleted) else _format_undelete_hint(where, found.inside)
+    hint = [] if isinstance(found, UndeleteResult) else _format_undelete_hint(where, found.inside)
     if isinstance(found, _PathStillExists) and not (target.local_change_count or failures):
-        reason = found.error.told or found.error.message
+        reason = found.error.remote_message or found.error.message
         if hint:
             print_lines(*hint, err=True)
             raise CommandError(reason)
@@ -112,7 +116,7 @@ def preview_undelete(where: ServerPath, *, as_json: bool) -> None:
         print_lines(Text("It also downloads files that are missing on this disk."))
 
 
-async def _find_deleted_with_path(client: BaseClient, path: str) -> list[Trashed]:
+async def _find_deleted_with_path(client: BaseClient, path: str) -> list[TrashEntry]:
     """Return what was deleted last at a path, and with it."""
     trash = await client.trash(path, None)
     try:
@@ -126,27 +130,27 @@ async def _find_deleted_with_path(client: BaseClient, path: str) -> list[Trashed
     return deleted_together(path, trash, None if is_implied else current, recursive=True)
 
 
-async def _find_emptying_deletions(client: BaseClient, path: str) -> list[Trashed]:
+async def _find_emptying_deletions(client: BaseClient, path: str) -> list[TrashEntry]:
     """Return the entries that `_undelete_emptied_directory` would restore."""
     if not await is_folder(client, path):
         return []
     async for _ in client.list(path):
         return []
     trash = await client.trash(path, None)
-    below: dict[str, list[Trashed]] = {
+    below: dict[str, list[TrashEntry]] = {
         top: [] for top in _outermost_paths(_latest_deletions(trash, MAX_GAP_MS))
     }
     for one in trash:
         for top in below.keys() & {one.path, *ancestors(TreePath(one.path))}:
             below[top].append(one)
-    found: list[Trashed] = []
+    found: list[TrashEntry] = []
     for top, inside in below.items():
         found += deleted_together(top, inside, None, recursive=True)
     return sorted(found, key=lambda one: -one.deleted_at)
 
 
-def _undelete_on_server(where: ServerPath) -> Undeleted | _PathStillExists:
-    async def try_undelete(client: BaseClient) -> Undeleted | _PathStillExists:
+def _undelete_on_server(where: ServerPath) -> UndeleteResult | _PathStillExists:
+    async def try_undelete(client: BaseClient) -> UndeleteResult | _PathStillExists:
         try:
             whole = await whole_folders.undelete(client, where.path)
             return whole or await client.undelete(where.path, recursive=True)
@@ -154,7 +158,7 @@ def _undelete_on_server(where: ServerPath) -> Undeleted | _PathStillExists:
             return _PathStillExists(error)
 
     found = run_on_paths([replace(where, is_folder=False)], try_undelete, PrivateCheck.WRITE)
-    if isinstance(found, Undeleted):
+    if isinstance(found, UndeleteResult):
         return found
     error = found.error
     return run_on_paths(
@@ -166,7 +170,7 @@ def _undelete_on_server(where: ServerPath) -> Undeleted | _PathStillExists:
 
 async def _undelete_emptied_directory(
     client: BaseClient, path: str, error: ConflictError
-) -> Undeleted | _PathStillExists:
+) -> UndeleteResult | _PathStillExists:
     """Restore the most recent deletions in a directory, if they left it empty."""
     if not await is_folder(client, path):
         return _PathStillExists(error)
@@ -187,12 +191,12 @@ async def _undelete_emptied_directory(
         paths += result.paths or [one]
         missing += result.missing
         taken += result.taken
-    return Undeleted(path=path, changed=changed, paths=paths, missing=missing, taken=taken)
+    return UndeleteResult(path=path, changed=changed, paths=paths, missing=missing, taken=taken)
 
 
-def _latest_deletions(trash: Sequence[Trashed], pause_ms: int) -> list[Trashed]:
+def _latest_deletions(trash: Sequence[TrashEntry], pause_ms: int) -> list[TrashEntry]:
     """Return the paths that were deleted together last, the latest first; moves do not count."""
-    last: list[Trashed] = []
+    last: list[TrashEntry] = []
     for one in sorted(trash, key=lambda one: -one.deleted_at):
         if last and last[-1].deleted_at - one.deleted_at > pause_ms:
             break
@@ -201,12 +205,12 @@ def _latest_deletions(trash: Sequence[Trashed], pause_ms: int) -> list[Trashed]:
     return last
 
 
-def _outermost_paths(deleted: Sequence[Trashed]) -> list[str]:
+def _outermost_paths(deleted: Sequence[TrashEntry]) -> list[str]:
     paths = {one.path for one in deleted}
     return sorted(path for path in paths if paths.isdisjoint(ancestors(TreePath(path))))
 
 
-def _format_undelete_hint(where: ServerPath, deleted: Sequence[Trashed]) -> list[Text]:
+def _format_undelete_hint(where: ServerPath, deleted: Sequence[TrashEntry]) -> list[Text]:
     """Return the commands that bring back what was deleted last in a directory."""
     if not deleted:
         return []
@@ -225,7 +229,7 @@ def _descendant_server_path(where: ServerPath, path: str) -> ServerPath:
 
 
 def _format_summary(
-    target: RestoreTarget, done: Undeleted, failures: RestoreFailures
+    target: RestoreTarget, done: UndeleteResult, failures: RestoreFailures
 ) -> list[Text]:
     name = display_path(target.where)
     changed = max(done.changed, target.local_change_count)

@@ -20,8 +20,8 @@ from aeorsync.errors import (
     BadRequestError,
     CorruptError,
     DeniedError,
+    FolderMismatchError,
     NotFoundError,
-    OtherFolderError,
 )
 from aeorsync.remote.connection import Connection
 from aeorsync.runtime.command_lines import forget_command
@@ -65,7 +65,7 @@ async def route(
         raise _mixed_paths_error(min(filter(None, found)), has_goal=goal is not None)
     root = found.pop()
     if root is None:
-        plain = client.beside(_StatCachingClient)
+        plain = client.with_same_connection(_StatCachingClient)
         first = (goal or wanted[0]).path
         plain.known = {first: roots.cached_entries.get(first)}
         return plain
@@ -91,7 +91,7 @@ async def root_of(roots: PrivateRootFinder, where: ServerPath, check: PrivateChe
         ):
             if await roots.has_key_files(kept.root):
                 return kept.root
-            raise OtherFolderError(
+            raise FolderMismatchError(
                 f"{kept.root} is private, but the node has no private folder there. Nothing "
                 f"was sent. If it was permanently removed: {forget_command(note.local)}"
             )

@@ -12,7 +12,7 @@ from itertools import groupby
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.private.opening import as_private
 from aeorsync.client.base import BaseClient
-from aeorsync.client.model import Copied, Undeleted
+from aeorsync.client.model import CopyResult, UndeleteResult
 from aeorsync.client.private.roots import PrivateRootFinder, find_roots_below, has_access_rules
 from aeorsync.config.settings import Exit
 from aeorsync.core.deletion_series import MAX_GAP_MS
@@ -74,12 +74,12 @@ async def require_none_split(client: BaseClient, folder: str, verb: str) -> None
             )
 
 
-async def copy(client: BaseClient, root: str, goal: str) -> Copied:
+async def copy(client: BaseClient, root: str, goal: str) -> CopyResult:
     """Make a second private folder with the same key, passphrases and files."""
     await _require_room(client, goal)
     await client.copy(root + SUFFIX, goal + SUFFIX, exact=True)
     await put_marker(client, goal)
-    return Copied([goal])
+    return CopyResult([goal])
 
 
 async def delete(client: BaseClient, root: str, *, recursive: bool) -> None:
@@ -102,7 +102,7 @@ async def delete(client: BaseClient, root: str, *, recursive: bool) -> None:
     await client.delete(root + SUFFIX, recursive=True, confirmed=True)
 
 
-async def undelete(client: BaseClient, root: str) -> Undeleted | None:
+async def undelete(client: BaseClient, root: str) -> UndeleteResult | None:
     """Restore a deleted private folder. None if none was deleted at that path."""
     if root == "/" or as_private(client) or not await PrivateRootFinder(client).was_root(root):
         return None
@@ -110,7 +110,7 @@ async def undelete(client: BaseClient, root: str) -> Undeleted | None:
         return None
     from aeorsync.client.private.store import map_concurrently  # noqa: PLC0415  # loads the ciphers
 
-    done = Undeleted(path=root, paths=[root], missing=[], taken=[])
+    done = UndeleteResult(path=root, paths=[root], missing=[], taken=[])
     steps = await _steps_back(client, root + SUFFIX)
 
     async def bring(path: str) -> None:

@@ -14,8 +14,8 @@ from aeorsync.errors import (
     BusyError,
     CorruptError,
     DeniedError,
+    FolderMismatchError,
     ForgedError,
-    OtherFolderError,
     PassphraseError,
     StartupError,
     UnauthorizedError,
@@ -39,7 +39,7 @@ _CODES: Final[tuple[tuple[type[AeorError], Exit], ...]] = (
     (MassDeletionError, Exit.MASS_DELETION),
     (OtherClusterError, Exit.FOLDER_GONE),
     (RootGoneError, Exit.FOLDER_GONE),
-    (OtherFolderError, Exit.FOLDER_GONE),
+    (FolderMismatchError, Exit.FOLDER_GONE),
     (PassphraseError, Exit.LOCKED),
     (ForgedError, Exit.PROBLEMS),
     (BusyError, Exit.DATA_LOCKED),
@@ -96,9 +96,9 @@ def explain_failure(error: Exception, folder: SyncFolder, node: TargetNode | Non
             return hints.access_revoked_hint(node)
         if isinstance(error, UnauthorizedError | DeniedError):
             return hints.explain_key_refusal(node, error, reason)
-        if isinstance(error, UntrustedError) and error.is_unknown:
+        if isinstance(error, UntrustedError) and error.is_unknown_ca:
             return hints.unknown_ca_hint(node)
-    if isinstance(error, OtherFolderError) and not isinstance(error, PrivateFolderError):
+    if isinstance(error, FolderMismatchError) and not isinstance(error, PrivateFolderError):
         forget = forget_command(folder.local)
         return f"{reason}. {_START_AFRESH.format(forget=forget)}"
     return reason

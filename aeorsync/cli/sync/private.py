@@ -27,7 +27,7 @@ from aeorsync.client.private.server import PrivateServer
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit
 from aeorsync.core.private.keys import FolderKey
-from aeorsync.errors import ConflictError, OtherFolderError, StartupError
+from aeorsync.errors import ConflictError, FolderMismatchError, StartupError
 from aeorsync.folder.ledger.private_key import PrivateKey, read_key, write_key
 from aeorsync.folder.ledger.registry import FolderRecord
 from aeorsync.runtime import blocking, randomness
@@ -61,7 +61,7 @@ async def open_private(
         root = await find_root(client, folder.remote.path)
         if root is None and not folder.private:
             if was_private:
-                raise OtherFolderError(
+                raise FolderMismatchError(
                     f"{folder.remote.path} was private, and the node shows no private folder"
                     " there. Nothing was sent"
                 )

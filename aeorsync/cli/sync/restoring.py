@@ -30,7 +30,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import parse
 from aeorsync.core.reconcile import Direction
-from aeorsync.errors import BusyError, OtherFolderError
+from aeorsync.errors import BusyError, FolderMismatchError
 from aeorsync.folder.disk.root import RootGoneError
 from aeorsync.folder.ledger import pause
 from aeorsync.folder.ledger.ledger import Ledger
@@ -202,7 +202,7 @@ class LocalFolder:
                     forget = forget_command(self._note.local)
                     advice = f"If it is lost, run {forget} and sync again to download it"
                     raise FolderUnusableError(f"{error.message}. {advice}") from error
-                except OtherFolderError as error:
+                except FolderMismatchError as error:
                     raise FolderUnusableError(error.message) from error
                 await blocking.run(complete, ledger, outcome)
 

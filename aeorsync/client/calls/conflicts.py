@@ -3,7 +3,7 @@
 import msgspec
 
 from aeorsync.client.call import BaseCalls, Call, Consistency, url_path
-from aeorsync.client.model import Conflict, Resolved
+from aeorsync.client.model import Conflict, ResolveResult
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.moved import add_released_names
 
@@ -62,7 +62,7 @@ class ConflictCalls(BaseCalls):
         if_match: str | None = None,
         *,
         consistency: Consistency | None = None,
-    ) -> Resolved:
+    ) -> ResolveResult:
         """Resolve a conflict on all nodes.
 
         The discarded versions are listed in the result's ``kept`` and can be restored.
@@ -87,7 +87,7 @@ class ConflictCalls(BaseCalls):
         if_match: str | None = None,
         *,
         consistency: Consistency | None = None,
-    ) -> Resolved:
+    ) -> ResolveResult:
         """Resolve a conflict and save the other versions as copies next to the path.
 
         The copies are listed in the result's ``copies``.
@@ -114,12 +114,13 @@ class ConflictCalls(BaseCalls):
 
     async def undo_resolve(
         self, path: str, version: str, *, consistency: Consistency | None = None
-    ) -> Resolved:
+    ) -> ResolveResult:
         """Reopen a resolved conflict and remove the copies that the resolution saved.
 
         Args:
             path: The path of the conflict.
-            version: The ``version`` from the result of `resolve`, `keep_both` or `give_up`.
+            version: The ``version`` from the result of `resolve`, `keep_both` or
+                `discard_version`.
             consistency: Overrides the client's `Consistency` for this call.
 
         Returns:
@@ -137,14 +138,14 @@ class ConflictCalls(BaseCalls):
         """
         return await self._post_newer_resolution(path, {"undo": version}, None, consistency)
 
-    async def give_up(
+    async def discard_version(
         self,
         path: str,
         version: str,
         if_match: str | None = None,
         *,
         consistency: Consistency | None = None,
-    ) -> Resolved:
+    ) -> ResolveResult:
         """Discard one losing version, keeping the winner and any other losing versions.
 
         Args:
@@ -161,14 +162,14 @@ class ConflictCalls(BaseCalls):
 
     async def _post_resolution(
         self, path: str, body: _Body, if_match: str | None, consistency: Consistency | None
-    ) -> Resolved:
+    ) -> ResolveResult:
         headers = None if if_match is None else {"If-Match": if_match}
         call = Call(method="POST", path=_conflict_url(path), body=body, headers=headers)
-        return await self._request_json(call, Resolved, consistency)
+        return await self._request_json(call, ResolveResult, consistency)
 
     async def _post_newer_resolution(
         self, path: str, body: _Body, if_match: str | None, consistency: Consistency | None
-    ) -> Resolved:
+    ) -> ResolveResult:
         """Send a request that older servers would misread as ``{"pick": "winner"}``.
 
         Adding an empty ``give_up`` field makes them reject the request instead.

@@ -18,7 +18,7 @@ from types import TracebackType
 from typing import Final, NoReturn, Self
 
 from aeorsync.client.call import Consistency
-from aeorsync.client.calls.point_in_time import Moment, PointInTimeCalls
+from aeorsync.client.calls.point_in_time import PointInTime, PointInTimeCalls
 from aeorsync.client.calls.reads import Download
 from aeorsync.client.model import Entry
 from aeorsync.core.hashing import content_hash, hasher
@@ -47,7 +47,7 @@ class DownloadCalls(PointInTimeCalls):
         version: str | None = None,
         snapshot: str | None = None,
         fork: str | None = None,
-        at: Moment | None = None,
+        at: PointInTime | None = None,
         consistency: Consistency | None = None,
     ) -> bytes:
         """Return the content of a file. For large files, use `open` or `get`.
@@ -87,7 +87,7 @@ class DownloadCalls(PointInTimeCalls):
         version: str | None = None,
         snapshot: str | None = None,
         fork: str | None = None,
-        at: Moment | None = None,
+        at: PointInTime | None = None,
         consistency: Consistency | None = None,
         overwrite: bool = False,
         progress: Progress | None = None,
@@ -155,7 +155,7 @@ class DownloadCalls(PointInTimeCalls):
         return entry
 
     async def _locate_version_at(
-        self, path: str, at: Moment, consistency: Consistency | None, *others: str | None
+        self, path: str, at: PointInTime, consistency: Consistency | None, *others: str | None
     ) -> tuple[str, str]:
         """Return the path and ID of the version that was current at a given time.
 

@@ -14,9 +14,9 @@ from aeorsync.client.model import Event
 from aeorsync.errors import (
     DECODE_ERRORS,
     BadRequestError,
-    FailedError,
     RateLimitedError,
     UnavailableError,
+    UnexpectedResponseError,
     UntrustedError,
 )
 from aeorsync.moved import add_released_names
@@ -104,8 +104,8 @@ class EventCalls(BaseCalls):
                             yield wanted
             except (UnavailableError, RateLimitedError) as error:
                 # A captive portal may respond instead of the server for a while.
-                may_be_transient = error.is_passing or isinstance(
-                    error, FailedError | UntrustedError
+                may_be_transient = error.is_transient or isinstance(
+                    error, UnexpectedResponseError | UntrustedError
                 )
                 is_permanent = not (may_be_transient and self._has_responded)
                 if is_permanent or not reconnect:

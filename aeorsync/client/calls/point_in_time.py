@@ -5,7 +5,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from aeorsync.client.call import LONG_TIMEOUT_S, Call, url_path
 from aeorsync.client.calls.reads import ReadCalls
-from aeorsync.client.model import Entry, Restored, Version
+from aeorsync.client.model import Entry, RestoreResult, Version
 from aeorsync.errors import (
     BadRequestError,
     InvalidFieldError,
@@ -14,7 +14,7 @@ from aeorsync.errors import (
 )
 from aeorsync.moved import add_released_names
 
-Moment: TypeAlias = datetime | int
+PointInTime: TypeAlias = datetime | int
 """A datetime (local time if naive), or milliseconds since the Unix epoch."""
 
 _OLD_SERVER_ERROR: Final = "must say what to bring back"
@@ -32,7 +32,7 @@ class DryRunOptions(NamedTuple):
 class PointInTimeCalls(ReadCalls):
     """Calls that read or restore the state at a point in time."""
 
-    async def version_at(self, path: str, at: Moment) -> Version:
+    async def version_at(self, path: str, at: PointInTime) -> Version:
         """Return the version of a file that was current at a given time.
 
         Args:
@@ -79,8 +79,8 @@ class PointInTimeCalls(ReadCalls):
             return None
 
     async def _restore_to_time(
-        self, path: str, at: Moment, preview: DryRunOptions | None
-    ) -> Restored:
+        self, path: str, at: PointInTime, preview: DryRunOptions | None
+    ) -> RestoreResult:
         """Restore a path recursively to a point in time, or do a dry run if ``preview`` is set.
 
         Raises:
@@ -95,7 +95,7 @@ class PointInTimeCalls(ReadCalls):
             deadline_s=LONG_TIMEOUT_S,
         )
         try:
-            return await self._request_json(call, Restored)
+            return await self._request_json(call, RestoreResult)
         except BadRequestError as error:
             if preview and given.keys() - {"after"} and isinstance(error, InvalidFieldError):
                 # Nodes up to 0.1.1907 know only ``after``.
@@ -118,7 +118,7 @@ def version_from_entry(entry: Entry) -> Version:
     )
 
 
-def to_epoch_ms(at: Moment) -> int:
+def to_epoch_ms(at: PointInTime) -> int:
     """Convert a time to milliseconds since the Unix epoch."""
     return at if isinstance(at, int) else round(at.timestamp() * 1000)
 

@@ -15,7 +15,7 @@ from aeorsync.errors import DECODE_ERRORS, BadRequestError
 from aeorsync.moved import add_released_names
 from aeorsync.remote.messages import Request
 
-Between: TypeAlias = tuple[int | None, int | None]
+ValueRange: TypeAlias = tuple[int | None, int | None]
 """A minimum and a maximum. None means no limit."""
 ChangeKind: TypeAlias = Literal["enter", "update", "leave", "ready", "reset"]
 _KINDS: Final[dict[str, ChangeKind]] = {kind: kind for kind in get_args(ChangeKind)}
@@ -30,10 +30,10 @@ class QueryCalls(EventCalls):
         *,
         glob: str | None = None,
         type: str | None = None,  # noqa: A002  # the protocol's name
-        size: Between | None = None,
-        mtime: Between | None = None,
-        created_at: Between | None = None,
-        updated_at: Between | None = None,
+        size: ValueRange | None = None,
+        mtime: ValueRange | None = None,
+        created_at: ValueRange | None = None,
+        updated_at: ValueRange | None = None,
         sort: Sort = "name",
         descending: bool = False,
         limit: int | None = None,
@@ -105,10 +105,10 @@ class QueryCalls(EventCalls):
         *,
         glob: str | None = None,
         type: str | None = None,  # noqa: A002  # the protocol's name
-        size: Between | None = None,
-        mtime: Between | None = None,
-        created_at: Between | None = None,
-        updated_at: Between | None = None,
+        size: ValueRange | None = None,
+        mtime: ValueRange | None = None,
+        created_at: ValueRange | None = None,
+        updated_at: ValueRange | None = None,
         last_id: str | None = None,
         reconnect: bool = True,
     ) -> AsyncGenerator[Change, None]:
@@ -174,10 +174,10 @@ def _query_body(
     path: str,
     glob: str | None,
     kind: str | None,
-    size: Between | None,
-    mtime: Between | None,
-    created_at: Between | None,
-    updated_at: Between | None,
+    size: ValueRange | None,
+    mtime: ValueRange | None,
+    created_at: ValueRange | None,
+    updated_at: ValueRange | None,
 ) -> dict[str, object]:
     """Return the body of a query."""
     ranges = {"size": size, "mtime": mtime, "created_at": created_at, "updated_at": updated_at}

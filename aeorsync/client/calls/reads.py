@@ -33,10 +33,10 @@ from aeorsync.errors import (
     BadRequestError,
     CorruptError,
     DeniedError,
-    FailedError,
     NotFoundError,
     UnauthorizedError,
     UnavailableError,
+    UnexpectedResponseError,
 )
 from aeorsync.moved import add_released_names
 from aeorsync.remote.messages import NOT_A_NODE_HINT, Answer, Request
@@ -88,7 +88,7 @@ class Download:
         """Send the first request and read the file's metadata from the response."""
         if self.stop >= 0 and self.at > self.stop:
             raise BadRequestError("the byte range ends before it starts")
-        response = await self._caller.patiently_open(self._stack, self._build_request(if_match))
+        response = await self._caller.open_with_retries(self._stack, self._build_request(if_match))
         self.entry = entry_from_headers(path, response.headers)
         if self.entry.entry_type != FILE:
             raise BadRequestError(f"{path} is a {self.entry.kind}, not a file")
@@ -155,7 +155,7 @@ class Download:
         """Return the next piece, or empty bytes if a new request is needed."""
         try:
             if self._pieces is None:
-                response = await self._caller.patiently_open(
+                response = await self._caller.open_with_retries(
                     self._stack, self._build_request(self.entry.etag)
                 )
                 if response.status != HTTPStatus.PARTIAL_CONTENT:
@@ -173,7 +173,7 @@ class Download:
             )
             await self._handle_interruption(broken, error)
         except UnavailableError as error:
-            if not error.is_passing:
+            if not error.is_transient:
                 raise
             await self._handle_interruption(error, error)
         return b""
@@ -183,7 +183,7 @@ class Download:
         await self.close()
         if self._interruptions > _MAX_INTERRUPTIONS:
             raise error from cause
-        await self._caller.rest(self._backoff)
+        await self._caller.sleep_backoff(self._backoff)
 
     def _build_request(self, if_match: str | None) -> Request:
         fields = {"Accept": "*/*", **self._headers}
@@ -333,7 +333,7 @@ class ReadCalls(BaseCalls):
         finally:
             await download.close()
 
-    async def patiently_open(self, stack: AsyncExitStack, request: Request) -> Answer:
+    async def open_with_retries(self, stack: AsyncExitStack, request: Request) -> Answer:
         """Send a request with retries. The response stays open until ``stack`` is closed."""
         return await self._with_retries(
             lambda: stack.enter_async_context(self._connection.exchange(request)),
@@ -352,10 +352,12 @@ def entry_from_headers(path: str, headers: Mapping[str, str]) -> Entry:
 
     Raises:
         BadRequestError: The headers are invalid.
-        FailedError: The response did not come from a node.
+        UnexpectedResponseError: The response did not come from a node.
     """
     if "x-aeordb-type" not in headers and "json" not in headers.get("content-type", ""):
-        raise FailedError(f"{path}: the server responded with a web page: {NOT_A_NODE_HINT}")
+        raise UnexpectedResponseError(
+            f"{path}: the server responded with a web page: {NOT_A_NODE_HINT}"
+        )
     path = "/" + path.strip("/")
     kind = _TYPES.get(headers.get("x-aeordb-type", "directory"), FILE)
     mode = headers.get(MODE.lower())
@@ -383,7 +385,7 @@ def entry_from_headers(path: str, headers: Mapping[str, str]) -> Entry:
 
 def explain_not_found(path: str, error: NotFoundError) -> NotFoundError:
     """Add a message to a not-found error from a HEAD response, which has no body."""
-    if error.told:
+    if error.remote_message:
         return error
     explained = NotFoundError(f"not found: {path}")
     explained.details["path"] = path

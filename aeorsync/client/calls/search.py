@@ -3,7 +3,7 @@
 from typing import Literal
 
 from aeorsync.client.call import BaseCalls, Call, Query
-from aeorsync.client.model import Found
+from aeorsync.client.model import SearchResults
 
 
 class SearchCalls(BaseCalls):
@@ -18,7 +18,7 @@ class SearchCalls(BaseCalls):
         limit: int = 20,
         after: str | None = None,
         all_nodes: bool = False,
-    ) -> Found:
+    ) -> SearchResults:
         """Return the files whose name or content contains all the words, most relevant first.
 
         A word matches any part of a name, but only a whole word in the content. ``rep*`` matches a
@@ -44,4 +44,6 @@ class SearchCalls(BaseCalls):
             "after": after,
             "nodes": "all" if all_nodes else None,
         }
-        return await self._request_json(Call(method="GET", path="/search", query=query), Found)
+        return await self._request_json(
+            Call(method="GET", path="/search", query=query), SearchResults
+        )

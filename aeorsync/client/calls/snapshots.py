@@ -6,9 +6,9 @@ from urllib.parse import quote
 import msgspec
 
 from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, ItemsPage, url_path
-from aeorsync.client.calls.point_in_time import DryRunOptions, Moment, PointInTimeCalls
+from aeorsync.client.calls.point_in_time import DryRunOptions, PointInTime, PointInTimeCalls
 from aeorsync.client.history import merge_versions
-from aeorsync.client.model import Difference, Fork, History, Promoted, Restored, Snapshot
+from aeorsync.client.model import Difference, Fork, History, PromoteResult, RestoreResult, Snapshot
 from aeorsync.errors import BadRequestError
 
 
@@ -59,13 +59,13 @@ class VersionCalls(PointInTimeCalls):
         *,
         snapshot: str | None = None,
         version: str | None = None,
-        at: Moment | None = None,
+        at: PointInTime | None = None,
         dry_run: bool = False,
         after: str | None = None,
         limit: int | None = None,
         check_content: bool = True,
         consistency: Consistency | None = None,
-    ) -> Restored:
+    ) -> RestoreResult:
         """Restore a file, a folder or the whole tree to an earlier state.
 
         Give exactly one of ``snapshot``, ``version`` and ``at``.
@@ -121,7 +121,7 @@ class VersionCalls(PointInTimeCalls):
         call = Call(
             method="POST", path=where, body=body, may_repeat=True, deadline_s=LONG_TIMEOUT_S
         )
-        return await self._request_json(call, Restored, consistency)
+        return await self._request_json(call, RestoreResult, consistency)
 
     async def snapshots(self, *, consistency: Consistency | None = None) -> list[Snapshot]:
         """Return the snapshots, oldest first.
@@ -247,7 +247,7 @@ class VersionCalls(PointInTimeCalls):
             if after is None:
                 return found
 
-    async def promote(self, fork: str, *, consistency: Consistency | None = None) -> Promoted:
+    async def promote(self, fork: str, *, consistency: Consistency | None = None) -> PromoteResult:
         """Apply a fork's changes to the current state and delete the fork.
 
         Paths that were changed on both sides become conflicts.
@@ -261,7 +261,7 @@ class VersionCalls(PointInTimeCalls):
             path=f"{_item_url('/versions/forks', fork)}/promote",
             deadline_s=LONG_TIMEOUT_S,
         )
-        return await self._request_json(call, Promoted, consistency)
+        return await self._request_json(call, PromoteResult, consistency)
 
     async def abandon(self, fork: str, *, consistency: Consistency | None = None) -> None:
         """Delete a fork and discard its changes.

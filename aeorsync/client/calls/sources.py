@@ -63,7 +63,7 @@ class LocalFile:
         self, file: _Readable, facts: os.stat_result | None, name: str, size: int | None = None
     ) -> None:
         self._file = file
-        self.facts = facts  # the stat result, or None if the source is not a file on disk
+        self.file_stat = facts  # None if the source is not a file on disk
         self._name = name
         self.size = size if facts is None else facts.st_size  # None if unknown
         self._bytes_read = 0
@@ -88,17 +88,17 @@ class LocalFile:
         self._bytes_read = 0
         return True
 
-    def check(self) -> None:
+    def require_unchanged(self) -> None:
         """Check that the file was not changed while it was read. Blocking.
 
         Raises:
             StaleError: It was changed.
         """
-        if self.facts is None:
+        if self.file_stat is None:
             return
         now = os.fstat(self._file.fileno())  # type: ignore[attr-defined]  # a file on disk
         if (
-            _change_signature(now) != _change_signature(self.facts)
+            _change_signature(now) != _change_signature(self.file_stat)
             or self._bytes_read != now.st_size
         ):
             error = StaleError(

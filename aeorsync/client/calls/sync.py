@@ -47,13 +47,13 @@ from aeorsync.wire.limits import MIB
 from aeorsync.wire.sync import (
     FRAMES_TYPE,
     IDS_TYPE,
+    ClientVersion,
     DeletionsReply,
     DeletionsRequest,
     DiffReply,
     DiffRequest,
-    Held,
-    SeenReply,
-    SeenRequest,
+    VersionStatusReply,
+    VersionStatusRequest,
 )
 from aeorsync.wire.trash import MAX_PATHS, TrashReply, TrashRequest
 
@@ -62,7 +62,7 @@ MAX_CHECK_HASHES: Final = 8_192
 MIN_PACKED_CHUNKS: Final = 64
 """Minimum number of chunks for which IDs are sent in binary, if the server supports it."""
 MAX_SEEN_VERSIONS: Final = 2_000
-"""Maximum number of versions in one `seen` request."""
+"""Maximum number of versions in one `version_status` request."""
 _DAY_S: Final = 24 * 3600
 _MIN_STREAMED_SIZE: Final = MIB
 """Minimum size in bytes of a request body that is streamed."""
@@ -79,7 +79,7 @@ class SyncCalls(BaseCalls):
             Call(method="GET", path="/blobs/config"), blobs.ConfigReply
         )
 
-    async def knows_deltas(self) -> bool:
+    async def supports_deltas(self) -> bool:
         """Return whether the server supports chunk deltas. The result is cached."""
         return (await self._cached_config()).deltas
 
@@ -123,19 +123,19 @@ class SyncCalls(BaseCalls):
         )
         return await self._request_json(call, DiffReply)
 
-    async def seen(self, versions: Mapping[str, Held]) -> SeenReply:
+    async def version_status(self, versions: Mapping[str, ClientVersion]) -> VersionStatusReply:
         """Ask the server for the current status of some versions.
 
         Args:
             versions: The versions that the client has, by remote path. All must come from this
                 cluster.
         """
-        found = SeenReply([], [])
+        found = VersionStatusReply([], [])
         items = list(versions.items())
         for at in range(0, len(items), MAX_SEEN_VERSIONS):
-            outgoing = SeenRequest(dict(items[at : at + MAX_SEEN_VERSIONS]))
+            outgoing = VersionStatusRequest(dict(items[at : at + MAX_SEEN_VERSIONS]))
             call = Call(method="POST", path="/sync/seen", body=outgoing, may_repeat=True)
-            reply = await self._request_json(call, SeenReply)
+            reply = await self._request_json(call, VersionStatusReply)
             found.stands.extend(reply.stands)
             found.past.extend(reply.past)
             found.late.extend(reply.late)
@@ -143,8 +143,8 @@ class SyncCalls(BaseCalls):
             found.confirmed.extend(reply.confirmed)
         return found
 
-    async def deletions(
-        self, versions: Mapping[str, Held], *, confirm: bool = False
+    async def deletion_times(
+        self, versions: Mapping[str, ClientVersion], *, confirm: bool = False
     ) -> dict[str, int]:
         """Return the deletion times of versions by path. An older server reports none.
 
@@ -162,7 +162,7 @@ class SyncCalls(BaseCalls):
                 found |= (await self._request_json(call, DeletionsReply)).deleted_at
         return found
 
-    async def older(self, contents: Mapping[str, bytes]) -> set[str]:
+    async def find_replaced_contents(self, contents: Mapping[str, bytes]) -> set[str]:
         """Return the paths at which a file with the given content was replaced or deleted.
 
         Args:
@@ -171,13 +171,13 @@ class SyncCalls(BaseCalls):
         found: set[str] = set()
         items = [(path, name.hex()) for path, name in contents.items()]
         for at in range(0, len(items), MAX_SEEN_VERSIONS):
-            outgoing = SeenRequest({}, dict(items[at : at + MAX_SEEN_VERSIONS]))
+            outgoing = VersionStatusRequest({}, dict(items[at : at + MAX_SEEN_VERSIONS]))
             call = Call(method="POST", path="/sync/seen", body=outgoing, may_repeat=True)
             with suppress(BadRequestError):
-                found.update((await self._request_json(call, SeenReply)).older)
+                found.update((await self._request_json(call, VersionStatusReply)).older)
         return found
 
-    async def deleted(self, request: TrashRequest) -> TrashReply:
+    async def deleted_versions(self, request: TrashRequest) -> TrashReply:
         """Return the retained versions at deleted paths. An older server reports none."""
         found = TrashReply([], [])
         paths, versions = request.paths, list(request.versions.items())
@@ -245,7 +245,7 @@ class SyncCalls(BaseCalls):
                 without enough free space then rejects the upload before storing anything.
 
         Raises:
-            FullError: The server does not have enough free space.
+            DiskFullError: The server does not have enough free space.
         """
         del after
         path = "/blobs/chunks?volatile=true" if volatile else "/blobs/chunks"
@@ -256,7 +256,7 @@ class SyncCalls(BaseCalls):
                 request, coming = msgspec.structs.replace(request, headers=fields), 0
             await self._send(request, LONG_TIMEOUT_S)
 
-    async def parts(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
+    async def chunk_parts(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
         """Return the part lists of chunks by ID, omitting missing or inaccessible chunks.
 
         Args:
@@ -303,7 +303,7 @@ class SyncCalls(BaseCalls):
         Raises:
             AeorError: If the error concerns one path, nothing was changed and the error's ``path``
                 names it. The commit can be retried without that path. For other errors,
-                `committed` reports the outcome.
+                `commit_result` reports the outcome.
         """
         if any(one.confirmed for one in request.deletes):
             if (await self._cached_config()).confirmations:
@@ -384,7 +384,7 @@ class SyncCalls(BaseCalls):
             await self._with_retries(attempt, is_repeatable=True), blobs.CommitReply
         )
 
-    async def committed(self, op: str) -> blobs.CommitReply:
+    async def commit_result(self, op: str) -> blobs.CommitReply:
         """Return the result of a commit whose response was lost.
 
         Args:
@@ -424,7 +424,7 @@ class SyncCalls(BaseCalls):
         stream = framed.fetch_chunks(
             self._connection,
             list(dict.fromkeys(ids)),
-            bases if bases and await self.knows_deltas() else framed.NO_BASES,
+            bases if bases and await self.supports_deltas() else framed.NO_BASES,
             manner="checked" if checked else None,
         )
         async with aclosing(stream):

@@ -3,7 +3,7 @@
 from typing import Final
 
 from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, url_path
-from aeorsync.client.calls.point_in_time import Moment, to_epoch_ms
+from aeorsync.client.calls.point_in_time import PointInTime, to_epoch_ms
 from aeorsync.client.calls.reads import ReadCalls
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.wire.timeline import Timeline
@@ -19,7 +19,7 @@ class TimelineCalls(ReadCalls):
         path: str = "/",
         limit: int = 20,
         *,
-        before: Moment | None = None,
+        before: PointInTime | None = None,
         consistency: Consistency | None = None,
     ) -> Timeline:
         """Return one page of the changes in a directory and below it, newest first.
@@ -47,7 +47,7 @@ class TimelineCalls(ReadCalls):
         try:
             return await self._request_json(call, Timeline, consistency)
         except NotFoundError as error:
-            if error.told != _NO_ROUTE:
+            if error.remote_message != _NO_ROUTE:
                 raise
             text = f"{self.address} is too old to show the timeline of a directory; upgrade it"
             raise BadRequestError(text) from error

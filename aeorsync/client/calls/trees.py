@@ -19,7 +19,7 @@ from aeorsync.client.call import (
     Query,
     url_path,
 )
-from aeorsync.client.model import Copied, Entry, Page, Trashed, Undeleted, Written
+from aeorsync.client.model import CopyResult, Entry, Page, TrashEntry, UndeleteResult, WriteResult
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.moved import add_released_names
 from aeorsync.wire.headers import CONFIRMED
@@ -241,7 +241,7 @@ class TreeCalls(BaseCalls):
         base: str | None = None,
         fork: str | None = None,
         consistency: Consistency | None = None,
-    ) -> Written:
+    ) -> WriteResult:
         """Create a symbolic link or change its target.
 
         Args:
@@ -259,7 +259,7 @@ class TreeCalls(BaseCalls):
             body={"target": target},
             headers=None if base is None else {"X-AeorSync-Base": base or '""'},
         )
-        return await self._request_json(call, Written, consistency)
+        return await self._request_json(call, WriteResult, consistency)
 
     async def delete(
         self,
@@ -354,7 +354,7 @@ class TreeCalls(BaseCalls):
         if_match: str | None = None,
         fork: str | None = None,
         consistency: Consistency | None = None,
-    ) -> Written:
+    ) -> WriteResult:
         """Apply a JSON merge patch (RFC 7396), leaving the rest of the document as written.
 
         Concurrent changes by other clients also take effect.
@@ -394,7 +394,7 @@ class TreeCalls(BaseCalls):
             },
             deadline_s=LONG_TIMEOUT_S,
         )
-        return await self._request_json(call, Written, consistency)
+        return await self._request_json(call, WriteResult, consistency)
 
     async def copy(  # copy options
         self,
@@ -405,7 +405,7 @@ class TreeCalls(BaseCalls):
         replace: bool = False,
         fork: str | None = None,
         consistency: Consistency | None = None,
-    ) -> Copied:
+    ) -> CopyResult:
         """Copy files, links and folders into a folder, or copy one of them to an exact path.
 
         Args:
@@ -443,7 +443,7 @@ class TreeCalls(BaseCalls):
             may_repeat=not exact,
             deadline_s=LONG_TIMEOUT_S,
         )
-        return await self._request_json(call, Copied, consistency)
+        return await self._request_json(call, CopyResult, consistency)
 
     async def trash(
         self,
@@ -451,7 +451,7 @@ class TreeCalls(BaseCalls):
         limit: int | None = 1_000,
         *,
         consistency: Consistency | None = None,
-    ) -> Sequence[Trashed]:
+    ) -> Sequence[TrashEntry]:
         """Return the deleted entries at and below a path, most recently deleted first.
 
         Args:
@@ -460,11 +460,11 @@ class TreeCalls(BaseCalls):
             consistency: Overrides the client's `Consistency` for this call.
         """
         query: Query = {"path": path or "/", "limit": MAX_PAGE if limit is None else limit}
-        found: list[Trashed] = []
+        found: list[TrashEntry] = []
         after = "" if limit is None else None
         while True:
             call = Call(method="GET", path="/files/deleted", query={**query, "after": after})
-            page = await self._request_json(call, ItemsPage[Trashed], consistency)
+            page = await self._request_json(call, ItemsPage[TrashEntry], consistency)
             found += page.items
             after = page.next
             if after is None:
@@ -475,7 +475,7 @@ class TreeCalls(BaseCalls):
 
     async def undelete(
         self, path: str, *, recursive: bool = False, consistency: Consistency | None = None
-    ) -> Undeleted:
+    ) -> UndeleteResult:
         """Restore the most recently deleted entry at a path.
 
         Args:
@@ -492,7 +492,7 @@ class TreeCalls(BaseCalls):
         if recursive:
             body["recursive"] = True
         call = Call(method="POST", path="/files/restore", body=body, deadline_s=LONG_TIMEOUT_S)
-        return await self._request_json(call, Undeleted, consistency)
+        return await self._request_json(call, UndeleteResult, consistency)
 
 
 async def _as_one_sorted_page(pages: _Pages, sort: Sort, *, descending: bool = False) -> _Pages:

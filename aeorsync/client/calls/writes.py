@@ -28,7 +28,7 @@ from aeorsync.client.call import (
 from aeorsync.client.calls.sources import LocalFile, Source, open_source
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.client.calls.uploads import ChunkBatcher, ChunkUploader, pack_all
-from aeorsync.client.model import Written
+from aeorsync.client.model import WriteResult
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.modes import missing_read_bits
 from aeorsync.core.versions import clamp_mtime
@@ -77,7 +77,7 @@ class WriteOptions:
     fork: str | None = None
     consistency: Consistency | None = None
 
-    def completed(self, facts: os.stat_result | None) -> "WriteOptions":
+    def with_file_defaults(self, facts: os.stat_result | None) -> "WriteOptions":
         """Return the options with defaults filled in from the file's stat result."""
         if facts is None:
             return self
@@ -89,7 +89,7 @@ class WriteOptions:
             closed=missing_read_bits(facts.st_mode),
         )
 
-    def fields(self) -> dict[str, str]:
+    def headers(self) -> dict[str, str]:
         """Return the options as headers of a PUT request."""
         given = {
             "Content-Type": self.content_type,
@@ -124,7 +124,7 @@ class WriteCalls(SyncCalls):
         fork: str | None = None,
         consistency: Consistency | None = None,
         progress: Progress | None = None,
-    ) -> Written:
+    ) -> WriteResult:
         """Upload a file, creating its parent folders. The file is durable on return.
 
         Args:
@@ -165,10 +165,10 @@ class WriteCalls(SyncCalls):
             consistency=consistency,
         )
         with open_source(source) as local:
-            options = options.completed(local.facts)
+            options = options.with_file_defaults(local.file_stat)
             head = await blocking.run(local.read, MAX_SINGLE_REQUEST_SIZE + 1)
             if len(head) <= MAX_SINGLE_REQUEST_SIZE:
-                await blocking.run(local.check)
+                await blocking.run(local.require_unchanged)
                 written = await self._put_small(path, head, options)
             elif fork is not None:
                 written = await self._put_streaming(path, local, head, options)
@@ -178,19 +178,21 @@ class WriteCalls(SyncCalls):
                 progress(written.size, written.size)
             return written
 
-    async def _put_small(self, path: str, body: bytes, options: WriteOptions) -> Written:
+    async def _put_small(self, path: str, body: bytes, options: WriteOptions) -> WriteResult:
         if options.mtime_ns is None and options.base is not None:
             # An explicit mtime distinguishes our file from an identical one by another writer.
             options = replace(options, mtime_ns=SystemClock().now_ns())
         url = url_path("/files", path) + format_query({"fork": options.fork})
         request = Request(
-            "PUT", url, body, {**options.fields(), **request_id_header()}, idle_s=LONG_TIMEOUT_S
+            "PUT", url, body, {**options.headers(), **request_id_header()}, idle_s=LONG_TIMEOUT_S
         )
         try:
-            return self._response_as(await self._send(request, LONG_TIMEOUT_S), Written)
+            return self._response_as(await self._send(request, LONG_TIMEOUT_S), WriteResult)
         except PreconditionError as error:
             own_write = (
-                await self._find_own_write(path, body, options) if error.is_doubtful else None
+                await self._find_own_write(path, body, options)
+                if error.may_have_been_applied
+                else None
             )
             if own_write is None:
                 raise
@@ -198,7 +200,7 @@ class WriteCalls(SyncCalls):
 
     async def _find_own_write(
         self, path: str, body: bytes, options: WriteOptions
-    ) -> Written | None:
+    ) -> WriteResult | None:
         """Return the file on the server if it is the one that this client uploaded.
 
         If a request succeeded but its response was lost, a server that does not deduplicate
@@ -211,9 +213,9 @@ class WriteCalls(SyncCalls):
             return None
         name = content_hash(body).hex()
         found = headers.get("x-aeorsync-content-hash"), headers.get(MTIME.lower())
-        if found != (name, options.fields()[MTIME]):
+        if found != (name, options.headers()[MTIME]):
             return None
-        return Written(
+        return WriteResult(
             path="/" + path.strip("/"),
             size=len(body),
             etag=headers.get("etag", ""),
@@ -223,19 +225,19 @@ class WriteCalls(SyncCalls):
 
     async def _put_streaming(
         self, path: str, local: LocalFile, head: bytes, options: WriteOptions
-    ) -> Written:
+    ) -> WriteResult:
         async def pieces() -> AsyncIterator[bytes]:
             piece = head
             while piece:
                 yield piece
                 piece = await blocking.run(local.read, READ_SIZE)
             # Checked before the end is sent, so that a mix of two states is never stored.
-            await blocking.run(local.check)
+            await blocking.run(local.require_unchanged)
 
-        fields = options.fields()
+        fields = options.headers()
         url = url_path("/files", path) + format_query({"fork": options.fork})
         request = Request("PUT", url, pieces, fields, may_repeat=False, idle_s=LONG_TIMEOUT_S)
-        return self._response_as(await self._read_body(request, deadline_s=24 * 3600), Written)
+        return self._response_as(await self._read_body(request, deadline_s=24 * 3600), WriteResult)
 
     async def _put_chunks(
         self,
@@ -244,11 +246,11 @@ class WriteCalls(SyncCalls):
         head: bytes,
         options: WriteOptions,
         progress: Progress | None,
-    ) -> Written:
+    ) -> WriteResult:
         upload = ChunkUploader(self, local.size, progress)
         batcher = ChunkBatcher(local.read, head)
         await upload.send(batcher)
-        await blocking.run(local.check)
+        await blocking.run(local.require_unchanged)
         file = blobs.CommitFile(
             path=path,
             chunks=[name.hex() for name in batcher.names],
@@ -271,7 +273,7 @@ class WriteCalls(SyncCalls):
             along = partial(_all_chunks, local)
             reply = await self.commit(request, along=along, consistency=options.consistency)
         [done] = reply.files
-        return Written(
+        return WriteResult(
             path=done.path,
             size=batcher.size,
             etag=done.etag or "",
@@ -286,7 +288,7 @@ async def _all_chunks(local: LocalFile) -> AsyncIterator[list[Chunk]]:
     batcher = ChunkBatcher(local.read)
     while batch := await blocking.run(batcher.batch):
         yield await blocking.run(pack_all, list(batch.items()))
-    await blocking.run(local.check)
+    await blocking.run(local.require_unchanged)
 
 
 add_released_names(__name__)

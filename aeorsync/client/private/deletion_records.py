@@ -65,7 +65,7 @@ class DeletionRecords:
         this call.
 
         Raises:
-            OtherFolderError: The folder has a different key or no key.
+            FolderMismatchError: The folder has a different key or no key.
         """
         async with self._lock:
             if SystemClock().monotonic() < self._read_at + unless_within_s:

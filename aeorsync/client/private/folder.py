@@ -7,8 +7,15 @@ from urllib.parse import parse_qs, urlsplit
 from msgspec.structs import replace
 
 from aeorsync.client.call import Consistency
-from aeorsync.client.calls.point_in_time import Moment
-from aeorsync.client.model import Ancestor, BesideCopy, Conflict, ConflictVersion, Kept, Resolved
+from aeorsync.client.calls.point_in_time import PointInTime
+from aeorsync.client.model import (
+    Ancestor,
+    Conflict,
+    ConflictVersion,
+    ResolveResult,
+    RetainedVersion,
+    SavedConflictCopy,
+)
 from aeorsync.client.private.history import FORGED_KIND, PrivateHistoryCalls
 from aeorsync.client.private.pieces import forged_error
 from aeorsync.client.private.server import REPLAYED
@@ -60,7 +67,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         path: str = "/",
         limit: int = 20,
         *,
-        before: Moment | None = None,
+        before: PointInTime | None = None,
         consistency: Consistency | None = None,
     ) -> Timeline:
         """Return the changes in a directory, which the node derives from the encrypted files."""
@@ -131,7 +138,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         if_match: str | None = None,
         *,
         consistency: Consistency | None = None,
-    ) -> Resolved:
+    ) -> ResolveResult:
         """Resolve a conflict by rewriting the chosen version as a successor of all versions."""
         return await self._resolve(path, pick, if_match, None, consistency)
 
@@ -143,29 +150,29 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         if_match: str | None = None,
         *,
         consistency: Consistency | None = None,
-    ) -> Resolved:
+    ) -> ResolveResult:
         """Resolve a conflict and save the other versions as copies in the same commit."""
         if "/" in name:
             raise BadRequestError("the name of a copy cannot contain a slash; nothing was changed")
         return await self._resolve(path, pick, if_match, name, consistency)
 
-    async def give_up(
+    async def discard_version(
         self,
         path: str,
         version: str,
         if_match: str | None = None,
         *,
         consistency: Consistency | None = None,
-    ) -> Resolved:
+    ) -> ResolveResult:
         """Discard one losing version of a conflict."""
         conflict = await self._require_unchanged_conflict(path, if_match, consistency)
         discarded = _pick_version(conflict, version)
         if discarded.is_winner:
             raise ConflictError(f"cannot discard the winning version of {conflict.path}")
         with self._server.plaintext_errors():
-            await self._server.give_up(conflict.path, discarded.id)
+            await self._server.discard_version(conflict.path, discarded.id)
         current = await self._stat_or_none(conflict.path)
-        return Resolved(
+        return ResolveResult(
             conflict.path, (current and current.version) or "", _as_retained([discarded])
         )
 
@@ -188,7 +195,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         if_match: str | None,
         name: str | None,
         consistency: Consistency | None,
-    ) -> Resolved:
+    ) -> ResolveResult:
         """Keep one version. Unless ``name`` is None, also save the others as copies."""
         conflict = await self._require_unchanged_conflict(path, if_match, consistency)
         full_path, versions = conflict.path, conflict.versions
@@ -224,8 +231,8 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
             one.path: strip_mark(one.version)
             for one in (*reply.deletes, *reply.files, *reply.links)
         }
-        saved = [BesideCopy(one, ids[one]) for one in copies]
-        return Resolved(full_path, ids.get(full_path, ""), _as_retained(others), saved)
+        saved = [SavedConflictCopy(one, ids[one]) for one in copies]
+        return ResolveResult(full_path, ids.get(full_path, ""), _as_retained(others), saved)
 
     async def _rewrite_change(
         self, path: str, version: ConflictVersion, to: str, base: str
@@ -263,9 +270,9 @@ def _pick_version(conflict: Conflict, pick: str) -> ConflictVersion:
     return named[pick]
 
 
-def _as_retained(versions: list[ConflictVersion]) -> list[Kept]:
+def _as_retained(versions: list[ConflictVersion]) -> list[RetainedVersion]:
     return [
-        Kept(
+        RetainedVersion(
             version=one.id,
             kind=one.kind,
             size=one.size,

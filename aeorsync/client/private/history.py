@@ -14,18 +14,18 @@ from typing import Final
 from msgspec.structs import replace
 
 from aeorsync.client.call import Consistency
-from aeorsync.client.calls.point_in_time import DryRunOptions, Moment, to_epoch_ms
+from aeorsync.client.calls.point_in_time import DryRunOptions, PointInTime, to_epoch_ms
 from aeorsync.client.history import merge_versions
 from aeorsync.client.model import (
     DIRECTORY,
     Entry,
     History,
     HistoryRow,
-    Kept,
-    MomentChange,
-    Restored,
-    Trashed,
-    Undeleted,
+    PointInTimeChange,
+    RestoreResult,
+    RetainedVersion,
+    TrashEntry,
+    UndeleteResult,
     Version,
 )
 from aeorsync.client.private.moves import MAX_MOVES, MoveFinder
@@ -51,8 +51,8 @@ from aeorsync.core.paths import TreePath, ancestors
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,
+    FolderMismatchError,
     NotFoundError,
-    OtherFolderError,
     UnavailableError,
 )
 from aeorsync.moved import add_released_names
@@ -95,10 +95,12 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         versions = merge_versions(rows, kept)[:limit]
         return replace(found, path=full_path[1:], history=rows, kept=kept, versions=versions)
 
-    async def _decrypt_retained(self, path: str, some: Iterable[Kept]) -> list[Kept]:
+    async def _decrypt_retained(
+        self, path: str, some: Iterable[RetainedVersion]
+    ) -> list[RetainedVersion]:
         """Return retained versions with the metadata from their authenticated headers."""
 
-        async def decrypt_version(kept: Kept) -> Kept:
+        async def decrypt_version(kept: RetainedVersion) -> RetainedVersion:
             if kept.kind == "directory":
                 return replace(kept, restore="")
             one = await self._version_entry(path, kept.version) or Entry(path=path)
@@ -127,10 +129,10 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         limit: int | None = 1_000,
         *,
         consistency: Consistency | None = None,
-    ) -> Sequence[Trashed]:
+    ) -> Sequence[TrashEntry]:
         """Return the deleted entries at and below a path, most recently deleted first."""
 
-        async def with_size(one: Trashed) -> Trashed:
+        async def with_size(one: TrashEntry) -> TrashEntry:
             last = None if one.entry_type == DIRECTORY else await self._last_deleted(one.path)
             if last is None:
                 return replace(one, size=0)
@@ -140,7 +142,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
             with_size, (await self._list_trash(self._require_inside(path), consistency))[:limit]
         )
 
-    async def _list_trash(self, path: str, consistency: Consistency | None) -> list[Trashed]:
+    async def _list_trash(self, path: str, consistency: Consistency | None) -> list[TrashEntry]:
         with self._server.plaintext_errors():
             some = await self._node.trash(
                 self._server.encrypt_path(path), None, consistency=consistency
@@ -164,7 +166,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
 
     async def undelete(
         self, path: str, *, recursive: bool = False, consistency: Consistency | None = None
-    ) -> Undeleted:
+    ) -> UndeleteResult:
         """Restore the most recently deleted entry at a path, writing new headers."""
         full_path = self._require_inside(path)
         current = await self._stat_or_none(full_path)
@@ -179,7 +181,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         blocked = {one.path for one in some if files.intersection(ancestors(TreePath(one.path)))}
         some = [one for one in some if one.path not in blocked]
 
-        async def last(one: Trashed) -> tuple[Entry, VersionSelector] | None:
+        async def last(one: TrashEntry) -> tuple[Entry, VersionSelector] | None:
             is_folder = one.entry_type == DIRECTORY
             return (
                 (_folder_entry(one.path), CURRENT_STATE)
@@ -202,7 +204,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         wanted = {one: source for one, source in found.items() if source is not None}
         await self._apply_restore(wanted, {}, consistency)
         restored = deepest_first(wanted)[::-1]
-        return Undeleted(
+        return UndeleteResult(
             path=full_path,
             changed=len(restored),
             paths=restored,
@@ -218,13 +220,13 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         *,
         snapshot: str | None = None,
         version: str | None = None,
-        at: Moment | None = None,
+        at: PointInTime | None = None,
         dry_run: bool = False,
         after: str | None = None,
         limit: int | None = None,
         check_content: bool = True,
         consistency: Consistency | None = None,
-    ) -> Restored:
+    ) -> RestoreResult:
         """Restore a file or folder, writing new headers. No automatic snapshot is created.
 
         A dry run lists all paths, regardless of ``limit``.
@@ -258,9 +260,9 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         kept = []
         if wanted and current is not None and not current.is_folder:
             kept = await self._decrypt_retained(
-                full_path, [Kept(version=current.version or "", end="replaced")]
+                full_path, [RetainedVersion(version=current.version or "", end="replaced")]
             )
-        return Restored(changed=len(wanted), path=full_path, kept=kept, before=before)
+        return RestoreResult(changed=len(wanted), path=full_path, kept=kept, before=before)
 
     async def _subtree(self, top: Entry, state: VersionSelector) -> dict[str, Entry]:
         """Return an entry and all its descendants."""
@@ -270,13 +272,17 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         return {one.path: one for one in (top, *await self._decrypt_entries(current, state))}
 
     async def _restore_to_time(
-        self, path: str, at: Moment, preview: DryRunOptions | None
-    ) -> Restored:
+        self, path: str, at: PointInTime, preview: DryRunOptions | None
+    ) -> RestoreResult:
         return await self._restore_point_in_time(self._require_inside(path), at, None, preview)
 
     async def _restore_point_in_time(
-        self, path: str, at: Moment, consistency: Consistency | None, preview: DryRunOptions | None
-    ) -> Restored:
+        self,
+        path: str,
+        at: PointInTime,
+        consistency: Consistency | None,
+        preview: DryRunOptions | None,
+    ) -> RestoreResult:
         check = preview is None or preview.check_content
         reply = await self._differences_since(path, at, check_content=check)
         reported, unknown, earliest = reply.changes, reply.unknown, reply.earliest
@@ -318,7 +324,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         changes = [one for one in changes if one.path in wanted]
         before = None if preview else await self._apply_restore(wanted, now, consistency, others)
         after_parts = ((preview and preview.after) or "").split("/")
-        return Restored(
+        return RestoreResult(
             changed=len(changes),
             path=path,
             changes=[one for one in changes if one.path.split("/") > after_parts],
@@ -330,7 +336,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
             unversioned=[path] if reply.unversioned else [],
         )
 
-    async def _past_versions(self, change: MomentChange) -> list[_PastVersion]:
+    async def _past_versions(self, change: PointInTimeChange) -> list[_PastVersion]:
         """Return a path's past versions, winner first, or an empty list if any is unreadable."""
         if change.kind == "directory":
             return [(_folder_entry(change.path), CURRENT_STATE)]
@@ -345,8 +351,8 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         return versions
 
     async def _differences_before_move(
-        self, path: str, at: Moment, now: Mapping[str, Entry], *, check_content: bool
-    ) -> tuple[list[MomentChange], list[str]] | None:
+        self, path: str, at: PointInTime, now: Mapping[str, Entry], *, check_content: bool
+    ) -> tuple[list[PointInTimeChange], list[str]] | None:
         """Return the changes and unknown paths of a path that was moved; None if it is new."""
 
         async def versions(file: str) -> list[Version]:
@@ -378,14 +384,16 @@ class PrivateHistoryCalls(PrivateWriteCalls):
                 )
         return None
 
-    async def _differences_since(self, path: str, at: Moment, *, check_content: bool) -> Restored:
+    async def _differences_since(
+        self, path: str, at: PointInTime, *, check_content: bool
+    ) -> RestoreResult:
         """Return the node's list of paths that differ from a past time, and of unknown paths."""
         try:
             kdf = await self._node.version_at(self.store.kdf, at)
             if kdf.end is not None:
                 data = await self._node.read(kdf.path or self.store.kdf, version=kdf.id)
                 self.store.require_kdf(data)
-        except (NotFoundError, OtherFolderError) as error:
+        except (NotFoundError, FolderMismatchError) as error:
             # The node would treat all current files as newer and delete them.
             text = (
                 f"{self.root} did not exist at that time, or had a different key. Nothing was "
@@ -414,7 +422,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
                 changes.sort(key=lambda one: one.path.split("/"))
                 return replace(page, changes=changes, unknown=unknown)
 
-    async def _history_start_hint(self, at: Moment) -> str:
+    async def _history_start_hint(self, at: PointInTime) -> str:
         """Return a sentence that says when the folder's history begins, if after ``at``."""
         store = self._server.encrypt_path(self.root)
         found = await self._node.restore(store, at=at, dry_run=True, check_content=False)
@@ -502,7 +510,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         )
 
 
-def _was_created_later(changes: Sequence[MomentChange], now: Mapping[str, Entry]) -> bool:
+def _was_created_later(changes: Sequence[PointInTimeChange], now: Mapping[str, Entry]) -> bool:
     """Return whether no file existed at or below a path at the requested time."""
     new = {one.path for one in changes if one.change == "gone"}
     had_files = any(one.kind not in {None, "directory"} for one in changes)
@@ -511,20 +519,20 @@ def _was_created_later(changes: Sequence[MomentChange], now: Mapping[str, Entry]
 
 def _map_to_new_path(
     origin: str,
-    changes: Sequence[MomentChange],
+    changes: Sequence[PointInTimeChange],
     unknown: Sequence[str],
     path: str,
     now: Mapping[str, Entry],
     *,
     is_gone: bool,
-) -> tuple[list[MomentChange], list[str]]:
+) -> tuple[list[PointInTimeChange], list[str]]:
     """Map the differences at an old path to the path that it was moved to."""
     moved_unknown = [path + one[len(origin) :] for one in unknown]
     # Nodes keep no history of directories, so the moved directory itself is kept.
     new = (
         now.keys() - {*moved_unknown} - ({path} if path in now and now[path].is_folder else set())
     )
-    found = {one: MomentChange(path=one, change="gone") for one in new}
+    found = {one: PointInTimeChange(path=one, change="gone") for one in new}
     for one in changes:
         target = path + one.path[len(origin) :]
         # If the old directory still exists, other files may have been deleted in it.

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from itertools import islice
 from typing import Final
 
-from aeorsync.client.model import DIRECTORY, Entry, Trashed, Version
+from aeorsync.client.model import DIRECTORY, Entry, TrashEntry, Version
 
 MAX_MOVES: Final = 8
 """How many consecutive moves are followed."""
@@ -26,7 +26,7 @@ class MoveFinder:
 
     def __init__(
         self,
-        deleted: Iterable[Trashed],
+        deleted: Iterable[TrashEntry],
         since_ms: int,
         versions_of: Callable[[str], Awaitable[Sequence[Version]]],
         last_deleted: Callable[[str], Awaitable[Entry | None]],

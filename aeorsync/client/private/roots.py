@@ -14,7 +14,7 @@ from aeorsync.client.calls.reads import ReadCalls
 from aeorsync.client.model import Entry
 from aeorsync.core.paths import TreePath, ancestors, path_to_literal_glob
 from aeorsync.core.private import layout
-from aeorsync.errors import BadRequestError, DeniedError, NotFoundError, OtherFolderError
+from aeorsync.errors import BadRequestError, DeniedError, FolderMismatchError, NotFoundError
 from aeorsync.moved import add_released_names
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ class PrivateRootFinder:
         the root.
 
         Raises:
-            OtherFolderError: The path is in a private folder that was deleted or moved away.
+            FolderMismatchError: The path is in a private folder that was deleted or moved away.
         """
         own = [path] if is_folder and path != "/" else []
         exists = True
@@ -50,7 +50,7 @@ class PrivateRootFinder:
                 return ancestor
             entry = self.cached_entries[ancestor] if exists else None
             if entry is None and await self.was_root(ancestor):
-                raise OtherFolderError(
+                raise FolderMismatchError(
                     f"the private folder {ancestor} was deleted or moved. Nothing was "
                     f"changed. To restore it: aeorsync restore {shlex.quote(ancestor)}. To "
                     "use its name for unencrypted files: aeorsync mkdir "
@@ -133,7 +133,7 @@ async def find_root(calls: "SyncCalls", path: str) -> str | None:
     The lookup goes from the top down, so the node receives no name below the root.
     """
     # Avoid the change feed, which would list all contents of a folder.
-    ancestor, roots = "", PrivateRootFinder(calls.beside(ReadCalls))
+    ancestor, roots = "", PrivateRootFinder(calls.with_same_connection(ReadCalls))
     for name in filter(None, path.split("/")):
         ancestor += f"/{name}"
         # The key files identify the folder even if its marker file was overwritten.

@@ -51,11 +51,11 @@ from aeorsync.errors import (
     AeorError,
     BadRequestError,
     DeniedError,
+    FolderMismatchError,
     ForgedError,
     NotFoundError,
-    OtherFolderError,
+    PathTooLongError,
     PreconditionError,
-    TooDeepError,
 )
 from aeorsync.moved import add_released_names
 from aeorsync.runtime import blocking, randomness
@@ -66,7 +66,7 @@ from aeorsync.wire.blobs import (
     CommitLink,
     CommitReply,
     CommitRequest,
-    Committed,
+    CommittedPath,
     ConfigReply,
 )
 from aeorsync.wire.deltas import Delta, DeltaBases
@@ -74,14 +74,14 @@ from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import NS_PER_MS, parse_closed
 from aeorsync.wire.sync import (
     Changes,
+    ClientVersion,
     DiffReply,
     FileAdded,
     FolderAdded,
-    Held,
     LinkAdded,
     Loser,
     PathOnly,
-    SeenReply,
+    VersionStatusReply,
 )
 from aeorsync.wire.trash import TrashReply, TrashRequest
 
@@ -142,7 +142,7 @@ class PrivateServer:
         inner = self.key.encrypt_path(self._relative_path(path))
         hidden = f"{self._store}/{inner}" if inner else self._store
         if len(hidden.encode()) > MAX_PATH:
-            error = TooDeepError(f"its encrypted path is longer than {MAX_PATH} bytes")
+            error = PathTooLongError(f"its encrypted path is longer than {MAX_PATH} bytes")
             error.path = path
             raise error
         return hidden
@@ -170,12 +170,12 @@ class PrivateServer:
 
         try:
             yield
-        except OtherFolderError:
+        except FolderMismatchError:
             raise
         except AeorError as error:
-            error.message, error.told = (
+            error.message, error.remote_message = (
                 decrypt_paths_in(error.message),
-                decrypt_paths_in(error.told),
+                decrypt_paths_in(error.remote_message),
             )
             error.args = (error.message,)
             if error.path is not None:
@@ -205,7 +205,7 @@ class PrivateServer:
         """Return one page of changes in ``part``. Files list their pieces as ``chunk_ids``.
 
         Raises:
-            OtherFolderError: The node has no folder with this key at the path.
+            FolderMismatchError: The node has no folder with this key at the path.
         """
         del paths, packed
         part = self.encrypt_path(self._part)
@@ -400,25 +400,25 @@ class PrivateServer:
             mode=f"{seal.mode & 0o777:03o}",
         )
 
-    async def seen(self, versions: Mapping[str, Held]) -> SeenReply:
+    async def version_status(self, versions: Mapping[str, ClientVersion]) -> VersionStatusReply:
         """Return the current status of some versions, as reported by the node."""
         paths, request = self._encrypt_version_paths(versions)
-        reply = await self._calls.seen(request)
+        reply = await self._calls.version_status(request)
         lists = reply.stands, reply.past, reply.late, reply.hidden, reply.confirmed
         *plain, confirmed = ([paths[one] for one in some if one in paths] for some in lists)
-        return replace(SeenReply(*plain), confirmed=confirmed)
+        return replace(VersionStatusReply(*plain), confirmed=confirmed)
 
-    async def deletions(
-        self, versions: Mapping[str, Held], *, confirm: bool = False
+    async def deletion_times(
+        self, versions: Mapping[str, ClientVersion], *, confirm: bool = False
     ) -> dict[str, int]:
         """Return the deletion times of versions. With ``confirm``, also confirm the deletions."""
         paths, request = self._encrypt_version_paths(versions)
-        times = await self._calls.deletions(request, confirm=confirm)
+        times = await self._calls.deletion_times(request, confirm=confirm)
         return {paths[one]: when for one, when in times.items() if one in paths}
 
     def _encrypt_version_paths(
-        self, versions: Mapping[str, Held]
-    ) -> tuple[dict[str, str], dict[str, Held]]:
+        self, versions: Mapping[str, ClientVersion]
+    ) -> tuple[dict[str, str], dict[str, ClientVersion]]:
         """Return the plaintext paths and the node's form of the versions, by encrypted path."""
         paths = {self.encrypt_path(path): path for path in versions}
         return paths, {
@@ -426,12 +426,12 @@ class PrivateServer:
             for hidden, one in zip(paths, versions.values(), strict=True)
         }
 
-    async def older(self, contents: Mapping[str, bytes]) -> set[str]:
+    async def find_replaced_contents(self, contents: Mapping[str, bytes]) -> set[str]:
         """Return no paths, because the request would reveal plaintext hashes to the node."""
         del contents
         return set()
 
-    async def deleted(self, request: TrashRequest) -> TrashReply:
+    async def deleted_versions(self, request: TrashRequest) -> TrashReply:
         """Return the retained versions at deleted paths that can be authenticated."""
         deletions = PrivateTrashLookup(
             self._calls, self.root, self.key, self.deletion_records, self.encrypt_path
@@ -443,7 +443,7 @@ class PrivateServer:
     ) -> AsyncGenerator[Any, None]:
         """Yield the events in ``part``, with each entry reduced to its path."""
         del prefix
-        stream = self._calls.beside(EventCalls).events(
+        stream = self._calls.with_same_connection(EventCalls).events(
             kinds, self.encrypt_path(self._part), last_id
         )
         async with aclosing(stream):
@@ -619,10 +619,10 @@ class PrivateServer:
                 # An unseen version remains under this long name.
                 request = replace(request, deletes=rest, op="")
 
-    def _decrypt_committed(self, some: Iterable[Committed]) -> list[Committed]:
+    def _decrypt_committed(self, some: Iterable[CommittedPath]) -> list[CommittedPath]:
         return [replace(one, path=path) for one in some if (path := self.decrypt_path(one.path))]
 
-    async def committed(self, op: str) -> CommitReply:
+    async def commit_result(self, op: str) -> CommitReply:
         """Raise `NotFoundError`, as a stored result has no headers. `diff` shows the outcome."""
         raise NotFoundError(f"the outcome of the commit {op} is unknown")
 
@@ -640,7 +640,7 @@ class PrivateServer:
         contents = {(one.deleted, one.content_hash, one.target) for one in versions}
         await self._commit(rewrite_commit(path, chosen, entry.etag), is_edit=len(contents) > 1)
 
-    async def give_up(self, path: str, version: str) -> None:
+    async def discard_version(self, path: str, version: str) -> None:
         """Discard one losing version, after rewriting the winner as its successor."""
         _, (visible, *losers) = await self._conflict_versions(path)
         loser = pick_version(path, losers, version)
@@ -680,17 +680,17 @@ class PrivateServer:
         del bases
         return self._calls.chunks(ids, checked=checked)
 
-    async def knows_deltas(self) -> bool:
+    async def supports_deltas(self) -> bool:
         """Return False, because similar plaintexts encrypt to unrelated pieces."""
         return False
 
-    async def parts(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
-        """Return an empty dict. See `knows_deltas`."""
+    async def chunk_parts(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
+        """Return an empty dict. See `supports_deltas`."""
         del ids
         return {}
 
     async def send_recipes(self, recipes: Sequence[Delta]) -> set[bytes]:
-        """Report that all chunks need a full upload. See `knows_deltas`."""
+        """Report that all chunks need a full upload. See `supports_deltas`."""
         return {recipe.id for recipe in recipes}
 
 

@@ -107,7 +107,7 @@ class EncryptedStore:
         return PrivateServer(self.node, self.root, self.key, part=folder)
 
     async def require_key(self, state: VersionSelector = CURRENT_STATE) -> None:
-        """Raise `OtherFolderError` unless the folder uses our key in the given state."""
+        """Raise `FolderMismatchError` unless the folder uses our key in the given state."""
         try:
             data = await self.node.read(self.kdf, **state._asdict())
         except NotFoundError:
@@ -117,7 +117,7 @@ class EncryptedStore:
         self.require_kdf(data)
 
     def require_kdf(self, data: bytes | None) -> None:
-        """Raise `OtherFolderError` unless ``data`` is the ``kdf.json`` of our key."""
+        """Raise `FolderMismatchError` unless ``data`` is the ``kdf.json`` of our key."""
         vault.require_key(self.root, vault.parse_kdf(self.root, data), self.key)
 
     def is_replayed(self, path: str, listed: FileAdded | LinkAdded | FolderAdded) -> bool:
@@ -272,9 +272,9 @@ class EncryptedStore:
             try:
                 return await vault.read_chunks(self.node, ids)
             except UnavailableError as error:
-                if not error.is_passing:
+                if not error.is_transient:
                     raise
-                await self.node.rest(backoff)
+                await self.node.sleep_backoff(backoff)
         return await vault.read_chunks(self.node, ids)
 
     async def _pieces_by_rereading(self, sealed: StoredVersion) -> EncryptedPieces:

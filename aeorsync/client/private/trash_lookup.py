@@ -15,7 +15,7 @@ from aeorsync.client.private.deletion_records import DeletionRecords
 from aeorsync.client.private.pieces import PieceSplitter
 from aeorsync.core.private import seals
 from aeorsync.core.private.keys import FolderKey
-from aeorsync.errors import ForgedError, TooDeepError
+from aeorsync.errors import ForgedError, PathTooLongError
 from aeorsync.runtime import blocking
 from aeorsync.wire.trash import DeletedPath, DeletedVersion, TrashReply, TrashRequest
 
@@ -38,13 +38,13 @@ class PrivateTrashLookup:
         self._encrypt_path = encrypt_path
 
     async def look_up(self, request: TrashRequest) -> TrashReply:
-        """Return the response that `SyncCalls.deleted` would give for an unencrypted folder."""
+        """Return the response of `SyncCalls.deleted_versions`, as for an unencrypted folder."""
         paths = await blocking.run(self._by_encrypted_path, request.paths)
         wanted = await blocking.run(self._by_encrypted_path, list(request.versions))
         versions = {
             encrypted_path: request.versions[path] for encrypted_path, path in wanted.items()
         }
-        reply = await self._calls.deleted(TrashRequest(list(paths), versions))
+        reply = await self._calls.deleted_versions(TrashRequest(list(paths), versions))
         # Files deleted before the store was moved cannot be restored through this folder.
         items = [one for one in reply.items if one.path in paths and one.kept_at == one.path]
         if items:
@@ -57,7 +57,7 @@ class PrivateTrashLookup:
     def _by_encrypted_path(self, paths: list[str]) -> dict[str, str]:
         found = {}
         for path in paths:
-            with suppress(TooDeepError):  # the node cannot have stored this path
+            with suppress(PathTooLongError):  # the node cannot have stored this path
                 found[self._encrypt_path(path)] = path
         return found
 

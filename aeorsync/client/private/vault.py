@@ -36,9 +36,9 @@ from aeorsync.errors import (
     ConflictError,
     CorruptError,
     DeniedError,
+    FolderMismatchError,
     ForgedError,
     NotFoundError,
-    OtherFolderError,
     PassphraseError,
     PreconditionError,
     UnavailableError,
@@ -130,7 +130,7 @@ async def unlock(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKe
     Raises:
         PassphraseError: The passphrase unlocks no slot.
         ForgedError: The slot or ``kdf.json`` was tampered with.
-        OtherFolderError: The node has no key files for that folder.
+        FolderMismatchError: The node has no key files for that folder.
     """
     kdf, slots = await read_keys(calls, root)
     return await blocking.run(open_with_passphrase, root, kdf, slots, passphrase)
@@ -203,7 +203,7 @@ async def read_keys(calls: SyncCalls, root: str) -> tuple[Kdf, list[StoredSlot]]
 def parse_kdf(root: str, data: bytes | None) -> Kdf:
     """Parse ``kdf.json``. None means that the folder has no such file."""
     if data is None:
-        raise OtherFolderError(
+        raise FolderMismatchError(
             f"the node has no private folder {root}: {store_path(root)} was moved or deleted, "
             "or this API key may not read it. Nothing was changed"
         )
@@ -233,9 +233,9 @@ async def remove_slots(calls: SyncCalls, slots: Sequence[StoredSlot]) -> None:
 
 
 def require_key(root: str, kdf: Kdf, key: FolderKey) -> None:
-    """Raise `OtherFolderError` if the folder on the node has another key."""
+    """Raise `FolderMismatchError` if the folder on the node has another key."""
     if kdf.key != key.id:
-        raise OtherFolderError(
+        raise FolderMismatchError(
             f"{root} has a different key than before: the key was renewed, or the folder was "
             "replaced. Nothing was changed"
         )
@@ -245,14 +245,14 @@ async def repair_marker(calls: SyncCalls, root: str) -> str:
     """Restore a replaced or deleted marker file or ignore file, and return a warning.
 
     Raises:
-        OtherFolderError: An unencrypted folder is at the path of the marker file.
+        FolderMismatchError: An unencrypted folder is at the path of the marker file.
     """
     ignore_file = f"{store_path(root)}/{layout.IGNORE_FILE}"
     existing = await list_changes(
         calls, [path_to_literal_glob(root), path_to_literal_glob(ignore_file)]
     )
     if any(folder.path == root for folder in existing.directories_added):
-        raise OtherFolderError(
+        raise FolderMismatchError(
             f"{root} is private, but the node has an unencrypted folder at that path. Nothing "
             f"was changed. Move that folder away (aeorsync mv {shlex.quote(root)} "
             f"{shlex.quote(root + '.plain')}); the marker file is then restored. To finish an "

@@ -13,7 +13,7 @@ from aeorsync.client.call import Consistency
 from aeorsync.client.calls.sources import LocalFile
 from aeorsync.client.calls.uploads import ChunkBatcher, ChunkUploader
 from aeorsync.client.calls.writes import OnConflict, Progress, WriteOptions
-from aeorsync.client.model import Copied, Entry, Written
+from aeorsync.client.model import CopyResult, Entry, WriteResult
 from aeorsync.client.private.reads import PrivateReadCalls, require_etag_match
 from aeorsync.client.private.rewrites import rewrite_change, winning_version
 from aeorsync.client.private.store import require_authentic
@@ -101,7 +101,7 @@ class PrivateWriteCalls(PrivateReadCalls):
 
     # The three upload methods of `put`
 
-    async def _put_small(self, path: str, body: bytes, options: WriteOptions) -> Written:
+    async def _put_small(self, path: str, body: bytes, options: WriteOptions) -> WriteResult:
         full_path, batcher = (
             self._upload_target(path, options),
             ChunkBatcher(lambda _: b"", body, self.store.key),
@@ -111,7 +111,7 @@ class PrivateWriteCalls(PrivateReadCalls):
 
     async def _put_streaming(
         self, path: str, local: LocalFile, head: bytes, options: WriteOptions
-    ) -> Written:
+    ) -> WriteResult:
         return await self._put_chunks(path, local, head, options, None)
 
     async def _put_chunks(
@@ -121,13 +121,13 @@ class PrivateWriteCalls(PrivateReadCalls):
         head: bytes,
         options: WriteOptions,
         progress: Progress | None,
-    ) -> Written:
+    ) -> WriteResult:
         full_path, batcher = (
             self._upload_target(path, options),
             ChunkBatcher(local.read, head, self.store.key),
         )
         await ChunkUploader(self._server, local.size, progress).send(batcher)
-        await blocking.run(local.check)
+        await blocking.run(local.require_unchanged)
         return await self._commit_upload(full_path, batcher, options)
 
     def _upload_target(self, path: str, options: WriteOptions) -> TreePath:
@@ -139,7 +139,7 @@ class PrivateWriteCalls(PrivateReadCalls):
 
     async def _commit_upload(
         self, path: str, batcher: ChunkBatcher, options: WriteOptions, chunks: Sequence[Chunk] = ()
-    ) -> Written:
+    ) -> WriteResult:
         file = CommitFile(
             path=path,
             chunk_ids=b"".join(batcher.names),
@@ -152,7 +152,7 @@ class PrivateWriteCalls(PrivateReadCalls):
         )
         [reply] = await self.apply([[file]], options.on_conflict, options.consistency, chunks)
         [done] = reply.files
-        return Written(
+        return WriteResult(
             path=path,
             size=batcher.size,
             etag=done.etag or "",
@@ -183,7 +183,7 @@ class PrivateWriteCalls(PrivateReadCalls):
         base: str | None = None,
         fork: str | None = None,
         consistency: Consistency | None = None,
-    ) -> Written:
+    ) -> WriteResult:
         """Create or retarget a symbolic link. It is followed only within the private folder."""
         full_path = self._require_writable(path, fork)
         if not target.isprintable() or not 0 < len(target.encode()) <= MAX_TARGET:
@@ -196,7 +196,7 @@ class PrivateWriteCalls(PrivateReadCalls):
         [reply] = await self.apply([[link]], "keep", consistency)
         [done] = reply.links
         size = len(target.encode())
-        return Written(path=full_path, size=size, etag=done.etag or "", conflict=done.conflict)
+        return WriteResult(path=full_path, size=size, etag=done.etag or "", conflict=done.conflict)
 
     async def delete(
         self,
@@ -271,7 +271,7 @@ class PrivateWriteCalls(PrivateReadCalls):
         replace: bool = False,
         fork: str | None = None,
         consistency: Consistency | None = None,
-    ) -> Copied:
+    ) -> CopyResult:
         """Copy files, links and folders within the private folder."""
         sources = [
             self._require_writable(one, fork)
@@ -280,7 +280,7 @@ class PrivateWriteCalls(PrivateReadCalls):
         if exact and len(sources) != 1:
             raise BadRequestError("exact requires a single source path; nothing was copied")
         into = self._require_writable(folder) if exact else self._require_inside(folder)
-        done = Copied([], [])
+        done = CopyResult([], [])
         for full_path in sources:
             destination = into if exact else f"{into}/{full_path.rpartition('/')[2]}"
             try:

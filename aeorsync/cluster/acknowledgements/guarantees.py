@@ -34,7 +34,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records.roles import Roles
 from aeorsync.storage.tree.views import is_system_key
-from aeorsync.wire.peers import Taken
+from aeorsync.wire.peers import SyncAcknowledgement
 
 MAX_COUNTED_CHANGES: Final = 10_000
 """Maximum number of unacknowledged changes that are counted per peer."""
@@ -197,7 +197,9 @@ class ConsistencyGuarantees:
             placement=placement if placement.is_limited else None,
         )
 
-    async def record_acknowledgement(self, node_id: int, taken: Taken, run: int = 0) -> None:
+    async def record_acknowledgement(
+        self, node_id: int, taken: SyncAcknowledgement, run: int = 0
+    ) -> None:
         """Record a peer's acknowledgement of this node's changes.
 
         ``run`` is 0 if the peer sent no run id.

@@ -33,7 +33,7 @@ from aeorsync.storage.records.members import JOINING
 from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.startup_checks import CRASHED
-from aeorsync.wire.peers import Standing, Taken
+from aeorsync.wire.peers import SyncAcknowledgement, VotingStatus
 
 Nodes = frozenset[int]
 _NO_NODES: Nodes = frozenset()
@@ -216,7 +216,9 @@ class PeerPositions:
         finally:
             self._listening[node_id] -= 1
 
-    def record_acknowledgement(self, node_id: int, run: int, taken: Taken, mark: str) -> None:
+    def record_acknowledgement(
+        self, node_id: int, run: int, taken: SyncAcknowledgement, mark: str
+    ) -> None:
         """Record a peer's acknowledgement.
 
         ``mark`` is the fingerprint of this node's filters for the peer (`PeerScope.fingerprint`).
@@ -250,7 +252,7 @@ class PeerPositions:
             return 0
         return cursor.seq if self._repository.has_issued_seq(cursor.epoch, cursor.seq) else None
 
-    def acknowledges_lost_changes(self, taken: Taken, mark: str) -> bool:
+    def acknowledges_lost_changes(self, taken: SyncAcknowledgement, mark: str) -> bool:
         """Whether a peer acknowledged changes that this node lost by being restored."""
         return self._seq_from_cursor(taken.cursor, mark) is None
 
@@ -337,10 +339,10 @@ class OwnVote:
             self._votes, self._has_crashed = stored is None, stored == CRASHED
         return self._votes and not self._repository.placement.has_lost_packs
 
-    async def voting_status(self) -> Standing:
+    async def voting_status(self) -> VotingStatus:
         """Return the voting status that this node reports to peers."""
         members = await self._roster.current_ids()
-        return Standing(await self.is_voting(), sorted(members))
+        return VotingStatus(await self.is_voting(), sorted(members))
 
     async def suspend(self) -> None:
         """Stop voting, because a peer has seen changes of this node that it no longer has."""
@@ -356,7 +358,9 @@ class OwnVote:
         self._votes = self._has_crashed = False
         self._pulled_from.clear()
 
-    async def acknowledge_pull(self, link: PeerConnectionRecord, report: CycleReport) -> Taken:
+    async def acknowledge_pull(
+        self, link: PeerConnectionRecord, report: CycleReport
+    ) -> SyncAcknowledgement:
         """Record a finished pull from the stored cursor; return the acknowledgement to send."""
         if not report.is_partial and link.start_time is None:
             await self.record_complete_pull(link.peer_id)
@@ -364,7 +368,7 @@ class OwnVote:
         is_whole = not (report.is_partial or self._repository.placement.has_missing_content)
         cursor = report.final_cursor if is_whole else None
         paths, excludes = link.said_filters or (link.sync_paths, link.effective_excludes)
-        return Taken(cursor, paths, excludes, await self.voting_status())
+        return SyncAcknowledgement(cursor, paths, excludes, await self.voting_status())
 
     async def record_complete_pull(self, node_id: int) -> None:
         """Record a complete pull from a peer."""

@@ -18,7 +18,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
-from aeorsync.wire.peers import Taken
+from aeorsync.wire.peers import SyncAcknowledgement
 
 
 @dataclass(slots=True)
@@ -43,9 +43,11 @@ class PeerConnectionContext:
     rights: WriteRights = UNRESTRICTED_WRITE_RIGHTS
     # Returns the acknowledgement to send after a cycle; None to send none.
     # `ConsistencyGuarantees` sets this callback and the next one, which need the peer connections.
-    acknowledge: Callable[[PeerConnectionRecord, CycleReport], Awaitable[Taken]] | None = None
+    acknowledge: (
+        Callable[[PeerConnectionRecord, CycleReport], Awaitable[SyncAcknowledgement]] | None
+    ) = None
     # Records a peer's acknowledgement of pushed changes.
-    record_acknowledgement: Callable[[int, Taken], Awaitable[None]] | None = None
+    record_acknowledgement: Callable[[int, SyncAcknowledgement], Awaitable[None]] | None = None
     # Returns the nodes that this node pulls all changes from directly; set by
     # `PeerConnectionRegistry`.
     direct_sources: Callable[[], set[int]] = set

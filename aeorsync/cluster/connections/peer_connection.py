@@ -28,7 +28,7 @@ from aeorsync.cluster.pull.cycle import CycleReport
 from aeorsync.core.globs import Filter
 from aeorsync.core.replication.peer_state import ConnectionEvent, ConnectionState
 from aeorsync.core.write_permissions import Filters
-from aeorsync.errors import AeorError, ConflictError, CorruptError, PlainError
+from aeorsync.errors import AeorError, ConflictError, CorruptError, HttpsExpectedError
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.throttle import Throttle
@@ -234,7 +234,7 @@ class PeerConnection:
         If this node closed the connection (``is_ours``), the status shows no failure.
         """
         self.failures += 1
-        self.may_be_https = isinstance(error, PlainError)
+        self.may_be_https = isinstance(error, HttpsExpectedError)
         self.is_working.clear()
         self.is_forced = False
         self.apply_event(ConnectionEvent.LOST, error.message)

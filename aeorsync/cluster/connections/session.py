@@ -69,11 +69,11 @@ from aeorsync.storage.repository import Repository
 from aeorsync.wire.limits import MAX_CYCLES
 from aeorsync.wire.peers import (
     ClockReply,
-    CyclesTold,
-    CycleTold,
+    CycleReports,
     Heartbeat,
+    ReportedCycle,
     RootChangedEvent,
-    Taken,
+    SyncAcknowledgement,
 )
 
 HONEYMOON_RETRY_S: Final = 5.0
@@ -473,14 +473,14 @@ class CycleReporter:
     """
 
     def __init__(self) -> None:
-        self._waiting: deque[CycleTold] = deque(maxlen=MAX_CYCLES)
-        self._pending_ack: Taken | None = None
-        self._sent_ack: Taken | None = None
+        self._waiting: deque[ReportedCycle] = deque(maxlen=MAX_CYCLES)
+        self._pending_ack: SyncAcknowledgement | None = None
+        self._sent_ack: SyncAcknowledgement | None = None
         self._is_awaited = True  # the peer may have just started, with no known positions
         self._has_some = asyncio.Event()
         self._is_urgent = asyncio.Event()
 
-    def add(self, cycle: CycleTold) -> None:
+    def add(self, cycle: ReportedCycle) -> None:
         """Queue a cycle report for the peer."""
         self._waiting.append(cycle)
         self._has_some.set()
@@ -494,7 +494,9 @@ class CycleReporter:
         is_awaited, self._is_awaited = self._is_awaited, False
         return is_awaited
 
-    def queue_acknowledgement(self, acknowledgement: Taken, *, is_awaited: bool) -> None:
+    def queue_acknowledgement(
+        self, acknowledgement: SyncAcknowledgement, *, is_awaited: bool
+    ) -> None:
         """Queue an acknowledgement, unless the same one was already sent."""
         if acknowledgement != self._sent_ack:
             self._pending_ack = acknowledgement
@@ -511,7 +513,7 @@ class CycleReporter:
                     await self._is_urgent.wait()
             acknowledgement, body = (
                 self._pending_ack,
-                CyclesTold(list(self._waiting), self._pending_ack),
+                CycleReports(list(self._waiting), self._pending_ack),
             )
             self._waiting.clear()
             self._pending_ack = None

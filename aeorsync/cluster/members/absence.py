@@ -62,7 +62,13 @@ from aeorsync.core.replication.knowledge import Knowledge, is_subset, merge_vect
 from aeorsync.core.replication.remote_deletions import FileOutcome, decide_outcome
 from aeorsync.core.tree.diff import Difference, RemoteTreeWalk
 from aeorsync.core.versions import Dot, Entry, Vector, decode_entry
-from aeorsync.errors import AeorError, AwayError, ConflictError, NotFoundError, UnavailableError
+from aeorsync.errors import (
+    AeorError,
+    ConflictError,
+    LongOfflineError,
+    NotFoundError,
+    UnavailableError,
+)
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
@@ -215,13 +221,13 @@ class MissedDeletionGuard:
         )
 
     async def require_may_sync(self, *, for_node: bool = False) -> None:
-        """Raise AwayError if this node may not sync yet with a client or another node.
+        """Raise LongOfflineError if this node may not sync yet with a client or another node.
 
         The message names no paths, because the caller may not be allowed to see all of them.
         """
         await self.recheck_clock()
         if not self.may_sync:
-            raise AwayError(
+            raise LongOfflineError(
                 "this node was away for longer than deletions are remembered; it will sync "
                 "again once the deletions that it missed are resolved: on that node, run "
                 "aeorsync status"
@@ -230,7 +236,7 @@ class MissedDeletionGuard:
             if self._held_since is None:
                 self._held_since = self._wall.monotonic()
             if self._wall.monotonic() - self._held_since < RELIABLE_PEER_WAIT_S:
-                raise AwayError(
+                raise LongOfflineError(
                     "this node was alone for a long time and must first check for missed deletions"
                 )
         if for_node:
@@ -239,7 +245,7 @@ class MissedDeletionGuard:
     async def check_with_peer(self, node_id: int, dial: Callable[[], PeerClient]) -> None:
         """If this node was offline, check a peer for missed deletions before syncing with it.
 
-        Raises AwayError if a user must decide first, or if another node must respond.
+        Raises LongOfflineError if a user must decide first, or if another node must respond.
         """
         await self.recheck_clock()
         if self.may_sync and not self._is_peer_contact_overdue():
@@ -257,7 +263,7 @@ class MissedDeletionGuard:
             await self._handle_peer_findings(node_id, found)
         pending_state = self.pending_check()
         if pending_state is not None:
-            raise AwayError(_describe_pending(pending_state))
+            raise LongOfflineError(_describe_pending(pending_state))
 
     async def apply_user_decision(self, *, deletes: bool, author: int = NO_AUTHOR) -> int:
         """Apply a user's decision and resume syncing; return the number of deleted files.

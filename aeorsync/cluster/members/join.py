@@ -29,7 +29,7 @@ from aeorsync.errors import (
     ConflictError,
     DeniedError,
     NotFoundError,
-    NotYetError,
+    RetryableStartupError,
     StartupError,
     UnauthorizedError,
     UnavailableError,
@@ -162,7 +162,7 @@ def as_startup_errors() -> Iterator[None]:
     except UntrustedError as error:
         raise StartupError(f"cannot join: {error.message}", TLS_EXIT_CODE) from error
     except UnavailableError as error:
-        raise NotYetError(f"cannot join: {error.message}", EXIT_UNREACHABLE) from error
+        raise RetryableStartupError(f"cannot join: {error.message}", EXIT_UNREACHABLE) from error
     except ConflictError as error:
         raise StartupError(f"cannot join: {error.message}", EXIT_REFUSED) from error
     except AeorError as error:

@@ -20,10 +20,10 @@ from aeorsync.errors import (
     AeorError,
     ConflictError,
     CorruptError,
+    DuplicateNodeError,
     NotFoundError,
     RemovedError,
     RevokedError,
-    TwinError,
 )
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
@@ -56,7 +56,9 @@ STANDALONE_HINT: Final = (
 )
 _REJECTION_REASONS: Final[dict[type[AeorError], str]] = {
     RemovedError: "this node was removed from its cluster",
-    TwinError: "two machines run as this node, since a data folder was copied: stop one of them",
+    DuplicateNodeError: (
+        "two machines run as this node, since a data folder was copied: stop one of them"
+    ),
     RevokedError: "the certificate of this node was revoked",
 }
 
@@ -245,13 +247,13 @@ class DuplicateNodes:
         self._nodes: dict[int, _NodeRuns] = {}
 
     def record_request(self, node_id: int, run: int) -> None:
-        """Record that a run of a node sent a request; TwinError if the run is a copy."""
+        """Record that a run of a node sent a request; DuplicateNodeError if the run is a copy."""
         now = self._now()
         node = self._nodes.setdefault(node_id, _NodeRuns(run, now, now))
         if run in node.copies and now - node.last_request_at > RUN_EXPIRY_S:
             node.copies.remove(run)
         if run in node.copies:
-            raise TwinError(
+            raise DuplicateNodeError(
                 f"node {node_id} runs twice, and this is the one that was started later, from "
                 "a copy of its data folder. Stop one of the two. To keep both, stop this "
                 "one, make it a standalone node with aeorsync leave -D DATA, which keeps its "
@@ -320,7 +322,7 @@ class RejectionState:
         """Record the error that ended a connection; a removal is durable on return."""
         kind = next((kind for kind in _REJECTION_REASONS if isinstance(error, kind)), None)
         # The peer may also report its own removal. All releases name the node in the message.
-        if kind is None or f"node {self._node_id} " not in error.told:
+        if kind is None or f"node {self._node_id} " not in error.remote_message:
             return
         if self.reason is None:
             _log.error(

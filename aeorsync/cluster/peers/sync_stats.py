@@ -31,7 +31,7 @@ from aeorsync.storage.records.sync_history import (
     Status,
     SyncHistory,
 )
-from aeorsync.wire.peers import CycleTold
+from aeorsync.wire.peers import ReportedCycle
 
 MAX_EVENTS: Final = 256
 MAX_PEERS: Final = 256
@@ -279,7 +279,7 @@ class SyncStats:
         progress: CycleProgressTracker | None = None,
         *,
         is_enquiry: bool = False,
-        tell: Callable[[CycleTold], None] | None = None,
+        tell: Callable[[ReportedCycle], None] | None = None,
     ) -> R:
         """Run a cycle, record its result, and return its report or raise its error.
 
@@ -299,7 +299,7 @@ class SyncStats:
             took_ms = max(0, self._wall.now_ms() - began_ms)
             if tell is not None and (report.files or report.changed):
                 counts = report.files, report.skipped, report.bytes
-                tell(CycleTold(direction, took_ms, *counts, report.problem_summary))
+                tell(ReportedCycle(direction, took_ms, *counts, report.problem_summary))
 
         begun = None if is_enquiry else blocking.submit(begin)
         run = self._running[peer, direction] = began_ms, progress or CycleProgressTracker()
@@ -321,7 +321,7 @@ class SyncStats:
         await end(report)
         return report
 
-    def record_peer_cycles(self, peer: int, address: str, cycles: Sequence[CycleTold]) -> None:
+    def record_peer_cycles(self, peer: int, address: str, cycles: Sequence[ReportedCycle]) -> None:
         """Record cycles that a peer ran with this node, as this node sees them. Blocking."""
         now_ms = self._wall.now_ms()
         self.history.add(

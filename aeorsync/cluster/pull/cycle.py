@@ -39,7 +39,7 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import prefetch
 from aeorsync.storage.repository import MergeCounts, Repository
 from aeorsync.wire.brief import StateDigest, state_digest
-from aeorsync.wire.peers import CycleTold
+from aeorsync.wire.peers import ReportedCycle
 from aeorsync.wire.sync import DiffEnd
 
 MAX_PROBLEMS: Final = 100
@@ -143,7 +143,7 @@ class PeerContext(msgspec.Struct, frozen=True):
     state: PullState = msgspec.field(default_factory=PullState)
     progress: CycleProgressTracker = msgspec.field(default_factory=CycleProgressTracker)
     # Reports the result of the finished cycle to the peer.
-    report_to_peer: Callable[[CycleTold], None] | None = None
+    report_to_peer: Callable[[ReportedCycle], None] | None = None
     # Roots of peer trees that this node already has completely; None to use its own roots.
     merged_roots: tuple[bytes, bytes] | None = None
 

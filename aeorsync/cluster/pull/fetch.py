@@ -30,7 +30,7 @@ from aeorsync.cluster.pull.file_hashes import FileHashes, has_multiple_chunks
 from aeorsync.core.chunks.delta_bases import Reference, find_replaced_chunks
 from aeorsync.core.chunks.manifest import check_references
 from aeorsync.core.versions import Content
-from aeorsync.errors import CorruptError, FullError
+from aeorsync.errors import CorruptError, DiskFullError
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import task_group
@@ -217,7 +217,7 @@ class _GroupDownload:
             before = self.chunks
             try:
                 await self._fetch(found.wanted, bases, hashes, is_own=is_own)
-            except FullError:
+            except DiskFullError:
                 # Other writes filled the disk meanwhile.
                 if not await blocking.run(
                     self.space.reject_incomplete, self.contents, found.wanted
@@ -390,7 +390,7 @@ def store_received_chunks(
 
     ``singles`` are files of a single chunk, by its id. If the peer sends uncompressed chunks on
     request (``are_plain``), the store compresses those that shrink. For ``is_ours``, see
-    `SpaceCheck`. After a FullError, none was stored.
+    `SpaceCheck`. After a DiskFullError, none was stored.
     """
     store = partial(repository.receive_chunks, are_plain=are_plain, is_ours=is_ours)
     stored = apply_deltas(repository, chunks)

@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from aeorsync.errors import AeorError, OtherFolderError
+from aeorsync.errors import AeorError, FolderMismatchError
 from aeorsync.folder.disk import identity
 from aeorsync.folder.disk.directory import FileDescriptor
 from aeorsync.folder.ledger import private_key
@@ -25,7 +25,7 @@ from aeorsync.runtime.redact import escape_unprintable
 _OPEN_DIRECTORY_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 
 
-class PrivateFolderError(OtherFolderError):
+class PrivateFolderError(FolderMismatchError):
     """An unencrypted sync was requested for a private folder or a directory inside one."""
 
     def __init__(self, folder: Path, private: Path) -> None:

@@ -314,7 +314,9 @@ async def _find_in_history(
     while left:
         # A request can query one content per path, but a path may have several copies.
         queried = {context.scope.absolute(original_paths[path]): path for path in left}
-        known = await context.server.older({at: left[path].hash for at, path in queried.items()})
+        known = await context.server.find_replaced_contents(
+            {at: left[path].hash for at, path in queried.items()}
+        )
         found.update(path for at, path in queried.items() if at in known)
         for path in queried.values():
             del left[path]

@@ -31,7 +31,7 @@ from aeorsync.wire.blobs import CommitReply, CommitRequest, ConfigReply
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import NS_PER_MS, parse_closed
-from aeorsync.wire.sync import DiffReply, Held, SeenReply
+from aeorsync.wire.sync import ClientVersion, DiffReply, VersionStatusReply
 from aeorsync.wire.trash import TrashReply, TrashRequest
 
 JoinedChunkIds = bytes
@@ -54,18 +54,18 @@ class Server(Protocol):
     async def blob_config(self) -> ConfigReply:
         """Return the names of the cluster, and how chunks are named."""
 
-    async def seen(self, versions: Mapping[str, Held]) -> SeenReply:
+    async def version_status(self, versions: Mapping[str, ClientVersion]) -> VersionStatusReply:
         """Return the current status of the given versions, by server path."""
 
-    async def deletions(
-        self, versions: Mapping[str, Held], *, confirm: bool = False
+    async def deletion_times(
+        self, versions: Mapping[str, ClientVersion], *, confirm: bool = False
     ) -> dict[str, int]:
         """Return when some versions were deleted; with ``confirm``, confirm these deletions."""
 
-    async def older(self, contents: Mapping[str, bytes]) -> set[str]:
+    async def find_replaced_contents(self, contents: Mapping[str, bytes]) -> set[str]:
         """Return the paths at which a file of this content was replaced or deleted."""
 
-    async def deleted(self, request: TrashRequest) -> TrashReply:
+    async def deleted_versions(self, request: TrashRequest) -> TrashReply:
         """Return what is kept at deleted paths, and which versions can be restored."""
 
     async def check(self, hashes: Sequence[bytes]) -> set[bytes]:
@@ -80,10 +80,10 @@ class Server(Protocol):
     ) -> None:
         """Store chunks, either durably now or when they are committed."""
 
-    async def knows_deltas(self) -> bool:
+    async def supports_deltas(self) -> bool:
         """Return whether the server can build chunks from deltas."""
 
-    async def parts(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
+    async def chunk_parts(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
         """Return the parts of some chunks, by id, without those that the server cannot give."""
 
     async def send_recipes(self, recipes: Sequence[Delta]) -> set[bytes]:
@@ -97,7 +97,7 @@ class Server(Protocol):
     ) -> CommitReply:
         """Commit many changes, all or none; ``along`` yields more chunks to send."""
 
-    async def committed(self, op: str) -> CommitReply:
+    async def commit_result(self, op: str) -> CommitReply:
         """Return the reply of an earlier commit by its name."""
 
     def chunks(
@@ -112,7 +112,7 @@ class Server(Protocol):
     async def resolve(self, path: str, pick: str, if_match: str | None = None) -> object:
         """Resolve a conflict in favor of version ``pick``, if the path still has this ETag."""
 
-    async def give_up(self, path: str, version: str) -> Any:  # noqa: ANN401  # unused
+    async def discard_version(self, path: str, version: str) -> Any:  # noqa: ANN401  # unused
         """Discard one version of a conflicted path."""
 
     def events(

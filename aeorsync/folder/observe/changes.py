@@ -53,7 +53,7 @@ from aeorsync.folder.observe import interrupted
 from aeorsync.folder.observe.former_etags import FormerETags
 from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import forget_command
-from aeorsync.wire.sync import DiffReply, Held
+from aeorsync.wire.sync import ClientVersion, DiffReply
 
 _SAMPLE_SIZE: Final = 200
 _OTHER_CLUSTER_MESSAGE: Final = (
@@ -378,17 +378,21 @@ async def server_recognizes_ledger(
     versions = await blocking.run(_sample_versions, ledger)
     if not versions:
         return False
-    reply = await server.seen({scope.absolute(path): one for path, one in versions.items()})
+    reply = await server.version_status(
+        {scope.absolute(path): one for path, one in versions.items()}
+    )
     if reply.stands or reply.past:
         await blocking.run(_store_cluster_name, ledger, name)
         return True
     return False
 
 
-def _sample_versions(ledger: Path) -> dict[str, Held]:
+def _sample_versions(ledger: Path) -> dict[str, ClientVersion]:
     with suppress(CorruptError, UnavailableError), Ledger(ledger) as opened:
         found = (pair for pair in opened.synced_below() if pair[1].version and pair[1].base)
-        return {path: Held(one.version, one.base) for path, one in islice(found, _SAMPLE_SIZE)}
+        return {
+            path: ClientVersion(one.version, one.base) for path, one in islice(found, _SAMPLE_SIZE)
+        }
     return {}
 
 

@@ -62,7 +62,7 @@ async def recover_commits(context: PassContext) -> dict[str, list[SentChange]]:
     unconfirmed: dict[str, list[SentChange]] = {}
     for op, rows in (await blocking.run(context.ledger.journal.unconfirmed_commits.all)).items():
         try:
-            reply = await context.server.committed(op)
+            reply = await context.server.commit_result(op)
         except NotFoundError:
             for row in rows:
                 unconfirmed.setdefault(row.path, []).append(row)

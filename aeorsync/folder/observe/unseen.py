@@ -46,7 +46,7 @@ from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.model.steps import Plan, Upload
 from aeorsync.folder.scan.same_file import is_same_file
 from aeorsync.runtime import blocking
-from aeorsync.wire.sync import Held
+from aeorsync.wire.sync import ClientVersion
 
 _LAGGING_MESSAGE: Final = (
     "this server has not yet received the synced version from its cluster; both sides stay "
@@ -101,12 +101,14 @@ async def query_version_status(
         if rows
         else set[str]()
     )
-    versions |= dict.fromkeys(tombstoned_directories, Held("", "", deleted=True))
+    versions |= dict.fromkeys(tombstoned_directories, ClientVersion("", "", deleted=True))
     if not versions:
         return VersionStatus()
     absolute, relative = context.scope.absolute, context.scope.relative
     try:
-        reply = await context.server.seen({absolute(path): one for path, one in versions.items()})
+        reply = await context.server.version_status(
+            {absolute(path): one for path, one in versions.items()}
+        )
     except NotFoundError as error:
         text = "the server cannot say which versions it has seen: it is too old"
         raise UnavailableError(f"{text}. Nothing was changed") from error
@@ -200,7 +202,7 @@ def _tombstoned_directories(
 
 def _versions_at_risk(
     context: PassContext, rows: Mapping[str, bytes], recreated: set[str]
-) -> tuple[dict[str, Held], dict[str, SyncedState]]:
+) -> tuple[dict[str, ClientVersion], dict[str, SyncedState]]:
     """Return the versions that the changes would replace, and those they resurrect."""
     versions, resurrected = {}, {}
     tombstones = context.ledger.journal.tombstones
@@ -212,9 +214,9 @@ def _versions_at_risk(
             gone = tombstones.get(path) if has_tombstones and row else None
             if gone is not None:
                 resurrected[path] = gone
-                versions[path] = Held(gone.version, gone.base, deleted=True)
+                versions[path] = ClientVersion(gone.version, gone.base, deleted=True)
         elif path not in recreated and _needs_query(synced, row):
-            versions[path] = Held(synced.version, synced.base)
+            versions[path] = ClientVersion(synced.version, synced.base)
     listed = {
         path
         for path, one in versions.items()
@@ -272,9 +274,9 @@ async def recheck_hidden(context: PassContext) -> None:
     if not hidden_states:
         return
     absolute = context.scope.absolute
-    reply = await context.server.seen(
+    reply = await context.server.version_status(
         {
-            absolute(path): Held(synced.version, synced.base)
+            absolute(path): ClientVersion(synced.version, synced.base)
             for path, synced in hidden_states.items()
         }
     )

@@ -54,7 +54,7 @@ from aeorsync.folder.plan import git_checkouts, holds, restoring, routine_deleti
 from aeorsync.folder.plan.deletion_count import BURST_GAP_MS, DeletionCount, deletions_in_burst
 from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import forget_command
-from aeorsync.wire.sync import Held
+from aeorsync.wire.sync import ClientVersion
 
 _YOUNG_FILE_MAX_AGE_MS: Final = 3 * DAY_MS
 """Rotation deletes over half of the files in a day only if it keeps them for under two days."""
@@ -583,7 +583,7 @@ class DeletionGuard:
         if hold is None or decision.held.isdisjoint(self._held[decision.side]):
             # For deletions on the server, use the server's own timestamps.
             queried = paths if decision.side is Side.LOCAL else paths[len(decision.held) :]
-            on_server = await self._context.server.deletions(
+            on_server = await self._context.server.deletion_times(
                 await self._load_synced_versions(queried)
             )
             times = [self._now_ms, *on_server.values(), *(x.deleted_ms for x in decision.burst)]
@@ -598,7 +598,7 @@ class DeletionGuard:
         count = len(decision.held)
         return replace(hold, count=count, total=total, limit=limit, directory=directory)
 
-    async def _load_synced_versions(self, paths: Iterable[str]) -> dict[str, Held]:
+    async def _load_synced_versions(self, paths: Iterable[str]) -> dict[str, ClientVersion]:
         return await blocking.run(holds.synced_versions, self._ledger, self._context.scope, paths)
 
     def _record_decisions(
@@ -662,7 +662,7 @@ class DeletionGuard:
         elif not self._held[Side.LOCAL].get(""):  # that release was about the server, not files
             versions = await self._load_synced_versions(confirmed - self._version_status.confirmed)
             try:
-                await self._context.server.deletions(versions, confirm=True)
+                await self._context.server.deletion_times(versions, confirm=True)
             except AeorError as error:
                 text = f"other machines may ask about these deletions again: {error.message}"
                 self._context.report(Noted("", text))

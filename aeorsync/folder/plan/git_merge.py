@@ -300,7 +300,10 @@ class _RepositoryMerge:
         """Return the branches that once had these tips on the server, for lack of a reflog."""
         names = {self._context.scope.absolute(self._prefix + name): name for name in tips}
         queried = {at: content_hash(f"{tips[name]}\n".encode()) for at, name in names.items()}
-        return {names[at] for at in names.keys() & await self._context.server.older(queried)}
+        return {
+            names[at]
+            for at in names.keys() & await self._context.server.find_replaced_contents(queried)
+        }
 
     def _write_ref_files(self, tips: Mapping[str, str]) -> None:
         """Durably write a separate file for each branch. Blocking."""

@@ -21,7 +21,7 @@ from aeorsync.folder.model.events import Side
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.runtime.clock import format_exact_time
 from aeorsync.runtime.command_lines import command_line
-from aeorsync.wire.sync import Held
+from aeorsync.wire.sync import ClientVersion
 
 SIDE_PHRASES: Final = {Side.LOCAL: "here", Side.REMOTE: "on the server"}
 _OPPOSITE_SIDE: Final = {Side.LOCAL: Side.REMOTE, Side.REMOTE: Side.LOCAL}
@@ -49,11 +49,13 @@ def unreleased_holds(ledger: Ledger) -> list[Hold]:
     return [replace(hold, count=counts[hold.side]) for hold in holds if hold.side in counts]
 
 
-def synced_versions(ledger: Ledger, scope: RemoteScope, paths: Iterable[str]) -> dict[str, Held]:
+def synced_versions(
+    ledger: Ledger, scope: RemoteScope, paths: Iterable[str]
+) -> dict[str, ClientVersion]:
     """Return the last synced version of the given files, by server path."""
     states = ((x, ledger.synced_state(x) or ledger.journal.tombstones.get(x)) for x in paths)
     return {
-        scope.absolute(x): Held(synced.version, synced.base)
+        scope.absolute(x): ClientVersion(synced.version, synced.base)
         for x, synced in states
         if synced and synced.base
     }

@@ -186,7 +186,7 @@ class StaleCopyFinder:
     async def _look_up_deleted(self, paths: Collection[str]) -> dict[str, DeletedPath]:
         requested = {self._context.scope.absolute(path): path for path in paths}
         reply = (
-            await self._context.server.deleted(TrashRequest(list(requested)))
+            await self._context.server.deleted_versions(TrashRequest(list(requested)))
             if requested
             else None
         )
@@ -202,7 +202,7 @@ class StaleCopyFinder:
         if not kept:
             return {}
         versions = dict(kept.values())
-        reply = await self._context.server.deleted(TrashRequest(versions=versions))
+        reply = await self._context.server.deleted_versions(TrashRequest(versions=versions))
         confirmed = {(at, versions[at]) for at in reply.restorable if at in versions}
         return {path: one for path, one in kept.items() if one in confirmed}
 

@@ -32,11 +32,11 @@ from aeorsync.errors import (
     AeorError,
     BadRequestError,
     DeniedError,
-    FullError,
+    DiskFullError,
     NotFoundError,
+    PathTooLongError,
     ReadOnlyError,
     StaleError,
-    TooDeepError,
 )
 from aeorsync.folder.context import PassContext, ProgressCounter
 from aeorsync.folder.disk.file_content import (
@@ -332,7 +332,7 @@ class LargeUploadTracker:
         except DiskError as error:
             context.report_problem(step.path, ProblemReason.UNREADABLE, error.message)
             return None
-        except (DeniedError, FullError) as error:
+        except (DeniedError, DiskFullError) as error:
             report_rejected(context, step.path, error)
             return None
         if done is None:
@@ -352,12 +352,12 @@ def report_rejected(context: PassContext, path: str, error: AeorError) -> None:
     is_hidden = isinstance(error, NotFoundError | DeniedError) and not isinstance(
         error, ReadOnlyError
     )
-    reason = "this key may not write there" if is_hidden else error.told or error.message
+    reason = "this key may not write there" if is_hidden else error.remote_message or error.message
     reason = reason.removesuffix("; nothing was changed")
     text = f"the server refused it: {reason}; it is kept as it is here"
     context.report_problem(
         path,
-        ProblemReason.NAME if isinstance(error, TooDeepError) else ProblemReason.REFUSED,
+        ProblemReason.NAME if isinstance(error, PathTooLongError) else ProblemReason.REFUSED,
         text,
     )
 

@@ -39,7 +39,7 @@ from aeorsync.errors import (
     AeorError,
     BadRequestError,
     DeniedError,
-    FullError,
+    DiskFullError,
     NotFoundError,
     ReadOnlyError,
     StaleError,
@@ -304,7 +304,7 @@ class _Push:
                 if not _is_definite_rejection(error):
                     raise  # it may have succeeded; the next pass checks the log
                 await blocking.run(self._context.ledger.journal.unconfirmed_commits.remove, [op])
-                if isinstance(error, FullError):
+                if isinstance(error, DiskFullError):
                     batch, chunks = self._without_new_content(batch, error), []
                 else:
                     batch = self._without_rejected(batch, error)
@@ -358,7 +358,7 @@ class _Push:
         needed = self._non_empty_folders.intersection(delete.path for delete in batch.deletes)
         return batch.without(*needed) if needed else batch
 
-    def _without_new_content(self, batch: CommitBatch, error: FullError) -> CommitBatch:
+    def _without_new_content(self, batch: CommitBatch, error: DiskFullError) -> CommitBatch:
         """Report the files that the server has no space for, and return the other changes."""
         files = (upload.path for upload in batch.uploads if upload.content is not None)
         paths = [path for path in files if path not in batch.moves]
@@ -572,7 +572,7 @@ def _may_be_key(upload: Upload, batch: CommitBatch) -> bool:
 
 def _is_definite_rejection(error: AeorError) -> bool:
     """Whether an error proves that a commit was not applied."""
-    if isinstance(error, FullError):
+    if isinstance(error, DiskFullError):
         return True
     if isinstance(error, UnauthorizedError | UnavailableError | UnconfirmedError):
         return False

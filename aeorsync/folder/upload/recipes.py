@@ -34,10 +34,10 @@ class RecipeSender:
         """Send recipes for some chunks, and return the chunks that must be sent whole."""
         large = {chunk.id for chunk in chunks if len(chunk.stored) >= MIN_DELTA_CHUNK_SIZE}
         bases = {} if self._is_disabled else await blocking.run(_find_delta_bases, uploads, large)
-        if not bases or not await self._context.server.knows_deltas():
+        if not bases or not await self._context.server.supports_deltas():
             return list(chunks)
         requested = list(dict.fromkeys(base for some in bases.values() for base in some))
-        signatures = await self._context.server.parts(requested[:MAX_PARTS_REQUEST_IDS])
+        signatures = await self._context.server.chunk_parts(requested[:MAX_PARTS_REQUEST_IDS])
         recipes = await blocking.run(_encode_recipes, chunks, bases, signatures)
         if not recipes:
             self._is_disabled = True

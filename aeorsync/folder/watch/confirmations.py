@@ -38,7 +38,7 @@ async def poll_confirmations(pair: SyncPair, triggers: PassTriggers) -> None:
             queue = queue or await blocking.run(_unreleased_paths, pair.ledger)
             batch, queue = queue[:MAX_PATHS], queue[MAX_PATHS:]
             versions = await blocking.run(holds.synced_versions, pair.ledger, pair.scope, batch)
-            reply = await pair.server.seen(versions)
+            reply = await pair.server.version_status(versions)
             confirmed = {(x, versions[x].version) for x in versions.keys() & reply.confirmed}
             if not confirmed <= noticed:
                 noticed |= confirmed

@@ -22,8 +22,8 @@ from aeorsync.errors import (
     BusyError,
     CorruptError,
     DeniedError,
+    FolderMismatchError,
     ForgedError,
-    OtherFolderError,
     StartupError,
     UnauthorizedError,
     UntrustedError,
@@ -48,7 +48,7 @@ _BACKOFF_RESET_S: Final = 10.0
 _CAUSES: Final[tuple[tuple[type[Exception], Cause], ...]] = (
     (RootGoneError, Cause.FOLDER),
     (OtherClusterError, Cause.OTHER_CLUSTER),
-    (OtherFolderError, Cause.PRIVATE),
+    (FolderMismatchError, Cause.PRIVATE),
     (ForgedError, Cause.PRIVATE),
     (UntrustedError, Cause.UNTRUSTED),
     (UnauthorizedError, Cause.REFUSED),

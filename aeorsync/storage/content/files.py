@@ -81,8 +81,8 @@ class Upload:
     def feed(self, data: bytes) -> None:
         """Store the next bytes of the file, ideally a few MiB at a time.
 
-        Raises `FullError` if there is not enough disk space, and `UnavailableError` if the write
-        fails.
+        Raises `DiskFullError` if there is not enough disk space, and `UnavailableError` if the
+        write fails.
         """
         self.size += len(data)
         self._whole.update(data)

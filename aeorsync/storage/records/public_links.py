@@ -23,7 +23,7 @@ from aeorsync.core.auth.public_links import NO_ITEM, PublicLink, digest
 from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Kind, Version
-from aeorsync.errors import DECODE_ERRORS, BadRequestError, EndedError, TooLargeError
+from aeorsync.errors import DECODE_ERRORS, BadRequestError, LinkExpiredError, TooLargeError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.json_records import RecordEditor, RecordSchema, RecordStore
 from aeorsync.storage.records.record_cache import RecordCache
@@ -153,8 +153,8 @@ class PublicLinks:
     def add_usage(self, draft: Draft, record: KeyRecord, node_id: int, use: LinkUsage) -> None:
         """Count a use of a link on this node, in the commit of a draft.
 
-        Raises `EndedError` if the link has reached its download limit, and `TooLargeError` if it
-        has reached its upload limit.
+        Raises `LinkExpiredError` if the link has reached its download limit, and `TooLargeError`
+        if it has reached its upload limit.
         """
         link, uses = record.public_link, self._uses.edit(draft)
         if link is not None:
@@ -221,11 +221,11 @@ def _update_link(
 def check_link_limits(link: PublicLink, use: LinkUsage) -> None:
     """Reject a use that exceeds the limits of a link.
 
-    ``use`` is the total usage, including the current request. Raises `EndedError` if the download
-    limit is exceeded, and `TooLargeError` if an upload limit is exceeded.
+    ``use`` is the total usage, including the current request. Raises `LinkExpiredError` if the
+    download limit is exceeded, and `TooLargeError` if an upload limit is exceeded.
     """
     if link.downloads is not None and use.downloads > link.downloads:
-        raise EndedError(
+        raise LinkExpiredError(
             "this link has reached its download limit; contact the person who sent it"
         )
     if link.hand_in and use.size > link.space:

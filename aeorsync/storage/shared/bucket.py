@@ -27,7 +27,7 @@ import obstore
 from obstore.exceptions import BaseError
 from obstore.store import ObjectStore, S3Store
 
-from aeorsync.errors import FullError, UnavailableError
+from aeorsync.errors import DiskFullError, UnavailableError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.concurrency.threads import waiting_for_remote
 from aeorsync.runtime.redact import redact
@@ -102,8 +102,8 @@ class Bucket:
     def put(self, name: str, body: bytes | bytearray) -> None:
         """Store an object durably.
 
-        Raises `FullError` if the bucket is full, and `UnavailableError` if the bucket rejects the
-        request or does not respond.
+        Raises `DiskFullError` if the bucket is full, and `UnavailableError` if the bucket rejects
+        the request or does not respond.
         """
         with self._request_slot():
             if isinstance(self._objects, S3Store):
@@ -159,7 +159,7 @@ def translate_bucket_error(error: Exception) -> UnavailableError:
     status, code = found.groups() if found else ("", None)
     if code in _FULL or status.startswith("507"):
         text = ", ".join(filter(None, (status, code)))
-        return FullError(f"the bucket is full ({text}); nothing was changed")
+        return DiskFullError(f"the bucket is full ({text}); nothing was changed")
     if status.startswith("404") and code is None:
         return UnavailableError(
             "a proxy or gateway responded instead of the bucket (404); nothing was lost"

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from aeorsync.core.storage_ownership import StorageOwnership, is_garbage, is_lost
-from aeorsync.errors import AeorError, FullError
+from aeorsync.errors import AeorError, DiskFullError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.shared.claim import BucketClaim
@@ -419,7 +419,7 @@ class PackCompactor:
                 if not should_continue():
                     break
                 self._move(group, 0)
-        except FullError as error:
+        except DiskFullError as error:
             log.warning(
                 "compaction will continue when there is free space",
                 reason=error.message,

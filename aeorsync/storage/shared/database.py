@@ -18,7 +18,13 @@ import psycopg
 from psycopg import Connection, errors
 from psycopg.pq import TransactionStatus
 
-from aeorsync.errors import AeorError, BadRequestError, CorruptError, FullError, UnavailableError
+from aeorsync.errors import (
+    AeorError,
+    BadRequestError,
+    CorruptError,
+    DiskFullError,
+    UnavailableError,
+)
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.redact import redact
@@ -350,7 +356,7 @@ def translate_database_error(error: psycopg.Error) -> AeorError:
     lines = list(messages) or str(error).strip().splitlines()
     text = redact("; ".join(map(str.strip, lines))) or type(error).__name__
     if isinstance(error, errors.DiskFull):
-        return FullError(f"the disk of the database is full: {text}; nothing was changed")
+        return DiskFullError(f"the disk of the database is full: {text}; nothing was changed")
     if isinstance(error, (errors.DataCorrupted, errors.IndexCorrupted)):
         return CorruptError(f"the database is damaged: {text}")
     if isinstance(error, errors.UntranslatableCharacter):

@@ -15,7 +15,7 @@ from typing import Any, Final, TypeAlias
 import psycopg
 from obstore.store import ObjectStore
 
-from aeorsync.errors import AeorError, CorruptError, FullError, StaleError, UnavailableError
+from aeorsync.errors import AeorError, CorruptError, DiskFullError, StaleError, UnavailableError
 from aeorsync.runtime import randomness
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency import threads
@@ -350,7 +350,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
             done, removed = self._postgres.run_with_retries(
                 lambda: self._commit(commit, synced, token, since)
             )
-        except FullError:
+        except DiskFullError:
             raise
         except UnavailableError as error:
             raise UnavailableError(IN_DOUBT) from error

@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 
-from aeorsync.errors import AeorError, CorruptError, FullError, UnavailableError
+from aeorsync.errors import AeorError, CorruptError, DiskFullError, UnavailableError
 
 SCHEMA_VERSION = 3
 _PAGE_SIZE = 8192
@@ -292,7 +292,7 @@ def _convert_error(error: sqlite3.Error, doing: str | None = None) -> AeorError:
     code = getattr(error, "sqlite_errorcode", 0) & 0xFF
     if code not in _TRANSIENT_ERRORS:
         return CorruptError(f"the database is damaged ({error}); {REMEDY}")
-    kind = FullError if code == sqlite3.SQLITE_FULL else UnavailableError
+    kind = DiskFullError if code == sqlite3.SQLITE_FULL else UnavailableError
     if doing is None and error.sqlite_errorcode == sqlite3.SQLITE_IOERR_FSYNC:
         # The log may hold the whole transaction, which the next start would then apply.
         text = "the change was not applied, but may appear after a restart"

@@ -19,7 +19,7 @@ from typing import Concatenate, Final, ParamSpec, Protocol, TypeVar
 
 import msgspec
 
-from aeorsync.errors import FullError, UnavailableError
+from aeorsync.errors import DiskFullError, UnavailableError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 
@@ -69,16 +69,18 @@ class StorageSpace:
         return sys.maxsize
 
     def claim_bytes(self, size: int) -> None:
-        """Raise `FullError` unless there is space for the next ``size`` bytes of files."""
+        """Raise `DiskFullError` unless there is space for the next ``size`` bytes of files."""
 
     def require(self, size: int) -> None:
-        """Raise `FullError` unless there is space for a whole file, before a client sends it."""
+        """Raise `DiskFullError` unless a whole file fits, before a client sends it."""
         self._require_fit(size, self.available_bytes())
 
     def _require_fit(self, size: int, available: int) -> None:
         if size > available:
             self.is_under_pressure = True
-            raise FullError(f"{no_space_message(size, available)}; {_ADVICE}; nothing was changed")
+            raise DiskFullError(
+                f"{no_space_message(size, available)}; {_ADVICE}; nothing was changed"
+            )
 
     def run_with_reserve(self, work: Callable[[], T]) -> T:
         """Run ``work``, which writes to the database and changes nothing if it fails.
@@ -178,7 +180,7 @@ class DiskSpace(StorageSpace):
                     raise
 
     def _is_lack_of_space(self, error: Exception) -> bool:
-        if isinstance(error, FullError) or (isinstance(error, OSError) and is_full(error)):
+        if isinstance(error, DiskFullError) or (isinstance(error, OSError) and is_full(error)):
             return True
         with self._lock:
             # For a write that a quota refused, SQLite reports only a general error.
@@ -218,7 +220,7 @@ def is_full(error: OSError) -> bool:
 
 def disk_write_error(error: OSError, kept: str = "nothing was changed") -> UnavailableError:
     """Return the error for a failed disk write."""
-    kind = FullError if is_full(error) else UnavailableError
+    kind = DiskFullError if is_full(error) else UnavailableError
     return kind(f"the disk refused a write: {error.strerror}; {kept}")
 
 

@@ -62,7 +62,7 @@ class StoreMove:
         """Copy the chunks and tree nodes that the target lacks.
 
         ``origin`` is the display name of the source. Raises `CorruptError` if data in the source
-        is damaged or missing, and `FullError` if the target's disk has too little free space.
+        is damaged or missing, and `DiskFullError` if the target's disk has too little free space.
         """
         if self._is_complete:
             return

@@ -10,7 +10,7 @@ from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.runtime.concurrency.bus import Batch
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.store.base import Change, Head
-from aeorsync.wire.peers import Taken
+from aeorsync.wire.peers import SyncAcknowledgement
 from tests.api.conftest import Browser
 from tests.api.streams import Served
 from tests.support.repositories import memory_repository, pull, put
@@ -69,7 +69,9 @@ async def test_changes_a_peer_pulls_itself_are_reported_with_the_next_heartbeat(
 ) -> None:
     node = there.here.node
     token = there.here.mint(scope=SYNC_SCOPE)
-    node.member.guarantees.positions.record_acknowledgement(6, 0, Taken(None, hears=[5]), "")
+    node.member.guarantees.positions.record_acknowledgement(
+        6, 0, SyncAcknowledgement(None, hears=[5]), ""
+    )
     source = memory_repository(node=5)
     path, seldom = "/sync/events?node_id=6", {"X-AeorSync-Pulse": "60"}
     async with (

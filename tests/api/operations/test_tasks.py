@@ -11,7 +11,7 @@ import pytest
 
 from aeorsync.api.operations import jobs
 from aeorsync.api.operations.jobs import make_task_runner, open_task_queue
-from aeorsync.errors import FullError
+from aeorsync.errors import DiskFullError
 from aeorsync.runtime import resources
 from aeorsync.runtime.concurrency.supervisor import Supervisor
 from aeorsync.server.background import (
@@ -84,7 +84,7 @@ def test_failed_task_reports_an_error_and_the_next_task_runs(call: Browser) -> N
 
 def test_task_result_is_saved_again_after_a_full_disk(call: Browser) -> None:
     """The scheduler starts no task while the previous task of its type is unfinished."""
-    save, refusals = TaskStore.save, [FullError("the disk is full")] * 2
+    save, refusals = TaskStore.save, [DiskFullError("the disk is full")] * 2
 
     def refusing(book: TaskStore, task: tasks.Task) -> None:
         if refusals and not task.is_open:

@@ -10,7 +10,7 @@ from httpx import AsyncClient
 from structlog.testing import capture_logs
 
 from aeorsync.api.state.link_usage import LinkUsageBuffer
-from aeorsync.errors import FullError
+from aeorsync.errors import DiskFullError
 from aeorsync.storage.records.public_links import LinkUsage, PublicLinks
 from tests.api.asking import later, put
 from tests.api.conftest import Browser
@@ -116,7 +116,7 @@ def test_a_node_that_cannot_write_gives_downloads_and_counts_them_later(
     call: Browser, share: Make, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def full(*_: object) -> None:
-        raise FullError("no room")
+        raise DiskFullError("no room")
 
     put(call, "/a")
     url = share("/a")["url"]
@@ -134,7 +134,7 @@ def test_failed_count_writes_are_logged_once_until_a_write_succeeds() -> None:
     tally, key = LinkUsageBuffer(), mock.Mock(key_id=UUID(int=1))
     written: Future[None] = Future()
     written.set_result(None)
-    full = mock.Mock(side_effect=FullError("the disk is full"))
+    full = mock.Mock(side_effect=DiskFullError("the disk is full"))
 
     async def story() -> None:
         for now in (0.0, 10.0):

@@ -15,7 +15,7 @@ from aeorsync.api.web.endpoint import Call
 from aeorsync.cluster.acknowledgements.guarantees import ConsistencySettings
 from aeorsync.core.replication.cursors import Cursor, format_cursor
 from aeorsync.storage.records.members import Members
-from aeorsync.wire.peers import Standing, Taken
+from aeorsync.wire.peers import SyncAcknowledgement, VotingStatus
 from tests.api.asking import problem, put, unchanged
 from tests.api.conftest import Browser
 
@@ -33,7 +33,7 @@ def call(call: Browser) -> Browser:
 def tell(call: Browser) -> None:
     """Acknowledge everything on this node on behalf of node 2."""
     cursor = format_cursor(Cursor(call.repository.epoch, call.repository.head.seq))
-    taken = Taken(cursor, standing=Standing(members=[2, 3, 7]))
+    taken = SyncAcknowledgement(cursor, standing=VotingStatus(members=[2, 3, 7]))
     call.run(call.here.node.member.guarantees.record_acknowledgement(2, taken))
 
 

@@ -8,14 +8,14 @@ import pytest
 
 from aeorsync.cli.amounts import parse_moment
 from aeorsync.cli.files import restore_to_time, undelete
-from aeorsync.client.model import MomentChange, Restored, Undeleted
+from aeorsync.client.model import PointInTimeChange, RestoreResult, UndeleteResult
 from aeorsync.runtime.clock import format_exact_time
 from tests.support.ports import NOBODY
 
 
 async def test_a_preview_has_the_paths_of_all_pages() -> None:
-    first = Restored(changed=1, unknown=["/docs/a"], next="/docs/a")
-    second = Restored(changed=1, changes=[MomentChange(path="/docs/b", change="gone")])
+    first = RestoreResult(changed=1, unknown=["/docs/a"], next="/docs/a")
+    second = RestoreResult(changed=1, changes=[PointInTimeChange(path="/docs/b", change="gone")])
     client = Mock(restore=AsyncMock(side_effect=[first, second]))
     plan = await restore_to_time._fetch_differences(client, "/docs", 1)
     assert (plan.unknown, plan.changes, plan.next) == (first.unknown, second.changes, None)
@@ -36,14 +36,14 @@ def test_the_undo_time_is_unambiguous_when_daylight_saving_time_ends() -> None:
 def test_a_folder_with_no_restored_files_is_not_reported_as_restored(
     aeorsync, monkeypatch
 ) -> None:
-    answer = Undeleted(path="/docs", changed=0, missing=["/docs/a"])
+    answer = UndeleteResult(path="/docs", changed=0, missing=["/docs/a"])
     monkeypatch.setattr(undelete, "run_on_paths", Mock(return_value=answer))
     done = aeorsync("restore", f"{NOBODY}/docs", code=1)
     assert ("is back" in done.out, "/docs/a" in done.out) == (False, True)
 
 
 def test_a_partial_restore_prints_one_json_object(aeorsync, monkeypatch) -> None:
-    answer = Undeleted(path="/docs", paths=["/docs"], missing=["/docs/a"])
+    answer = UndeleteResult(path="/docs", paths=["/docs"], missing=["/docs/a"])
     monkeypatch.setattr(undelete, "run_on_paths", Mock(return_value=answer))
     done = aeorsync("restore", f"{NOBODY}/docs", "--json", code=1)
     assert json.loads(done.out)["missing"] == ["/docs/a"]

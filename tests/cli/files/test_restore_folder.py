@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from aeorsync import Client
 from aeorsync.cli.sync import restoring
 from aeorsync.client.base import BaseClient
-from aeorsync.client.model import Restored
+from aeorsync.client.model import RestoreResult
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.runtime.clock import format_exact_time
@@ -411,7 +411,7 @@ def test_restore_lists_files_whose_content_is_gone_and_keeps_the_copy_on_this_di
         ada.sync(code=Exit.MASS_DELETION)
     real = BaseClient.restore
 
-    async def without_f0(client: BaseClient, path: str, **options: Any) -> Restored:
+    async def without_f0(client: BaseClient, path: str, **options: Any) -> RestoreResult:
         """Reply as a node that has lost the old content of one file."""
         plan = await real(client, path, **options | {"dry_run": True})
         rest = [one for one in plan.changes if one.path != f"{path}/f0.txt"]

@@ -126,7 +126,7 @@ def _no_rest(monkeypatch: pytest.MonkeyPatch) -> None:
     async def rest(*_: object) -> None:
         pass
 
-    monkeypatch.setattr(AsyncClient, "rest", rest)
+    monkeypatch.setattr(AsyncClient, "sleep_backoff", rest)
 
 
 def test_interrupted_download_resumes_with_range_and_if_match() -> None:

@@ -119,7 +119,7 @@ def test_large_chunk_uploads_are_streamed_without_copying(
 def test_invalid_cursor_is_rejected_with_the_server_message(client: Client) -> None:
     with pytest.raises(BadRequestError) as caught:
         client.diff("no hex")
-    assert caught.value.told
+    assert caught.value.remote_message
 
 
 def test_commit_with_a_lost_response_is_looked_up_and_not_repeated(

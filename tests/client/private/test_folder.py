@@ -15,14 +15,14 @@ from aeorsync import (
     CommitFile,
     CommitRequest,
     ConflictError,
+    FolderMismatchError,
     ForgedEntry,
     ForgedError,
     NotFoundError,
-    OtherFolderError,
     PassphraseError,
+    PathTooLongError,
     PreconditionError,
-    Restored,
-    TooDeepError,
+    RestoreResult,
 )
 from aeorsync.client.private import reads, writes
 from tests.client.conftest import client_of
@@ -55,7 +55,7 @@ def test_only_its_passphrases_open_a_folder(client, folder):
     again._client.close()
     with pytest.raises(PassphraseError):
         client.private(folder, passphrase="barley")
-    with pytest.raises(OtherFolderError):
+    with pytest.raises(FolderMismatchError):
         client.private(f"{folder}-not", passphrase="sesame")
     with pytest.raises(ConflictError):
         client.make_private(folder, passphrase="again")
@@ -142,7 +142,7 @@ def test_a_path_too_long_for_a_glob_works_and_one_too_long_for_a_node_is_refused
     diary.put(f"{deep}/a", LONG)
     diary.move(f"{deep}/a", f"{deep}/b")
     assert diary.read(f"{deep}/b") == LONG
-    with pytest.raises(TooDeepError):
+    with pytest.raises(PathTooLongError):
         diary.put(folder + "/d" * 100, b"")
 
 
@@ -280,7 +280,7 @@ def test_folder_is_restored_to_a_time_or_snapshot(client, diary, folder, way):
     done = diary.restore(**then)
     assert contents(diary) == before
     moment()
-    assert diary.restore(**then) == Restored(changed=0, path=folder)
+    assert diary.restore(**then) == RestoreResult(changed=0, path=folder)
     diary.restore(at=done.before)
     # Nodes keep no history of folders, so a recreated folder remains.
     assert {"moved": None} | contents(diary) == {"moved": None} | after
@@ -313,7 +313,7 @@ def test_conflicts_are_decrypted_and_can_be_resolved(diary, folder):
     [kept] = diary.resolve(a.path, "loser", a.etag).kept
     assert diary.read(a.path, version=kept.version) == b"other"
     diary.keep_both(b.path, "b2")
-    diary.give_up(c.path, c.versions[1].id)
+    diary.discard_version(c.path, c.versions[1].id)
     diary.resolve(d.path, next(one.id for one in d.versions if one.deleted))
     assert diary.conflicts() == []
     assert contents(diary) == {"a": b"one", "b": b"other", "b2": b"one", "c": b"other"}

@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from aeorsync import AsyncClient, ConflictError, ForgedError, OtherFolderError, PassphraseError
+from aeorsync import AsyncClient, ConflictError, FolderMismatchError, ForgedError, PassphraseError
 from aeorsync.client.private import renewal
 from aeorsync.client.private.deletion_records import DeletionRecords
 from tests.client.conftest import client_of
@@ -64,7 +64,7 @@ def test_renewal_copies_everything_and_only_new_passphrases_unlock_it(node, clie
     with pytest.raises(PassphraseError):
         client.private(folder, passphrase="sesame")
     for act in (lambda: diary.put(f"{folder}/a", b""), lambda: list(diary.list())):
-        with pytest.raises(OtherFolderError):
+        with pytest.raises(FolderMismatchError):
             act()
 
 

@@ -19,7 +19,7 @@ from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.node_metadata import NodeMetadata, NodeMetadataStore
 from aeorsync.storage.repository import Repository
-from aeorsync.wire.peers import Standing, Taken
+from aeorsync.wire.peers import SyncAcknowledgement, VotingStatus
 from tests.support.clock import FakeClock
 from tests.support.guarantees import standalone_guarantees
 from tests.support.peer import FakePeer
@@ -58,9 +58,9 @@ class Cluster:
         """Receive a node's acknowledgement up to ``seq``, by default the latest change."""
         seq = self.repository.head.seq if seq is None else seq
         cursor = format_cursor(Cursor(epoch or self.repository.epoch, seq))
-        standing = Standing(votes, sorted({*self.members, *members}))
+        standing = VotingStatus(votes, sorted({*self.members, *members}))
         await self.guarantees.record_acknowledgement(
-            node, Taken(cursor, paths, None, standing), run_id
+            node, SyncAcknowledgement(cursor, paths, None, standing), run_id
         )
 
     async def write(self, level: Level = "quorum", path: str = "/a") -> int:
@@ -246,7 +246,7 @@ async def test_acknowledgement_under_a_narrow_filter_is_void_under_a_wider_one(
     await cluster.begin(3)
     positions, seq = cluster.guarantees.positions, ours.head.seq
     cursor = format_cursor(Cursor(ours.epoch, seq), "narrow")
-    taken = Taken(cursor, None, None, Standing(votes=True, members=[1, 2, 3]))
+    taken = SyncAcknowledgement(cursor, None, None, VotingStatus(votes=True, members=[1, 2, 3]))
     positions.record_acknowledgement(2, 1, taken, "narrow")
     assert positions.nodes_with_write(seq, positions.filter_generation, NO_EXCLUSIONS) == {2}
     positions.record_acknowledgement(2, 1, taken, "wide")
@@ -304,10 +304,10 @@ async def test_lag_is_measured_from_the_missing_change_or_from_startup(
     put(ours, "/before", b"1")
     guarantees = standalone_guarantees(ours, clock := FakeClock())
     clock.now += 60_000
-    guarantees.positions.record_acknowledgement(2, 1, Taken(None), "")
+    guarantees.positions.record_acknowledgement(2, 1, SyncAcknowledgement(None), "")
     lags = [guarantees.peer_lag(2).lag_ms]
     guarantees.positions.record_acknowledgement(
-        2, 1, Taken(format_cursor(Cursor(ours.epoch, ours.head.seq))), ""
+        2, 1, SyncAcknowledgement(format_cursor(Cursor(ours.epoch, ours.head.seq))), ""
     )
     put(ours, "/new folder/a", b"1")
     lags.append(guarantees.peer_lag(2).lag_ms)
@@ -330,5 +330,7 @@ async def test_replication_lag_of_a_peer_is_reported(
     put(third.repository, "/third", b"1")
     pull(ours, third.repository)
     assert progress(2).queue_size > 0
-    cluster.guarantees.positions.record_acknowledgement(2, 1, Taken(None, hears=[3]), "")
+    cluster.guarantees.positions.record_acknowledgement(
+        2, 1, SyncAcknowledgement(None, hears=[3]), ""
+    )
     assert progress(2).queue_size == 0

@@ -18,7 +18,7 @@ from aeorsync.errors import AeorError, BadRequestError, ConflictError, Unavailab
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
-from aeorsync.wire.peers import Taken
+from aeorsync.wire.peers import SyncAcknowledgement
 from tests.cluster.pairs import arrived, linked, settled, status
 from tests.support.cycles import context
 from tests.support.loops import in_background, until
@@ -135,7 +135,7 @@ async def test_a_link_that_only_pulls_never_pushes(ours: Repository, peer: FakeP
 async def test_caller_gets_the_push_result_even_if_the_connection_then_closes(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    pushed, heard = PushReport(acknowledgement=Taken(None)), asyncio.Event()
+    pushed, heard = PushReport(acknowledgement=SyncAcknowledgement(None)), asyncio.Event()
 
     async def push(*_: object, is_asked_for: bool) -> PushReport:
         return pushed if is_asked_for else PushReport()

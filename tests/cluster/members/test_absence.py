@@ -18,7 +18,7 @@ from aeorsync.cluster.members.absence import (
 from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
 from aeorsync.core import dots
 from aeorsync.core.paths import SYSTEM, join, parse, to_key
-from aeorsync.errors import AwayError, ConflictError, UnavailableError
+from aeorsync.errors import ConflictError, LongOfflineError, UnavailableError
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.records.members import Members
 from tests.support.clock import AdjustableClock
@@ -89,7 +89,7 @@ async def test_correcting_a_clock_that_was_years_behind_unblocks_sync(
 ) -> None:
     node.clock.ahead = -3 * 365 * DAY_S * 1000
     away = await node.start(after_days=0)
-    with pytest.raises(AwayError):
+    with pytest.raises(LongOfflineError):
         await away.require_may_sync()
     node.clock.ahead = 0
     await away.require_may_sync()
@@ -101,19 +101,19 @@ async def test_check_starts_when_an_outdated_clock_is_corrected(node: ReturningN
     away = await node.start()
     await away.require_may_sync()
     node.clock.ahead = 0
-    with pytest.raises(AwayError):
+    with pytest.raises(LongOfflineError):
         await away.require_may_sync()
-    with pytest.raises(AwayError, match="/x"):
+    with pytest.raises(LongOfflineError, match="/x"):
         await node.hear(8, node.forgotten())
     # A detected missed deletion stays pending regardless of the clock.
     node.clock.ahead = then
-    with pytest.raises(AwayError):
+    with pytest.raises(LongOfflineError):
         await away.require_may_sync()
 
 
 async def test_one_reliable_peer_completes_the_check(node: ReturningNode) -> None:
     away = await node.start()
-    with pytest.raises(AwayError):
+    with pytest.raises(LongOfflineError):
         await away.require_may_sync()
     await node.hear(8, SURE)
     await away.require_may_sync()
@@ -127,7 +127,7 @@ async def test_unreliable_peer_suffices_if_no_reliable_peer_responds(
     node: ReturningNode, second: int, later_s: float
 ) -> None:
     away = await node.start()
-    with pytest.raises(AwayError, match="another node"):
+    with pytest.raises(LongOfflineError, match="another node"):
         await node.hear(8, UNSURE)
     node.clock.now += int(later_s * 1000)
     await node.hear(second, UNSURE)
@@ -136,11 +136,11 @@ async def test_unreliable_peer_suffices_if_no_reliable_peer_responds(
 
 async def test_reliable_peer_is_used_after_an_unreliable_one(node: ReturningNode) -> None:
     away = await node.start()
-    with pytest.raises(AwayError):
+    with pytest.raises(LongOfflineError):
         await node.hear(8, UNSURE)
-    with pytest.raises(AwayError, match="/x"):
+    with pytest.raises(LongOfflineError, match="/x"):
         await node.hear(9, node.forgotten())
-    with pytest.raises(AwayError) as caught:
+    with pytest.raises(LongOfflineError) as caught:
         await away.require_may_sync()
     assert "/x" not in caught.value.message  # the caller may lack access to it
     assert (await away.apply_user_decision(deletes=True, author=7), files(node.repository)) == (
@@ -165,15 +165,18 @@ async def test_missed_deletion_counts_when_two_peers_respond_concurrently(
     away._delete_entries = delete
     looks = node.hear(8, SURE), node.hear(9, node.forgotten())
     ends = await asyncio.gather(*looks, return_exceptions=True)
-    assert ([type(end) for end in ends], away.may_sync) == ([AwayError, AwayError], False)
+    assert ([type(end) for end in ends], away.may_sync) == (
+        [LongOfflineError, LongOfflineError],
+        False,
+    )
 
 
 async def test_restart_does_not_clear_a_pending_decision(node: ReturningNode) -> None:
     await node.start()
-    with pytest.raises(AwayError, match="/x"):
+    with pytest.raises(LongOfflineError, match="/x"):
         await node.hear(8, node.forgotten())
     again = await node.start(after_days=0)
-    with pytest.raises(AwayError, match="/x"):
+    with pytest.raises(LongOfflineError, match="/x"):
         await node.hear(9, SURE)
     assert await again.apply_user_decision(deletes=True) == 1
     assert (await node.start(after_days=0)).may_sync
@@ -184,7 +187,7 @@ async def test_deleting_is_refused_until_a_peer_has_responded(node: ReturningNod
     with pytest.raises(ConflictError, match="no other node"):
         await away.apply_user_decision(deletes=True)
     assert (await away.apply_user_decision(deletes=False), away.may_sync) == (0, True)
-    with pytest.raises(AwayError, match="/x"):  # a peer responds after all
+    with pytest.raises(LongOfflineError, match="/x"):  # a peer responds after all
         await node.hear(8, node.forgotten())
     await away.apply_user_decision(deletes=False)
     await node.hear(8, node.forgotten())
@@ -210,7 +213,7 @@ async def test_old_copy_that_ran_alone_checks_with_the_first_peer_it_reaches(
     node: ReturningNode,
 ) -> None:
     away = await ran_alone(node)
-    with pytest.raises(AwayError, match="/x"):
+    with pytest.raises(LongOfflineError, match="/x"):
         await node.hear(8, node.forgotten())
     assert await away.apply_user_decision(deletes=True) == 1
 
@@ -220,7 +223,7 @@ async def test_node_that_ran_alone_blocks_peers_until_its_check_ends_or_times_ou
     node: ReturningNode, *, is_reached: bool
 ) -> None:
     away = await ran_alone(node)
-    with pytest.raises(AwayError):
+    with pytest.raises(LongOfflineError):
         await away.require_may_sync(for_node=True)
     if is_reached:
         await node.hear(8, UNSURE)
@@ -261,7 +264,7 @@ async def test_interrupted_absence_check_does_not_restore_a_deleted_key(
     del away._delete_entries
     if restarts:
         away = await node.start(after_days=0)
-    with pytest.raises(AwayError, match="/x"):
+    with pytest.raises(LongOfflineError, match="/x"):
         await node.hear(8, answer)
     await away.apply_user_decision(deletes=False)
     with node.repository.view() as view:

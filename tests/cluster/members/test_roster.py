@@ -14,7 +14,13 @@ from aeorsync.cluster.members.roster import (
 from aeorsync.core.auth.certificates import CertificateAuthority
 from aeorsync.core.auth.serials import Serial
 from aeorsync.core.auth.tokens import SigningKey
-from aeorsync.errors import AeorError, RemovedError, RevokedError, TwinError, UnavailableError
+from aeorsync.errors import (
+    AeorError,
+    DuplicateNodeError,
+    RemovedError,
+    RevokedError,
+    UnavailableError,
+)
 from aeorsync.remote.messages import error_from_response
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.revocations import Revocations
@@ -35,7 +41,7 @@ class Runs:
         for run in runs:
             try:
                 self.duplicates.record_request(node, run)
-            except TwinError as error:
+            except DuplicateNodeError as error:
                 found += [run] if "copy" in error.message else [error]
         return found
 
@@ -74,7 +80,7 @@ def test_request_delayed_across_a_restart_locks_no_run_out_permanently(
 def said(kind: type[AeorError], about: int = 1) -> AeorError:
     """Return another node's error response, as parsed by `remote.messages`."""
     error = kind("http://8 answered 403")
-    error.told = f"node {about} may not"
+    error.remote_message = f"node {about} may not"
     return error
 
 
@@ -86,7 +92,7 @@ async def after(repository: Repository, *heard: AeorError) -> RejectionState:
     return made
 
 
-@pytest.mark.parametrize("kind", [RemovedError, TwinError, RevokedError])
+@pytest.mark.parametrize("kind", [RemovedError, DuplicateNodeError, RevokedError])
 async def test_rejected_node_refuses_writes_but_a_disconnected_node_accepts_them(
     ours: Repository, kind: type[AeorError]
 ) -> None:
@@ -98,7 +104,7 @@ async def test_rejected_node_refuses_writes_but_a_disconnected_node_accepts_them
 async def test_removal_is_permanent_and_other_rejections_last_until_the_peer_accepts(
     ours: Repository,
 ) -> None:
-    twin = await after(ours, said(TwinError))
+    twin = await after(ours, said(DuplicateNodeError))
     twin.record_acceptance(9)
     assert twin.reason
     twin.record_acceptance(8)

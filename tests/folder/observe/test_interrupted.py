@@ -26,7 +26,7 @@ from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.session import FolderSync
 from aeorsync.folder.stages.collect import ChangeCollector
 from aeorsync.runtime import randomness
-from aeorsync.wire.blobs import CommitReply, Committed
+from aeorsync.wire.blobs import CommitReply, CommittedPath
 from tests.folder.scenarios import (
     Person,
     are_equal,
@@ -49,7 +49,7 @@ def forget_commits(monkeypatch: pytest.MonkeyPatch) -> None:
     async def unknown(_: object, name: str) -> None:
         raise NotFoundError(name)
 
-    monkeypatch.setattr(SyncCalls, "committed", unknown)
+    monkeypatch.setattr(SyncCalls, "commit_result", unknown)
 
 
 def test_a_replaced_folder_is_detected_after_an_interrupted_first_pass(a: Person) -> None:
@@ -249,8 +249,8 @@ def test_a_commit_of_a_symlink_and_a_file_at_one_path_records_the_symlink() -> N
         committed=2,
         deletes=[],
         folders=[],
-        files=[Committed(path="/f", version="theirs")],
-        links=[Committed(path="/f", version="ours")],
+        files=[CommittedPath(path="/f", version="theirs")],
+        links=[CommittedPath(path="/f", version="ours")],
     )
     agreed = synced_states_after_commit([sent], reply, RemoteScope.from_path("/"), is_racy=False)[
         "f"

@@ -5,7 +5,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.core.storage_ownership import StorageOwnership as Whose
-from aeorsync.errors import FullError
+from aeorsync.errors import DiskFullError
 from aeorsync.storage.shared.bucket import Bucket as Calls
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import CompactionResult, StoredChunk
@@ -69,7 +69,7 @@ def test_full_bucket_is_freed_immediately_with_zero_backup_days(
     keep(store, *SECOND)
     drop(place, store, FIRST + SECOND[3:])
     assert compact(store, dry_run=True, backup_days=0).freed_bytes > 25 * SIZE
-    with patch.object(Calls, "put", side_effect=FullError("the bucket is full")):
+    with patch.object(Calls, "put", side_effect=DiskFullError("the bucket is full")):
         assert (compact(store).freed_bytes, len(place.objects())) == (0, 2)
         done = compact(store, backup_days=0)
         assert (done.freed_bytes > 15 * SIZE, len(place.objects())) == (True, 1)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.errors import FullError, UnavailableError
+from aeorsync.errors import DiskFullError, UnavailableError
 from aeorsync.runtime.shared_location import SharedStoreLocation
 from aeorsync.storage.shared.bucket import Bucket
 from aeorsync.storage.shared.opening import create_bucket_client
@@ -114,8 +114,8 @@ def test_a_bucket_elsewhere_is_reached_through_the_proxy(
     [
         (403, "RequestTimeTooSkewed", UnavailableError, "clock of this machine"),
         (400, "AuthorizationHeaderMalformed", UnavailableError, "region"),
-        (403, "QuotaExceeded", FullError, "full"),
-        (507, "XMinioStorageFull", FullError, "full"),
+        (403, "QuotaExceeded", DiskFullError, "full"),
+        (507, "XMinioStorageFull", DiskFullError, "full"),
         (403, "SignatureDoesNotMatch", UnavailableError, "secret"),
     ],
 )

@@ -10,7 +10,7 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.errors import AeorError, FullError, UnavailableError
+from aeorsync.errors import AeorError, DiskFullError, UnavailableError
 from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
@@ -44,7 +44,9 @@ def size_of_packs(folder: Path) -> int:
 def test_oversized_file_is_rejected_and_leaves_space_for_the_database(
     node: Repository, small: Path
 ) -> None:
-    with pytest.raises(FullError, match=r"free for files; .*frees space.*; nothing was changed"):
+    with pytest.raises(
+        DiskFullError, match=r"free for files; .*frees space.*; nothing was changed"
+    ):
         put_large(node, "/big", noise(34 * MIB))
     assert DiskUsage.for_folder(small).free > 500_000
     put(node, "/record", b"r")
@@ -90,7 +92,7 @@ def test_failed_write_on_a_full_disk_releases_its_space(tmp_path: Path) -> None:
     with closing(open_repository(tmp_path)) as node:
         put(node, "/a", b"a")
         before, write = size_of_packs(tmp_path), packs._write_all
-        with patch.object(packs, "_write_all", partly), pytest.raises(FullError):
+        with patch.object(packs, "_write_all", partly), pytest.raises(DiskFullError):
             put(node, "/b", b"b")
         assert size_of_packs(tmp_path) == before
         put(node, "/b", b"b")
