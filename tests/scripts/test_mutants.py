@@ -64,7 +64,7 @@ def test_at_least_sixty_mutants_are_defined() -> None:
 
 @pytest.mark.parametrize("mutant", ALL, ids=lambda mutant: mutant.name)
 def test_mutant_matches_the_source_and_names_existing_tests(mutant: Any) -> None:
-    mutants.changed(mutant)
+    mutants.mutated_source(mutant)
     assert mutant.find != mutant.replace
     for test in mutant.tests:
         path, _, name = test.partition("[")[0].partition("::")
@@ -87,6 +87,21 @@ def test_mutant_that_does_not_match_the_source_is_an_error(tmp_path: Path) -> No
     done = run(tmp_path, TABLE.replace('find = "max(a, b)"', 'find = "min(a, b)"'))
     assert done.returncode == 2
     assert "harmless: `min(a, b)` is 0 times in larger" in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("replacement", "message"),
+    [
+        ("max(a, c)", "harmless: undefined name c"),
+        ("a.renamed", "fails on an unknown name: AttributeError"),
+    ],
+)
+def test_mutant_that_uses_an_unknown_name_is_an_error_and_not_a_catch(
+    tmp_path, replacement, message
+):
+    done = run(tmp_path, TABLE.replace("max(b, a)", replacement), "--only", "harmless")
+    assert done.returncode == 2
+    assert message in done.stderr
 
 
 def test_mutants_are_applied_to_a_copy_and_survivors_are_reported(

@@ -1,26 +1,27 @@
-"""Deliberate defects: does a test notice each of them?
+"""Mutation tests: inject defects into the source, one at a time, and check that a test fails.
 
-    tests/mutants/*.toml    defects: the file, the function, an expression or statement in it and
-                            its replacement, the promise it breaks, and the tests meant to notice
-    a copy of the tree      where each is made, alone; this folder is never touched
-    caught                  a test fails with the defect, and the same test passes without it
-    survived                the tests named pass, and so does everything in their folders (with
-                            --whole: everything there is)
+    tests/mutants/*.toml    the mutants: file, function, the code to find and its replacement,
+                            the promise that the defect breaks, and the tests that should fail
+    a copy of the tree      each mutant is applied to its own copy; the checkout is never changed
+    caught                  a test fails with the mutant, and the same test passes without it
+    survived                the named tests pass, and so do all tests in their directories (with
+                            --whole: the whole suite)
 
-Code is compared as syntax trees, so formatting, comments and names of files and classes do not
-matter to a defect.
+Code is compared as syntax trees, so formatting and comments do not matter.
 
-Exit codes: 0 all were caught, 1 some survived, 2 a defect does not fit the code (any more).
+Exit codes: 0 all were caught, 1 some survived, 2 a mutant no longer matches the source.
 """
 
 import argparse
 import ast
+import builtins
 import json
 import os
 import re
 import shutil
 import signal
 import subprocess
+import symtable
 import sys
 import tempfile
 import time
@@ -46,9 +47,10 @@ COPIED_FILES = (
     "LICENSE",
 )
 _FAILED = re.compile(r"^(?:FAILED|ERROR) (tests/.+?)(?: - .*)?$", re.MULTILINE)
+_STALE_NAME = re.compile(r"\b(?:NameError|AttributeError): (?!'NoneType').*")
 _PASSED, _FAILING = 0, 1
 _RUNNING: set[int] = set()
-"""Process groups of the tests that run."""
+"""The process groups of the running tests."""
 _LAST = re.compile(r"^Last result: .*", re.MULTILINE)
 _TEST_S = 90
 _RUN_S = 600
@@ -59,14 +61,14 @@ class Mutant:
     """A deliberate defect.
 
     Attributes:
-        name: Short, unique.
-        promise: The promise it breaks, in one sentence.
-        file: Path from the top of the tree.
-        find: An expression or a statement that is there exactly once.
-        replace: The expression, or the statements, in its place.
-        tests: Those meant to notice, as pytest takes them.
-        function: Name of the function, without its class; empty when it is in none.
-        also: More of these changes, where one is not enough: function, find, replace.
+        name: A short, unique name.
+        promise: The promise that the defect breaks, in one sentence.
+        file: The path, relative to the top of the checkout.
+        find: An expression or a statement that occurs exactly once.
+        replace: The expression or statements that replace it.
+        tests: The tests that should fail, as pytest arguments.
+        function: The enclosing function, without its class. Empty for the whole module.
+        also: Further changes, each as function, find and replace.
     """
 
     name: str
@@ -81,14 +83,14 @@ class Mutant:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """What became of a defect.
+    """The result of testing one mutant.
 
     Attributes:
-        name: Of the defect.
-        promise: Which one it breaks.
-        caught_by: The test that failed first; None when it survived.
-        was_named: Whether that is one of those meant to notice.
-        seconds: How long it took.
+        name: The name of the mutant.
+        promise: The promise that the mutant breaks.
+        caught_by: The test that failed first, or None if the mutant survived.
+        was_named: Whether the mutant names that test.
+        seconds: The elapsed time.
     """
 
     name: str
@@ -99,11 +101,11 @@ class Verdict:
 
 
 class DriftError(Exception):
-    """A defect does not fit the code."""
+    """A mutant no longer matches the source."""
 
 
 def load(folder: Path = TABLES) -> list[Mutant]:
-    """All defects of a folder of tables."""
+    """Return the mutants of all tables in a directory."""
     mutants = [
         Mutant(**row)
         for table in sorted(folder.glob("*.toml"))
@@ -111,7 +113,7 @@ def load(folder: Path = TABLES) -> list[Mutant]:
     ]
     names = [mutant.name for mutant in mutants]
     if len(names) != len(set(names)):
-        raise DriftError("two defects have one name")
+        raise DriftError("two mutants have the same name")
     return mutants
 
 
@@ -136,16 +138,16 @@ class _Replacement(ast.NodeTransformer):
         return self._new
 
 
-def changed(mutant: Mutant, root: Path = ROOT) -> ast.Module:
-    """Returns the syntax tree of the file with the defect in it.
+def mutated_tree(mutant: Mutant, root: Path = ROOT) -> ast.Module:
+    """Return the syntax tree of the mutated file.
 
     Raises:
-        DriftError: What it replaces is not there exactly once.
+        DriftError: The code to replace does not occur exactly once.
     """
     tree = ast.parse((root / mutant.file).read_text())
     for function, find, replace in [(mutant.function, mutant.find, mutant.replace), *mutant.also]:
         change = _Replacement(find, replace)
-        for node in [*_named(tree, function)] if function else [tree]:
+        for node in [*_definitions(tree, function)] if function else [tree]:
             change.visit(node)
         if change.count != 1:
             place = f"{function or 'the module'} of {mutant.file}"
@@ -153,42 +155,57 @@ def changed(mutant: Mutant, root: Path = ROOT) -> ast.Module:
     return tree
 
 
-def _named(node: ast.AST, name: str) -> Iterator[ast.AST]:
-    """The functions and classes of a name, however deep they lie."""
+def _definitions(node: ast.AST, name: str) -> Iterator[ast.AST]:
+    """Yield the functions and classes with this name, at any depth."""
     if getattr(node, "name", None) == name:
         yield node
     for child in ast.iter_child_nodes(node):
         if not isinstance(child, ast.expr):
-            yield from _named(child, name)
+            yield from _definitions(child, name)
 
 
-def broken(mutant: Mutant, root: Path = ROOT) -> str:
-    """Returns the file with the defect in it.
+def mutated_source(mutant: Mutant, root: Path = ROOT) -> str:
+    """Return the source of the mutated file.
 
     Raises:
-        DriftError: It does not fit, or the result is no Python.
+        DriftError: The mutant does not match, is invalid Python, or uses an undefined name.
     """
-    text = ast.unparse(changed(mutant, root))
+    text = ast.unparse(mutated_tree(mutant, root))
     try:
         compile(text, mutant.file, "exec")
     except SyntaxError as error:
         raise DriftError(f"{mutant.name}: {error}") from error
+    # Any test would fail on the NameError, and the mutant would count as caught.
+    undefined = _undefined_names(text) - _undefined_names((root / mutant.file).read_text())
+    if undefined:
+        raise DriftError(f"{mutant.name}: undefined name {', '.join(sorted(undefined))}")
     return text
 
 
-def failing(root: Path, tests: Sequence[str]) -> str | None:
-    """Returns the first test of a copy that fails, None when all pass.
+def _undefined_names(source: str) -> set[str]:
+    """Return the global names that a module reads but does not define."""
+    module = symtable.symtable(source, "<mutant>", "exec")
+    defined = {symbol.get_name() for symbol in module.get_symbols() if symbol.is_local()}
+    read, scopes = set[str](), [module]
+    for scope in scopes:
+        read |= {symbol.get_name() for symbol in scope.get_symbols() if symbol.is_global()}
+        scopes.extend(scope.get_children())
+    return read - defined - set(dir(builtins))
+
+
+def first_failure(root: Path, tests: Sequence[str]) -> str | None:
+    """Run tests in a copy of the tree. Return the first that fails, or None if all pass.
 
     Raises:
-        DriftError: They could not be run at all.
+        DriftError: The tests could not be run, or failed on a name that no longer exists.
     """
-    words = [sys.executable, "-m", "pytest", "-x", "-q", "-rfE", "-p", "no:cacheprovider"]
-    words += [f"--timeout={_TEST_S}", f"--basetemp={root / 'temporary'}", *tests]
-    # The package that is installed is the sound one: the copy has to come first.
+    command = [sys.executable, "-m", "pytest", "-x", "-q", "-rfE", "-p", "no:cacheprovider"]
+    command += [f"--timeout={_TEST_S}", f"--basetemp={root / 'temporary'}", *tests]
+    # The copy must take precedence over the installed, unchanged package.
     environment = {**os.environ, "PYTHONPATH": str(root)}
     with (root / "output.txt").open("w") as output:
         process = subprocess.Popen(
-            words,
+            command,
             cwd=root,
             env=environment,
             stdin=subprocess.DEVNULL,
@@ -202,33 +219,35 @@ def failing(root: Path, tests: Sequence[str]) -> str | None:
     except subprocess.TimeoutExpired:
         return f"{' '.join(tests)} (never ended)"
     finally:
-        _end(process.pid)
+        _kill_group(process.pid)
         process.wait()
     if code == _PASSED:
         return None
-    told = (root / "output.txt").read_text(errors="replace")
-    found = _FAILED.search(told)
+    report = (root / "output.txt").read_text(errors="replace")
+    found = _FAILED.search(report)
     if code == _FAILING and found is not None:
+        if stale := _STALE_NAME.search(report):
+            raise DriftError(f"{found[1]} fails on an unknown name: {stale[0]}")
         return found[1]
-    raise DriftError(f"{' '.join(tests)} cannot be run:\n{told[-2000:]}")
+    raise DriftError(f"{' '.join(tests)} cannot be run:\n{report[-2000:]}")
 
 
-def _end(group: int) -> None:
-    """End a run of pytest, and every process that it left behind."""
+def _kill_group(group: int) -> None:
+    """Kill a pytest run and every process that it left behind."""
     with suppress(ProcessLookupError):
         os.killpg(group, signal.SIGKILL)
     _RUNNING.discard(group)
 
 
-def judge(mutant: Mutant, sound: Path, *, whole: bool) -> Verdict:
-    """Make one defect in a copy of a sound tree and see which test notices."""
+def run_mutant(mutant: Mutant, original: Path, *, whole: bool) -> Verdict:
+    """Apply one mutant to a copy of the original tree, and find a test that fails."""
     began = time.monotonic()
-    with tempfile.TemporaryDirectory(dir=sound.parent) as name:
+    with tempfile.TemporaryDirectory(dir=original.parent) as name:
         root = Path(name)
-        shutil.copytree(sound, root, dirs_exist_ok=True)
-        (root / mutant.file).write_text(broken(mutant, sound))
+        shutil.copytree(original, root, dirs_exist_ok=True)
+        (root / mutant.file).write_text(mutated_source(mutant, original))
         for tests in _stages(mutant, whole=whole):
-            caught = failing(root, tests)
+            caught = first_failure(root, tests)
             if caught is not None:
                 break
     seconds = round(time.monotonic() - began, 1)
@@ -236,62 +255,62 @@ def judge(mutant: Mutant, sound: Path, *, whole: bool) -> Verdict:
 
 
 def _stages(mutant: Mutant, *, whole: bool) -> Iterator[list[str]]:
-    """What is run: the tests named, their folders, everything."""
+    """Yield the selections to run: the named tests, their directories, the whole suite."""
     yield mutant.tests
     folders = sorted({"/".join(test.split("/")[:2]) for test in mutant.tests})
     if folders != mutant.tests:
         yield folders
     if whole:
-        # Those of the house read the source, which has no comments left.
+        # tests/house reads the source, and the mutated file has lost its comments.
         yield ["tests", "--ignore=tests/house"]
 
 
-def judge_all(
-    mutants: Sequence[Mutant], sound: Path, workers: int, *, whole: bool
+def run_mutants(
+    mutants: Sequence[Mutant], original: Path, workers: int, *, whole: bool
 ) -> list[Verdict]:
-    """Judge many defects, a few at a time; say each on stderr as it comes.
+    """Test the mutants concurrently, and print each result on stderr.
 
     Raises:
-        DriftError: One does not fit, or a test fails without it.
+        DriftError: A mutant does not match, or a test fails without it.
     """
 
-    def judge_one(mutant: Mutant) -> Verdict:
-        verdict = judge(mutant, sound, whole=whole)
-        print(f"{verdict.seconds:6.1f} s  {mutant.name}: {_told(verdict)}", file=sys.stderr)
+    def run_one(mutant: Mutant) -> Verdict:
+        verdict = run_mutant(mutant, original, whole=whole)
+        print(f"{verdict.seconds:6.1f} s  {mutant.name}: {_describe(verdict)}", file=sys.stderr)
         return verdict
 
     with ThreadPoolExecutor(workers) as pool:
         try:
-            verdicts = list(pool.map(judge_one, mutants))
+            verdicts = list(pool.map(run_one, mutants))
         except BaseException:
             pool.shutdown(wait=False, cancel_futures=True)
             for group in tuple(_RUNNING):
-                _end(group)
+                _kill_group(group)
             raise
-    # A test that fails anyway has noticed nothing.
+    # A test that also fails on the original source proves nothing.
     caught = {verdict.caught_by for verdict in verdicts if verdict.caught_by is not None}
     again = sorted(test for test in caught if not test.endswith(")"))
-    failed = failing(sound, again) if again else None
+    failed = first_failure(original, again) if again else None
     if failed is not None:
         raise DriftError(f"{failed} fails without any defect")
     return verdicts
 
 
-def _told(verdict: Verdict) -> str:
+def _describe(verdict: Verdict) -> str:
     if verdict.caught_by is None:
         return "SURVIVED"
     return verdict.caught_by + ("" if verdict.was_named else "  (not one of those named)")
 
 
 def _commit() -> str:
-    """Short name of the commit that is checked out."""
-    asked = ["git", "rev-parse", "--short", "HEAD"]
-    done = subprocess.run(asked, cwd=ROOT, capture_output=True, text=True, check=True)
+    """Return the abbreviated hash of the current commit."""
+    command = ["git", "rev-parse", "--short", "HEAD"]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True)
     return done.stdout.strip()
 
 
 def record(page: str, verdicts: Sequence[Verdict], commit: str) -> str:
-    """Returns the page with this result as the last one; ``commit`` is what was broken."""
+    """Return the README with this result, for ``commit``, as the last result."""
     caught = sum(verdict.caught_by is not None for verdict in verdicts)
     seconds = sum(verdict.seconds for verdict in verdicts)
     work = f"{caught} of {len(verdicts)} caught, {seconds:.0f} s of work"
@@ -299,24 +318,24 @@ def record(page: str, verdicts: Sequence[Verdict], commit: str) -> str:
 
 
 def main() -> int:
-    # So that the copies go also when somebody ends it.
+    # Remove the copies on SIGTERM too.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     arguments = _arguments()
     try:
-        chosen = _chosen(load(arguments.table), arguments.only)
+        chosen = _select(load(arguments.table), arguments.only)
         if arguments.list:
             for mutant in chosen:
                 print(f"{mutant.name}: {mutant.promise}")
             return 0
         commit = _commit() if arguments.write else ""
         with tempfile.TemporaryDirectory(prefix="aeorsync-mutants-") as work:
-            # People may go on working in this folder meanwhile.
-            sound = Path(work) / "sound"
+            # The checkout may be edited while the tests run.
+            original = Path(work) / "original"
             for name in COPIED:
-                shutil.copytree(ROOT / name, sound / name)
+                shutil.copytree(ROOT / name, original / name)
             for name in COPIED_FILES:
-                shutil.copy2(ROOT / name, sound / name)
-            verdicts = judge_all(chosen, sound, arguments.workers, whole=arguments.whole)
+                shutil.copy2(ROOT / name, original / name)
+            verdicts = run_mutants(chosen, original, arguments.workers, whole=arguments.whole)
     except DriftError as error:
         print(f"error: {error}", file=sys.stderr)
         return 2
@@ -325,21 +344,21 @@ def main() -> int:
     return _report(verdicts, arguments)
 
 
-def _chosen(mutants: Sequence[Mutant], only: Sequence[str] | None) -> Sequence[Mutant]:
+def _select(mutants: Sequence[Mutant], only: Sequence[str] | None) -> Sequence[Mutant]:
     unknown = set(only or ()) - {mutant.name for mutant in mutants}
     if unknown:
         raise DriftError(f"no such defect: {', '.join(sorted(unknown))}")
     chosen = [mutant for mutant in mutants if not only or mutant.name in only]
     for mutant in chosen:
-        broken(mutant)
+        mutated_source(mutant)
     return chosen
 
 
 def _report(verdicts: Sequence[Verdict], arguments: argparse.Namespace) -> int:
     survivors = [verdict.name for verdict in verdicts if verdict.caught_by is None]
     if arguments.json:
-        told: dict[str, Any] = {"verdicts": list(map(asdict, verdicts)), "survivors": survivors}
-        print(json.dumps(told, indent=1))
+        report: dict[str, Any] = {"verdicts": list(map(asdict, verdicts)), "survivors": survivors}
+        print(json.dumps(report, indent=1))
     else:
         print(f"{len(verdicts) - len(survivors)} of {len(verdicts)} caught")
     return 1 if survivors else 0
@@ -347,18 +366,18 @@ def _report(verdicts: Sequence[Verdict], arguments: argparse.Namespace) -> int:
 
 def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
-        prog="scripts/mutants", description="Deliberate defects: does a test notice them?"
+        prog="scripts/mutants", description="Check that the tests detect injected defects."
     )
-    parser.add_argument("--only", action="append", metavar="NAME", help="this one; repeatable")
-    parser.add_argument("--list", action="store_true", help="say what there is, and run nothing")
-    parser.add_argument("--json", action="store_true", help="tell the result as JSON")
+    parser.add_argument("--only", action="append", metavar="NAME", help="test only this mutant")
+    parser.add_argument("--list", action="store_true", help="list the mutants and exit")
+    parser.add_argument("--json", action="store_true", help="print the result as JSON")
     parser.add_argument("--write", action="store_true", help="record the result in tests/mutants")
-    parser.add_argument("--whole", action="store_true", help="try all tests before giving up")
-    parser.add_argument("--workers", type=int, default=os.cpu_count() or 1, help="side by side")
-    parser.add_argument("--table", type=Path, default=TABLES, help="folder of tables")
+    parser.add_argument("--whole", action="store_true", help="run the whole suite on survivors")
+    parser.add_argument("--workers", type=int, default=os.cpu_count() or 1, help="parallel runs")
+    parser.add_argument("--table", type=Path, default=TABLES, help="directory of tables")
     arguments = parser.parse_args()
     if arguments.write and arguments.only:
-        parser.error("--write is for all defects, not for some")
+        parser.error("--write cannot be combined with --only")
     return arguments
 
 
