@@ -113,7 +113,7 @@ def live_contents(found: Iterable[KeyedEntry]) -> set[bytes]:
 
 
 def is_user_file(key: bytes, version: Version) -> bool:
-    """Whether a version of a trace is a file or symlink of the user, live or deleted."""
+    """Whether a version of an entry is a file or symlink of the user, live or deleted."""
     return version.kind != Kind.DIRECTORY and not is_bookkeeping(key)
 
 
@@ -143,7 +143,7 @@ def _purged_state(draft: Draft) -> PathState:
 
 
 def add_seen_versions(seen: dict[int, int], keyed_entry: KeyedEntry) -> None:
-    """Add the versions of a trace, and all that their authors had seen, to a vector.
+    """Add the versions of an entry, and all that their authors had seen, to a vector.
 
     History records have their own dots. Those dots are ignored, because they may be later than an
     edit of the path that has not arrived here.
@@ -190,7 +190,7 @@ def has_content(version: Version) -> bool:
 
 
 def is_bookkeeping(key: bytes) -> bool:
-    """Whether a trace records a move, arrival or confirmation instead of a user's file."""
+    """Whether a key holds a move, arrival or confirmation record instead of a user's file."""
     return any(kind.is_record(key) for kind in (move_records, arrivals, confirmations))
 
 
@@ -203,7 +203,7 @@ def dot_of(key: bytes, version: Version) -> Dot:
 def has_purged_version(
     keyed_entry: KeyedEntry, seen: Mapping[int, int], current: PreservedVersions = None
 ) -> bool:
-    """Whether a trace holds content of a version that a vector covers."""
+    """Whether an entry holds content of a version that a vector covers."""
     key, entry = keyed_entry
     # A restore to an earlier time would bring back a replaced directory.
     found = (one for one in entry.versions if has_content(one) or key.startswith(REPLACED))

@@ -7,7 +7,7 @@ therefore rechecks the chunks of each operation's new files. No sweep can run du
 
 Two kinds of files need no check:
 
-- *Proven* files, whose upload began after the last sweep had ended.
+- Files whose upload began after the last sweep had ended.
 - Files that the operation took from the tree (a rename or copy). They were in use, so no sweep
   removed their chunks. A missing chunk indicates damage, which is no reason to reject a rename.
   Deleted files are not exempt, because their chunks may be gone or may never have been stored
@@ -37,7 +37,7 @@ from aeorsync.storage.content.remote_chunks import ContentPlacement
 from aeorsync.storage.store.base import Store
 
 T = TypeVar("T")
-_MAX_PROVEN = 4096
+_MAX_EXEMPT_UPLOADS = 4096
 
 
 class SweepGuard:
@@ -54,7 +54,7 @@ class SweepGuard:
         # Sweeps of other processes are not counted here.
         self._must_recheck = store.is_shared
         self._sweeps = 0
-        self._proven: dict[Content, int] = {}
+        self._exempt_uploads: dict[Content, int] = {}
 
     def register_upload(self) -> Callable[[Content], None]:
         """Register the start of an upload, and return a callback for the finished content."""
@@ -62,22 +62,23 @@ class SweepGuard:
 
         def ended(content: Content) -> None:
             if self._must_recheck and not self._store.is_shared:
-                self._proven[content] = began
+                self._exempt_uploads[content] = began
 
         return ended
 
     def run_sweep(self, work: Callable[[], T]) -> T:
         """Run ``work``, which removes chunks, and check every operation from now on.
 
-        No file is proven afterward, even if ``work`` failed. Neither is an upload that began
-        during the sweep, because it may rely on a chunk that the sweep then removed.
+        Afterward, no earlier upload is exempt from the check, even if ``work`` failed. Neither is
+        an upload that began during the sweep, because it may rely on a chunk that the sweep then
+        removed.
         """
         self._must_recheck = True
         try:
             return work()
         finally:
             self._sweeps += 1
-            self._proven.clear()
+            self._exempt_uploads.clear()
 
     def check_chunks_stored(self, draft: Draft) -> None:
         """Check that all chunks of the current operation's new files are stored.
@@ -93,7 +94,7 @@ class SweepGuard:
             for version in entry.versions
             if version.kind == Kind.FILE and not version.deleted
         }
-        added = {one for one in added if self._proven.get(one) != self._sweeps}
+        added = {one for one in added if self._exempt_uploads.get(one) != self._sweeps}
         if (
             added
             and (fresh := added - draft.list_prior_contents())
@@ -103,9 +104,9 @@ class SweepGuard:
                 "some of this data was garbage-collected before it was committed; nothing "
                 "was changed; upload it again"
             )
-        if len(self._proven) > _MAX_PROVEN:
-            for content in list(islice(list(self._proven), _MAX_PROVEN // 2)):
-                self._proven.pop(content, None)
+        if len(self._exempt_uploads) > _MAX_EXEMPT_UPLOADS:
+            for content in list(islice(list(self._exempt_uploads), _MAX_EXEMPT_UPLOADS // 2)):
+                self._exempt_uploads.pop(content, None)
 
     def touch_contents(self, contents: Collection[Content]) -> bool:
         """Protect the chunks of files temporarily, and return whether all are stored."""

@@ -359,9 +359,9 @@ class LostChunks:
     `LOST_RETENTION_MS`, it is also dropped from the list, because most likely no file needs it.
     """
 
-    def __init__(self, store: Store, proven: RateLimitedClock) -> None:
+    def __init__(self, store: Store, clock: RateLimitedClock) -> None:
         self._store = store
-        self._proven = proven
+        self._clock = clock
 
     def is_lost(self, name: bytes) -> bool:
         """Whether a chunk was held here and then found damaged or missing."""
@@ -376,7 +376,7 @@ class LostChunks:
         if len(missing) < len(notes):
             # Make the new copies durable before removing their records.
             self._store.flush()
-        now_ms = self._proven.now_ms()
+        now_ms = self._clock.now_ms()
         found: list[bytes] = []
         for text, since in notes.items():
             name = bytes.fromhex(text)

@@ -206,7 +206,7 @@ class _GarbageCriteria:
     garbage: float
     deleted_since: int  # the chunks of files that were deleted before this time are garbage
     eviction: EvictionPlan  # the replaced versions whose chunks are garbage, too
-    released: DroppableFiles
+    droppable: DroppableFiles
     backup_days: int  # see `Store.compact`
 
 
@@ -235,7 +235,7 @@ class _CollectionRun:
             replaced_since=self.criteria.eviction.replaced_since,
             protected=self.criteria.eviction.protected,
             placement=self.repository.placement,
-            released=self.criteria.released,
+            droppable=self.criteria.droppable,
             is_precise=not self.criteria.garbage,
         )
 
@@ -360,7 +360,7 @@ class _CollectionRun:
                 "remaining garbage"
             )
             return False
-        if not self.criteria.released.is_valid_for(self.repository.placement.digest):
+        if not self.criteria.droppable.is_valid_for(self.repository.placement.digest):
             self._held_back = _PLACEMENT_CHANGED
             return False
         return self._marking.damage is None
@@ -396,20 +396,20 @@ class _CollectionRun:
 
     def _find_unused_chunks(self, rows: list[ChunkRow]) -> list[ChunkRow]:
         marked, before = self._marking.chunks, self.criteria.before
-        released = self._marking.released if self.criteria.released else ()
+        droppable = self._marking.droppable_chunks if self.criteria.droppable else ()
         return [
             row
             for row in rows
-            if (row.touched < before or row.id in released) and row.id not in marked
+            if (row.touched < before or row.id in droppable) and row.id not in marked
         ]
 
     def _sweep_chunks(self, rows: list[ChunkRow]) -> list[ChunkRow]:
         """In the writer thread: sweep those chunks that are still unused."""
         if not self._may_sweep():
             return []
-        dead, released = self._find_unused_chunks(rows), self.criteria.released
-        # A client that was told a released chunk exists must upload it again to commit it.
-        before, permit = (NEVER_MS, released.permit) if released else (self.criteria.before, b"")
+        dead, droppable = self._find_unused_chunks(rows), self.criteria.droppable
+        # A client must upload a dropped chunk again, even if it was reported as stored.
+        before, permit = (NEVER_MS, droppable.permit) if droppable else (self.criteria.before, b"")
         if self._store.sweep((), [row.id for row in dead], before, permit):
             return dead
         self._held_back = _PLACEMENT_CHANGED

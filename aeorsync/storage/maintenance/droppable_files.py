@@ -2,7 +2,8 @@
 
 If a folder limits its copies, this node may hold content that belongs on other nodes, because it
 was written here or the placement has changed. `cluster.placement` queries the holders of each such
-file. A file is *released*, for one garbage collection, only when enough holders have confirmed it.
+file. Once enough holders have confirmed that they store a file, the file is *released*: one
+garbage collection may drop its content from this node.
 
 The store holds the permit of the single valid release (`storage.store.base.EVICTION_PERMIT`). It
 drops released content only in a transaction that finds this permit. Once the permit is removed,
@@ -49,11 +50,11 @@ class DroppableFiles:
         return len(self._marks)
 
     def has(self, key: bytes, file_hash: bytes) -> bool:
-        """Whether the content with a hash was released at the path with a tree key."""
+        """Whether this node may drop the content with a hash at the path with a tree key."""
         return file_digest(key, file_hash) in self._marks
 
     def restrict_to(self, marks: Iterable[bytes]) -> None:
-        """Restrict the release to ``marks``. Call this before anything is dropped."""
+        """Keep only the files in ``marks`` droppable. Call this before anything is dropped."""
         self._marks = self._marks.intersection(marks)
 
     def is_valid_for(self, placement: str) -> bool:
@@ -62,4 +63,4 @@ class DroppableFiles:
 
 
 NO_DROPPABLE_FILES: Final = DroppableFiles()
-"""The empty release, shared by all collections that release no files."""
+"""The empty set, shared by all garbage collections that may drop no files."""

@@ -6,7 +6,7 @@ chunks are far more numerous, so they are tracked in a `storage.maintenance.mark
 Marking needs about 4 bytes of memory per entry and 4 bytes per chunk.
 
 If a folder limits its number of copies, this node has only some chunks of the files that are
-placed on other nodes. Those chunks are marked unless the file is released
+placed on other nodes. Those chunks are marked unless this node may drop the file
 (`storage.maintenance.droppable_files`).
 """
 
@@ -47,7 +47,7 @@ class GarbageMarker:
         replaced_since: int = 0,
         protected: Container[bytes] = (),
         placement: ContentPlacement = FULL_PLACEMENT,
-        released: DroppableFiles = NO_DROPPABLE_FILES,
+        droppable: DroppableFiles = NO_DROPPABLE_FILES,
         is_precise: bool = False,
     ) -> None:
         """Start with nothing marked.
@@ -62,7 +62,7 @@ class GarbageMarker:
         self._replaced_since = max(deleted_since, replaced_since)
         self._protected = protected
         self._placement = placement if placement.is_limited else None
-        self._files = released
+        self._files = droppable
         self._store = store
         self._reader = FileReader(NonQuarantiningSource(store))
         self._pieces: set[tuple[int, bytes, int]] = set()
@@ -70,8 +70,8 @@ class GarbageMarker:
         held = store.sizes().chunks
         # Ids of marked chunks, manifest pieces included.
         self.chunks = BloomFilter(held, salt, is_precise=is_precise)
-        # Chunks of released files; a marked file may need them, too.
-        self.released = BloomFilter(held if released else 0, salt)
+        # Chunks of files that this node may drop; a marked file may need them, too.
+        self.droppable_chunks = BloomFilter(held if droppable else 0, salt)
         self.versions = 0  # number of versions read
         # The reason why some chunks could not be marked, or None. The chunks below a damaged tree
         # node are unknown, so no chunk may be swept if this is set.
@@ -155,7 +155,9 @@ class GarbageMarker:
     def _add_remote_content(self, key: bytes, content: Content) -> None:
         """Mark the manifest and the locally stored chunks of a file placed on other nodes."""
         marks = (
-            self.released if self._files.has(history_owner_key(key), content.hash) else self.chunks
+            self.droppable_chunks
+            if self._files.has(history_owner_key(key), content.hash)
+            else self.chunks
         )
         waiting = [(content.depth, content.refs)]
         while waiting:

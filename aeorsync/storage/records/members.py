@@ -102,10 +102,10 @@ class Members:
             self._set_left_marks(_find_departed_members(self._list_records()), left=False)
             _LEFT.remove(self._repository)
 
-    def restore_if_reconnected(self, linked: Collection[int]) -> None:
+    def restore_if_reconnected(self, connected_ids: Collection[int]) -> None:
         """Restore members marked as left if this node is one of them or connected to one."""
         marked = _find_departed_members(self._list_records())
-        if not marked.isdisjoint((*linked, self._repository.head.node)):
+        if not marked.isdisjoint((*connected_ids, self._repository.head.node)):
             self._set_left_marks(marked, left=False)
 
     def _set_left_marks(self, node_ids: Collection[int], *, left: bool) -> None:

@@ -101,12 +101,12 @@ class PurgeScope(msgspec.Struct, frozen=True):
     passes: Callable[[TreePath], bool] = lambda _: True
 
     def is_filtered_out(self, key: bytes) -> bool:
-        """Whether a peer connection filter excludes the path of a trace from the purge."""
+        """Whether a peer connection filter excludes the path of an entry from the purge."""
         path = path_in_fork(key) or from_key(key)
         return not (self.passes(path) or self._is_at_or_after_purge(self.view.entry(to_key(path))))
 
     def is_undeleted_local_file(self, key: bytes, entry: Entry) -> bool:
-        """Whether a trace belongs to a local file that the purge has not deleted.
+        """Whether an entry belongs to a local file that the purge has not deleted.
 
         Either the deletion has not replicated yet, or the purging node never had the file.
         """
@@ -119,11 +119,11 @@ class PurgeScope(msgspec.Struct, frozen=True):
         return any(one.created in created for one in entry.versions)
 
     def applies_to(self, key: bytes, entry: Entry) -> bool:
-        """Whether the purge removes the versions of a trace that its vector covers."""
+        """Whether the purge removes the versions of an entry that its vector covers."""
         return not (self.is_filtered_out(key) or self.is_undeleted_local_file(key, entry))
 
     def _is_in_current_tree(self, key: bytes, entry: Entry) -> bool:
-        """Whether a version of a trace is still in the current tree, and thus not old here."""
+        """Whether a version of an entry is still in the current tree, and thus not old here."""
         present = None if key.startswith(HISTORY_PREFIXES) else self.view.entry(key)
         if present is None or find_late_deletions(present):
             return False

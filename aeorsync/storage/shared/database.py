@@ -145,7 +145,7 @@ CREATE TABLE feed (
     via bigint NOT NULL            -- node this very state came from, 0 for here
 );
 CREATE TABLE conflicts (key bytea PRIMARY KEY);
--- Local records: links, cursors, settings.
+-- Local records: peer connections, cursors, settings.
 CREATE TABLE notes (
     space text COLLATE "C" NOT NULL,
     name  text COLLATE "C" NOT NULL,

@@ -59,7 +59,7 @@ class PurgePreview(msgspec.Struct, frozen=True):
 
 
 class _Findings:
-    """Accumulates the versions and contents found in traces."""
+    """Accumulates the versions and contents of the entries that relate to a purged path."""
 
     def __init__(self, staying: set[bytes] | None) -> None:
         """If ``staying`` is given, count only files with other content hashes."""
@@ -68,7 +68,7 @@ class _Findings:
         self._staying = staying
 
     def add(self, found: Iterator[KeyedEntry], equal: dict[Dot, bytes]) -> bool:
-        """Add traces and return whether a purge removes any. Kept versions go to ``equal``."""
+        """Add entries and return whether a purge removes any. Kept versions go to ``equal``."""
         is_any = False
         for key, entry in found:
             add_seen_versions(self.seen, (key, entry))
@@ -160,7 +160,7 @@ def contains_purged_versions(
 ) -> bool:
     """Whether a snapshot or fork contains a version of a path that ``seen`` covers."""
     found = related_entries_in_view(view.for_trees(*record.trees), path)
-    return any(has_purged_version(trace, seen, current) and applies(*trace) for trace in found)
+    return any(has_purged_version(item, seen, current) and applies(*item) for item in found)
 
 
 def remove_purged_versions(

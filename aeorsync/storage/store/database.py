@@ -63,7 +63,7 @@ CREATE TABLE roots (
     sum  INTEGER
 ) WITHOUT ROWID;
 CREATE TABLE conflicts (key BLOB PRIMARY KEY) WITHOUT ROWID;
--- Local records: the head, links, cursors, settings.
+-- Local records: the head, peer connections, cursors, settings.
 CREATE TABLE notes (
     space TEXT NOT NULL,
     name  TEXT NOT NULL,

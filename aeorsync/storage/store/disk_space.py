@@ -56,8 +56,8 @@ class StorageSpace:
     """Unlimited space, for a store in memory; the base class of `DiskSpace`."""
 
     def __init__(self) -> None:
-        # Whether a write or file was rejected for lack of space, or chunks were released with
-        # `Store.release_chunks`, since the last garbage collection.
+        # Whether a write or file was rejected for lack of space, or chunks were marked as unneeded
+        # with `Store.release_chunks`, since the last garbage collection.
         self.is_under_pressure = False
 
     def available_bytes(self) -> int:

@@ -6,7 +6,7 @@
     _LAST.write(store, now_ms)
     _CURSORS.at(name).read(store)
 
-Local records do not replicate. Their names and encodings exist in released data folders, so
+Local records do not replicate. Their names and encodings exist in older data folders, so
 neither may change. The database table that holds them is called ``notes``.
 """
 

@@ -17,22 +17,25 @@ from aeorsync.storage.store.base import MAINTENANCE_NOTES, Store
 from aeorsync.storage.store.local_records import DECIMAL, LocalRecord
 
 MAX_SPEEDUP: Final = 24
-_PROVEN: Final = LocalRecord(MAINTENANCE_NOTES, "proven", DECIMAL)
+_STORED_TIME: Final = LocalRecord(MAINTENANCE_NOTES, "proven", DECIMAL)
 _WRITTEN_MS: Final = 60_000
 
 
 class RateLimitedClock:
-    """Proven time of one node. Blocking; safe from any thread."""
+    """A clock that follows the wall clock, but cannot jump ahead. Blocking; thread-safe.
+
+    The manual calls the time of this clock *proven time*.
+    """
 
     def __init__(self, store: Store, wall: WallClock) -> None:
-        """Start from the recorded proven time; if there is none, from the last commit's stamp."""
+        """Start from the last stored time; if there is none, from the last commit's stamp."""
         self._store = store
         self._wall = wall
         self._lock = threading.Lock()
         self._since = wall.monotonic()
-        self._written = _PROVEN.read(store) or 0
+        self._written = _STORED_TIME.read(store) or 0
         now = wall.now_ms()
-        self._proven = self._written or max(
+        self._time_ms = self._written or max(
             min(wall_ms(store.head().stamp) or now, now), EARLIEST_MS
         )
 
@@ -40,10 +43,10 @@ class RateLimitedClock:
         """Return milliseconds since the Unix epoch, never later than the wall clock."""
         with self._lock:
             now, since = self._wall.now_ms(), self._wall.monotonic()
-            reach = self._proven + int((since - self._since) * 1000 * MAX_SPEEDUP)
+            reach = self._time_ms + int((since - self._since) * 1000 * MAX_SPEEDUP)
             self._since = since
-            self._proven = max(self._proven, min(now, reach))
-            if self._proven - self._written >= _WRITTEN_MS:
-                _PROVEN.write(self._store, self._proven)
-                self._written = self._proven
-            return min(now, self._proven)
+            self._time_ms = max(self._time_ms, min(now, reach))
+            if self._time_ms - self._written >= _WRITTEN_MS:
+                _STORED_TIME.write(self._store, self._time_ms)
+                self._written = self._time_ms
+            return min(now, self._time_ms)
