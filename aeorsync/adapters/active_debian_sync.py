@@ -445,8 +445,8 @@ async def stop(call: Call) -> Json[Outcome]:
 async def show_history(call: Call) -> Json[ClusterEvents]:
     """List past replications, newest first."""
     query = Query.from_call(call)
-    links = {peer.node_id: peer.display_name for peer in await peer_states(call.node)}
-    names = {**await blocking.run(call.node.member.node_names), **links}
+    connections = {peer.node_id: peer.display_name for peer in await peer_states(call.node)}
+    names = {**await blocking.run(call.node.member.node_names), **connections}
     rows = await blocking.run(
         call.node.sync_stats.history.rows,
         peer=await _requested_peer_id(call.node, query.text("node") or ""),

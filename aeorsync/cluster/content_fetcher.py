@@ -14,7 +14,7 @@ While the first chunks are read, the following chunks are prefetched, so that th
 waits for a response to start.
 
 The files of a change that a peer has just reported come from that peer instead (`cluster.pull`).
-It has the files and can send deltas, and the transfer counts toward its link.
+It has the files and can send deltas, and the transfer counts toward its peer connection.
 """
 
 import asyncio

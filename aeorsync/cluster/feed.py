@@ -115,7 +115,7 @@ class ReaderFilter(msgspec.Struct, frozen=True):
 
 
 def key_matches_filter(wanted: Filter, key: bytes) -> bool:
-    """Return whether a key matches the filter of a link.
+    """Return whether a key matches the filter of a peer connection.
 
     Most of the system namespace always matches. Snapshots and forks never match a filter, because
     each refers to a tree of all files. A node that received the record without the tree would wait

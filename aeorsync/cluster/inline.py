@@ -2,8 +2,8 @@
 
 Inlining saves a round trip. Only files that were written on the sending node are inlined. A file
 that came from another peer may reach the receiver from that peer too, and should be transferred
-only once. A pulling node requests inline files only if it has a cursor and the link uses zstd
-compression.
+only once. A pulling node requests inline files only if it has a cursor and the peer connection
+uses zstd compression.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence

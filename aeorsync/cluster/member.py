@@ -1,16 +1,16 @@
 """Runs this node's part in the cluster; the API and the server use only `Member`.
 
-A *link* is this node's configured connection to one peer, called a peer connection in the manual.
+A *peer connection* is this node's configured connection to one peer.
 `Member` creates, starts and stops the replication components, and exposes the operations that
 users and peers request:
 
-    connections/        keeps each link connected, and schedules pulls, pushes and repairs
+    connections/        keeps peer connections open, and schedules pulls, pushes and repairs
     feed.py             reads this node's changes, page by page, for the peers that pull them
     pull/               downloads and merges the changes that this node lacks
     push.py             sends changes to a peer that cannot reach this node
     repair.py           compares Merkle trees; snapshot_trees.py fetches those of snapshots
     members/            tracks cluster membership, and decides when tombstones may be dropped
-    peers/              stores the settings and statistics of links
+    peers/              stores the settings and statistics of connections
     placement/          moves content to the nodes that should store it
     acknowledgements/   tracks which peers have each write, and the clients that wait for them
     content_fetcher.py  fetches missing content from the nearest node that has it
@@ -152,15 +152,15 @@ class Member:
             self.rights,
         )
 
-        def links() -> Mapping[int, PeerConnection]:
+        def connections() -> Mapping[int, PeerConnection]:
             return self.links.all
 
         self.guarantees = ConsistencyGuarantees(
-            self._context, self.roster, links, self.roles, terms
+            self._context, self.roster, connections, self.roles, terms
         )
         # Fetches chunks that a client reads and that are not stored locally.
         self.content_fetcher = ContentFetcher(repository, self.active_peer_clients)
-        self.confirmations = StorageConfirmations(repository, links, wall)
+        self.confirmations = StorageConfirmations(repository, connections, wall)
         self.rebalancer = Rebalancer(
             self.confirmations, self.content_fetcher, defaults.replace_after_s
         )
@@ -179,7 +179,7 @@ class Member:
         self._stack = AsyncExitStack()
 
     async def start(self) -> None:
-        """Run the stored links, those that are added later, and the background tasks."""
+        """Run the stored connections, those that are added later, and the background tasks."""
         await self.rejection.load()
         await self.absence.load()
         supervisor = await self._stack.enter_async_context(Supervisor())
@@ -194,11 +194,11 @@ class Member:
         supervisor.start("absence", self.absence.run)
         supervisor.start("mesh", self.mesh.run)
         if self._tombstones is not None:
-            supervisor.start("graves", self._tombstones.run)
+            supervisor.start("tombstones", self._tombstones.run)
         supervisor.start("thinning", partial(thin_versions_periodically, self._context.repository))
 
     async def stop(self) -> None:
-        """Stop all links and background tasks, and wait until their writes are done."""
+        """Stop all peer connections and background tasks, and wait until their writes are done."""
         self.links.stop_starting_connections()
         await self._stack.aclose()
 
@@ -232,22 +232,22 @@ class Member:
         return self.roster.facts.names()
 
     def peers(self) -> list[PeerState]:
-        """Return the state of every link, oldest link first."""
-        return [link.peer_state() for link in self.links.all.values()]
+        """Return the state of every peer connection, oldest first."""
+        return [connection.peer_state() for connection in self.links.all.values()]
 
     def set_sync_interval(self, seconds: float) -> None:
         """Change the interval between pulls from a peer that reports no changes."""
         self._context.sync_interval_s = seconds
-        for link in self.links.all.values():
-            link.wake()
+        for connection in self.links.all.values():
+            connection.wake()
 
     async def add_peer(
         self, address: str, terms: PeerSettings = NO_PEER_SETTINGS, node_id: int | None = None
     ) -> PeerState:
-        """Add a link to the node at an address, or update the address of its existing link.
+        """Add a peer connection to the node at an address, or update its existing connection.
 
-        For an existing link, only the given ``terms`` change. Without ``node_id``, the id is
-        requested from the node. Raises ConflictError if the address is this node's own, and
+        For an existing peer connection, only the given ``terms`` change. Without ``node_id``, the
+        id is requested from the node. Raises ConflictError if the address is this node's own, and
         RemovedError if the node was removed from the cluster.
         """
         address, changes = (
@@ -278,7 +278,7 @@ class Member:
         await asyncio.gather(*map(add, addresses))
 
     async def change_peer(self, node_id: int, terms: PeerSettings) -> PeerState:
-        """Change the settings of a link atomically; durable on return.
+        """Change the settings of a peer connection atomically; durable on return.
 
         Settings that need no new connection take effect by the next cycle. Wider filters fetch the
         files that were skipped, and narrower filters delete nothing. Raises ConflictError if a
@@ -296,7 +296,7 @@ class Member:
         return await fetch_node_id(self._context, address)
 
     async def change_peer_on_both_ends(self, node_id: int, terms: PeerSettings) -> PeerState:
-        """Change the settings of a link, and update its direction on the peer as well.
+        """Change the settings of a peer connection, and update its direction on the peer as well.
 
         If the peer does not respond, nothing is changed.
         """
@@ -312,7 +312,7 @@ class Member:
     async def admit_and_connect(
         self, address: str, terms: PeerSettings, node_id: int | None
     ) -> PeerState:
-        """Link to a node that joined through this node, or through which this node joined."""
+        """Connect to a node that joined through this node, or through which this node joined."""
         if node_id is not None:
             await self.roster.admit(node_id)
         return await self.add_peer(address, terms, node_id)
@@ -332,7 +332,7 @@ class Member:
     async def remove_peer(self, node_id: int) -> PeerConnectionRemoval:
         """Remove a peer connection, then notify the peer within `REMOVAL_NOTICE_TIMEOUT_S`.
 
-        The mesh does not recreate the link until a user adds it again.
+        The mesh does not recreate the peer connection until a user adds it again.
         """
         peer_id = self.links.require(node_id).record.peer_id
         await blocking.run(self.roster.disconnected_nodes.add, peer_id, RemovalSide.HERE)
@@ -342,9 +342,9 @@ class Member:
         return await notify_removal(self._context, record)
 
     async def forget_peer(self, node_id: int) -> PeerConnectionRecord | None:
-        """Remove the link to a peer that has removed its link to this node; durable on return.
+        """Durably remove the connection to a peer that has removed its connection to this node.
 
-        Returns its record; None when there was no link to that node.
+        Returns its record; None when there was no peer connection to that node.
         """
         await blocking.run(self.roster.disconnected_nodes.add, node_id, RemovalSide.THERE)
         return await self.links.remove_by_node_id(node_id)
@@ -356,31 +356,31 @@ class Member:
         node_id: int | None = None,
         is_push: bool = False,
     ) -> TriggerReport:
-        """Run a cycle on every active link now, and wait up to 60 s for each.
+        """Run a cycle on every active peer connection now, and wait up to 60 s for each.
 
-        With ``node_id``, only the link to that peer is used. ``force_activate`` first activates
-        inactive links, even if their clocks disagree.
+        With ``node_id``, only the connection to that peer is used. ``force_activate`` first
+        activates inactive peer connections, even if their clocks disagree.
         """
-        links = self.links.select(node_id)
-        return await run_cycles(links, force_activate=force_activate, is_push=is_push)
+        connections = self.links.select(node_id)
+        return await run_cycles(connections, force_activate=force_activate, is_push=is_push)
 
     def stop_cycles(self, node_id: int | None = None) -> list[CycleStopped]:
         """Cancel the running cycles with one peer or all peers; applied changes are kept."""
-        peers = [link.record.peer_id for link in self.links.select(node_id)]
+        peers = [connection.record.peer_id for connection in self.links.select(node_id)]
         return [
             CycleStopped(peer, way) for peer in peers for way in self._context.stats.stop(peer)
         ]
 
     def push_policy(self, node_id: int) -> PushPolicy:
         """Return whether this node accepts pushes from a peer, and with which filters."""
-        link = self.links.by_node_id(node_id)
-        if link is None:
+        connection = self.links.by_node_id(node_id)
+        if connection is None:
             paths, excludes = self.rights.writable_paths(node_id)
             return PushPolicy(sync_paths=paths, excludes=excludes)
-        record = self.rights.for_incoming(link.record)
+        record = self.rights.for_incoming(connection.record)
         takes = record.enabled and record.pulls
         return PushPolicy(
-            takes and link.is_active, takes, record.sync_paths, record.effective_excludes
+            takes and connection.is_active, takes, record.sync_paths, record.effective_excludes
         )
 
     def wake_peer_connection(
@@ -388,18 +388,18 @@ class Member:
     ) -> None:
         """Pull from a peer that reported changes, without waiting for the next interval.
 
-        Links whose node id is not known yet are woken too, because they may lead to that peer.
-        With ``repair``, the trees are also compared, because the peer's feed may not contain all
-        changes. ``address`` is the peer's advertised address.
+        Peer connections whose node id is not known yet are woken too, because they may lead to
+        that peer. With ``repair``, the trees are also compared, because the peer's feed may not
+        contain all changes. ``address`` is the peer's advertised address.
         """
         if address is not None:
             self.links.discovery.remember_address(node_id, address)
         self.mesh.record_incoming_connection(node_id)
-        for link in self.links.all.values():
-            if link.record.node_id in {None, node_id}:
-                link.wake()
+        for connection in self.links.all.values():
+            if connection.record.node_id in {None, node_id}:
+                connection.wake()
                 if repair:
-                    link.repairs.request_by_peer()
+                    connection.repairs.request_by_peer()
 
     async def repair(self, node_id: int | None = None) -> RepairSummary:
         """Compare trees with every active peer, or with one, now, and wait for the results."""
@@ -407,31 +407,33 @@ class Member:
 
     def dial_restricted_peers(self) -> list[PeerClient]:
         """Return a new `PeerClient` for each active peer with restricted write access."""
-        links = active_aeorsync_connections(self.links.all.values())
+        connections = active_aeorsync_connections(self.links.all.values())
         limited = [
-            link for link in links if self.rights.writable_paths(link.record.peer_id) != EVERYTHING
+            connection
+            for connection in connections
+            if self.rights.writable_paths(connection.record.peer_id) != EVERYTHING
         ]
-        return [self._context.dial(link.record.address) for link in limited]
+        return [self._context.dial(connection.record.address) for connection in limited]
 
     def dial_active_peers(self) -> list[PeerClient]:
         """Return a new `PeerClient` for each active aeorsync peer; the caller closes them."""
         return [
-            self._context.dial(link.record.address)
-            for link in active_aeorsync_connections(self.links.all.values())
+            self._context.dial(connection.record.address)
+            for connection in active_aeorsync_connections(self.links.all.values())
         ]
 
     def active_peer_clients(self, *, is_whole: bool = False) -> list[PeerClient]:
         """Return the existing connections to active aeorsync peers, nearest first.
 
-        With ``is_whole``, links that have a filter are excluded.
+        With ``is_whole``, peer connections that have a filter are excluded.
         """
         return [
-            link.remote
-            for link in sorted(
+            connection.remote
+            for connection in sorted(
                 active_aeorsync_connections(self.links.all.values()), key=_latency_sort_key
             )
-            if link.remote is not None
-            and not (is_whole and self.rights.for_incoming(link.record).is_filtered)
+            if connection.remote is not None
+            and not (is_whole and self.rights.for_incoming(connection.record).is_filtered)
         ]
 
     def _reject_own_address(self, address: str) -> None:
@@ -440,6 +442,6 @@ class Member:
             raise ConflictError(f"{address} is this node itself; nothing was changed")
 
 
-def _latency_sort_key(link: PeerConnection) -> tuple[bool, float]:
+def _latency_sort_key(connection: PeerConnection) -> tuple[bool, float]:
     """Return a sort key by round-trip time, with peers that may be offline last."""
-    return link.presence.state is not Presence.ACTIVE, link.status.clock.round_trip_ms
+    return connection.presence.state is not Presence.ACTIVE, connection.status.clock.round_trip_ms

@@ -1,4 +1,4 @@
-"""Runs sync cycles and repairs on several links concurrently, at a user's request."""
+"""Runs sync cycles and repairs on several peer connections concurrently, at a user's request."""
 
 import asyncio
 from collections.abc import Sequence
@@ -70,59 +70,72 @@ class TriggerReport(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def run_cycles(
-    links: Sequence[PeerConnection], *, force_activate: bool, is_push: bool
+    connections: Sequence[PeerConnection], *, force_activate: bool, is_push: bool
 ) -> TriggerReport:
-    """Run a cycle over every active link and wait for it, at most `SYNC_TIMEOUT_S` each.
+    """Run a cycle over every active connection and wait for it, at most `SYNC_TIMEOUT_S` each.
 
-    ``force_activate`` first activates the links that are not active, even if clocks are off.
+    ``force_activate`` first activates the peer connections that are not active, even if clocks are
+    off.
     """
-    eligible = [link for link in links if _direction_allows(link, is_push=is_push)]
-    inactive = [link for link in eligible if not link.is_active]
-    forced = [link for link in inactive if force_activate and link.record.enabled]
-    for link in forced:
-        link.force_active()
-    selected = [link for link in eligible if link.is_active or link in forced]
-    results = await asyncio.gather(*(_run_sync_cycle(link, is_push=is_push) for link in selected))
-    skipped = [link for link in links if link not in selected]
+    eligible = [
+        connection for connection in connections if _direction_allows(connection, is_push=is_push)
+    ]
+    inactive = [connection for connection in eligible if not connection.is_active]
+    forced = [
+        connection for connection in inactive if force_activate and connection.record.enabled
+    ]
+    for connection in forced:
+        connection.force_active()
+    selected = [
+        connection for connection in eligible if connection.is_active or connection in forced
+    ]
+    results = await asyncio.gather(
+        *(_run_sync_cycle(connection, is_push=is_push) for connection in selected)
+    )
+    skipped = [connection for connection in connections if connection not in selected]
     good = sum(result.ok for result in results)
     return TriggerReport(
         peers_synced=good,
         peers_failed=len(results) - good,
         peers_skipped=len(skipped),
         results=tuple(results),
-        skipped=tuple(_make_skipped_result(link, is_push=is_push) for link in skipped),
-        forced_active=tuple(link.record.peer_id for link in forced if link.is_active),
+        skipped=tuple(_make_skipped_result(connection, is_push=is_push) for connection in skipped),
+        forced_active=tuple(
+            connection.record.peer_id for connection in forced if connection.is_active
+        ),
     )
 
 
-def _direction_allows(link: PeerConnection, *, is_push: bool) -> bool:
-    """Return whether the direction of a link allows a push, or a pull."""
-    return link.record.pushes if is_push else link.record.pulls
+def _direction_allows(connection: PeerConnection, *, is_push: bool) -> bool:
+    """Return whether the direction of a peer connection allows a push, or a pull."""
+    return connection.record.pushes if is_push else connection.record.pulls
 
 
-def _make_skipped_result(link: PeerConnection, *, is_push: bool) -> PeerSkipped:
-    state = link.peer_state()
+def _make_skipped_result(connection: PeerConnection, *, is_push: bool) -> PeerSkipped:
+    state = connection.peer_state()
     reason = state.reason or "not active"
-    if not _direction_allows(link, is_push=is_push):
+    if not _direction_allows(connection, is_push=is_push):
         word = "pushed" if is_push else "pulled"
-        reason = f"nothing is {word}: its direction is {link.record.direction.value}"
+        reason = f"nothing is {word}: its direction is {connection.record.direction.value}"
     return PeerSkipped(state.node_id, state.state, reason)
 
 
-async def _run_sync_cycle(link: PeerConnection, *, is_push: bool) -> PeerResult:
-    node_id = link.record.peer_id
-    if is_push and link.versionless is not None:
+async def _run_sync_cycle(connection: PeerConnection, *, is_push: bool) -> PeerResult:
+    node_id = connection.record.peer_id
+    if is_push and connection.versionless is not None:
         text = "changes cannot be pushed to an AeorDB node, because it only pulls"
         return PeerResult(node_id=node_id, ok=False, error=text)
     try:
         async with asyncio.timeout(SYNC_TIMEOUT_S):
-            report = await (link.pusher.wait_for_push() if is_push else link.wait_for_pull())
+            report = await (
+                connection.pusher.wait_for_push() if is_push else connection.wait_for_pull()
+            )
     except TimeoutError:
         return PeerResult(node_id=node_id, ok=False, error=f"timed out after {SYNC_TIMEOUT_S:g} s")
     except AeorError as error:
         return PeerResult(node_id=node_id, ok=False, error=error.message)
     return PeerResult(
-        node_id=link.record.peer_id,  # the id may have become known during the cycle
+        node_id=connection.record.peer_id,  # the id may have become known during the cycle
         ok=not report.is_partial,
         changes_applied=report.changed > 0,
         operations_applied=report.changed,
@@ -133,17 +146,17 @@ async def _run_sync_cycle(link: PeerConnection, *, is_push: bool) -> PeerResult:
 
 @dataclass(frozen=True, slots=True)
 class RepairSummary:
-    """The results of repairs over several links."""
+    """The results of repairs over several peer connections."""
 
     results: list[RepairResult]
-    skipped: list[SkippedPeer]  # inactive links, and those to versionless peers
+    skipped: list[SkippedPeer]  # inactive peer connections, and those to versionless peers
 
 
-async def repair_all(links: Sequence[PeerConnection]) -> RepairSummary:
-    """Compare trees over all active links at the same time."""
-    selected = active_aeorsync_connections(links)
-    results = await asyncio.gather(*(_repair(link) for link in selected))
-    skipped = [link.peer_state() for link in links if link not in selected]
+async def repair_all(connections: Sequence[PeerConnection]) -> RepairSummary:
+    """Compare trees over all active peer connections at the same time."""
+    selected = active_aeorsync_connections(connections)
+    results = await asyncio.gather(*(_repair(connection) for connection in selected))
+    skipped = [connection.peer_state() for connection in connections if connection not in selected]
     return RepairSummary(
         list(results),
         [
@@ -153,11 +166,11 @@ async def repair_all(links: Sequence[PeerConnection]) -> RepairSummary:
     )
 
 
-async def _repair(link: PeerConnection) -> RepairResult:
-    node_id = link.record.peer_id
+async def _repair(connection: PeerConnection) -> RepairResult:
+    node_id = connection.record.peer_id
     try:
         async with asyncio.timeout(REPAIR_TIMEOUT_S):
-            report = await link.repairs.wait_for_repair()
+            report = await connection.repairs.wait_for_repair()
     except TimeoutError:
         text = f"timed out after {REPAIR_TIMEOUT_S:g} s; the repair continues in the background"
         return RepairResult(node_id=node_id, ok=False, error=text)

@@ -187,7 +187,7 @@ class _PushCycle:
     async def offer_page(self, page: FeedPage, known: Knowledge) -> OfferReply:
         """Offer a page and send its chunks; return the last response."""
         context = self._context
-        remote, link = context.remote, context.link
+        remote, connection = context.remote, context.link
         header = OfferHeader(
             node_id=page.head.node,
             database=context.repository.database_id,
@@ -195,10 +195,10 @@ class _PushCycle:
             version=__version__,
             receipt=self._receipt,
             knowledge=self._knowledge_after_page(page, known),
-            sync_paths=link.sync_paths,
-            excludes=link.effective_excludes,
+            sync_paths=connection.sync_paths,
+            excludes=connection.effective_excludes,
             kept_back=page.has_hidden_changes,
-            said_filters=link.said_filters,
+            said_filters=connection.said_filters,
         )
         frames = entry_frames(page.items)
         sent: set[bytes] = set()
@@ -214,11 +214,11 @@ class _PushCycle:
                 context.progress.start_files(await blocking.run(_page_file_keys, page))
             if not (sent | missing).isdisjoint(wanted):
                 text = (
-                    f"{link.address} requested chunks again that it was already sent; the "
+                    f"{connection.address} requested chunks again that it was already sent; the "
                     "data it received is kept"
                 )
                 raise UnavailableError(text)
-            if link.has_local_filter:
+            if connection.has_local_filter:
                 # A peer may request a chunk of a file that the filters hide from it.
                 allowed = await blocking.run(chunks_in_scope, context.repository, page.items)
                 missing |= {name for name in wanted if name not in allowed}
@@ -394,7 +394,7 @@ def _save_push_position(context: PeerContext, reply: OfferReply, cursor: Cursor)
 class PushPolicy(msgspec.Struct, frozen=True):
     """The rules for accepting pushed changes from a peer."""
 
-    # Whether this node has an active link to the peer, and so pulls by itself.
+    # Whether this node has an active connection to the peer, and so pulls by itself.
     pulls_from_peer: bool = False
     accepts_changes: bool = True  # whether this node accepts any changes from the peer
     sync_paths: tuple[str, ...] | None = None  # globs of the paths it accepts; None for all

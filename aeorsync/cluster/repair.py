@@ -13,8 +13,8 @@ differences below that tree node are then missed, so the descent restarts from t
 roots. Differences that were already repaired no longer appear. A tree node that is missing from
 this node's *own* tree is also requested, because the peer has it wherever the trees are equal.
 
-If the peer lacks entries of this node, it is asked to run its own repair. On a link with filters,
-entries that do not match are skipped.
+If the peer lacks entries of this node, it is asked to run its own repair. On a peer connection
+with filters, entries that do not match are skipped.
 """
 
 import asyncio

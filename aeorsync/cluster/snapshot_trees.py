@@ -6,8 +6,8 @@ against its position (`core.tree.diff`), and then fetches the file contents. Eve
 as it arrives, so an interrupted fetch resumes where it stopped. Reading an incomplete tree returns
 503.
 
-Links with filters are not used, because a tree contains all files. The task has low priority:
-after each step it sleeps for as long as the step took.
+Peer connections with filters are not used, because a tree contains all files. The task has low
+priority: after each step it sleeps for as long as the step took.
 """
 
 import asyncio

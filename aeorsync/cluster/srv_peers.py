@@ -1,4 +1,4 @@
-"""Discovers peers through DNS SRV records and adds links to them.
+"""Discovers peers through DNS SRV records and adds peer connections to them.
 
 A new record is used at the next lookup. A record that disappears removes nothing: its node may
 still be a member, and only a user removes members. If a lookup fails, nothing changes and the
@@ -75,7 +75,7 @@ class SrvPeerDiscovery:
                 return
 
     async def _discover(self, service: SrvService, before: SrvState) -> SrvState:
-        """Read the records, and link to the nodes that have no link yet."""
+        """Read the records, and connect to the nodes that have no peer connection yet."""
         from aeorsync.remote.srv import resolve_service  # noqa: PLC0415  # slow to import
 
         try:
@@ -93,7 +93,7 @@ class SrvPeerDiscovery:
         return SrvState(service.name, tuple(addresses), tuple(silent), self._wall.now_ms())
 
     async def _add_peer_if_new(self, address: str) -> int | None:
-        """Add a link to the node at an address, unless one exists or is not allowed.
+        """Add a peer connection to the node at an address, unless one exists or is not allowed.
 
         Returns the id of the node; None if no node responds.
         """

@@ -124,8 +124,10 @@ class BackgroundServices:
         remove_search_index = partial(database.remove, search_index)
 
         def passes(node_id: int, path: str) -> bool:
-            links = tuple(node.member.links.all.values())  # the event loop may change them
-            return filters_allow_path_from(node_id, path, [link.record for link in links])
+            connections = tuple(node.member.links.all.values())  # the event loop may change them
+            return filters_allow_path_from(
+                node_id, path, [connection.record for connection in connections]
+            )
 
         return PurgeWorker(
             node.repository, node.files.collector, node.wall, remove_search_index, passes

@@ -2,7 +2,7 @@
 
     this node         the other node    result
     ---------         --------------    ------
-    is a member       any               the two are linked
+    is a member       any               the two are connected
     is standalone     any               this node joins, and adopts the other's signing key
     has peers         is standalone     the other node is asked to join this cluster
     has peers         has peers         this node joins without its peers, if a user agreed
@@ -248,10 +248,12 @@ class Joiner:
         if terms == NO_PEER_SETTINGS:
             yield
             return
-        links = self.member.links
-        before = {link.record.id: link.record for link in links.all.values()}
+        connections = self.member.links
+        before = {
+            connection.record.id: connection.record for connection in connections.all.values()
+        }
         await self.member.add_peer(address, terms, node_id)
-        stored = links.require(node_id).record
+        stored = connections.require(node_id).record
         try:
             yield
         except AeorError as error:
@@ -261,9 +263,9 @@ class Joiner:
             if is_refused and node_id not in await self.member.roster.current_ids():
                 if stored.id in before:
                     old = changed_fields(stored, msgspec.structs.asdict(before[stored.id]))
-                    await links.change(node_id, old, None)
+                    await connections.change(node_id, old, None)
                 else:
-                    await links.remove_by_node_id(node_id)
+                    await connections.remove_by_node_id(node_id)
             raise
 
 

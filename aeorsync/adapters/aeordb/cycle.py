@@ -192,10 +192,14 @@ async def _apply_unlisted_deletions(
     context: AeordbContext, wanted: Filter, progress: PullProgress, report: CycleReport
 ) -> CycleReport:
     """Apply deletions for known paths that are missing from a full listing."""
-    after, link = b"", context.link.id
+    after, connection_id = b"", context.link.id
     listing = progress.listing
     while keys := await blocking.run(
-        context.state_store.keys_missing_from_listing, link, listing, after, MAX_BATCH_PATHS
+        context.state_store.keys_missing_from_listing,
+        connection_id,
+        listing,
+        after,
+        MAX_BATCH_PATHS,
     ):
         after = keys[-1]
         gone = [AeordbChange(from_key(key), None) for key in keys]
@@ -218,12 +222,12 @@ async def _apply_unreported_deletions(
     changes = response.changes
     live = {*_added_paths(response), *(x.path for x in changes.files_modified)}
     live.update(x.path for x in changes.symlinks_modified)
-    after, book, link = b"", context.state_store, context.link.id
+    after, book, connection_id = b"", context.state_store, context.link.id
     while keys := await blocking.run(
-        book.keys_sent_up_to, link, context.acked, after, MAX_BATCH_PATHS
+        book.keys_sent_up_to, connection_id, context.acked, after, MAX_BATCH_PATHS
     ):
         after = keys[-1]
-        observed = await blocking.run(book.observed_states, link, keys)
+        observed = await blocking.run(book.observed_states, connection_id, keys)
         gone = [key for key in keys if key not in observed and from_key(key) not in live]
         changes_made = [AeordbChange(from_key(key), None) for key in gone]
         report = await _apply_batch(context, changes_made, wanted, progress, report)
@@ -267,8 +271,8 @@ def merge_changes(response: AeordbDiff) -> tuple[list[AeordbChange], list[Proble
     files = [
         AeordbChange(x.path, Kind.FILE, x) for x in (*changes.files_added, *changes.files_modified)
     ]
-    links = (*changes.symlinks_added, *changes.symlinks_modified)
-    for change in (*files, *(AeordbChange(x.path, Kind.SYMLINK, x) for x in links)):
+    connections = (*changes.symlinks_added, *changes.symlinks_modified)
+    for change in (*files, *(AeordbChange(x.path, Kind.SYMLINK, x) for x in connections)):
         if is_aeordb_internal(change.path):
             continue
         if change.path in found:
@@ -592,15 +596,15 @@ def _estimated_chunk_size(file: _FileChunks) -> int:
 
 def _load_progress(context: AeordbContext) -> PullProgress:
     """Return the stored pull progress, or a fresh start if it is no longer valid."""
-    book, link, repository = context.state_store, context.link, context.repository
-    progress = book.pull_progress(link.id)
+    book, connection, repository = context.state_store, context.link, context.repository
+    progress = book.pull_progress(connection.id)
     if progress is not None and (
         progress.node != context.node
         or not repository.has_issued_seq(progress.epoch, progress.seq)
     ):
         # The peer has a different database, or this node was restored from an older copy and lacks
         # changes that it had pulled.
-        book.reset_peer(link.id)
+        book.reset_peer(connection.id)
         progress = None
     if progress is None:
         return PullProgress(node=context.node, filters=context.filters)

@@ -96,21 +96,23 @@ _log = get_logger(__name__)
 class AeordbSession:
     """A connection to an AeorDB node. Belongs to one event loop."""
 
-    def __init__(self, link: PeerConnection, peer: AeordbPeer, book: AeordbStateStore) -> None:
+    def __init__(
+        self, connection: PeerConnection, peer: AeordbPeer, book: AeordbStateStore
+    ) -> None:
         """Start a session with a peer from `identify_peer`. ``book`` holds its states."""
-        self._link = link
+        self._connection = connection
         self._peer = peer
         self._book = book
 
     async def check_sync_blocker(self) -> str | None:
         """Check the peer's health. Return the reason why syncing is blocked, or None."""
-        reason = await self._peer.check_sync_blocker(self._link.context.wall)
-        link = self._link
-        link.status.clock = self._peer.clock
-        link.presence.record_heartbeat(
+        reason = await self._peer.check_sync_blocker(self._connection.context.wall)
+        connection = self._connection
+        connection.status.clock = self._peer.clock
+        connection.presence.record_heartbeat(
             max(
                 HEARTBEAT_AFTER_RESPONSE_S,
-                VERSIONLESS_HEARTBEAT_INTERVALS * link.context.sync_interval_s,
+                VERSIONLESS_HEARTBEAT_INTERVALS * connection.context.sync_interval_s,
             )
         )
         return reason
@@ -122,28 +124,28 @@ class AeordbSession:
             ClockOffError: The peer's clock is off, or the peer reports that it is unhealthy.
             AeorError: Anything else that ends the connection.
         """
-        self._link.changes_reported.set()
-        await self._link.run_pull_loop(self._pull, self._check_health)
+        self._connection.changes_reported.set()
+        await self._connection.run_pull_loop(self._pull, self._check_health)
 
     async def _check_health(self) -> None:
-        if not self._link.apply_clock_check(await self.check_sync_blocker()):
+        if not self._connection.apply_clock_check(await self.check_sync_blocker()):
             raise ClockOffError("its clock is off")
 
     async def _pull(self, _: str | None) -> CycleReport:
-        link, peer = self._link, self._peer
-        context = link.context
+        connection, peer = self._connection, self._peer
+        context = connection.context
         await self._check_health()
         ours = AeordbContext(
             context.repository,
             self._book,
             peer.remote,
-            context.rights.for_incoming(link.record),
+            context.rights.for_incoming(connection.record),
             peer.node,
             context.wall.now_ms(),
             peer.is_first,
         )
         cycle = partial(run_aeordb_cycle, ours)
-        report = await context.stats.run_and_record(link.record, "pull", cycle)
+        report = await context.stats.run_and_record(connection.record, "pull", cycle)
         peer.root, peer.is_first = report.root, False
         return report
 
@@ -163,7 +165,7 @@ class AeordbPeers:
         self._secret = secret
         self._wall = wall
 
-    async def connect(self, link: PeerConnection, remote: PeerClient) -> AeordbSession:
+    async def connect(self, connection: PeerConnection, remote: PeerClient) -> AeordbSession:
         """Identify the AeorDB node of a peer connection, and start a session.
 
         Raises:
@@ -172,26 +174,26 @@ class AeordbPeers:
             DeniedError: This node has a shared store.
             UnavailableError: No AeorDB node responds.
         """
-        if link.context.absence is not None:
-            await link.context.absence.require_may_sync()
-        link.versionless = peer = await identify_peer(remote)
-        reject_shared_store(link.context.repository.store)
+        if connection.context.absence is not None:
+            await connection.context.absence.require_may_sync()
+        connection.versionless = peer = await identify_peer(remote)
+        reject_shared_store(connection.context.repository.store)
         if peer.node_id is not None:
-            await link.record_node_id(peer.node_id)
-        link.apply_event(ConnectionEvent.CONNECTED, "checking its health")
-        return AeordbSession(link, peer, self._book)
+            await connection.record_node_id(peer.node_id)
+        connection.apply_event(ConnectionEvent.CONNECTED, "checking its health")
+        return AeordbSession(connection, peer, self._book)
 
     async def record_missing_chunks(self) -> None:
         """Record that an AeorDB node did not get all chunks that it requested."""
         await blocking.run(self._book.mark_sent_states_uncertain)
 
-    async def delete_peer_state(self, link: int) -> None:
+    async def delete_peer_state(self, connection: int) -> None:
         """Delete all stored data of a peer connection."""
-        await blocking.run(self._book.delete_peer, link)
+        await blocking.run(self._book.delete_peer, connection)
 
     async def respond_to_pull(
         self,
-        links: Mapping[int, PeerConnection],
+        connections: Mapping[int, PeerConnection],
         rights: WriteRights,
         request: VersionlessPullRequest,
     ) -> DiffReply | VersionlessPullRequest:
@@ -199,7 +201,7 @@ class AeordbPeers:
         reject_shared_store(self._repository.store)
         since = request.since
         pullers = AeordbPullerResolver(
-            links, rights, self._book, PeerConnectionStore(self._repository)
+            connections, rights, self._book, PeerConnectionStore(self._repository)
         )
         puller = await pullers.identify(request)
         reader_filter = msgspec.structs.replace(request.reader_filter, peer_scope=puller.scope)
@@ -217,7 +219,9 @@ class AeordbPeers:
             puller.schedule_follow_up()
         return reply
 
-    def read_page(self, link: int, since: str | None, reader_filter: ReaderFilter) -> DiffReply:
+    def read_page(
+        self, connection: int, since: str | None, reader_filter: ReaderFilter
+    ) -> DiffReply:
         """Return one page of changes for a peer connection. Blocking."""
         repository, book, mark = self._repository, self._book, reader_filter.peer_scope.fingerprint
         token = None if since is None else parse_token(since)
@@ -230,9 +234,9 @@ class AeordbPeers:
             page = DiffPage(
                 repository, self._secret, exact=False, bounds_chunks=True, target=absolute_target
             )
-            filler = _PageFiller(repository, book, link, page)
+            filler = _PageFiller(repository, book, connection, page)
             # Unapplied changes come first, because they are few and already overdue.
-            for key in book.pending_keys(link, b"", _MAX_RESENT_PATHS):
+            for key in book.pending_keys(connection, b"", _MAX_RESENT_PATHS):
                 step = FeedStep(cursor, key, current_entry=view.entry(key))
                 if not page.has_room_for(step):
                     break
@@ -244,7 +248,7 @@ class AeordbPeers:
                 cursor = step.cursor
                 filler.add(step)
             turn = filler.record_sent_states(self._wall.now_ms())
-        next_token = format_token(link, turn, cursor, mark)
+        next_token = format_token(connection, turn, cursor, mark)
         return page.reply(next_token, more=not is_caught_up(cursor, head), full=False)
 
 
@@ -265,11 +269,11 @@ class _PageFiller:
     """Adds paths to a page if the peer's state differs from the local state."""
 
     def __init__(
-        self, repository: Repository, book: AeordbStateStore, link: int, page: DiffPage
+        self, repository: Repository, book: AeordbStateStore, connection: int, page: DiffPage
     ) -> None:
         self._repository = repository
         self._book = book
-        self._link = link
+        self._connection = connection
         self._page = page
         self._sent: dict[bytes, KnownState] = {}
         self._in_sync: list[bytes] = []
@@ -279,7 +283,7 @@ class _PageFiller:
         key, entry = step.key, step.entry
         if key is None or key in self._sent or is_aeordb_internal(from_key(key)):
             return
-        observed = self._book.observed_states(self._link, [key]).get(key)
+        observed = self._book.observed_states(self._connection, [key]).get(key)
         state = self._state_to_send(key, entry, observed)
         if state is None or state.mark == (ABSENT_MARK if observed is None else observed.mark):
             self._in_sync.append(key)
@@ -289,8 +293,8 @@ class _PageFiller:
 
     def record_sent_states(self, now_ms: int) -> int:
         """Record the states that the page sends, and return the response number."""
-        self._book.clear_pending(self._link, self._in_sync)
-        return self._book.record_sent_states(self._link, self._sent, now_ms)
+        self._book.clear_pending(self._connection, self._in_sync)
+        return self._book.record_sent_states(self._connection, self._sent, now_ms)
 
     def _state_to_send(
         self, key: bytes, entry: Entry | None, observed: KnownState | None
@@ -339,7 +343,7 @@ class AeordbPullerResolver:
 
     async def identify(self, request: VersionlessPullRequest) -> AeordbPuller:
         """Identify the AeorDB node that sent a request, and pull from it if it is a peer."""
-        links, since = list(self.links.values()), request.since
+        connections, since = list(self.links.values()), request.since
         token = None if since is None else parse_token(since)
         known = None if token is None else self.links.get(token.link)
         if token is not None and known is not None:
@@ -347,16 +351,22 @@ class AeordbPullerResolver:
             # all changes of that response.
             await blocking.run(self.state_store.record_acknowledgement, token.link, token.turn)
             return await self._pull_and_describe(known)
-        connected = [link for link in links if isinstance(link.versionless, AeordbPeer)]
+        connected = [
+            connection
+            for connection in connections
+            if isinstance(connection.versionless, AeordbPeer)
+        ]
         are_seen = await asyncio.gather(*map(_pull_first, connected))
-        for link, is_seen in zip(connected, are_seen, strict=True):
-            peer = link.versionless
+        for connection, is_seen in zip(connected, are_seen, strict=True):
+            peer = connection.versionless
             if is_seen and isinstance(peer, AeordbPeer) and peer.root == request.root:
                 # A known peer without a token is starting over, and may have lost its data.
                 peer.is_first = True
-                await blocking.run(self.state_store.record_acknowledgement, link.record.id, 0)
-                return await self._pull_and_describe(link)
-        records = [link.record for link in links]
+                await blocking.run(
+                    self.state_store.record_acknowledgement, connection.record.id, 0
+                )
+                return await self._pull_and_describe(connection)
+        records = [connection.record for connection in connections]
         records = await blocking.run(
             _possible_aeordb_peers, records, self.state_store, self.connection_store
         )
@@ -369,24 +379,26 @@ class AeordbPullerResolver:
             return AeordbPuller(None, is_ready=False, scope=given)
         return AeordbPuller(None, is_ready=True, scope=given)
 
-    async def _pull_and_describe(self, link: PeerConnection) -> AeordbPuller:
-        return AeordbPuller(link, await _pull_first(link), self._scope_of([link.record]))
+    async def _pull_and_describe(self, connection: PeerConnection) -> AeordbPuller:
+        return AeordbPuller(
+            connection, await _pull_first(connection), self._scope_of([connection.record])
+        )
 
-    def _scope_of(self, links: Sequence[PeerConnectionRecord]) -> PeerScope:
-        return self.rights.narrow_scope(intersect_scopes(links))
+    def _scope_of(self, connections: Sequence[PeerConnectionRecord]) -> PeerScope:
+        return self.rights.narrow_scope(intersect_scopes(connections))
 
 
-async def _pull_first(link: PeerConnection) -> bool:
+async def _pull_first(connection: PeerConnection) -> bool:
     """Pull from a peer; return whether it may get changes now."""
-    if not link.record.pushes:
+    if not connection.record.pushes:
         return False
-    if not link.record.pulls:
-        return link.is_active  # a push-only connection needs no pull first
-    if link.versionless is None or not link.is_active:
+    if not connection.record.pulls:
+        return connection.is_active  # a push-only connection needs no pull first
+    if connection.versionless is None or not connection.is_active:
         return False
     try:
         async with asyncio.timeout(PULL_FIRST_TIMEOUT_S):
-            await link.wait_for_pull()
+            await connection.wait_for_pull()
     except (TimeoutError, AeorError):
         return False
     return True
@@ -395,7 +407,7 @@ async def _pull_first(link: PeerConnection) -> bool:
 def _possible_aeordb_peers(
     records: Sequence[PeerConnectionRecord],
     book: AeordbStateStore,
-    links_book: PeerConnectionStore,
+    connection_store: PeerConnectionStore,
 ) -> list[PeerConnectionRecord]:
     """Return the peer connections whose peer may be an AeorDB node. Blocking.
 
@@ -404,7 +416,8 @@ def _possible_aeordb_peers(
     return [
         record
         for record in records
-        if book.pull_progress(record.id) is not None or links_book.pull_position(record) is None
+        if book.pull_progress(record.id) is not None
+        or connection_store.pull_position(record) is None
     ]
 
 

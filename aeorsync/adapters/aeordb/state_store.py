@@ -93,7 +93,10 @@ class SentState(KnownState, frozen=True, array_like=True, gc=False, kw_only=True
 
 
 class AeordbStateStore:
-    """The stored states of all AeorDB peers. ``link`` is the ID of a peer connection."""
+    """The stored states of all AeorDB peers.
+
+    ``connection_id`` is the ID of a peer connection. The tables store it in the column ``link``.
+    """
 
     def __init__(self, path: Path | None = None) -> None:
         """Open or create the database. With no path, the database is in memory.
@@ -124,53 +127,57 @@ class AeordbStateStore:
 
     # Progress
 
-    def pull_progress(self, link: int) -> PullProgress | None:
+    def pull_progress(self, connection_id: int) -> PullProgress | None:
         """Return the pull progress of a peer connection, or None."""
-        row = self._fetch_one("SELECT mark FROM peers WHERE link = ?", link)
+        row = self._fetch_one("SELECT mark FROM peers WHERE link = ?", connection_id)
         return None if row is None else msgspec.msgpack.decode(row[0], type=PullProgress)
 
-    def save_pull_progress(self, link: int, followed: PullProgress) -> None:
+    def save_pull_progress(self, connection_id: int, followed: PullProgress) -> None:
         """Record the pull progress of a peer connection."""
         with self._transaction() as database:
             database.execute(
                 "INSERT OR REPLACE INTO peers VALUES (?, ?)",
-                (link, msgspec.msgpack.encode(followed)),
+                (connection_id, msgspec.msgpack.encode(followed)),
             )
 
-    def delete_peer(self, link: int) -> None:
+    def delete_peer(self, connection_id: int) -> None:
         """Delete all records of a peer connection."""
-        self._delete(link, "peers", "had", "given", "turns")
+        self._delete(connection_id, "peers", "had", "given", "turns")
 
-    def reset_peer(self, link: int) -> None:
+    def reset_peer(self, connection_id: int) -> None:
         """Delete all records except response numbers, which the peer's token may still contain."""
-        self._delete(link, "peers", "had", "given")
+        self._delete(connection_id, "peers", "had", "given")
 
     # States that the peer had
 
-    def observed_states(self, link: int, keys: Iterable[bytes]) -> dict[bytes, KnownState]:
+    def observed_states(
+        self, connection_id: int, keys: Iterable[bytes]
+    ) -> dict[bytes, KnownState]:
         """Return the states that the peer had, by key, without paths that it did not have."""
         sql = "SELECT kind, mark, context FROM had WHERE link = ? AND key = ?"
         found = {}
         for key in keys:
-            row = self._fetch_one(sql, link, key)
+            row = self._fetch_one(sql, connection_id, key)
             if row is not None:
                 found[key] = _to_known_state(row)
         return found
 
-    def any_observed_key(self, link: int) -> bytes | None:
+    def any_observed_key(self, connection_id: int) -> bytes | None:
         """Return the key of any path that the peer had; None when it had none."""
-        row = self._fetch_one("SELECT key FROM had WHERE link = ? LIMIT 1", link)
+        row = self._fetch_one("SELECT key FROM had WHERE link = ? LIMIT 1", connection_id)
         return None if row is None else bytes(row[0])
 
     def keys_missing_from_listing(
-        self, link: int, listing: int, after: bytes, limit: int
+        self, connection_id: int, listing: int, after: bytes, limit: int
     ) -> list[bytes]:
         """Return the sorted keys past ``after`` that are missing from a full listing."""
         sql = "SELECT key FROM had WHERE link = ? AND key > ? AND listing < ? ORDER BY key LIMIT ?"
-        return [bytes(row[0]) for row in self._fetch_all(sql, link, after, listing, limit)]
+        return [
+            bytes(row[0]) for row in self._fetch_all(sql, connection_id, after, listing, limit)
+        ]
 
     def record_observed_states(
-        self, link: int, seen: Mapping[bytes, KnownState | None], listing: int
+        self, connection_id: int, seen: Mapping[bytes, KnownState | None], listing: int
     ) -> None:
         """Record the peer's current states, and delete the sent states that they supersede.
 
@@ -180,30 +187,34 @@ class AeordbStateStore:
         with self._transaction() as database:
             for key, had in seen.items():
                 if had is None:
-                    database.execute("DELETE FROM had WHERE link = ? AND key = ?", (link, key))
+                    database.execute(
+                        "DELETE FROM had WHERE link = ? AND key = ?", (connection_id, key)
+                    )
                 else:
                     database.execute(
                         "INSERT OR REPLACE INTO had VALUES (?, ?, ?, ?, ?, ?)",
-                        (link, key, had.kind, had.mark, _pack(had.context), listing),
+                        (connection_id, key, had.kind, had.mark, _pack(had.context), listing),
                     )
                 mark = ABSENT_MARK if had is None else had.mark
                 database.execute(
                     "DELETE FROM given WHERE link = ?1 AND key = ?2 AND turn <= (SELECT max(turn)"
                     " FROM given WHERE link = ?1 AND key = ?2 AND mark = ?3)",
-                    (link, key, mark),
+                    (connection_id, key, mark),
                 )
 
-    def record_listed_keys(self, link: int, keys: Iterable[bytes], listing: int) -> None:
+    def record_listed_keys(self, connection_id: int, keys: Iterable[bytes], listing: int) -> None:
         """Record that a full listing had these paths, with unchanged states."""
         with self._transaction() as database:
             database.executemany(
                 "UPDATE had SET listing = ? WHERE link = ? AND key = ?",
-                ((listing, link, key) for key in keys),
+                ((listing, connection_id, key) for key in keys),
             )
 
     # States sent to the peer
 
-    def sent_states(self, link: int, keys: Iterable[bytes]) -> dict[bytes, list[SentState]]:
+    def sent_states(
+        self, connection_id: int, keys: Iterable[bytes]
+    ) -> dict[bytes, list[SentState]]:
         """Return the sent states that the peer has not reported back yet, oldest first."""
         sql = (
             "SELECT kind, mark, context, turn, at, doubt FROM given"
@@ -211,52 +222,53 @@ class AeordbStateStore:
         )
         found = {}
         for key in keys:
-            rows = self._fetch_all(sql, link, key)
+            rows = self._fetch_all(sql, connection_id, key)
             if rows:
                 found[key] = [_to_sent_state(row) for row in rows]
         return found
 
     def record_sent_states(
-        self, link: int, states: Mapping[bytes, KnownState], now_ms: int
+        self, connection_id: int, states: Mapping[bytes, KnownState], now_ms: int
     ) -> int:
         """Record the states in the next response to the peer, and return the response number.
 
         A response without states reuses the previous number.
         """
         with self._transaction() as database:
-            last_sent, acked = self._response_numbers(link)
+            last_sent, acked = self._response_numbers(connection_id)
             if not states:
                 return last_sent
             database.execute(
-                "INSERT OR REPLACE INTO turns VALUES (?, ?, ?)", (link, last_sent + 1, acked)
+                "INSERT OR REPLACE INTO turns VALUES (?, ?, ?)",
+                (connection_id, last_sent + 1, acked),
             )
             for key, had in states.items():
                 state = (had.mark, _pack(had.context))
                 database.execute(
                     "DELETE FROM given WHERE link = ? AND key = ? AND mark = ? AND context = ?",
-                    (link, key, *state),
+                    (connection_id, key, *state),
                 )
                 database.execute(
                     "INSERT INTO given VALUES (?, ?, ?, ?, ?, ?, ?, 0)",
-                    (link, key, last_sent + 1, had.kind, *state, now_ms),
+                    (connection_id, key, last_sent + 1, had.kind, *state, now_ms),
                 )
             return last_sent + 1
 
-    def last_acknowledged_response(self, link: int) -> int:
+    def last_acknowledged_response(self, connection_id: int) -> int:
         """Return the number of the last response that the peer is known to have fully applied."""
-        return self._response_numbers(link)[1]
+        return self._response_numbers(connection_id)[1]
 
-    def record_acknowledgement(self, link: int, turn: int) -> None:
+    def record_acknowledgement(self, connection_id: int, turn: int) -> None:
         """Record that the peer has applied a response, and possibly parts of later ones."""
         with self._transaction() as database:
-            last_sent, _ = self._response_numbers(link)
+            last_sent, _ = self._response_numbers(connection_id)
             # If this file was lost, the peer's token is ahead. Later responses must get higher
             # numbers, or that token would acknowledge a response that never arrived.
             turn = min(turn, _MAX_RESPONSE_NUMBER)
-            turns = (link, max(last_sent, turn), turn)
+            turns = (connection_id, max(last_sent, turn), turn)
             database.execute("INSERT OR REPLACE INTO turns VALUES (?, ?, ?)", turns)
             database.execute(
-                "UPDATE given SET doubt = 1 WHERE link = ? AND turn > ?", (link, turn)
+                "UPDATE given SET doubt = 1 WHERE link = ? AND turn > ?", (connection_id, turn)
             )
 
     def mark_sent_states_uncertain(self) -> None:
@@ -264,35 +276,39 @@ class AeordbStateStore:
         with self._transaction() as database:
             database.execute("UPDATE given SET doubt = 1")
 
-    def keys_sent_up_to(self, link: int, turn: int, after: bytes, limit: int) -> list[bytes]:
+    def keys_sent_up_to(
+        self, connection_id: int, turn: int, after: bytes, limit: int
+    ) -> list[bytes]:
         """Return the sorted keys of states sent up to a response, except uncertain states."""
         sql = (
             "SELECT DISTINCT key FROM given WHERE link = ? AND turn <= ? AND doubt = 0"
             " AND key > ? ORDER BY key LIMIT ?"
         )
-        return [bytes(row[0]) for row in self._fetch_all(sql, link, turn, after, limit)]
+        return [bytes(row[0]) for row in self._fetch_all(sql, connection_id, turn, after, limit)]
 
-    def pending_keys(self, link: int, after: bytes, limit: int) -> list[bytes]:
+    def pending_keys(self, connection_id: int, after: bytes, limit: int) -> list[bytes]:
         """Return the sorted keys of all sent states that the peer has not reported back."""
         sql = "SELECT DISTINCT key FROM given WHERE link = ? AND key > ? ORDER BY key LIMIT ?"
-        return [bytes(row[0]) for row in self._fetch_all(sql, link, after, limit)]
+        return [bytes(row[0]) for row in self._fetch_all(sql, connection_id, after, limit)]
 
-    def clear_pending(self, link: int, keys: Iterable[bytes]) -> None:
+    def clear_pending(self, connection_id: int, keys: Iterable[bytes]) -> None:
         """Delete the sent states of paths that are now in sync with the peer."""
         with self._transaction() as database:
             database.executemany(
-                "DELETE FROM given WHERE link = ? AND key = ?", ((link, key) for key in keys)
+                "DELETE FROM given WHERE link = ? AND key = ?",
+                ((connection_id, key) for key in keys),
             )
 
     # SQLite
 
-    def _delete(self, link: int, *tables: str) -> None:
+    def _delete(self, connection_id: int, *tables: str) -> None:
         with self._transaction() as database:
             for table in tables:
-                database.execute(f"DELETE FROM {table} WHERE link = ?", (link,))  # noqa: S608 - our names
+                sql = f"DELETE FROM {table} WHERE link = ?"  # noqa: S608 - our names
+                database.execute(sql, (connection_id,))
 
-    def _response_numbers(self, link: int) -> tuple[int, int]:
-        row = self._fetch_one("SELECT told, acked FROM turns WHERE link = ?", link)
+    def _response_numbers(self, connection_id: int) -> tuple[int, int]:
+        row = self._fetch_one("SELECT told, acked FROM turns WHERE link = ?", connection_id)
         return (0, 0) if row is None else (row[0], row[1])
 
     def _prepare_schema(self, path: Path | None) -> None:

@@ -155,10 +155,10 @@ def split_into_aeordb_chunks(data: Iterable[bytes | memoryview]) -> Iterator[byt
 # An AeorDB node gets this token in place of a root. It sends the token back, which identifies it.
 
 
-def format_token(link: int, turn: int, cursor: Cursor, given: str = "") -> str:
+def format_token(connection_id: int, turn: int, cursor: Cursor, given: str = "") -> str:
     """Encode a peer connection ID, response number and cursor as a hex token."""
     tag = _MARKED_TAG if given else _TAG
-    return (tag + _TOKEN_NUMBERS.pack(link, turn)).hex() + given + format_hex(cursor)
+    return (tag + _TOKEN_NUMBERS.pack(connection_id, turn)).hex() + given + format_hex(cursor)
 
 
 def parse_token(text: str) -> PullToken | None:
@@ -172,9 +172,9 @@ def parse_token(text: str) -> PullToken | None:
     if parse_hex(rest) is None:
         return None
     try:
-        link, turn = _TOKEN_NUMBERS.unpack(
+        connection_id, turn = _TOKEN_NUMBERS.unpack(
             bytes.fromhex(text[head : head + 2 * _TOKEN_NUMBERS.size])
         )
     except ValueError:
         return None
-    return PullToken(link, min(turn, (1 << 63) - 1), rest, given)
+    return PullToken(connection_id, min(turn, (1 << 63) - 1), rest, given)

@@ -89,10 +89,14 @@ async def add_node(call: Call, operation: ClusterNodeTerms) -> Done:
 async def update_node(call: Call, operation: ClusterNodeTerms) -> Done:
     """Update a node's subscriptions, or add the node if it is unknown."""
     known = await find_node(call, _requested_node_name(operation))
-    link = None if known is None else find_peer_state(call.node, known)
+    connection = None if known is None else find_peer_state(call.node, known)
     terms = PeerSettings()
-    if link is None or operation.subscriptions is not None:
-        before = None if link is None else to_subscriptions(link.sync_paths, link.direction)
+    if connection is None or operation.subscriptions is not None:
+        before = (
+            None
+            if connection is None
+            else to_subscriptions(connection.sync_paths, connection.direction)
+        )
         wanted = operation.subscriptions
         terms = to_peer_settings(None if wanted is None else merge_subscriptions(before, wanted))
     await _connect(call, operation, terms)
@@ -282,10 +286,10 @@ async def set_routes(call: Call, operation: SetRoutes) -> RoutesSet:
     """Connect to nodes. Existing peer connections are unchanged."""
     reply = RoutesSet("cluster routes successfully set", [], [])
     for route, address in [(one, _route_to_url(call, one)) for one in operation.routes]:
-        link = _peer_at_address(call, address)
+        connection = _peer_at_address(call, address)
         # Harper writes ``wss://`` for any node. Change the scheme only if the node responds on it.
-        is_new = link is None or (
-            _url_to_route(call, link.address) != _url_to_route(call, address)
+        is_new = connection is None or (
+            _url_to_route(call, connection.address) != _url_to_route(call, address)
             and await call.node.member.fetch_node_id_at(address) is not None
         )
         try:
@@ -306,17 +310,21 @@ async def delete_routes(call: Call, operation: DeleteRoutes) -> RoutesDeleted:
     """Remove peer connections."""
     reply = RoutesDeleted("cluster routes successfully deleted", [], [])
     for route, address in [(one, _route_to_url(call, one)) for one in operation.routes]:
-        if link := _peer_at_address(call, address):
-            await call.node.member.remove_peer(link.node_id)
-        (reply.deleted if link else reply.skipped).append(route)
+        if connection := _peer_at_address(call, address):
+            await call.node.member.remove_peer(connection.node_id)
+        (reply.deleted if connection else reply.skipped).append(route)
     return reply
 
 
 def _peer_at_address(call: Call, address: str) -> PeerState | None:
     """Return the peer connection to an address's host and port, preferring the same scheme."""
     wanted, route = _host_and_port(address), _url_to_route(call, address)
-    links = [one for one in call.node.member.peers() if _host_and_port(one.address) == wanted]
-    return min(links, key=lambda one: _url_to_route(call, one.address) != route, default=None)
+    connections = [
+        one for one in call.node.member.peers() if _host_and_port(one.address) == wanted
+    ]
+    return min(
+        connections, key=lambda one: _url_to_route(call, one.address) != route, default=None
+    )
 
 
 def _host_and_port(address: str) -> tuple[str | None, int]:

@@ -66,11 +66,11 @@ class ConsistencyGuarantees:
         self,
         context: PeerConnectionContext,
         roster: Roster,
-        links: Callable[[], Mapping[int, PeerConnection]],
+        connections: Callable[[], Mapping[int, PeerConnection]],
         roles: Roles,
         terms: ConsistencySettings = EVENTUAL,
     ) -> None:
-        """Start with no acknowledgements, and register the callbacks that links use for them."""
+        """Start with no acknowledgements, and register the callbacks for peer connections."""
         own = context.node_id
         self.settings = terms
         self.positions = PeerPositions(context.repository, self._is_receiving)
@@ -78,7 +78,7 @@ class ConsistencyGuarantees:
             context.repository,
             roster,
             self.positions,
-            self._linked_peer_ids,
+            self._connected_peer_ids,
             self._wake_peer_connections,
         )
         self.writers = WaitingWriters(
@@ -87,7 +87,7 @@ class ConsistencyGuarantees:
         self._repository = context.repository
         self._commits, self._rights = context.commits, context.rights
         self._roster = roster
-        self._links = links
+        self._connections = connections
         self._policies, self._roles = context.repository.policies, roles
         context.acknowledge, context.record_acknowledgement = (
             self.vote.acknowledge_pull,
@@ -98,25 +98,25 @@ class ConsistencyGuarantees:
 
     def _is_receiving(self, node_id: int, is_listening: bool) -> bool:  # noqa: FBT001  # called by name
         """Return whether a peer is currently receiving changes, by pull or by push."""
-        links = list(self._links().values())
-        link = next((one for one in links if one.record.node_id == node_id), None)
-        if link is None:
+        connections = list(self._connections().values())
+        connection = next((one for one in connections if one.record.node_id == node_id), None)
+        if connection is None:
             return is_listening
-        is_pushed_to = link.is_active and link.pusher.is_needed
-        return (is_listening or is_pushed_to) and link.presence.state is Presence.ACTIVE
+        is_pushed_to = connection.is_active and connection.pusher.is_needed
+        return (is_listening or is_pushed_to) and connection.presence.state is Presence.ACTIVE
 
     def _wake_event_streams(self) -> None:
         """Wake the event streams of all peers."""
         if self._commits is not None:
             self._commits.publish(Committed(self._repository.head, ()))
 
-    def _linked_peer_ids(self) -> set[int]:
-        return {link.record.peer_id for link in self._links().values()}
+    def _connected_peer_ids(self) -> set[int]:
+        return {connection.record.peer_id for connection in self._connections().values()}
 
     def _wake_peer_connections(self) -> None:
         """Trigger a cycle with each peer, which reports this node's new voting status."""
-        for link in self._links().values():
-            link.wake()
+        for connection in self._connections().values():
+            connection.wake()
 
     async def begin_write(
         self,
@@ -186,7 +186,7 @@ class ConsistencyGuarantees:
         others = {node for node, member in known.items() if member.is_removed}
         others |= {node for node, role in self._roles.all().items() if role.replica_only}
         members = frozenset({own, *known, *self.positions.reported_members()} - others)
-        records = [link.record for link in self._links().values()]
+        records = [connection.record for connection in self._connections().values()]
         placement = self._repository.placement
         return Voters(
             own,
@@ -204,7 +204,7 @@ class ConsistencyGuarantees:
 
         ``run`` is 0 if the peer sent no run id.
         """
-        records = [link.record for link in self._links().values()]
+        records = [connection.record for connection in self._connections().values()]
         scope = self._rights.narrow_scope(scope_for_node(node_id, records))
         if self.positions.acknowledges_lost_changes(taken, scope.fingerprint):
             await self.vote.suspend()
@@ -220,8 +220,16 @@ class ConsistencyGuarantees:
         nodes respond in time.
         """
         done = set[int]()
-        asked = [link for link in self._links().values() if link.is_active and link.record.pulls]
-        pulls = {asyncio.create_task(_pull(link)) for link in asked if link.versionless is None}
+        asked = [
+            connection
+            for connection in self._connections().values()
+            if connection.is_active and connection.record.pulls
+        ]
+        pulls = {
+            asyncio.create_task(_pull(connection))
+            for connection in asked
+            if connection.versionless is None
+        }
         try:
             with suppress(TimeoutError):
                 async with asyncio.timeout(timeout_s):
@@ -251,9 +259,9 @@ class ConsistencyGuarantees:
 
     async def pull_from(self, address: str) -> None:
         """Pull all changes from the peer at an address."""
-        links = self._links().values()
-        link = next((one for one in links if one.record.address == address), None)
-        if link is None or (await link.wait_for_pull()).is_partial:
+        connections = self._connections().values()
+        connection = next((one for one in connections if one.record.address == address), None)
+        if connection is None or (await connection.wait_for_pull()).is_partial:
             raise UnavailableError(
                 f"the change was made at {address}, but has not reached this node yet"
             )
@@ -282,12 +290,12 @@ class ConsistencyGuarantees:
         return PeerLag(len(lacking), lag, len(waiting))
 
 
-async def _pull(link: PeerConnection) -> int | None:
+async def _pull(connection: PeerConnection) -> int | None:
     """Pull everything from a peer; return its node id, or None if that failed."""
     with suppress(AeorError):
-        report = await link.wait_for_pull()
-        if not report.is_partial and link.record.start_time is None:
-            return link.record.node_id
+        report = await connection.wait_for_pull()
+        if not report.is_partial and connection.record.start_time is None:
+            return connection.record.node_id
     return None
 
 

@@ -2,8 +2,8 @@
 
 Every member that should store the write is a voter, even if it is offline.
 
-A link with filters hides paths from a node, so that node has no vote on those paths. It may have a
-vote on other paths of the same request, so each group of paths is decided separately.
+A peer connection with filters hides paths from a node, so that node has no vote on those paths. It
+may have a vote on other paths of the same request, so each group of paths is decided separately.
 
 If a folder limits its number of copies, a write needs two quorums: one of all voters, which store
 its metadata, and one of the nodes that store its content.
@@ -141,14 +141,19 @@ class Voters(msgspec.Struct, frozen=True):
 
 
 def filtered_nodes(
-    members: Nodes, links: Iterable[PeerConnectionRecord], reported: Mapping[int, Filters]
+    members: Nodes, connections: Iterable[PeerConnectionRecord], reported: Mapping[int, Filters]
 ) -> dict[int, tuple[PeerScope, ...]]:
     """Return `Voters.filtered`, given the filters that peers reported in acknowledgements."""
     scopes: dict[int, tuple[PeerScope, ...]] = {}
-    for link in links:
-        if link.node_id is not None:
-            theirs = reported.get(link.node_id, (link.given_paths, link.given_excludes))
-            scopes[link.node_id] = (PeerScope(link.sync_paths, link.excludes), PeerScope(*theirs))
+    for connection in connections:
+        if connection.node_id is not None:
+            theirs = reported.get(
+                connection.node_id, (connection.given_paths, connection.given_excludes)
+            )
+            scopes[connection.node_id] = (
+                PeerScope(connection.sync_paths, connection.excludes),
+                PeerScope(*theirs),
+            )
     for node, filters in reported.items():
         scopes.setdefault(node, (PeerScope(*filters),))
     filtered = {
@@ -318,14 +323,14 @@ class OwnVote:
         repository: Repository,
         roster: Roster,
         positions: PeerPositions,
-        linked: Callable[[], Container[int]],
+        connected_ids: Callable[[], Container[int]],
         notify_peers: Callable[[], None],
     ) -> None:
         """``notify_peers`` is called when this node starts to vote."""
         self._repository = repository
         self._roster = roster
         self._positions = positions
-        self._linked = linked
+        self._connected_ids = connected_ids
         self._notify_peers = notify_peers
         self._votes: bool | None = None
         self._has_crashed = False
@@ -359,15 +364,18 @@ class OwnVote:
         self._pulled_from.clear()
 
     async def acknowledge_pull(
-        self, link: PeerConnectionRecord, report: CycleReport
+        self, connection: PeerConnectionRecord, report: CycleReport
     ) -> SyncAcknowledgement:
         """Record a finished pull from the stored cursor; return the acknowledgement to send."""
-        if not report.is_partial and link.start_time is None:
-            await self.record_complete_pull(link.peer_id)
+        if not report.is_partial and connection.start_time is None:
+            await self.record_complete_pull(connection.peer_id)
         # All pages up to this cursor were recorded, so what they had is durable here.
         is_whole = not (report.is_partial or self._repository.placement.has_missing_content)
         cursor = report.final_cursor if is_whole else None
-        paths, excludes = link.said_filters or (link.sync_paths, link.effective_excludes)
+        paths, excludes = connection.said_filters or (
+            connection.sync_paths,
+            connection.effective_excludes,
+        )
         return SyncAcknowledgement(cursor, paths, excludes, await self.voting_status())
 
     async def record_complete_pull(self, node_id: int) -> None:
@@ -379,12 +387,12 @@ class OwnVote:
     async def _pullable_members(self) -> set[int]:
         """Return the members that this node will eventually be able to pull from.
 
-        A node in a star or chain topology never gets links to all other members.
+        A node in a star or chain topology never gets peer connections to all other members.
         """
-        facts, linked = await blocking.run(self._roster.facts.all), self._linked()
+        facts, connected_ids = await blocking.run(self._roster.facts.all), self._connected_ids()
         meshed = {node for node, fact in facts.items() if fact.topology is Topology.MESH}
         present, own = await self._roster.current_ids(), self._roster.node_id
-        return {node for node in present - {own} if node in linked or {node, own} <= meshed}
+        return {node for node in present - {own} if node in connected_ids or {node, own} <= meshed}
 
     async def start_voting_if_ready(self) -> None:
         """Start voting if this node has pulled completely from enough voters."""

@@ -1,1 +1,1 @@
-"""Opens, maintains and closes peer connections, which the code calls *links* for short."""
+"""Opens, maintains and closes peer connections."""

@@ -1,4 +1,4 @@
-"""The dependencies and settings that all links of a node share.
+"""The dependencies and settings that all peer connections of a node share.
 
 A node has one `PeerConnectionContext`. Settings that change at run time, such as the sync
 interval, are updated in place, so every holder of the context sees the new value.

@@ -1,9 +1,9 @@
-"""Schedules the pushes and repairs of a link. Both loops run alongside its pulls.
+"""Schedules the pushes and repairs of a peer connection. Both loops run alongside its pulls.
 
 Only a peer that accepts changes and does not pull them itself needs pushes. A push runs:
 
     user request       immediately, even if the peer pulls
-    interval           `FIRST_PUSH_DELAY_S` after the link became active, then at every interval,
+    interval           `FIRST_PUSH_DELAY_S` after activation, then at every interval,
                        unless the peer has pulled since; an empty offer checks whether it pulls now
     local commit       immediately, if the peer did not pull at the last check
     after a failure    with exponential backoff
@@ -22,9 +22,9 @@ A repair compares the peer's trees with this node's, and merges the differences:
 
 The pause before a background repair doubles after each run that failed, or that changed nothing
 despite a mismatch or a peer request. Two peers that can never converge, because one accepts
-nothing from the other, therefore cause little load. A link with filters is repaired only on
-request, because its trees are not meant to be equal. If the connection breaks during a run, the
-triggers are kept and the run is repeated.
+nothing from the other, therefore cause little load. A peer connection with filters is repaired
+only on request, because its trees are not meant to be equal. If the connection breaks during a
+run, the triggers are kept and the run is repeated.
 
 In both loops, a user's request waits for a complete run that starts after it (`ReportWaiters`).
 """
@@ -54,7 +54,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.writer import Committed
 
 FIRST_PUSH_DELAY_S: Final = 2.0
-"""Time that the peer has to activate its own link before this node pushes."""
+"""Time that the peer has to activate its own peer connection before this node pushes."""
 DEBOUNCE_S: Final = 0.05
 """Pause before a push, so that local commits close together are pushed together."""
 BACK_OFF_S: Final = 1.0
@@ -75,7 +75,7 @@ _log = get_logger(__name__)
 
 
 class PushLoop:
-    """Pushes over one link. Belongs to one event loop."""
+    """Pushes over one peer connection. Belongs to one event loop."""
 
     def __init__(self, context: PeerConnectionContext) -> None:
         # When the peer last acknowledged everything this node has, in milliseconds since the Unix
@@ -147,8 +147,8 @@ class PushLoop:
         async for batch in commits:
             if self._is_idle and not self._is_pushing:
                 continue  # the next scheduled push includes these changes
-            link = make_context().link
-            if has_relevant_changes(batch, link.peer_id, intersect_scopes([link])):
+            connection = make_context().link
+            if has_relevant_changes(batch, connection.peer_id, intersect_scopes([connection])):
                 self._push_requested.set()
 
     async def _schedule_pushes(self, make_context: ContextFactory) -> None:
@@ -213,9 +213,9 @@ class PushLoop:
                 waiters.set_result(pushed)
 
     def _partial_cursor(self, peer: PeerContext) -> str | None:
-        """Return the cursor a partial cycle reached; None if the link's record changed since."""
-        link, cursor = self._partial_position or (None, None)
-        return cursor if link is peer.link else None
+        """Return the cursor a partial cycle reached; None if the connection has changed since."""
+        connection, cursor = self._partial_position or (None, None)
+        return cursor if connection is peer.link else None
 
     def _record_result(self, peer: PeerContext, pushed: PushReport, *, is_whole: bool) -> None:
         self._failures = 0
@@ -258,7 +258,7 @@ class PushLoop:
 
 
 class RepairLoop:
-    """Schedules and runs the repairs of one link. Belongs to one event loop."""
+    """Schedules and runs the repairs of one peer connection. Belongs to one event loop."""
 
     def __init__(self, note_failure: Callable[[str], None], *, auto_sync: bool = True) -> None:
         """Without ``auto_sync``, routine repairs and the peer's requests are skipped."""
@@ -389,7 +389,7 @@ class ReportWaiters(Generic[R]):
         return bool(self._futures)
 
     def add(self) -> asyncio.Future[R]:
-        """Return a future for the report of the next run; AeorError if the run or link fails."""
+        """Return a future for the next run's report; AeorError if the run or connection fails."""
         waiter: asyncio.Future[R] = asyncio.get_running_loop().create_future()
         self._futures.append(waiter)
         return waiter

@@ -1,6 +1,6 @@
-"""One link to a peer: its stored record, its state, and its pull loop.
+"""One peer connection: its stored record, its state, and its pull loop.
 
-`cluster.connections.session` connects the link and passes the connection to a session, which
+`cluster.connections.session` opens a network connection and passes it to a session, which
 implements the peer's protocol. The session calls `PeerConnection.run_pull_loop`, which decides
 when a pull cycle runs:
 
@@ -8,8 +8,8 @@ when a pull cycle runs:
 - A notification during a cycle starts another cycle `DEBOUNCE_S` after the first ends, so that it
   covers the rest of the burst. Two cycles never run at the same time.
 
-A user may *force* a link to be active although the clocks disagree. This lasts until the clocks
-agree, the connection is lost, the link is paused, or the node stops.
+A user may *force* a peer connection to be active although the clocks disagree. This lasts until
+the clocks agree, the network connection is lost, the peer connection is paused, or the node stops.
 """
 
 import asyncio
@@ -63,7 +63,7 @@ class PeerConnection:
         record: PeerConnectionRecord,
         claim: "Callable[[PeerConnection, int], Awaitable[None]]",
     ) -> None:
-        """``claim`` raises ConflictError if the responding node is not valid for this link."""
+        """``claim`` raises ConflictError if the responding node is not the expected peer."""
         self.record = record
         self.status = PeerConnectionStatus(context.wall, is_paused=not record.enabled)
         self.presence = PeerPresence(context.defaults.detector, self._on_presence_change)
@@ -106,7 +106,7 @@ class PeerConnection:
         return self.context.defaults.bandwidth_limit if own is None else own
 
     def peer_state(self) -> PeerState:
-        """Return the state of this link as the API shows it."""
+        """Return the state of this peer connection as the API shows it."""
         state, auto_sync = self.status.to_peer_state(self.record), self.context.defaults.auto_sync
         is_waiting, silence = self.is_active and not auto_sync, self.presence.silence_s
         now_ms = self.context.wall.now_ms()
@@ -142,7 +142,7 @@ class PeerConnection:
         self.wake()
 
     def force_active(self) -> None:
-        """Activate the link as soon as the peer responds, even if the clocks disagree."""
+        """Activate the connection as soon as the peer responds, even if the clocks disagree."""
         self.is_forced = True
         self.retry_now()
 
@@ -184,12 +184,12 @@ class PeerConnection:
             )
 
     def pause(self) -> None:
-        """Mark this link, which must not be connected, as paused."""
+        """Mark this peer connection, which must not be connected, as paused."""
         self.is_forced = False
         self.apply_event(ConnectionEvent.PAUSED, "paused")
 
     def resume(self) -> None:
-        """Mark this paused link as disconnected, so that it may be connected again."""
+        """Mark this paused peer connection as disconnected, so that it may be connected again."""
         self._is_stopped = False
         self.apply_event(ConnectionEvent.RESUMED, "not tried yet")
 
@@ -201,7 +201,7 @@ class PeerConnection:
         self.status.record_attempt()
 
     def apply_event(self, event: ConnectionEvent, reason: str | None = None) -> None:
-        """Apply an event to the state of the link; see `PeerConnectionStatus.apply_event`."""
+        """Apply an event to the connection's state; see `PeerConnectionStatus.apply_event`."""
         was = self.status.state
         self.status.apply_event(self.record, event, reason)
         if self.status.state is not was:
@@ -214,10 +214,10 @@ class PeerConnection:
             await self.update_record(node_id=node_id)
 
     def apply_clock_check(self, reason: str | None) -> bool:
-        """Activate the link, or put it back into its honeymoon; return whether data may flow.
+        """Activate the connection, or return it to its honeymoon; return whether data may flow.
 
-        ``reason`` says why data should not flow, and is None if it may. A forced link is activated
-        anyway.
+        ``reason`` says why data should not flow, and is None if it may. A forced peer connection
+        is activated anyway.
         """
         if reason is None:
             self.is_forced = False
@@ -355,7 +355,7 @@ class PeerConnection:
         self._publish_change()
 
     def _publish_change(self) -> None:
-        """Publish an event for a change in the link's state or the peer's presence."""
+        """Publish an event for a change in the peer connection's state or the peer's presence."""
         state, presence = self.status.state.value, self.presence.state.value
         self.context.stats.publish(
             "peers_changed", PeerChanged(self.record.peer_id, state, presence)
@@ -431,6 +431,10 @@ class FullPullTimer:
         return is_stuck
 
 
-def active_aeorsync_connections(links: Iterable[PeerConnection]) -> list[PeerConnection]:
+def active_aeorsync_connections(connections: Iterable[PeerConnection]) -> list[PeerConnection]:
     """Return the active peer connections that lead to aeorsync nodes."""
-    return [link for link in links if link.is_active and link.versionless is None]
+    return [
+        connection
+        for connection in connections
+        if connection.is_active and connection.versionless is None
+    ]

@@ -1,21 +1,23 @@
-"""Adds, changes, moves and removes the links of this node.
+"""Adds, changes, moves and removes the peer connections of this node.
 
-A link belongs to a node, not to an address. Its cursor, receipt and filters belong to that node,
-and its address is only where the node last responded. When a link connects, the node id in the
-response therefore decides what happens:
+A peer connection belongs to a node, not to an address. Its cursor, receipt and filters belong to
+that node, and its address is only where the node last responded. When a peer connection is
+established, the node id in the response therefore decides what happens:
 
     node that responds at the address       result
     ---------------------------------       ------
-    the node of the link                    the link is connected
-    the node of another link                that other link gets this address, unless it is active
-    a member without a link                 it gets its own link with default settings, unless a
-                                            filter or a removed link separates the two nodes
+    the node of the connection              the connection is established
+    the node of another connection          that connection gets this address, unless it is active
+    a member without a connection           it gets its own connection with default settings,
+                                            unless a filter or a removed connection separates the
+                                            two nodes
     any other node                          nothing is synced
 
-A link that has never had a response adopts the first node that responds. If that node already has
-a link, the two are merged: the existing link gets the address and settings of the new one.
+A peer connection that has never had a response adopts the first node that responds. If that node
+already has a peer connection, the two are merged: the existing connection gets the address and
+settings of the new one.
 
-If the node of a link does not respond, `PeerDiscovery` searches for its new address.
+If the node of a peer connection does not respond, `PeerDiscovery` searches for its new address.
 """
 
 import asyncio
@@ -55,8 +57,8 @@ from aeorsync.wire.peers import PeerPatch
 from aeorsync.wire.push import OfferHeader
 
 ABANDONED_AFTER_MS: Final = 24 * 3_600_000
-"""Time after which a link with default settings is removed, if another node has taken its address
-and its own node has not been found."""
+"""Time after which a connection with default settings is removed, if another node has taken its
+address and its own node has not been found."""
 
 _MAX_REMEMBERED_ADDRESSES: Final = 1000
 _MAX_PEERS_TO_QUERY: Final = 3
@@ -66,7 +68,7 @@ _LOOPBACK_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
 IDENTIFY_TIMEOUT_S: Final = 1.0
 """Timeout for requesting a peer's node id."""
 REMOVAL_NOTICE_TIMEOUT_S: Final = 2.0
-"""Timeout for notifying a peer that its link was removed."""
+"""Timeout for notifying a peer that its peer connection was removed."""
 _OPPOSITE_DIRECTIONS: Final = {"pull": "push", "push": "pull"}
 
 _log = get_logger(__name__)
@@ -96,73 +98,73 @@ class PeerConnectionRegistry:
         self._has_unexpected_responder = asyncio.Event()
 
     async def start(self, supervisor: Supervisor) -> None:
-        """Run the stored links, and from now on those that are added."""
+        """Run the stored peer connections, and from now on those that are added."""
         async with self._lock:
             self._supervisor = supervisor
             for record in await blocking.run(self._store.load_all):
                 if record.id not in self.all:
                     self._create_connection(record)
-            for link in self.all.values():
-                self._start_connection(link)
+            for connection in self.all.values():
+                self._start_connection(connection)
             supervisor.start("addresses", self._follow_address_changes)
 
     def stop_starting_connections(self) -> None:
-        """Start no more links; the owner of the supervisor stops the running ones."""
+        """Start no more peer connections; the owner of the supervisor stops the running ones."""
         self._supervisor = None
 
     def by_node_id(self, node_id: int) -> PeerConnection | None:
-        """Return the link whose recorded node id this is; None without one."""
+        """Return the peer connection whose recorded node id this is; None without one."""
         return next((x for x in self.all.values() if x.record.node_id == node_id), None)
 
     def direct_sources(self) -> set[int]:
-        """Return the nodes that this node pulls all changes from directly, over active links."""
+        """Return the nodes that this node pulls all changes from, over active connections."""
         return {
-            link.record.peer_id
-            for link in self.all.values()
-            if link.is_active
-            and link.record.pulls
-            and not link.record.is_filtered
-            and link.presence.state is Presence.ACTIVE
+            connection.record.peer_id
+            for connection in self.all.values()
+            if connection.is_active
+            and connection.record.pulls
+            and not connection.record.is_filtered
+            and connection.presence.state is Presence.ACTIVE
         }
 
     def record_incoming_request(self, node_id: int) -> None:
         """Record a request from a node, which shows that it is online even if unreachable."""
-        if link := self.by_node_id(node_id):
-            link.presence.record_incoming_request()
+        if connection := self.by_node_id(node_id):
+            connection.presence.record_incoming_request()
 
     def record_peer_pull(self, node_id: int) -> None:
         """Record that a node pulls from this one by itself, so that nothing has to be pushed."""
-        if link := self.by_node_id(node_id):
-            link.pusher.record_peer_pull()
+        if connection := self.by_node_id(node_id):
+            connection.pusher.record_peer_pull()
 
     def scope_for(self, node_id: int | None) -> PeerScope:
         """Return the paths that a node may receive; ``node_id`` is None if it sent no id."""
-        links = [link.record for link in self.all.values()]
-        return self._context.rights.narrow_scope(scope_for_node(node_id, links))
+        connections = [connection.record for connection in self.all.values()]
+        return self._context.rights.narrow_scope(scope_for_node(node_id, connections))
 
     async def record_peer_filters(self, header: OfferHeader) -> None:
         """Store the filters that a pushing node applies to what it sends."""
-        if link := self.by_node_id(header.node_id):
-            await link.record_peer_filters(header.link_filters, kept_back=header.kept_back)
+        if connection := self.by_node_id(header.node_id):
+            await connection.record_peer_filters(header.link_filters, kept_back=header.kept_back)
 
     def find(self, node_id: int) -> PeerConnection | None:
-        """Return the link with this node id or placeholder id; None if there is none.
+        """Return the peer connection with this node id or placeholder id; None if there is none.
 
-        A link whose node has never responded is shown under a placeholder id.
+        A peer connection whose node has never responded is shown under a placeholder id.
         """
         # A real node id takes precedence over a placeholder id.
         placeholder = (x for x in self.all.values() if x.record.has_id(node_id))
         return self.by_node_id(node_id) or next(placeholder, None)
 
     def require(self, node_id: int) -> PeerConnection:
-        """Return the result of `find`; raise NotFoundError if there is no such link."""
-        link = self.find(node_id)
-        if link is None:
+        """Return the result of `find`; raise NotFoundError if there is no such peer connection."""
+        connection = self.find(node_id)
+        if connection is None:
             raise NotFoundError(f"there is no peer {node_id}")
-        return link
+        return connection
 
     def select(self, node_id: int | None) -> list[PeerConnection]:
-        """Return the link to one peer, as `require` does, or all links for None."""
+        """Return the connection to one peer, as `require` does, or all connections for None."""
         return list(self.all.values()) if node_id is None else [self.require(node_id)]
 
     async def add(
@@ -174,20 +176,20 @@ class PeerConnectionRegistry:
         address.
         """
         async with self._lock:
-            link = (
+            connection = (
                 self._find_by_address(address)
                 if node_id is None
                 else self._find_by_node_or_address(address, node_id)
             )
-            if link is None:
+            if connection is None:
                 return await self._add(address, changes, node_id)
             if node_id is not None:
                 changes = {
                     **changes,
                     "node_id": node_id,
-                    **_safe_address_changes(link.record, address),
+                    **_safe_address_changes(connection.record, address),
                 }
-            return await self._apply_changes(link, changes)
+            return await self._apply_changes(connection, changes)
 
     async def add_mesh_connection(self, address: str, node_id: int) -> None:
         """Add a peer connection to a member that responds at an address, unless one exists."""
@@ -198,59 +200,61 @@ class PeerConnectionRegistry:
     async def change(
         self, node_id: int, changes: dict[str, object], responder_id: int | None
     ) -> PeerState:
-        """Change fields of a link's record atomically.
+        """Change fields of a peer connection's record atomically.
 
         ``responder_id`` is the node that responds at the new address, if any. Raises ConflictError
-        if that node is not valid for this link.
+        if that node is not valid for this peer connection.
         """
         async with self._lock:
-            link = self.require(node_id)
-            if responder_id not in {None, link.record.node_id}:
-                if not await self._accepts_node(link, responder_id):
+            connection = self.require(node_id)
+            if responder_id not in {None, connection.record.node_id}:
+                if not await self._accepts_node(connection, responder_id):
                     text = self._describe_responder(responder_id, changes["address"])
                     raise ConflictError(f"{text}; nothing was changed")
                 changes = {**changes, "node_id": responder_id}
             if isinstance(address := changes.get("address"), str):
-                changes = {**changes, **link.record.address_changes(address)}
-            return await self._apply_changes(link, changes)
+                changes = {**changes, **connection.record.address_changes(address)}
+            return await self._apply_changes(connection, changes)
 
     async def remove_by_node_id(self, node_id: int) -> PeerConnectionRecord | None:
-        """Remove a link and all that is stored for it; durable on return. Return its record."""
+        """Durably remove a peer connection and its stored state, and return its record."""
         async with self._lock:
-            link = self.find(node_id)
-            if link is not None:
-                await self._remove(link)
-            return None if link is None else link.record
+            connection = self.find(node_id)
+            if connection is not None:
+                await self._remove(connection)
+            return None if connection is None else connection.record
 
     # Matching nodes to addresses
 
-    async def verify_responder(self, link: PeerConnection, node_id: int) -> None:
-        """Check that the node that responds at a link's address is valid for that link.
+    async def verify_responder(self, connection: PeerConnection, node_id: int) -> None:
+        """Check that the node that responds at a peer connection's address is valid for it.
 
-        After a ConflictError, the task `_follow_address_changes` moves the links to their nodes'
-        new addresses.
+        After a ConflictError, the task `_follow_address_changes` moves the peer connections to
+        their nodes' new addresses.
         """
-        if not await self._accepts_node(link, node_id):
-            self._unexpected_responders[link.record.address] = node_id
+        if not await self._accepts_node(connection, node_id):
+            self._unexpected_responders[connection.record.address] = node_id
             self._has_unexpected_responder.set()
-            raise ConflictError(self._describe_responder(node_id, link.record.address))
+            raise ConflictError(self._describe_responder(node_id, connection.record.address))
 
-    async def _accepts_node(self, link: PeerConnection, node_id: int) -> bool:
-        """Return whether a link may lead to another node than the recorded one."""
-        if node_id == self._context.node_id or self.by_node_id(node_id) not in {None, link}:
+    async def _accepts_node(self, connection: PeerConnection, node_id: int) -> bool:
+        """Return whether a peer connection may lead to another node than the recorded one."""
+        if node_id == self._context.node_id or self.by_node_id(node_id) not in {None, connection}:
             return False
         # A versionless peer that lost its data returns with a new id. It is no member of the
         # cluster, so its address is all that identifies it.
-        was = link.record.node_id
+        was = connection.record.node_id
         return was is None or (
-            link.versionless is not None and was not in await self._roster.members()
+            connection.versionless is not None and was not in await self._roster.members()
         )
 
     async def _find_peer_address(self, record: PeerConnectionRecord) -> str | None:
         """Search for the address at which the node of a peer connection responds."""
-        others = [link for link in self.all.values() if link.record.id != record.id]
-        vacant = [one for link in others for one in link.record.others[:1]]
-        vacant += [link.record.address for link in others if not link.is_active]
+        others = [
+            connection for connection in self.all.values() if connection.record.id != record.id
+        ]
+        vacant = [one for connection in others for one in connection.record.others[:1]]
+        vacant += [connection.record.address for connection in others if not connection.is_active]
         if self.all[record.id].may_be_https:
             vacant.insert(0, with_https(record.address))
         return await self.discovery.find_new_address(record, vacant)
@@ -259,8 +263,12 @@ class PeerConnectionRegistry:
         """Return a message that names the node that responds at an address."""
         if node_id == self._context.node_id:
             return f"{address} leads to this node itself"
-        link = self.by_node_id(node_id)
-        who = "" if link is None or not link.record.label else f" ({link.record.label})"
+        connection = self.by_node_id(node_id)
+        who = (
+            ""
+            if connection is None or not connection.record.label
+            else f" ({connection.record.label})"
+        )
         return f"node {node_id}{who} answers at {address} now"
 
     async def _follow_address_changes(self) -> None:
@@ -281,16 +289,20 @@ class PeerConnectionRegistry:
                     )
 
     async def _assign_address(self, address: str, node_id: int) -> None:
-        """Assign an address to the node that responded there, although another link has it.
+        """Assign an address to the node that responded there, although another connection has it.
 
         See the table at the top of this module.
         """
         async with self._lock:
-            here = [link for link in self.all.values() if link.record.address == address]
-            unanswered = [link for link in here if link.record.node_id is None]
+            here = [
+                connection
+                for connection in self.all.values()
+                if connection.record.address == address
+            ]
+            unanswered = [connection for connection in here if connection.record.node_id is None]
             settings: dict[str, object] = {}
-            for link in unanswered:
-                settings |= link.record.explicit_settings()
+            for connection in unanswered:
+                settings |= connection.record.explicit_settings()
             known = self.by_node_id(node_id)
             if known is not None:
                 if unanswered or not known.is_active:
@@ -300,29 +312,31 @@ class PeerConnectionRegistry:
                 await self._roster.current_ids()
             ):
                 await self._add(address, settings, node_id)
-            for link in here:
-                if link in unanswered or (link is not known and self._is_abandoned(link)):
-                    await self._remove(link)
+            for connection in here:
+                if connection in unanswered or (
+                    connection is not known and self._is_abandoned(connection)
+                ):
+                    await self._remove(connection)
 
-    def _is_abandoned(self, link: PeerConnection) -> bool:
-        """Return whether a link whose address another node took may be removed."""
-        since = link.status.behind_since
-        is_plain = not link.record.explicit_settings().keys() - {"label"}
+    def _is_abandoned(self, connection: PeerConnection) -> bool:
+        """Return whether a peer connection whose address another node took may be removed."""
+        since = connection.status.behind_since
+        is_plain = not connection.record.explicit_settings().keys() - {"label"}
         is_old = since is not None and self._context.wall.now_ms() - since > ABANDONED_AFTER_MS
-        return is_plain and is_old and not link.is_active
+        return is_plain and is_old and not connection.is_active
 
     def _find_by_address(self, address: str) -> PeerConnection | None:
-        """Return the link with this address, else one that had it before; None without one."""
+        """Return the connection with this address, else one that had it before, else None."""
         now = (x for x in self.all.values() if x.record.address == address)
         before = (x for x in self.all.values() if address in x.record.others)
         return next(now, None) or next(before, None)
 
     def _find_by_node_or_address(self, address: str, node_id: int) -> PeerConnection | None:
-        """Return the link to a node, or else a link to its address that never had a response."""
+        """Return the connection to a node, else one to its address that never had a response."""
         at = self._find_by_address(address)
         return self.by_node_id(node_id) or (at if at and at.record.node_id is None else None)
 
-    # One link
+    # One peer connection
 
     async def _add(
         self, address: str, changes: dict[str, object], node_id: int | None
@@ -335,55 +349,67 @@ class PeerConnectionRegistry:
         )
         record = msgspec.structs.replace(record, **changes)
         await blocking.run(self._store.save, record)
-        link = self._create_connection(record)
-        self._start_connection(link)
-        return link.peer_state()
+        connection = self._create_connection(record)
+        self._start_connection(connection)
+        return connection.peer_state()
 
-    async def _apply_changes(self, link: PeerConnection, changes: dict[str, object]) -> PeerState:
-        changes = changed_fields(link.record, changes)
+    async def _apply_changes(
+        self, connection: PeerConnection, changes: dict[str, object]
+    ) -> PeerState:
+        changes = changed_fields(connection.record, changes)
         if RESTART_FIELDS.isdisjoint(changes):
             if changes:
-                await link.update_record(**changes)
-            link.retry_now()
-            return link.peer_state()
-        await self._stop(link)
+                await connection.update_record(**changes)
+            connection.retry_now()
+            return connection.peer_state()
+        await self._stop(connection)
         try:
-            await link.update_record(**changes)
-            link.resume() if link.record.enabled else link.pause()
+            await connection.update_record(**changes)
+            connection.resume() if connection.record.enabled else connection.pause()
         finally:
-            self._start_connection(link)
-        return link.peer_state()
+            self._start_connection(connection)
+        return connection.peer_state()
 
-    async def _remove(self, link: PeerConnection) -> None:
-        await self._stop(link)
-        await blocking.run(self._store.remove, link.record)
-        await self._versionless.delete_peer_state(link.record.id)
-        del self.all[link.record.id]
-        if link.record.node_id is not None:  # in case the link is added again
-            self.discovery.remember_address(link.record.node_id, link.record.address)
-        _log.info("peer connection removed", peer=link.record.address, node=link.record.peer_id)
+    async def _remove(self, connection: PeerConnection) -> None:
+        await self._stop(connection)
+        await blocking.run(self._store.remove, connection.record)
+        await self._versionless.delete_peer_state(connection.record.id)
+        del self.all[connection.record.id]
+        if connection.record.node_id is not None:  # in case the peer connection is added again
+            self.discovery.remember_address(connection.record.node_id, connection.record.address)
+        _log.info(
+            "peer connection removed",
+            peer=connection.record.address,
+            node=connection.record.peer_id,
+        )
 
     def _create_connection(self, record: PeerConnectionRecord) -> PeerConnection:
-        link = self.all[record.id] = PeerConnection(self._context, record, self.verify_responder)
-        return link
+        connection = self.all[record.id] = PeerConnection(
+            self._context, record, self.verify_responder
+        )
+        return connection
 
-    def _start_connection(self, link: PeerConnection) -> None:
-        if self._supervisor is not None and link.record.enabled:
-            run = partial(keep_connected, link, self._find_peer_address, self._versionless)
-            self._supervisor.start(_task_name(link), run)
+    def _start_connection(self, connection: PeerConnection) -> None:
+        if self._supervisor is not None and connection.record.enabled:
+            run = partial(keep_connected, connection, self._find_peer_address, self._versionless)
+            self._supervisor.start(_task_name(connection), run)
 
-    async def _stop(self, link: PeerConnection) -> None:
+    async def _stop(self, connection: PeerConnection) -> None:
         if self._supervisor is not None:
-            await self._supervisor.stop(_task_name(link))
+            await self._supervisor.stop(_task_name(connection))
 
 
-def _safe_address_changes(link: PeerConnectionRecord, address: str) -> dict[str, object]:
+def _safe_address_changes(connection: PeerConnectionRecord, address: str) -> dict[str, object]:
     """Return the field changes for a new address; none for a downgrade from ``https``."""
-    return {} if is_tls_downgrade(address, link.address) else link.address_changes(address)
+    return (
+        {}
+        if is_tls_downgrade(address, connection.address)
+        else connection.address_changes(address)
+    )
 
 
-def _task_name(link: PeerConnection) -> str:
-    return f"link {link.record.id}"
+def _task_name(connection: PeerConnection) -> str:
+    return f"peer connection {connection.record.id}"
 
 
 class _Member(msgspec.Struct, frozen=True):
@@ -428,15 +454,22 @@ class PeerDiscovery:
         if len(self._observed_addresses) > _MAX_REMEMBERED_ADDRESSES:
             del self._observed_addresses[next(iter(self._observed_addresses))]
 
-    async def find_new_address(self, link: PeerConnectionRecord, vacant: list[str]) -> str | None:
-        """Return an address at which the node of a link responds; None if none is found.
+    async def find_new_address(
+        self, connection: PeerConnectionRecord, vacant: list[str]
+    ) -> str | None:
+        """Return an address at which the node of a connection responds; None if none is found.
 
-        ``vacant`` lists the addresses at which the nodes of other links no longer respond.
+        ``vacant`` lists the addresses at which the nodes of other peer connections no longer
+        respond.
         """
-        if link.node_id is None:
+        if connection.node_id is None:
             return None
-        known = [link.address, *await self._advertised_addresses(link.node_id), *link.others]
-        return await self._search(link.node_id, known, vacant)
+        known = [
+            connection.address,
+            *await self._advertised_addresses(connection.node_id),
+            *connection.others,
+        ]
+        return await self._search(connection.node_id, known, vacant)
 
     async def find_member_address(self, node_id: int) -> str | None:
         """Return an address at which an unconnected member responds; None if none is found."""
@@ -528,12 +561,12 @@ async def fetch_node_id(context: PeerConnectionContext, address: str) -> int | N
 
 
 def reverse_direction(direction: str) -> str:
-    """Return a direction as the node at the other end of the link sees it."""
+    """Return a direction as the node at the other end of the peer connection sees it."""
     return _OPPOSITE_DIRECTIONS.get(direction, direction)
 
 
 async def set_remote_direction(remote: PeerClient, node_id: int, direction: str) -> None:
-    """Set the matching direction on a peer's link to this node, if it has such a link.
+    """Set the matching direction on a peer's connection to this node, if it has one.
 
     ``node_id`` and ``direction`` are those of this node.
     """
@@ -545,10 +578,10 @@ async def set_remote_direction(remote: PeerClient, node_id: int, direction: str)
 async def notify_removal(
     context: PeerConnectionContext, record: PeerConnectionRecord
 ) -> PeerConnectionRemoval:
-    """Ask a peer to remove its link to this node; a failure is returned, not raised."""
+    """Ask a peer to remove its peer connection to this node; a failure is returned, not raised."""
     remote = context.dial(record.address)
     try:
-        # Any response is a success: the peer has removed its link, or had none.
+        # Any response is a success: the peer has removed its peer connection, or had none.
         await remote.leave(context.node_id, record.node_id, REMOVAL_NOTICE_TIMEOUT_S)
     except AeorError as error:
         _log.warning(
@@ -568,12 +601,12 @@ class PresenceWatch:
 
     def __init__(
         self,
-        links: Callable[[], Iterable[PeerConnection]],
+        connections: Callable[[], Iterable[PeerConnection]],
         wall: WallClock,
         heartbeat_s: int,
     ) -> None:
         """``wall`` keeps running while this machine is suspended, unlike the monotonic clock."""
-        self._links = links
+        self._connections = connections
         self._wall = wall
         self._heartbeat_s = heartbeat_s
 
@@ -586,5 +619,5 @@ class PresenceWatch:
             took_s = max(clock() - began, (self._wall.now_ms() - wall_ms) / 1000)
             late_s = took_s - self._heartbeat_s
             missed_s = late_s if late_s > self._heartbeat_s else 0.0
-            for link in self._links():
-                link.presence.evaluate(missed_s, is_connected=link.is_active)
+            for connection in self._connections():
+                connection.presence.evaluate(missed_s, is_connected=connection.is_active)

@@ -1,13 +1,13 @@
-"""Keeps a link connected, and runs each connection to an aeorsync node until it breaks.
+"""Keeps a peer connection open, and runs each session with an aeorsync node until it breaks.
 
     disconnected    identify the node; on failure, back off, search for its new address and retry
     honeymoon       compare the clocks until they agree; no data is transferred
     active          sync files until the clocks disagree or the connection breaks
 
-`core.replication.peer_state` defines the transitions. Each link has its own task, so an
+`core.replication.peer_state` defines the transitions. Each peer connection has its own task, so an
 unresponsive peer delays no other.
 
-While a link is active, its `NodeSession` runs these tasks concurrently:
+While a peer connection is active, its `NodeSession` runs these tasks concurrently:
 
     listen       reads the peer's event stream; each change notification triggers a pull
     relay        pulls changes that the peer got from other nodes, unless they arrive directly
@@ -81,7 +81,7 @@ HONEYMOON_RETRY_S: Final = 5.0
 BACK_OFF_S: Final = 0.5
 BACK_OFF_CAP_S: Final = 300.0
 AddressFinder = Callable[[PeerConnectionRecord], Awaitable[str | None]]
-"""Returns the address at which the node of a link responds; None if it is not known."""
+"""Returns the address at which the node of a peer connection responds; None if it is not known."""
 
 RELAY_WAIT_S: Final = 5.0
 """Seconds to wait for relayed changes to arrive directly from their origin."""
@@ -111,65 +111,65 @@ _log = get_logger(__name__)
 
 
 async def keep_connected(
-    link: PeerConnection, find: AddressFinder, versionless: VersionlessPeers
+    connection: PeerConnection, find: AddressFinder, versionless: VersionlessPeers
 ) -> None:
-    """Connect a link, and again whenever the connection is lost; runs until cancelled."""
+    """Connect to a peer, and reconnect whenever the session ends; runs until cancelled."""
     mark = await blocking.run(
-        PeerConnectionStore(link.context.repository).pull_position, link.record
+        PeerConnectionStore(connection.context.repository).pull_position, connection.record
     )
-    link.status.restore_last_sync(mark.synced_at if mark else None)
+    connection.status.restore_last_sync(mark.synced_at if mark else None)
     while True:
-        link.record_connection_attempt()
+        connection.record_connection_attempt()
         try:
-            if link.failures:
-                address = await find(link.record)
-                if address not in {None, link.record.address}:
-                    await link.update_record(**link.record.address_changes(address))
-            await _connect(link, versionless)
+            if connection.failures:
+                address = await find(connection.record)
+                if address not in {None, connection.record.address}:
+                    await connection.update_record(**connection.record.address_changes(address))
+            await _connect(connection, versionless)
         except AeorError as error:
-            link.handle_disconnect(error)
-            if link.context.rejection is not None:
-                await link.context.rejection.record_error(link.record.peer_id, error)
+            connection.handle_disconnect(error)
+            if connection.context.rejection is not None:
+                await connection.context.rejection.record_error(connection.record.peer_id, error)
         except BaseException as error:
             is_ours = isinstance(error, asyncio.CancelledError)
-            link.handle_disconnect(
+            connection.handle_disconnect(
                 UnavailableError("this node closed the peer connection"), is_ours=is_ours
             )
             raise
-        await link.wait_before_retry(
-            backoff(link.failures, BACK_OFF_S, BACK_OFF_CAP_S, link.context.jitter())
+        await connection.wait_before_retry(
+            backoff(connection.failures, BACK_OFF_S, BACK_OFF_CAP_S, connection.context.jitter())
         )
 
 
-async def _connect(link: PeerConnection, versionless: VersionlessPeers) -> None:
-    """Run one session with the node at the address of a link, until the connection ends."""
-    remote = link.context.dial(link.record.address)
-    remote.throttle = link.throttle
-    link.remote = remote
-    session: PeerSession = NodeSession(link, remote)
+async def _connect(connection: PeerConnection, versionless: VersionlessPeers) -> None:
+    """Run one session with the node at a peer connection's address, until the session ends."""
+    remote = connection.context.dial(connection.record.address)
+    remote.throttle = connection.throttle
+    connection.remote = remote
+    session: PeerSession = NodeSession(connection, remote)
     try:
         while True:
             try:
-                while not link.apply_clock_check(await session.check_sync_blocker()):
-                    await link.wait_before_retry(HONEYMOON_RETRY_S)
+                while not connection.apply_clock_check(await session.check_sync_blocker()):
+                    await connection.wait_before_retry(HONEYMOON_RETRY_S)
             except NotFoundError:
                 # Only a versionless peer lacks the clock probe route.
-                session = await versionless.connect(link, remote)
+                session = await versionless.connect(connection, remote)
                 continue
             with suppress(ClockOffError):
                 await session.exchange_files()
     finally:
-        link.versionless = link.remote = None
+        connection.versionless = connection.remote = None
         await remote.close()
 
 
 class NodeSession:
     """One connection to an aeorsync node. Belongs to one event loop."""
 
-    def __init__(self, link: PeerConnection, remote: PeerClient) -> None:
-        """Begin; ``remote`` leads to the address of ``link``, and the caller closes it."""
-        self._context = context = link.context
-        self._link = link
+    def __init__(self, connection: PeerConnection, remote: PeerClient) -> None:
+        """Begin; ``remote`` leads to the address of ``connection``, and the caller closes it."""
+        self._context = context = connection.context
+        self._connection = connection
         self._remote = remote
         self._clock = PeerClock(context.wall)
         self._state = PullState()
@@ -187,16 +187,17 @@ class NodeSession:
 
         Raises NotFoundError if the node does not support clock probes, and so may be versionless.
         """
-        link, absence = self._link, self._context.absence
+        connection, absence = self._connection, self._context.absence
         try:
             reason = await self._compare_clocks()
             if self._context.rejection is not None:
-                self._context.rejection.record_acceptance(link.record.peer_id)
+                self._context.rejection.record_acceptance(connection.record.peer_id)
             if absence is not None:
                 # This check precedes any transfer, even if a user has forced the connection to be
                 # active.
                 await absence.check_with_peer(
-                    link.record.peer_id, lambda: self._context.dial(link.record.address)
+                    connection.record.peer_id,
+                    lambda: self._context.dial(connection.record.address),
                 )
         except UnauthorizedError as error:
             meaning = "it belongs to another cluster, or the clocks are minutes apart"
@@ -205,25 +206,25 @@ class NodeSession:
 
     async def exchange_files(self) -> None:
         """Exchange files until the connection ends, or the clocks disagree (`ClockOffError`)."""
-        link, context = self._link, self._context
+        connection, context = self._connection, self._context
         self._knowledge_due_at = asyncio.get_running_loop().time()
         self._wants_echo = True
         try:
             await task_group(
                 self._listen(),
                 self._pull_relayed_changes(),
-                link.run_pull_loop(self._pull, self._pull_records),
+                connection.run_pull_loop(self._pull, self._pull_records),
                 self._probe_clock_loop(),
                 self._announce_online(),
-                link.pusher.run(self._push_context),
-                link.repairs.run(self._pull_context),
+                connection.pusher.run(self._push_context),
+                connection.repairs.run(self._pull_context),
                 self._reporter.run(self._remote),
                 rewrite_future_versions_once(
-                    context.repository, context.wall, is_forced=link.is_forced
+                    context.repository, context.wall, is_forced=connection.is_forced
                 ),
             )
         finally:
-            link.presence.record_disconnect()
+            connection.presence.record_disconnect()
 
     def _pull_context(self) -> PeerContext:
         """Return the context for a new pull cycle."""
@@ -231,7 +232,7 @@ class NodeSession:
         return PeerContext(
             context.repository,
             self._remote,
-            context.rights.for_incoming(self._link.record),
+            context.rights.for_incoming(self._connection.record),
             context.node_id,
             self._database,
             context.wall.now_ms(),
@@ -241,8 +242,8 @@ class NodeSession:
 
     def _push_context(self) -> PeerContext:
         """Return the context for a new push cycle."""
-        link = self._context.rights.for_outgoing(self._link.record)
-        return msgspec.structs.replace(self._pull_context(), link=link)
+        connection = self._context.rights.for_outgoing(self._connection.record)
+        return msgspec.structs.replace(self._pull_context(), link=connection)
 
     # Node id and clock
 
@@ -253,7 +254,7 @@ class NodeSession:
             try:
                 reply = await self._clock.probe(self._remote)
             except UnavailableError as error:
-                self._link.apply_event(ConnectionEvent.PROBE_FAILED, error.message)
+                self._connection.apply_event(ConnectionEvent.PROBE_FAILED, error.message)
                 return f"a clock probe failed: {error.message}"
             await self._check_identity(reply)
         return self._record_clock_estimate()
@@ -261,14 +262,14 @@ class NodeSession:
     async def _check_identity(self, reply: ClockReply) -> None:
         if not (is_valid_id(reply.node_id) and is_valid_id(reply.database)):
             raise BadRequestError("the peer responded with an impossible node id or database")
-        await self._link.record_node_id(reply.node_id)
-        self._link.presence.record_heartbeat(HEARTBEAT_AFTER_RESPONSE_S)
+        await self._connection.record_node_id(reply.node_id)
+        self._connection.presence.record_heartbeat(HEARTBEAT_AFTER_RESPONSE_S)
         self._database = reply.database
-        self._link.apply_event(ConnectionEvent.CONNECTED, "comparing clocks")
+        self._connection.apply_event(ConnectionEvent.CONNECTED, "comparing clocks")
 
     def _record_clock_estimate(self) -> str | None:
-        """Put the clock estimate into the link's status; return why data may not flow, or None."""
-        self._link.status.clock = self._clock.estimate
+        """Store the clock estimate in the status; return why data may not flow, or None."""
+        self._connection.status.clock = self._clock.estimate
         return unsettled_reason(self._clock.estimate)
 
     async def _probe_clock_loop(self) -> None:
@@ -280,7 +281,7 @@ class NodeSession:
                 await self._clock.probe(self._remote)
             except UnavailableError as error:
                 # Whether the peer is gone is decided by the event stream, when it falls silent.
-                self._link.apply_event(ConnectionEvent.PROBE_FAILED)
+                self._connection.apply_event(ConnectionEvent.PROBE_FAILED)
                 missed += 1
                 if missed < MAX_MISSED_PROBES:
                     continue
@@ -288,7 +289,7 @@ class NodeSession:
             else:
                 missed = 0
                 reason = self._record_clock_estimate()
-            if not self._link.apply_clock_check(reason):
+            if not self._connection.apply_clock_check(reason):
                 self._clock = PeerClock(self._context.wall)
                 raise ClockOffError(reason or "")
 
@@ -301,17 +302,17 @@ class NodeSession:
                     await self._read_events()
 
     async def _read_events(self) -> None:
-        context, link = self._context, self._link
+        context, connection = self._context, self._connection
         heartbeat_s = context.defaults.detector.heartbeat_s
         async with aclosing(
             self._remote.stream_events(
-                context.node_id, heartbeat_s, link.presence.record_heartbeat
+                context.node_id, heartbeat_s, connection.presence.record_heartbeat
             )
         ) as events:
             async for event in events:
                 if isinstance(event, Heartbeat):
                     can_skip = self._clock.can_skip_probe(event.clock.construct_time)
-                    if not (can_skip and link.pusher.is_pulled_from):
+                    if not (can_skip and connection.pusher.is_pulled_from):
                         self._probe_due.set()
                     continue
                 if isinstance(event, RootChangedEvent):
@@ -326,15 +327,15 @@ class NodeSession:
                 self._trigger_pull()
 
     def _trigger_pull(self) -> None:
-        self._link.changes_reported.set()
-        self._link.status.record_remote_change()
+        self._connection.changes_reported.set()
+        self._connection.status.record_remote_change()
 
     async def _pull_relayed_changes(self) -> None:
         """Pull relayed changes from the peer, unless they arrive directly from their origin.
 
         In a mesh, each node notifies all others of each change. If every node pulled from every
-        other node, one write would cost as many requests as there are links. Equal trees show that
-        there is nothing to pull.
+        other node, one write would cost as many requests as there are peer connections. Equal
+        trees show that there is nothing to pull.
         """
         clock = asyncio.get_running_loop().time
         while True:
@@ -358,20 +359,20 @@ class NodeSession:
 
         After a failure, wait for a successful cycle first: the peer's attempt would fail as well.
         """
-        await self._link.is_working.wait()
+        await self._connection.is_working.wait()
         with suppress(AeorError):
             reply = await self._remote.wake(self._context.node_id)
             if reply.linked:
-                self._link.pusher.record_peer_pull()
+                self._connection.pusher.record_peer_pull()
 
     async def _pull(self, ahead: str | None) -> CycleReport:
         """Run one pull cycle, from ``ahead`` or else from the recorded cursor."""
-        context, record = self._context, self._link.record
+        context, record = self._context, self._connection.record
         if context.roster is not None:
             await context.roster.admit(record.peer_id)
         now = asyncio.get_running_loop().time()
         asks_knowledge = ahead is None and now >= self._knowledge_due_at
-        self._remote.encoding = self._link.compression
+        self._remote.encoding = self._connection.compression
         peer = msgspec.structs.replace(
             self._pull_context(),
             # This database may have been restored from a backup, and lack changes that this node
@@ -408,18 +409,18 @@ class NodeSession:
         if context.roster is not None:
             await context.roster.admit(peer.link.peer_id)
         cursor = self._records_at or await recorded_cursor(peer)
-        link = msgspec.structs.replace(peer.link, sync_paths=None, excludes=("/**",))
-        peer = msgspec.structs.replace(peer, link=link)
+        connection = msgspec.structs.replace(peer.link, sync_paths=None, excludes=("/**",))
+        peer = msgspec.structs.replace(peer, link=connection)
         cycle = partial(run_cycle, peer, cursor, lists_all=cursor is None)
         report = await context.stats.run_and_record(
-            link, "pull", cycle, peer.progress, is_enquiry=True, tell=peer.report_to_peer
+            connection, "pull", cycle, peer.progress, is_enquiry=True, tell=peer.report_to_peer
         )
         if not report.is_partial:  # else the next cycle asks again for what was left out
             self._records_at = report.final_cursor
 
 
 class ClockOffError(AeorError):
-    """The clocks no longer agree, though the link was active."""
+    """The clocks no longer agree, though the peer connection was active."""
 
 
 class PeerClock:

@@ -45,7 +45,7 @@ _log = get_logger(__name__)
 
 
 class PeerConnectionStatus:
-    """The status of one link, in memory only. Belongs to the event loop.
+    """The status of one peer connection, in memory only. Belongs to the event loop.
 
     Times are milliseconds since the Unix epoch.
     """
@@ -76,13 +76,15 @@ class PeerConnectionStatus:
     ) -> None:
         """Change the state as `next_state` says; events that do not fit the state are ignored.
 
-        ``reason`` says why the link is not active afterwards, or would not be if not forced.
+        ``reason`` says why the peer connection is not active afterwards, or would not be if not
+        forced.
         """
         state = next_state(self.state, event)
         if state is None:
             return
         was_forced = self.is_forced
-        # An unanswered probe says nothing about the clocks, so a forced link stays forced.
+        # An unanswered probe says nothing about the clocks, so a forced peer connection stays
+        # forced.
         is_unclear = event is ConnectionEvent.PROBE_FAILED and state is ConnectionState.ACTIVE
         self.is_forced = event is ConnectionEvent.FORCED or (was_forced and is_unclear)
         if self.is_forced and not was_forced:
@@ -99,7 +101,11 @@ class PeerConnectionStatus:
                 # Without a connection, this node is not notified of changes.
                 self.behind_since = self.behind_since or self._since
             _log.info(
-                "link", peer=record.address, node=record.peer_id, state=state.value, why=reason
+                "peer connection",
+                peer=record.address,
+                node=record.peer_id,
+                state=state.value,
+                why=reason,
             )
         if is_unclear:
             return

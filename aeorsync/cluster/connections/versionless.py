@@ -39,8 +39,8 @@ class VersionlessPullRequest:
 class VersionlessPeers(Protocol):
     """Exchanges files with versionless peers. Belongs to one event loop."""
 
-    async def connect(self, link: PeerConnection, remote: PeerClient) -> PeerSession:
-        """Identify the node at the address of a link, and start a session.
+    async def connect(self, connection: PeerConnection, remote: PeerClient) -> PeerSession:
+        """Identify the node at the address of a peer connection, and start a session.
 
         Sets `PeerConnection.versionless` until the connection ends. Raises AeorError if no
         compatible node responds.
@@ -48,18 +48,18 @@ class VersionlessPeers(Protocol):
 
     async def respond_to_pull(
         self,
-        links: Mapping[int, PeerConnection],
+        connections: Mapping[int, PeerConnection],
         rights: WriteRights,
         request: VersionlessPullRequest,
     ) -> DiffReply | VersionlessPullRequest:
         """Return the response to a request.
 
-        If there is no link to the peer, return the request instead, restricted to the paths that
-        the peer may receive. It is then handled like any client's request.
+        If there is no connection to the peer, return the request instead, restricted to the paths
+        that the peer may receive. It is then handled like any client's request.
         """
 
     async def record_missing_chunks(self) -> None:
         """Record that a peer did not get all chunks that it requested."""
 
-    async def delete_peer_state(self, link: int) -> None:
-        """Remove all that is stored for the link with this id; durable on return."""
+    async def delete_peer_state(self, connection: int) -> None:
+        """Remove all that is stored for the peer connection with this id; durable on return."""

@@ -185,7 +185,7 @@ class MissedDeletionGuard:
         if not self.may_sync:
             await self._resume_syncing("the absence was caused by a wrong clock")
             return
-        others = await blocking.run(self._linked_members)
+        others = await blocking.run(self._connected_members)
         if not others:
             await self._record_running()
         elif self.may_sync:
@@ -374,8 +374,8 @@ class MissedDeletionGuard:
                 self._no_contact_since = self._since
                 NO_CONTACT_SINCE.write(self._repository, self._since)
 
-    def _linked_members(self) -> frozenset[int]:
-        """Return the ids of the other members; none if this node has no links."""
+    def _connected_members(self) -> frozenset[int]:
+        """Return the ids of the other members; none if this node has no peer connections."""
         return (
             self._other_members()
             if PeerConnectionStore(self._repository).load_all()

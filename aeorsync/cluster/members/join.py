@@ -227,7 +227,7 @@ class ClusterContents:
     users: int
     keys: int
     snapshots: int
-    linked: tuple[str, ...]  # addresses of the nodes it is linked to
+    linked: tuple[str, ...]  # addresses of the nodes it is connected to
 
     @property
     def is_empty(self) -> bool:
@@ -258,7 +258,9 @@ def count_cluster_contents(repository: Repository) -> ClusterContents:
         users=len(accounts.users.all()),
         keys=sum(not key.is_revoked for key in accounts.all()),
         snapshots=len(snapshots(repository)),
-        linked=tuple(link.address for link in PeerConnectionStore(repository).load_all()),
+        linked=tuple(
+            connection.address for connection in PeerConnectionStore(repository).load_all()
+        ),
     )
 
 

@@ -30,16 +30,16 @@ MAX_EXAMPLES: Final = 10
 
 
 def make_standalone(folder: DataFolder, repository: Repository) -> SigningKey:
-    """Remove all links and members, and make a new node id and signing key. Blocking.
+    """Remove all peer connections and members, and make a new node id and signing key. Blocking.
 
-    The key is replaced first: a node that is interrupted and still has the old one would be linked
-    again by the mesh. Calling this again completes it.
+    The key is replaced first: a node that is interrupted and still has the old one would be
+    connected again by the mesh. Calling this again completes it.
     """
     folder.remove_granted_join()
     key = replace_key_on_leave(folder, repository)
     store = PeerConnectionStore(repository)
-    for link in store.load_all():
-        store.remove(link)
+    for connection in store.load_all():
+        store.remove(connection)
     removed_peers = DisconnectedNodes(repository)
     for node_id in removed_peers.all():
         removed_peers.remove(node_id)

@@ -1,8 +1,8 @@
 """Polls partial replicas to check that dropping a tombstone cannot resurrect a file.
 
-A *partial replica* is a member whose link has filters or a start time. It learns no knowledge
-vector over that link, so it cannot acknowledge tombstones (`core.replication.knowledge`). Instead,
-it reports what it stores:
+A *partial replica* is a member whose peer connection has filters or a start time. It learns no
+knowledge vector over that peer connection, so it cannot acknowledge tombstones
+(`core.replication.knowledge`). Instead, it reports what it stores:
 
     /.aeordb-system/questions/<node id>    a query: tombstones that all others have acknowledged
     /.aeordb-system/answers/<node id>      the replies: what this member has at each path
@@ -138,11 +138,11 @@ class TombstonePolls:
     def reply_to_queries(self) -> None:
         """Reply to all queries if this node is a partial replica; durable on return."""
         sources = frozenset(
-            link.node_id
-            for link in PeerConnectionStore(self._repository).load_all()
-            if link.node_id
-            and link.has_local_filter
-            and not (link.given_paths or link.given_excludes)
+            connection.node_id
+            for connection in PeerConnectionStore(self._repository).load_all()
+            if connection.node_id
+            and connection.has_local_filter
+            and not (connection.given_paths or connection.given_excludes)
         )
         published = self.read_replies().get(self._node)
         if published is None and not sources:

@@ -118,7 +118,7 @@ class Roster:
         return frozenset(node for node, member in known.items() if not member.is_removed)
 
     async def unfiltered_group(self) -> set[int]:
-        """Return this node and all nodes that no filter or one-way link separates from it."""
+        """Return this node and all nodes not separated from it by a filter or one-way sync."""
         facts = await blocking.run(self.facts.all)
         return nodes_in_same_part(
             self.node_id,
@@ -127,11 +127,11 @@ class Roster:
         )
 
     async def auto_connectable_ids(self, node_ids: Iterable[int]) -> set[int]:
-        """Return those of the given nodes that may be linked automatically.
+        """Return those of the given nodes that may be connected automatically.
 
-        Such a node was not removed, its link was not removed, and a link to it would bypass no
-        known filter. No filters are known for a node before its first link, or for a node of the
-        first release.
+        Such a node was not removed, its peer connection was not removed, and a connection to it
+        would bypass no known filter. No filters are known for a node before its first peer
+        connection, or for a node of the first release.
         """
         facts = await blocking.run(self.facts.all)
         known = set(facts).union(*(one.limited for one in facts.values()))
@@ -165,10 +165,10 @@ class Roster:
         if not self.facts.is_published:
             await blocking.run(self.facts.publish)
 
-    async def restore_former_members(self, linked: Collection[int]) -> None:
-        """Restore the members of a former cluster if this node is linked to one of them."""
+    async def restore_former_members(self, connected_ids: Collection[int]) -> None:
+        """Restore the members of a former cluster if this node is connected to one of them."""
         with suppress(AeorError):  # on a full disk, the next call tries again
-            await blocking.run(self._records.restore_if_reconnected, linked)
+            await blocking.run(self._records.restore_if_reconnected, connected_ids)
 
     async def is_removed(self, node_id: int) -> bool:
         """Return whether a node was removed from the cluster."""

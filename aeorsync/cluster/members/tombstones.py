@@ -144,7 +144,7 @@ class TombstoneCollector:
                 _log.warning("tombstone collection failed", reason=error.message)
                 continue
             if report.forgotten:
-                _log.info("graves", forgotten=report.forgotten, waiting=report.waiting)
+                _log.info("tombstones", forgotten=report.forgotten, waiting=report.waiting)
 
     def collect(self) -> TombstoneDropReport:
         """Publish this node's knowledge if needed, then drop tombstones. Blocking; durable."""

@@ -1,13 +1,13 @@
-"""Computes this node's replication lag from its links, and the paths still pending.
+"""Computes this node's replication lag from its peer connections, and the paths still pending.
 
-    a user paused the link                                   not rated
+    a user paused the connection                             not rated
     up to date                                               good
     behind for `LAGGY_MS`, and data flows                    laggy
     behind for `UNHEALTHY_MS`, and data does not flow        unhealthy
 
 A node is *behind* from the moment when the peer reports a change, or when the connection that
-would report it breaks. An idle cluster therefore stays up to date. Data does not flow if the link
-is inactive or its cycles fail.
+would report it breaks. An idle cluster therefore stays up to date. Data does not flow if the peer
+connection is inactive or its cycles fail.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -43,14 +43,14 @@ class SyncHealth:
 def lag_ms(peer: PeerState, now_ms: int) -> int:
     """Return how long this node has been behind a peer; 0 if it is up to date.
 
-    An active link with automatic sync turned off has no lag.
+    An active peer connection with automatic sync turned off has no lag.
     """
     is_manual = peer.state == ConnectionState.ACTIVE.value and not peer.auto_sync
     return 0 if peer.behind_since is None or is_manual else max(0, now_ms - peer.behind_since)
 
 
 def sync_health(peers: Iterable[PeerState], now_ms: int, started_ms: int) -> SyncHealth:
-    """Rate the links of this node.
+    """Rate the peer connections of this node.
 
     Time before this node was ready (``started_ms``) does not count: no peer could reach it.
     """
@@ -102,7 +102,7 @@ def _passes_all_filters(filters: Sequence[Filter], path: str) -> bool:
 
 
 def _may_have_unsent_changes(peer: PeerState, now_ms: int) -> bool:
-    """Return whether the link is paused or push-only, or changes are expected soon."""
+    """Return whether the peer connection is paused or push-only, or changes are expected soon."""
     if not peer.enabled or peer.direction is Direction.PUSH:
         return True
     is_soon = (

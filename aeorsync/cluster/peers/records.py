@@ -1,8 +1,8 @@
-"""The stored record of a link, the validation of its settings, and its state in the API.
+"""The stored record of a connection, the validation of its settings, and its state in the API.
 
 `PeerConnectionStore` stores the records with their pull and push positions. `parse_peer_settings`
-validates the settings in a request. `DisconnectedNodes` remembers the links that a user removed,
-so that the mesh does not recreate them.
+validates the settings in a request. `DisconnectedNodes` remembers the peer connections that a user
+removed, so that the mesh does not recreate them.
 """
 
 from collections.abc import Callable, Sequence
@@ -28,7 +28,7 @@ from aeorsync.wire.compression import Encoding
 from aeorsync.wire.limits import MAX_BANDWIDTH, MAX_FILTERS
 from aeorsync.wire.peers import PeerSettings
 
-_LINKS: Final = LocalRecordMap("links", msgpack_encoding(dict[str, Any]))
+_CONNECTION_RECORDS: Final = LocalRecordMap("links", msgpack_encoding(dict[str, Any]))
 """The fields of each `PeerConnectionRecord`, by its id; see `PeerConnectionStore.save`."""
 _MAX_ID: Final = (1 << 63) - 1
 _MAX_PREVIOUS_ADDRESSES: Final = 4
@@ -39,7 +39,7 @@ _LEGACY_UNSET_VALUES: Final = {"compression": "zstd", "bandwidth_limit": 0}
 
 E = TypeVar("E", bound=Enum)
 RESTART_FIELDS: Final = frozenset({"address", "enabled"})
-"""Fields whose change requires a restart of the link."""
+"""Fields whose change requires a restart of the peer connection."""
 
 _DISCONNECTED_NODES: Final = LocalRecordMap("parted", TEXT)
 
@@ -55,14 +55,14 @@ class Direction(Enum):
 class PeerConnectionRecord(msgspec.Struct, frozen=True, kw_only=True):
     """The stored record of a peer connection."""
 
-    id: int  # local id of the link; a placeholder for the peer's node id until that is known
+    id: int  # local id of the connection; a placeholder for the peer's node id until that is known
     address: str  # base URL without a trailing slash
     # The peer's node id; None until the peer has responded or a user has supplied it.
     node_id: int | None = None
     label: str | None = None
     # Globs of the paths that are pulled and pushed; None for all.
     sync_paths: tuple[str, ...] | None = None
-    enabled: bool = True  # false while a user has paused the link
+    enabled: bool = True  # false while a user has paused the peer connection
     added_at: int = 0  # in milliseconds since the Unix epoch
     excludes: tuple[str, ...] | None = None  # globs of excluded paths
     direction: Direction = Direction.BOTH
@@ -78,10 +78,11 @@ class PeerConnectionRecord(msgspec.Struct, frozen=True, kw_only=True):
     # Files last written before it are not pulled at first, see `core.start_times`; milliseconds
     # since the Unix epoch, None for all files.
     start_time: int | None = None
-    # The user's original filters, in a link that was narrowed for a cycle (`cluster.peers.scope`);
-    # None in a stored link.
+    # The user's original filters, in a peer connection that was narrowed for a cycle
+    # (`cluster.peers.scope`); None in a stored peer connection.
     said_filters: Filters | None = None
-    # Whether the mesh created the link (`cluster.connections.mesh`) and no user has changed it.
+    # Whether the mesh created the peer connection (`cluster.connections.mesh`) and no user has
+    # changed it.
     meshed: bool = False
 
     @property
@@ -111,7 +112,7 @@ class PeerConnectionRecord(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def has_local_filter(self) -> bool:
-        """Whether this node has a filter for the link."""
+        """Whether this node has a filter for the peer connection."""
         return bool(self.sync_paths or self.effective_excludes)
 
     @property
@@ -135,7 +136,7 @@ class PeerConnectionRecord(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def peer_id(self) -> int:
-        """The peer's node id; the id of the link until that is known."""
+        """The peer's node id; the id of the peer connection until that is known."""
         return self.node_id or self.id
 
     def has_id(self, node_id: int) -> bool:
@@ -169,7 +170,7 @@ _DEFAULT_SETTINGS: Final[dict[str, object]] = {
         "start_time",
     )
 }
-"""The settings of a link, with their defaults."""
+"""The settings of a peer connection, with their defaults."""
 
 
 class CursorRecord(msgspec.Struct, frozen=True, kw_only=True):
@@ -184,12 +185,13 @@ class CursorRecord(msgspec.Struct, frozen=True, kw_only=True):
         None  # `PeerConnectionRecord.effective_excludes` during these pulls
     )
 
-    def can_resume(self, link: PeerConnectionRecord, database: int) -> bool:
+    def can_resume(self, connection: PeerConnectionRecord, database: int) -> bool:
         """Return whether the next pull may resume here: filters and database are unchanged."""
         return (
-            self.node_id == link.node_id
+            self.node_id == connection.node_id
             and self.database == database
-            and (self.sync_paths, self.excludes) == (link.sync_paths, link.effective_excludes)
+            and (self.sync_paths, self.excludes)
+            == (connection.sync_paths, connection.effective_excludes)
         )
 
 
@@ -204,12 +206,12 @@ class PushRecord(msgspec.Struct, frozen=True, kw_only=True):
     receipt: str | None  # lets the peer check later that it still has this position
     pushed_at: int  # in milliseconds since the Unix epoch
 
-    def can_resume(self, link: PeerConnectionRecord, database: int) -> bool:
+    def can_resume(self, connection: PeerConnectionRecord, database: int) -> bool:
         """Return whether the next push may resume here: filters and database are unchanged."""
         return (
-            self.node_id == link.node_id
+            self.node_id == connection.node_id
             and self.database == database
-            and self.offered == (link.sync_paths, link.effective_excludes)
+            and self.offered == (connection.sync_paths, connection.effective_excludes)
         )
 
 
@@ -227,43 +229,43 @@ class PeerConnectionStore:
         self._repository = repository
 
     def load_all(self) -> list[PeerConnectionRecord]:
-        """Return all links, oldest first."""
-        notes = _LINKS.all(self._repository).values()
+        """Return all peer connections, oldest first."""
+        notes = _CONNECTION_RECORDS.all(self._repository).values()
         return sorted(
             map(_record_from_fields, notes), key=lambda record: (record.added_at, record.id)
         )
 
-    def save(self, link: PeerConnectionRecord) -> None:
-        """Store a link; durable on return. BadRequestError if it has too many filters."""
-        link.check()
-        fields = {name: value for name, value in asdict(link).items() if value is not None}
-        _LINKS.at(str(link.id)).write(self._repository, fields | _FORMAT_MARKER)
+    def save(self, connection: PeerConnectionRecord) -> None:
+        """Store a connection; durable on return. BadRequestError if it has too many filters."""
+        connection.check()
+        fields = {name: value for name, value in asdict(connection).items() if value is not None}
+        _CONNECTION_RECORDS.at(str(connection.id)).write(self._repository, fields | _FORMAT_MARKER)
 
-    def remove(self, link: PeerConnectionRecord) -> None:
-        """Remove a link and its cursors."""
-        self.drop_cursor(link)
-        _PUSHES.at(str(link.id)).remove(self._repository)
-        _LINKS.at(str(link.id)).remove(self._repository)
+    def remove(self, connection: PeerConnectionRecord) -> None:
+        """Remove a peer connection and its cursors."""
+        self.drop_cursor(connection)
+        _PUSHES.at(str(connection.id)).remove(self._repository)
+        _CONNECTION_RECORDS.at(str(connection.id)).remove(self._repository)
 
-    def pull_position(self, link: PeerConnectionRecord) -> CursorRecord | None:
+    def pull_position(self, connection: PeerConnectionRecord) -> CursorRecord | None:
         """Return how far this node has pulled from the peer; None if it never did."""
-        return _CURSORS.at(str(link.id)).read(self._repository)
+        return _CURSORS.at(str(connection.id)).read(self._repository)
 
-    def save_cursor(self, link: PeerConnectionRecord, cursor: CursorRecord) -> None:
+    def save_cursor(self, connection: PeerConnectionRecord, cursor: CursorRecord) -> None:
         """Store how far this node has pulled from the peer; durable on return."""
-        _CURSORS.at(str(link.id)).write(self._repository, cursor)
+        _CURSORS.at(str(connection.id)).write(self._repository, cursor)
 
-    def drop_cursor(self, link: PeerConnectionRecord) -> None:
+    def drop_cursor(self, connection: PeerConnectionRecord) -> None:
         """Remove the pull cursor, so that the next pull starts over; durable on return."""
-        _CURSORS.at(str(link.id)).remove(self._repository)
+        _CURSORS.at(str(connection.id)).remove(self._repository)
 
-    def push_position(self, link: PeerConnectionRecord) -> PushRecord | None:
+    def push_position(self, connection: PeerConnectionRecord) -> PushRecord | None:
         """Return how far this node has pushed to the peer; None if it never did."""
-        return _PUSHES.at(str(link.id)).read(self._repository)
+        return _PUSHES.at(str(connection.id)).read(self._repository)
 
-    def save_push_position(self, link: PeerConnectionRecord, mark: PushRecord) -> None:
+    def save_push_position(self, connection: PeerConnectionRecord, mark: PushRecord) -> None:
         """Store how far this node has pushed to the peer; durable on return."""
-        _PUSHES.at(str(link.id)).write(self._repository, mark)
+        _PUSHES.at(str(connection.id)).write(self._repository, mark)
 
 
 def _record_from_fields(fields: dict[str, Any]) -> PeerConnectionRecord:
@@ -410,7 +412,7 @@ class PeerState(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def display_name(self) -> str:
-        """The peer's display name: the link's label, else its own name, else its id."""
+        """The peer's display name: the peer connection's label, else its own name, else its id."""
         return self.label or self.name or str(self.node_id)
 
 
@@ -423,9 +425,9 @@ def is_valid_id(number: int) -> bool:
 class PeerConnectionDefaults:
     """The node settings that apply to all peer connections."""
 
-    # The compression of a peer's responses, unless its link sets one.
+    # The compression of a peer's responses, unless its peer connection sets one.
     compression: Encoding = Encoding.ZSTD
-    # Limit in kB/s for links that set none; 0 for no limit.
+    # Limit in kB/s for peer connections that set none; 0 for no limit.
     bandwidth_limit: int = 0
     auto_sync: bool = True  # whether files are synced automatically
     # The thresholds of the failure detector.
@@ -510,7 +512,7 @@ class PeerConnectionRemoval:
     """The result of removing a peer connection."""
 
     node_id: int
-    peer_told: bool  # whether the peer has removed its link to this node, too
+    peer_told: bool  # whether the peer has removed its peer connection to this node, too
     reason: str | None = None  # why the peer could not be notified; None if it was
 
 
@@ -529,16 +531,16 @@ class DisconnectedNodes:
         self._repository = repository
 
     def all(self) -> dict[int, RemovalSide]:
-        """Return who removed the link, by node id."""
+        """Return who removed the peer connection, by node id."""
         notes = _DISCONNECTED_NODES.all(self._repository)
         return {int(node_id): RemovalSide(who) for node_id, who in notes.items()}
 
     def add(self, node_id: int, remover: RemovalSide) -> None:
-        """Store that the link to a node was removed; durable on return."""
+        """Store that the peer connection to a node was removed; durable on return."""
         _DISCONNECTED_NODES.at(str(node_id)).write(self._repository, remover.value)
 
     def remove(self, node_id: int) -> None:
-        """Forget that the link to a node was removed; durable on return."""
+        """Forget that the peer connection to a node was removed; durable on return."""
         note = _DISCONNECTED_NODES.at(str(node_id))
         if note.read(self._repository) is not None:
             note.remove(self._repository)

@@ -1,14 +1,14 @@
 """Decides which paths this node sends to another node, and which it accepts from it.
 
-The filters of a link apply in both directions, and the sending node enforces them. A node receives
-the paths that match the filters of all links that may lead to it:
+The filters of a peer connection apply in both directions, and the sending node enforces them. A
+node receives the paths that match the filters of all peer connections that may lead to it:
 
-    requesting node             links whose filters apply
-    ---------------             -------------------------
-    has a link                  that link, and older links that have never had a response: they
-                                may lead to the same node at another address
-    has no link                 all links that have never had a response; if there are none, it
-                                receives everything
+    requesting node             connections whose filters apply
+    ---------------             -------------------------------
+    has a connection            that connection, and older ones that have never had a response:
+                                they may lead to the same node at another address
+    has no connection           all connections that have never had a response; if there are none,
+                                it receives everything
 
 A cursor carries a fingerprint of the filters that applied. If the filters change, the cursor
 becomes invalid, so a node with wider filters also receives what was hidden before. Every node
@@ -17,15 +17,15 @@ receives the system namespace, except for snapshots and forks (`cluster.feed.key
 `WriteRights` narrows the scope further, to the paths that nodes may write
 (`core.write_permissions`):
 
-    this node pulls from a peer     it accepts the paths of the link that the peer may write
-    a peer pulls from this node     it receives the paths of the link that this node may write
+    this node pulls from a peer     it accepts the connection's paths that the peer may write
+    a peer pulls from this node     it receives the connection's paths that this node may write
     this node pushes to a peer      the same
 
 Both ends enforce this independently. A node from a release without policies therefore receives
 nothing that this node may not write, and its own changes are rejected where it may not write. As
-with every filter, the system namespace always passes. The stored link is not modified, but is
-narrowed for each cycle. Its cursor therefore becomes invalid when the rights change, and the
-omitted entries are listed again.
+with every filter, the system namespace always passes. The stored peer connection is not modified,
+but is narrowed for each cycle. Its cursor therefore becomes invalid when the rights change, and
+the omitted entries are listed again.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -61,7 +61,8 @@ class PeerScope(msgspec.Struct, frozen=True, dict=True):
 
     sync_paths: tuple[str, ...] | None = None  # globs, or None for all
     excludes: tuple[str, ...] | None = None  # globs of excluded paths
-    # The user's original link filters, if this node's write access narrows them; else None.
+    # The user's original peer connection filters, if this node's write access narrows them; else
+    # None.
     original_filters: Filters | None = None
 
     @property
@@ -93,22 +94,30 @@ class PeerScope(msgspec.Struct, frozen=True, dict=True):
 ALL_PATHS = PeerScope()
 
 
-def scope_for_node(node_id: int | None, links: Sequence[PeerConnectionRecord]) -> PeerScope:
-    """Return the paths that a node may get, given the links of this node.
+def scope_for_node(node_id: int | None, connections: Sequence[PeerConnectionRecord]) -> PeerScope:
+    """Return the paths that a node may get, given the peer connections of this node.
 
     ``node_id`` is None if the node did not send its id.
     """
-    known = [link for link in links if link.node_id is not None and link.node_id == node_id]
-    since = min((link.added_at for link in known), default=None)
-    unanswered = [link for link in links if link.node_id is None]
-    older = [link for link in unanswered if since is None or link.added_at <= since]
+    known = [
+        connection
+        for connection in connections
+        if connection.node_id is not None and connection.node_id == node_id
+    ]
+    since = min((connection.added_at for connection in known), default=None)
+    unanswered = [connection for connection in connections if connection.node_id is None]
+    older = [
+        connection for connection in unanswered if since is None or connection.added_at <= since
+    ]
     return intersect_scopes([*known, *older])
 
 
-def intersect_scopes(links: Sequence[PeerConnectionRecord]) -> PeerScope:
-    """Return the paths that pass the filters of all these links."""
-    included = {link.sync_paths for link in links if link.sync_paths}
-    excluded = dict.fromkeys(chain.from_iterable(link.effective_excludes or () for link in links))
+def intersect_scopes(connections: Sequence[PeerConnectionRecord]) -> PeerScope:
+    """Return the paths that pass the filters of all these peer connections."""
+    included = {connection.sync_paths for connection in connections if connection.sync_paths}
+    excluded = dict.fromkeys(
+        chain.from_iterable(connection.effective_excludes or () for connection in connections)
+    )
     if len(included) > 1 or len(excluded) > MAX_FILTERS:
         # The paths that match two lists of globs cannot be written as one list, so none pass.
         return _cached_scope(NOTHING)
@@ -116,17 +125,17 @@ def intersect_scopes(links: Sequence[PeerConnectionRecord]) -> PeerScope:
 
 
 def filters_allow_path_from(
-    node_id: int, path: str, links: Sequence[PeerConnectionRecord]
+    node_id: int, path: str, connections: Sequence[PeerConnectionRecord]
 ) -> bool:
     """Whether the filters of both ends let a path pass from a node to this one.
 
-    Without a link to that node, the path may come over any link.
+    Without a peer connection to that node, the path may come over any connection.
     """
-    direct = [link for link in links if link.node_id == node_id]
-    return not links or any(
-        _cached_scope((link.sync_paths, link.excludes)).filter.passes(path)
-        and _cached_scope((link.given_paths, link.given_excludes)).filter.passes(path)
-        for link in direct or links
+    direct = [connection for connection in connections if connection.node_id == node_id]
+    return not connections or any(
+        _cached_scope((connection.sync_paths, connection.excludes)).filter.passes(path)
+        and _cached_scope((connection.given_paths, connection.given_excludes)).filter.passes(path)
+        for connection in direct or connections
     )
 
 
@@ -155,16 +164,16 @@ class WriteRights:
             return NOTHING
         return _writable(self._policies(), node_id)
 
-    def for_incoming(self, link: PeerConnectionRecord) -> PeerConnectionRecord:
-        """Return a link narrowed for incoming changes: pulls, and pushes from the peer."""
+    def for_incoming(self, connection: PeerConnectionRecord) -> PeerConnectionRecord:
+        """Return a connection narrowed for incoming changes: pulls, and pushes from the peer."""
         return _restrict_record_to_rights(
-            link, self.writable_paths(link.peer_id), self.writable_paths(self._node_id)
+            connection, self.writable_paths(connection.peer_id), self.writable_paths(self._node_id)
         )
 
-    def for_outgoing(self, link: PeerConnectionRecord) -> PeerConnectionRecord:
-        """Return a link narrowed for pushes to the peer."""
+    def for_outgoing(self, connection: PeerConnectionRecord) -> PeerConnectionRecord:
+        """Return a peer connection narrowed for pushes to the peer."""
         return _restrict_record_to_rights(
-            link, self.writable_paths(self._node_id), self.writable_paths(link.peer_id)
+            connection, self.writable_paths(self._node_id), self.writable_paths(connection.peer_id)
         )
 
     def narrow_scope(self, scope: PeerScope) -> PeerScope:
@@ -180,18 +189,20 @@ UNRESTRICTED_WRITE_RIGHTS: Final = WriteRights(0)
 
 @lru_cache(256)
 def _restrict_record_to_rights(
-    link: PeerConnectionRecord, rights: Filters, others: Filters
+    connection: PeerConnectionRecord, rights: Filters, others: Filters
 ) -> PeerConnectionRecord:
-    """Return a link that also has the filter ``rights``.
+    """Return a peer connection that also has the filter ``rights``.
 
     ``rights`` are the writable paths of the sending node, and ``others`` those of the receiving
     node. If either is restricted, the trees of the two nodes may differ.
     """
     if rights == others == EVERYTHING:
-        return link
-    said = (link.sync_paths, link.effective_excludes)
-    paths, excludes = intersect_filters((link.sync_paths, link.excludes), rights)
-    return msgspec.structs.replace(link, sync_paths=paths, excludes=excludes, said_filters=said)
+        return connection
+    said = (connection.sync_paths, connection.effective_excludes)
+    paths, excludes = intersect_filters((connection.sync_paths, connection.excludes), rights)
+    return msgspec.structs.replace(
+        connection, sync_paths=paths, excludes=excludes, said_filters=said
+    )
 
 
 @lru_cache(64)

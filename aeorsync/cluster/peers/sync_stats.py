@@ -1,6 +1,7 @@
 """Monitors sync cycles: progress, cancellation, history and counters.
 
-    report = await stats.watch(link, "pull", partial(run_cycle, context), context.progress)
+    report = await stats.watch(peer connection, "pull", partial(run_cycle, context),
+    context.progress)
 
 A cycle that changed something or failed also produces an event. The event is added to
 `SyncStats.events`, which keeps the last `MAX_EVENTS`, and the listeners are called.
@@ -103,7 +104,7 @@ class PeerChanged(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class SyncEvent:
-    """The event of a cycle that changed something or failed, or of a link that changed."""
+    """The event of a cycle that changed something or failed, or of a connection that changed."""
 
     # 1, 2, 3, ... since the start.
     number: int
@@ -273,7 +274,7 @@ class SyncStats:
 
     async def run_and_record(
         self,
-        link: PeerConnectionRecord,
+        connection: PeerConnectionRecord,
         direction: Direction,
         cycle: Callable[[], Awaitable[R]],
         progress: CycleProgressTracker | None = None,
@@ -288,14 +289,14 @@ class SyncStats:
         cycle that changed something to the peer.
         """
         rows: list[int] = []
-        peer, began_ms = link.peer_id, self._wall.now_ms()
+        peer, began_ms = connection.peer_id, self._wall.now_ms()
 
         def begin() -> None:
-            rows.append(self.history.begin_cycle(peer, link.address, direction, began_ms))
+            rows.append(self.history.begin_cycle(peer, connection.address, direction, began_ms))
 
         async def end(report: CycleCounts) -> None:
             await blocking.await_result(begun or blocking.submit(begin))
-            await self._record_report(link, direction, rows, report)
+            await self._record_report(connection, direction, rows, report)
             took_ms = max(0, self._wall.now_ms() - began_ms)
             if tell is not None and (report.files or report.changed):
                 counts = report.files, report.skipped, report.bytes
@@ -311,7 +312,7 @@ class SyncStats:
         except BaseException as error:
             if begun is not None:
                 await blocking.await_result(begun)
-            await self._record_failure(link, direction, rows, error)
+            await self._record_failure(connection, direction, rows, error)
             raise
         finally:
             if self._running.get((peer, direction)) is run:
@@ -343,12 +344,12 @@ class SyncStats:
 
     async def _record_failure(
         self,
-        link: PeerConnectionRecord,
+        connection: PeerConnectionRecord,
         direction: Direction,
         rows: list[int],
         error: BaseException,
     ) -> None:
-        peer = link.peer_id
+        peer = connection.peer_id
         sums = self._count_cycle(peer, direction, "failed")
         sums.failures += 1
         for row in rows:
@@ -359,12 +360,12 @@ class SyncStats:
 
     async def _record_report(
         self,
-        link: PeerConnectionRecord,
+        connection: PeerConnectionRecord,
         direction: Direction,
         rows: list[int],
         report: CycleCounts,
     ) -> None:
-        peer = link.peer_id
+        peer = connection.peer_id
         status: Status = "success" if report.problem_summary is None else "partial"
         sums = self._count_cycle(peer, direction, status)
         sums.failures = 0

@@ -79,11 +79,11 @@ class StorageConfirmations:
     def __init__(
         self,
         repository: Repository,
-        links: Callable[[], Mapping[int, PeerConnection]],
+        connections: Callable[[], Mapping[int, PeerConnection]],
         wall: WallClock,
     ) -> None:
         self.repository = repository
-        self.links = links
+        self.links = connections
         self._placement = repository.placement
         self._wall = wall
         self._lock = threading.Lock()
@@ -217,18 +217,18 @@ class StorageConfirmations:
         return kept
 
     def connection_to(self, node_id: int) -> PeerConnection | None:
-        """Return the link that leads to a node, active or not."""
+        """Return the peer connection that leads to a node, active or not."""
         return next((one for one in self.links().values() if one.record.node_id == node_id), None)
 
     async def request_confirmation(
         self, node_id: int, request: HoldingRequest
     ) -> HoldingReply | None:
         """Request confirmations from a node; return None if it does not respond."""
-        link = self.connection_to(node_id)
-        if link is None or link.remote is None or not link.is_active:
+        connection = self.connection_to(node_id)
+        if connection is None or connection.remote is None or not connection.is_active:
             return None
         try:
-            response = await link.remote.connection.call(
+            response = await connection.remote.connection.call(
                 "POST", "/sync/holding", msgspec.json.encode(request), deadline_s=STREAM_TIMEOUT_S
             )
             return msgspec.json.decode(response, type=HoldingReply)

@@ -165,13 +165,13 @@ class Departure:
         Raises ConflictError if this node may not be switched off yet.
         """
         replicas = await self._full_replicas() if self._state.done else []
-        link = self._holdings.connection_to(replicas[0]) if replicas else None
-        if link is None:
+        connection = self._holdings.connection_to(replicas[0]) if replicas else None
+        if connection is None:
             raise ConflictError(
                 "a node cannot remove itself: send the request to another node, or let this "
                 "node leave first (aeorsync cluster leave)"
             )
-        remote = self._dial(link.record.address)  # the link closes during this request
+        remote = self._dial(connection.record.address)  # the connection closes during this request
         try:
             response = await remote.connection.call("DELETE", f"/sync/members/{self._node_id}")
         finally:
@@ -292,8 +292,10 @@ class Departure:
         """Return the reachable nodes that replicate everything and are not leaving."""
         voters = await self._guarantees.voters()
         leaving = {node for node, role in self._placement.roles.all().items() if role.leaving}
-        links = active_aeorsync_connections(self._holdings.links().values())
-        reached = frozenset(link.record.node_id for link in links if link.record.node_id)
+        connections = active_aeorsync_connections(self._holdings.links().values())
+        reached = frozenset(
+            connection.record.node_id for connection in connections if connection.record.node_id
+        )
         return reached & voters.members - {self._node_id} - voters.filtered.keys() - leaving
 
     async def _full_replicas(self) -> list[int]:

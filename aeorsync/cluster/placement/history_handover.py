@@ -95,13 +95,13 @@ class HistoryHandover:
 
     async def _request_fetch(self, node: int, files: Sequence[SurplusFile]) -> str | None:
         """Have a node fetch some files; return why it could not."""
-        link = self._holdings.connection_to(node)
-        if link is None or link.remote is None:
+        connection = self._holdings.connection_to(node)
+        if connection is None or connection.remote is None:
             raise _unreachable_error(node)
         named = [HeldFile(from_key(one.key), one.content.hash.hex()) for one in files]
         body = msgspec.json.encode(FetchPastRequest(named))
         try:
-            reply = await link.remote.connection.call(
+            reply = await connection.remote.connection.call(
                 "POST", "/sync/fetch-past", body, deadline_s=STREAM_TIMEOUT_S
             )
         except (NotFoundError, DeniedError):

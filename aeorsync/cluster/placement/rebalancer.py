@@ -6,8 +6,8 @@ if an entry came from a node that did not have the file, or if a user copied suc
 node.
 
 `Rebalancer` compares the local content with the placement (`cluster.placement.content_scan`), but
-only after such an event. It then fetches over the links to the nodes that may have the content,
-within their bandwidth limits.
+only after such an event. It then fetches over the peer connections to the nodes that may have the
+content, within their bandwidth limits.
 """
 
 import asyncio
@@ -102,7 +102,7 @@ class Rebalancer:
     ) -> None:
         """After ``replace_after_s``, others take over the copies of a missing node."""
         self._repository, self._placement = holdings.repository, holdings.repository.placement
-        self._links = holdings.links
+        self._connections = holdings.links
         self._holdings = holdings
         self._source = source
         self._replace_after_s = replace_after_s
@@ -172,10 +172,10 @@ class Rebalancer:
     def _update_failed_nodes(self) -> bool:
         """Update the set of nodes that are offline for too long; return whether it changed."""
         failed = frozenset(
-            link.record.peer_id
-            for link in self._links().values()
-            if link.presence.state is Presence.FAILED
-            and (link.presence.silence_s or 0.0) > self._replace_after_s
+            connection.record.peer_id
+            for connection in self._connections().values()
+            if connection.presence.state is Presence.FAILED
+            and (connection.presence.silence_s or 0.0) > self._replace_after_s
         )
         if failed == self._placement.failed:
             return False
@@ -238,7 +238,7 @@ class Rebalancer:
 
     @property
     def _has_peers(self) -> bool:
-        return any(link.is_active for link in self._links().values())
+        return any(connection.is_active for connection in self._connections().values())
 
     async def _fetch_group(self, contents: list[Content]) -> bool:
         """Fetch files from any node that has them; return whether all arrived."""

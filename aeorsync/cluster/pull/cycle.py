@@ -8,8 +8,8 @@
 
 An invalid entry becomes a problem in the report. It is not stored, and the other entries are still
 applied. The cursor is not recorded past it, so the next full pull requests it again
-(`links.peer_connection.FullPullTimer`). Until then nothing more is acknowledged. An error ends the
-cycle and closes the connection.
+(`cluster.connections.peer_connection.FullPullTimer`). Until then nothing more is acknowledged. An
+error ends the cycle and closes the connection.
 """
 
 from collections.abc import AsyncGenerator, Callable
@@ -230,24 +230,24 @@ async def _record_page(context: PeerContext, end: DiffEnd, cursor: str | None) -
 
 async def fetch_diff_page(context: PeerContext, cursor: str | None) -> DiffPage:
     """Request the next page of the entries that changed at the peer."""
-    remote, link = context.remote, context.link
+    remote, connection = context.remote, context.link
     # The vector may only be learned by a node that takes everything the peer has.
-    asks = context.wants_knowledge and not link.has_local_filter
+    asks = context.wants_knowledge and not connection.has_local_filter
     knowledge: bool | StateDigest = asks
     if asks and context.state.known is not None and cursor == context.state.known_at:
         knowledge = context.state.known
     head = context.repository.head
     page = await remote.fetch_changes(
         cursor,
-        link.sync_paths,
+        connection.sync_paths,
         context.own_node_id,
-        link.effective_excludes,
+        connection.effective_excludes,
         knowledge=knowledge,
         held=context.merged_roots or (head.root, head.graves),
     )
     context.check_peer(page.header.node_id, page.header.database)
     if len(page.end.cursor) > _MAX_CURSOR or (page.end.more and page.end.cursor == cursor):
-        raise BadRequestError(f"{link.address} sent an invalid cursor")
+        raise BadRequestError(f"{connection.address} sent an invalid cursor")
     return page
 
 
