@@ -293,7 +293,7 @@ class AeorDB:
         elif (old[1][0] if old[0] == "file" else old[1]) != (
             new[1][0] if new[0] == "file" else new[1]
         ):
-            # Of files only the chunks count: another content type is no change.
+            # Files are compared by their chunks only, so a new content type is not a change.
             changes[f"{names[new[0]]}_modified"].append(self._diff_entry(path, new))
 
     def _diff_entry(self, path: str, state: State) -> dict[str, Any]:

@@ -82,7 +82,7 @@ class HostileServer:
         *,
         packed: bool = False,
     ) -> DiffReply:
-        """One page."""
+        """Return the next page of changes."""
         del cursor, paths, packed
         await asyncio.sleep(0)
         self.asked += 1
@@ -248,7 +248,7 @@ class Victim:
         return self.base / "outside"
 
     def sync(self) -> Outcome:
-        """One pass of the client."""
+        """Run one sync pass."""
         return run(self._sync(), 60)
 
     async def _sync(self) -> Outcome:

@@ -7,7 +7,7 @@ from aeorsync.core.paths import TreePath
 
 @dataclass
 class FakePlacement:
-    """Content belongs here unless its path begins with one of ``elsewhere``."""
+    """Places content on this node unless its path begins with one of ``elsewhere``."""
 
     elsewhere: tuple[bytes, ...] = (b"away",)
     is_limited: bool = True

@@ -1,12 +1,12 @@
-"""A disk with the habits of others: a folder that is mounted again by way of FUSE.
+"""A FUSE file system that mirrors a folder and imitates the quirks of other file systems.
 
-    decomposed    lists é in two parts, whatever it was given, and takes both (HFS+)
-    one-case      takes Docs and docs for one name, and lists the one it was given (exFAT, macOS)
-    no-sync       refuses to sync a folder (shared folders of VirtualBox)
-    late=6        dates changes by a clock that is 6 s behind, in whole seconds, and has no ctime
-                  of its own (sshfs, FAT)
+    decomposed  lists names in NFD, and accepts both NFC and NFD (HFS+)
+    one-case    ignores case, and lists each name as it was created (exFAT, macOS)
+    no-sync     rejects fsync of a directory (VirtualBox shared folders)
+    late=6      sets timestamps 6 s in the past, in whole seconds, with no separate ctime (sshfs,
+        FAT)
 
-``python -m tests.support.odd_disk SOURCE PLACE HABIT...`` serves until it is unmounted.
+``python -m tests.support.odd_disk SOURCE MOUNT_POINT QUIRK...`` serves until it is unmounted.
 """
 
 import ctypes
@@ -90,11 +90,11 @@ _CALLS: dict[str, tuple[Any, ...]] = {
     **dict.fromkeys(("bmap", "ioctl", "poll", "write_buf", "read_buf", "flock"), ()),
     **dict.fromkeys(("fallocate", "copy_file_range", "lseek"), ()),
 }
-"""The members of ``struct fuse_operations``, in order, with what those take that are served."""
+"""The members of ``struct fuse_operations`` in order, with parameter types if implemented."""
 
 
 class OddDisk:
-    """Serves a folder, as `_CALLS` names its methods."""
+    """Mirrors a folder. The public methods are the FUSE operations in `_CALLS`."""
 
     def __init__(self, source: str, habits: list[str]) -> None:
         self._source = os.fsencode(source)
@@ -117,13 +117,13 @@ class OddDisk:
         return found
 
     def _date(self, path: bytes) -> None:
-        """Date a change of a file by the clock of this disk."""
+        """Set a changed file's timestamps from this disk's delayed clock, if it has one."""
         if self._late is not None:
             now = (int(time.time()) - self._late) * _SECOND_NS
             os.utime(self._at(path), ns=(now, now))
 
     def init(self, _: Any, config: Any) -> None:
-        """Number files as the folder does, and have the kernel ask each time."""
+        """Use the source folder's inode numbers, and disable the kernel's caches."""
         config.contents.use_ino = config.contents.hard = 1
         config.contents.entry_timeout = config.contents.attr_timeout = 0
 
@@ -162,7 +162,7 @@ class OddDisk:
 
     def rename(self, old: bytes, new: bytes, flags: int) -> None:
         if flags:
-            raise OSError(errno.EINVAL, "as most of FUSE")
+            raise OSError(errno.EINVAL, "rename flags are not supported")
         source, target = self._at(old), self._at(new)
         if source == target:
             target = os.path.dirname(target) + b"/" + os.path.basename(new)
@@ -176,7 +176,7 @@ class OddDisk:
         self._date(path)
 
     def open(self, path: bytes, how: int) -> None:
-        # The flags are what ``struct fuse_file_info`` begins with.
+        # The open flags are the first member of ``struct fuse_file_info``.
         if ctypes.c_int.from_address(how).value & os.O_TRUNC:
             self.truncate(path, 0, None)
 
@@ -197,11 +197,11 @@ class OddDisk:
         return done
 
     def fsync(self, *_: Any) -> None:
-        """Nobody pulls a plug here."""
+        """Do nothing, because these tests simulate no power cuts."""
 
     def fsyncdir(self, *_: Any) -> None:
         if not self._syncs:
-            raise OSError(errno.EINVAL, "it cannot do that")
+            raise OSError(errno.EINVAL, "fsync of a directory is not supported")
 
     def utimens(self, path: bytes, times: Any, _: Any) -> None:
         found = os.lstat(self._at(path))
@@ -245,25 +245,25 @@ def serve(source: str, place: str, habits: list[str]) -> int:
 
 @contextmanager
 def odd_disk(base: Path, *habits: str) -> Iterator[Path]:
-    """A mounted disk with some habits; its folder is empty.
+    """Mount an empty disk with the given quirks, and yield its mount point.
 
     Raises:
-        Skipped: We may not mount one, or FUSE is not here.
+        Skipped: Mounting is not permitted, or FUSE is not available.
     """
     source, place = base / "source", base / "mounted"
     source.mkdir(parents=True)
     place.mkdir()
     if os.uname().machine != "x86_64" or not Path("/dev/fuse").exists() or os.geteuid():
-        pytest.skip("a disk with odd habits needs root and FUSE on x86-64")
+        pytest.skip("a disk with quirks needs root and FUSE on x86-64")
     try:
         ctypes.CDLL(LIBRARY)
     except OSError:
-        pytest.skip("a disk with odd habits needs Debian's package libfuse3-3")
+        pytest.skip("a disk with quirks needs Debian's package libfuse3-3")
     command = [sys.executable, "-m", __name__, str(source), str(place), *habits]
     server = subprocess.Popen(command)
     try:
         while not os.path.ismount(place):
-            assert server.poll() is None, "it does not serve"
+            assert server.poll() is None, "the FUSE server exited"
             time.sleep(0.02)
         yield place
     finally:

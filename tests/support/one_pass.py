@@ -1,6 +1,7 @@
-"""A process that syncs one folder once: URL, key, folder, path there, ledger.
+"""A process that syncs one folder once.
 
-With the name of a signal after these, it gets that in the middle of a large file.
+Arguments: URL, API key, local folder, remote path, ledger, and optionally a signal name. The
+process sends itself that signal in the middle of a large transfer.
 """
 
 import asyncio
@@ -15,11 +16,11 @@ from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.session import FolderSync
 
 PIECES = 10
-"""So many have travelled when the signal comes."""
+"""The number of transfer requests that complete before the signal is raised."""
 
 
 def stop_half_way(name: str) -> None:
-    """Have pieces be small, and the signal come after some."""
+    """Make transfer requests small, and raise a signal after `PIECES` requests."""
     count = itertools.count(1)
 
     def took(*_: object) -> None:
@@ -31,7 +32,7 @@ def stop_half_way(name: str) -> None:
 
 
 async def main(url: str, key: str, root: str, remote: str, ledger: str, stop: str = "") -> None:
-    """Say that the folder is open, then sync it."""
+    """Print "open" once the folder is open, then sync the folder."""
     if stop:
         stop_half_way(stop)
     async with AsyncClient(url, key) as client:

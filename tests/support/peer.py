@@ -1,4 +1,4 @@
-"""A peer that answers out of a repository, as a transport: no network, and it lies on demand."""
+"""A fake peer that serves a repository as an httpx transport and can misbehave on demand."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable
@@ -31,7 +31,7 @@ Frames = list[bytes]
 
 @dataclass
 class Request:
-    """One request as it came in."""
+    """A request that the fake peer received."""
 
     path: str
     body: bytes
@@ -40,7 +40,7 @@ class Request:
 
 
 class Body(httpx.AsyncByteStream):
-    """A body that comes piece by piece."""
+    """A streamed response body."""
 
     def __init__(self, pieces: AsyncIterator[bytes]) -> None:
         self._pieces = pieces
@@ -54,36 +54,36 @@ class Body(httpx.AsyncByteStream):
 
 
 async def each(pieces: Iterable[bytes]) -> AsyncIterator[bytes]:
-    """The pieces, one a turn."""
+    """Yield the pieces asynchronously."""
     for piece in pieces:
         yield piece
 
 
 def answer(status: int, body: bytes = b"", **headers: str) -> httpx.Response:
-    """An answer that is at hand whole."""
+    """Return a response whose body is a single piece."""
     return httpx.Response(status, headers=headers, stream=Body(each([body])))
 
 
 @dataclass
 class FakePeer(httpx.AsyncBaseTransport):
-    """Speaks the frames of `/sync/*`; each attribute is a way to misbehave.
+    """Implements the `/sync/*` protocol. Most attributes make the peer misbehave.
 
     Attributes:
-        repository: What it has.
-        page_size: Entries a page.
-        clock_ms: What its clock shows.
-        down: Refuse connections.
-        hang: Never answer these paths.
-        withheld: Say that these chunks are missing.
-        items: Changes what a page tells.
-        chunk: Changes a chunk frame; None leaves the chunk out, as missing.
-        node: Changes the body of a tree node.
-        root: Root of the live tree it claims to have, to those who ask for tree nodes.
-        frames: Changes the frames of an answer.
-        deltas: Say that bases may be named, and send these deltas where one is.
-        status: Answer these paths with a status and a body.
-        stance: How it stands to who offers it something.
-        reply: Changes its answer to an offer.
+        repository: The repository that the peer serves.
+        page_size: The number of entries per diff page.
+        clock_ms: Returns the peer's wall time.
+        down: Whether to refuse connections.
+        hang: The paths whose requests never get a response.
+        withheld: The chunks to report as missing.
+        items: Modifies the entries of a diff page.
+        chunk: Encodes a chunk frame. If it returns None, the chunk is reported as missing.
+        node: Modifies the body of a tree node.
+        root: The root hash to claim in responses with tree nodes.
+        frames: Modifies the frames of a response.
+        deltas: Encodes a delta frame. If it is set, the peer advertises support for deltas.
+        status: A fixed status and body to respond with, by path.
+        stance: The policy for offers that another node pushes.
+        reply: Modifies the response to an offer.
     """
 
     repository: Repository
@@ -112,19 +112,19 @@ class FakePeer(httpx.AsyncBaseTransport):
         self.node_id = self.node_id or self.repository.head.node
 
     def remote(self, address: str = ADDRESS) -> PeerClient:
-        """The way to this peer."""
+        """Return a client that is connected to this peer."""
         return PeerClient(Connection(address, lambda: "token", self))
 
     def asked(self, path: str) -> list[Request]:
-        """What was asked at a path."""
+        """Return the requests received for a path."""
         return [request for request in self.requests if request.path == path]
 
     def count(self, path: str) -> int:
-        """How often a path was asked for."""
+        """Return the number of requests received for a path."""
         return len(self.asked(path))
 
     def said(self, path: str) -> list[dict[str, Any]]:
-        """The bodies of JSON that came to a path."""
+        """Return the decoded JSON bodies of the requests received for a path."""
         return [msgspec.json.decode(request.body) for request in self.asked(path)]
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
@@ -189,7 +189,7 @@ class FakePeer(httpx.AsyncBaseTransport):
         kind, at, seq, *last = mark.split(":")
         with self.repository.view() as view:
             if kind == "list":
-                # It goes on behind a key, as a node does: what is deleted meanwhile moves nothing.
+                # Continue after the last key, like a real node, so deletions skip no entry.
                 trees = enumerate((view.walk(system=True), view.tombstones(system=True)))
                 placed = {f"{n}{item[0].hex()}": item for n, tree in trees for item in tree}
                 left = [place for place in placed if [place] > last]
@@ -282,19 +282,19 @@ class FakePeer(httpx.AsyncBaseTransport):
             self.listeners.remove(queue)
 
     def tell(self, name: str = "root", data: object = None) -> None:
-        """Send an event to all who listen."""
+        """Send an event to all open event streams."""
         head = self.repository.head
         told = RootChangedEvent(head.root.hex(), head.seq) if data is None else data
         for queue in self.listeners:
             queue.put_nowait(event(name, told))
 
     async def hang_up(self) -> None:
-        """End all event streams; a link that has just become active may still open its own."""
+        """Wait for an event stream, which a new connection may still be opening, then end all."""
         await until(lambda: self.listeners or self.down)
         for queue in self.listeners:
             queue.put_nowait(b"")
 
 
 def event(name: str, data: object) -> bytes:
-    """One server-sent event."""
+    """Encode a server-sent event."""
     return b"event: %b\ndata: %b\n\n" % (name.encode(), msgspec.json.encode(data))

@@ -1,4 +1,4 @@
-"""Folders that are kept equal to a path of a real node, and a model of what people do to them."""
+"""Folders that sync with a real node, and a model of users who edit them at random."""
 
 import os
 import random
@@ -20,7 +20,7 @@ Tree = dict[str, tuple[str, object]]
 
 
 class Synced:
-    """One folder of one person."""
+    """One user's synced folder, with its ledger and the events of its last sync pass."""
 
     def __init__(self, base: Path, node: NodeProcess, remote: str, options: Options) -> None:
         self.path = base / "folder"
@@ -34,19 +34,19 @@ class Synced:
         self.private = None  # makes the `PrivateServer` of a client, if the folder is private
 
     def sync(self, options: Options | None = None) -> Outcome:
-        """One pass."""
+        """Run one sync pass."""
         return run(self._sync(options or self.options), 60)
 
     def look(self, look: ScanScope) -> Outcome:
-        """A pass over a part, as one that watches makes it."""
+        """Run a sync pass over part of the folder, as a watching client does."""
         return run(self._sync(self.options, look), 60)
 
     def key(self) -> str | None:
-        """With which they come."""
+        """Return the API key that the folder syncs with."""
         return self.node.key
 
     def status(self) -> Status:
-        """How it stands."""
+        """Return the folder's sync status."""
         assert self.node.key is not None
         client = AsyncClient(self.node.url, self.node.key)
         return FolderSync(self.path, client, self.remote, self.options, self.ledger).status()
@@ -73,22 +73,22 @@ class Synced:
         target.write_text(text)
 
     def read(self, path: str) -> str:
-        """What a file holds."""
+        """Return the text of a file."""
         return (self.path / path).read_text()
 
     @property
     def names(self) -> list[str]:
-        """Paths of everything in it, sorted."""
+        """The sorted paths of all entries in the folder."""
         return sorted(tree(self.path))
 
     @property
     def copies(self) -> list[str]:
-        """Paths of the conflict copies in it."""
+        """The paths of the conflict copies in the folder."""
         return [name for name in self.names if "(conflict" in name]
 
 
 def tree(folder: Path) -> Tree:
-    """Everything in a folder: paths with kinds and what they hold."""
+    """Return the kind and content of every entry in a folder, by path."""
     return dict(_walk(folder, ""))
 
 
@@ -109,7 +109,7 @@ def _walk(folder: Path, head: str) -> Iterator[tuple[str, tuple[str, object]]]:
 
 
 def _shape(some: Tree) -> list[tuple[str, object]]:
-    """A tree, whatever the moments in the names of copies: who edits one keeps its name."""
+    """Summarize a tree without the timestamps in conflict copy names, which edited copies keep."""
     shape = [(_MARK.sub(" (conflict)", path), _short(state)) for path, state in some.items()]
     return sorted(shape, key=repr)
 
@@ -123,10 +123,10 @@ def _short(state: tuple[str, object]) -> object:
 
 
 class Model:
-    """Several people at work, each with a folder; knows which contents must be somewhere.
+    """Simulates users who each edit a synced folder, and tracks which contents must survive.
 
-    Every content is written once, so it names itself. Only who has it in front of them may make it
-    go, by writing over it or deleting it.
+    Every content is written only once, so it identifies its write. A content may disappear only if
+    a user who has it overwrites or deletes it.
     """
 
     FOLDERS = ("", "d0/", "d1/", "d1/e/")
@@ -142,7 +142,7 @@ class Model:
         self.log: list[str] = []
 
     def step(self) -> None:
-        """Somebody does something."""
+        """Let a random user perform a random action."""
         who = self.random.choice(self.people)
         act = self.random.choice(
             (
@@ -162,22 +162,22 @@ class Model:
         act(who)
 
     def settle(self) -> None:
-        """Everybody syncs until nothing changes any more."""
+        """Sync all folders until nothing changes."""
         outcomes: list[Outcome] = []
         for _ in range(8):
             outcomes = [who.sync() for who in self.people]
             if not any(outcome.changes or outcome.failures for outcome in outcomes):
                 return
-        raise AssertionError(f"it never settles: {outcomes}")
+        raise AssertionError(f"the folders never converge: {outcomes}")
 
     def check_edits(self) -> None:
-        """Everybody has the same, and nothing is lost or back."""
+        """Assert that all folders are equal and that no content was lost or resurrected."""
         first, *others = [tree(who.path) for who in self.people]
         for other in others:
             assert _shape(first) == _shape(other)
         held = {state[1][0] for state in first.values() if isinstance(state[1], tuple)}
         assert self.written - self.gone <= held, "a content is lost"
-        assert not (self.gone - self.moved) & held, "a content is back"
+        assert not (self.gone - self.moved) & held, "a deleted content reappeared"
 
     def sync(self, who: Synced) -> None:
         outcome = who.sync()
@@ -241,15 +241,15 @@ class Model:
 
     def chmod(self, who: Synced) -> None:
         path = self.pick(who)
-        # The mode of a conflict copy is not told to the server by itself.
+        # A mode change alone is not uploaded for a conflict copy.
         if path is not None and "(conflict" not in path.name:
-            # Who deletes the file elsewhere has not seen this version, which stays.
+            # A user who deletes the file elsewhere has not seen this version, so it survives.
             self.moved.add(path.read_bytes())
             path.chmod(path.stat().st_mode ^ 0o111)
             self.on_committed(who, f"chmod {path.name}")
 
     def pick(self, who: Synced) -> Path | None:
-        """A file that somebody has, conflict copies included."""
+        """Return a random file of a user, which may be a conflict copy."""
         files = sorted(path for path in who.path.rglob("*") if path.is_file())
         return self.random.choice(files) if files else None
 

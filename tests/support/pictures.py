@@ -1,4 +1,4 @@
-"""Makes PNG files."""
+"""Generates PNG files."""
 
 import struct
 import zlib
@@ -11,7 +11,7 @@ def png_part(kind: bytes, data: bytes) -> bytes:
 
 
 def blank_png(side: int) -> bytes:
-    """A black square: a small file, however many pixels it has."""
+    """Return a black square, whose file is small even if it has many pixels."""
     head = png_part(b"IHDR", struct.pack(">IIBBBBB", side, side, 1, 0, 0, 0, 0))
     rows = png_part(b"IDAT", zlib.compress(bytes(side * (side // 8 + 1))))
     return PNG_SIGNATURE + head + rows + png_part(b"IEND", b"")

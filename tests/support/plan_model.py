@@ -1,9 +1,9 @@
-"""A server and its clients without disks or network: trees that plans are carried out on.
+"""An in-memory model of a server and its clients, on which sync plans are executed.
 
-The server keeps versions and conflicts as a real one does: a change made from something older than
-what is there stands beside it. Both trees refuse what no tree can hold: something below a file, a
-folder that goes while something is in it. The order of what a plan says is shuffled wherever the
-real doers promise none.
+The server keeps versions and conflicts like a real one: a change that is based on an outdated
+version causes a conflict. Both trees reject impossible operations, such as creating an entry below
+a file or deleting a folder that is not empty. The steps of a plan are shuffled wherever the real
+code guarantees no order.
 """
 
 import random
@@ -23,7 +23,7 @@ Tree = dict[str, State]
 
 
 def above(path: str) -> list[str]:
-    """The folders above a path, the outermost first."""
+    """Return the ancestors of a path, outermost first."""
     names = path.split("/")[:-1]
     return ["/".join(names[: at + 1]) for at in range(len(names))]
 
@@ -33,7 +33,7 @@ def below(tree: Iterable[str], folder: str) -> list[str]:
 
 
 def has_room(tree: Tree, path: str) -> bool:
-    """Whether something may lie at a path: all above it are folders, or not there."""
+    """Return whether every ancestor of a path is a folder or does not exist."""
     return all(tree.get(one, FOLDER) == FOLDER for one in above(path))
 
 
@@ -45,7 +45,7 @@ def look(state: State) -> Fingerprint:
 
 @dataclass
 class Server:
-    """One tree, the versions in it, and what stands beside them."""
+    """The server's tree, with the version and the conflicting contents of each path."""
 
     tree: Tree = field(default_factory=dict)
     versions: dict[str, str] = field(default_factory=dict)
@@ -53,7 +53,7 @@ class Server:
     _numbers: "count[int]" = field(default_factory=lambda: count(1))
 
     def put(self, path: str, state: State, base: str) -> bool:
-        """Take a file, a link or a folder; returns whether there was room."""
+        """Store a file, symlink or folder. Return False if another entry is in the way."""
         old = self.tree.get(path)
         if not has_room(self.tree, path):
             return False
@@ -72,7 +72,7 @@ class Server:
         return True
 
     def delete(self, path: str, base: str | None) -> bool:
-        """Delete; a version that was not seen stays, and so does a folder with something in it."""
+        """Delete a path, unless its version was not seen or it is a non-empty folder."""
         old = self.tree.get(path)
         if old is None:
             return True
@@ -98,7 +98,7 @@ class Server:
 
 @dataclass
 class Client:
-    """One folder, and what was agreed on."""
+    """A client's local tree and its synced state."""
 
     server: Server
     chance: random.Random
@@ -108,7 +108,7 @@ class Client:
     clashes: set[str] = field(default_factory=set)
 
     def plan(self) -> Plan:
-        """What a pass would do now; paths come in any order."""
+        """Return the plan of a sync pass, with the paths added in random order."""
         planner = Planner(self.policy)
         paths = [*(self.tree.keys() | self.agreed.keys() | self.server.tree.keys())]
         self.chance.shuffle(paths)
@@ -123,7 +123,7 @@ class Client:
         return plan
 
     def run(self) -> bool:
-        """One pass; returns whether it changed nothing."""
+        """Run one sync pass. Return True if it changed nothing."""
         before = self._seen()
         plan = self.plan()
         for path, agreed in plan.state_updates.items():
@@ -145,7 +145,7 @@ class Client:
         )
 
     def _is_stuck(self, path: str) -> None:
-        """Something and a folder with something in it want one name; a person is told."""
+        """Record that an entry and a non-empty folder compete for the same name."""
         self.clashes.update((path, *above(path)))
 
     @staticmethod
@@ -169,7 +169,7 @@ class Client:
             return agreed is None and told is None
         return (agreed.kind, agreed.version) == (told.kind, told.version)
 
-    # Here
+    # Local changes
 
     def _pull(self, plan: Plan) -> None:
         early: list[Download] = []
@@ -222,7 +222,7 @@ class Client:
                 self.tree.pop(step.path, None)
                 self._agree(step.path, None)
 
-    # There
+    # Remote changes
 
     def _push(self, plan: Plan) -> None:
         self._drop(plan.remote_deletes)
@@ -246,7 +246,7 @@ class Client:
         if state is None or look(state) != give.fingerprint:
             return
         if self.server.tree.get(give.path) == FOLDER != state:
-            # A folder that is empty there by now was deleted by this client, or stays.
+            # An empty remote folder is replaced only if this client deleted the folder.
             is_ours = give.synced is not None and give.synced.kind is Kind.DIRECTORY
             if not (is_ours and self.server.delete(give.path, None)):
                 self._is_stuck(give.path)

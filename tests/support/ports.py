@@ -1,7 +1,7 @@
-"""Ports for servers that are ended and started again, and one at which there is none.
+"""Free ports for servers that are restarted, and a URL that refuses connections.
 
-The system gives connections that go out a port of its own range, and would give one there to
-somebody else while the server is away. So free ones lie below that range.
+The kernel assigns ephemeral ports to outgoing connections, and could assign a server's port while
+that server is down. Free ports are therefore chosen below the ephemeral range.
 """
 
 import atexit
@@ -13,17 +13,17 @@ from typing import Final
 _FIRST: Final = 10_000
 _COUNT: Final = 22_000
 _next = itertools.count(os.getpid() * 97)
-"""Processes that look for a port at the same time begin in different places."""
+"""The port counter. Concurrent processes start at different offsets."""
 
 _DEAF: Final = socket.socket()
 _DEAF.bind(("127.0.0.1", 0))
 atexit.register(_DEAF.close)
 NOBODY: Final = f"http://127.0.0.1:{_DEAF.getsockname()[1]}"
-"""An address that refuses every connection: its port is ours, and we do not listen."""
+"""A URL that refuses every connection, because its port is bound but not listening."""
 
 
 def free_port() -> int:
-    """A port at which nobody listens."""
+    """Return a port that is not in use."""
     while True:
         port = _FIRST + next(_next) % _COUNT
         try:

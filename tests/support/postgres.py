@@ -1,4 +1,4 @@
-"""A PostgreSQL for tests: no TCP port, one folder, and a schema for each test."""
+"""A temporary PostgreSQL server without a TCP port, with one schema for each test."""
 
 import os
 import pwd
@@ -17,21 +17,21 @@ _numbers = count()
 
 
 def programs() -> Path | None:
-    """The folder with ``initdb`` and ``pg_ctl``; None where PostgreSQL is not installed."""
+    """Return the folder with ``initdb`` and ``pg_ctl``, or None if PostgreSQL is not installed."""
     found = shutil.which("initdb")
     folders = sorted(Path("/usr/lib/postgresql").glob("*/bin"), key=lambda path: path.parts[-2])
     return Path(found).parent if found else next(reversed(folders), None)
 
 
 class Server:
-    """One server. It refuses to run as root, so then it runs as ``postgres``.
+    """A PostgreSQL server. If the tests run as root, the server runs as ``postgres``.
 
     Attributes:
-        conninfo: How to connect to it.
+        conninfo: The connection string.
     """
 
     def __init__(self, folder: Path, *, is_durable: bool = False) -> None:
-        """Make it in an empty folder; `start` starts it."""
+        """Initialize the server in an empty folder, without starting it."""
         self.folder = folder
         self.conninfo = f"host={folder} user=aeorsync dbname=postgres"
         self._user = "postgres" if os.getuid() == 0 else None
@@ -46,7 +46,7 @@ class Server:
         )
 
     def start(self, **more: object) -> None:
-        """Start it, with further settings, and wait until it answers."""
+        """Start the server with additional settings, and wait until it is ready."""
         settings = {
             "listen_addresses": "",
             "unix_socket_directories": self.folder,
@@ -61,18 +61,18 @@ class Server:
         )
 
     def stop(self, how: str = "fast") -> None:
-        """Stop it: ``fast``, or ``immediate`` like a crash."""
+        """Stop the server in mode ``fast``, or in mode ``immediate`` to simulate a crash."""
         self._run("pg_ctl", "-m", how, "-w", "stop")
 
     def processes(self) -> list[int]:
-        """The ids of its processes."""
+        """Return the IDs of the server's processes."""
         with psycopg.connect(self.conninfo) as db:
             rows = db.execute("SELECT pid FROM pg_stat_activity").fetchall()
             return [pid for (pid,) in rows if pid != db.info.backend_pid]
 
     @contextmanager
     def schema(self) -> Iterator[str]:
-        """How to connect to an empty schema, which is gone afterwards."""
+        """Yield the connection string of an empty schema, which is dropped afterward."""
         name = f"test_{next(_numbers)}"
         with psycopg.connect(self.conninfo, autocommit=True) as db:
             db.execute(f"CREATE SCHEMA {name}")
@@ -81,7 +81,7 @@ class Server:
 
     @contextmanager
     def copied(self, conninfo: str) -> Iterator[str]:
-        """How to connect to a copy of a schema as it is now, as a dump of it brings back."""
+        """Yield the connection string of a copy of a schema, as if restored from a dump."""
         source = conninfo.rpartition("search_path=")[2].strip("'")
         with self.schema() as copy, psycopg.connect(copy, autocommit=True) as db:
             query = "SELECT tablename FROM pg_tables WHERE schemaname = %s"
@@ -101,13 +101,13 @@ class Server:
 
 @contextmanager
 def serving(*, is_durable: bool = False) -> Iterator[Server]:
-    """A server for the ``with`` block; without its programs, the test is skipped.
+    """Run a server during the block. Skip the test if PostgreSQL is not installed.
 
-    ``TEST_SERVERS=required`` makes that a failure.
+    With ``TEST_SERVERS=required``, the test fails instead.
     """
     if programs() is None and os.environ.get("TEST_SERVERS") != "required":
         pytest.skip("PostgreSQL is not installed")
-    # The path of a socket is short, so it cannot lie in pytest's folders.
+    # Socket paths have a length limit, which pytest's temporary folders can exceed.
     with tempfile.TemporaryDirectory(prefix="aeorsync-pg-") as folder:
         server = Server(Path(folder), is_durable=is_durable)
         server.start()

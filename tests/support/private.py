@@ -1,4 +1,4 @@
-"""Homes of a private folder on real nodes, and what the operator of a node can do to it."""
+"""A private folder on real nodes, its trusted devices, and ways for an operator to tamper."""
 
 import random
 from pathlib import Path
@@ -27,7 +27,7 @@ YEAR_MS = 365 * 86_400_000
 
 
 class Skewed(SystemClock):
-    """The clock by which a home numbers its edits."""
+    """A skewed clock, from which a trusted device numbers its edits."""
 
     def __init__(self, ms: int) -> None:
         self.ms = ms
@@ -37,7 +37,7 @@ class Skewed(SystemClock):
 
 
 class Diary:
-    """A private folder without slots, which would only cost a second of argon2id each."""
+    """A private folder without key slots, each of which would cost a second of argon2id."""
 
     def __init__(self, node: NodeProcess, root: str, base: Path) -> None:
         self.node, self.root, self.base = node, root, base
@@ -49,7 +49,7 @@ class Diary:
         self.call(lambda client: vault.repair_marker(client, root))
 
     def home(self, node: NodeProcess | None = None, clock: SystemClock | None = None) -> Synced:
-        """One more home."""
+        """Add a trusted device, and return its synced folder."""
         self.homes += 1
         writer = MAX_INITIAL_WRITER + self.homes
         home = Synced(self.base / f"home{self.homes}", node or self.node, self.root, OPTIONS)
@@ -59,11 +59,11 @@ class Diary:
         return home
 
     def state(self, home: Synced) -> str:
-        """The code that ``sync status`` shows."""
+        """Return the state code that ``sync status`` shows."""
         return compute_state_code(PrivateKey(self.root, self.key.secret, 0), home.ledger)
 
     def call(self, act):
-        """Do something with the root key of the node."""
+        """Call an async function with a client that has the node's root key."""
 
         async def acting():
             async with AsyncClient(self.node.url, self.node.key) as client:
@@ -71,20 +71,20 @@ class Diary:
 
         return run(acting(), 60)
 
-    # What the operator can do. Tests name plain paths; he would choose among encrypted ones.
+    # Tampering. Tests pass plaintext paths, but a real operator sees only encrypted paths.
 
     def hidden(self, path: str) -> str:
         return f"{self.store}/{self.key.encrypt_path(path)}"
 
     def chunks(self, path: str) -> list[bytes]:
-        """The ids of the seal and the pieces of a file."""
+        """Return the chunk IDs of a file's authenticated header and encrypted pieces."""
         (file,) = self.call(
             lambda client: vault.list_files(client, [path_to_literal_glob(self.hidden(path))])
         )
         return vault.chunk_ids_of(file)
 
     def put(self, path: str, ids: list[bytes], *more: bytes) -> None:
-        """Make a file of chunks that the node has, and of some bytes."""
+        """Store a file that consists of existing chunks followed by new chunks."""
         chunks = list(map(vault.as_chunk, more))
         names = [name.hex() for name in (*ids, *(chunk.id for chunk in chunks))]
         request = CommitRequest(files=[CommitFile(path=self.hidden(path), chunks=names)])
@@ -104,5 +104,5 @@ class Diary:
 
 
 def forged(outcome: Outcome) -> set[str]:
-    """The paths that a sync called forged."""
+    """Return the paths that a sync pass reported as forged."""
     return {problem.path for problem in outcome.problems if problem.why is ProblemReason.FORGED}

@@ -1,11 +1,11 @@
-"""Makes `aeorsync ...` start at once in tests: the package is loaded once, each process forked.
+"""Speeds up `aeorsync ...` in tests by importing the package once and forking each process.
 
-Loading it takes a second of processor time, which the suite would spend a thousand times. Whoever
-starts `python -m aeorsync` or the `aeorsync` of this environment by `subprocess` gets what they
-would get else: a process of its own, a child of theirs, that runs the same from its first line on.
+The import takes a second of processor time, which the suite would spend a thousand times. A test
+that starts `python -m aeorsync` or this environment's `aeorsync` script with `subprocess` still
+gets its own child process, which runs the program from its first line.
 
-Whatever the interpreter itself looks at when it starts is left alone: such a command, and any
-other program, is started as ever. So is everything with ``TEST_EXEC=1``.
+Other programs are started normally, and so is a command that changes an environment variable that
+the interpreter reads at startup. ``TEST_EXEC=1`` disables forking entirely.
 """
 
 import contextlib
@@ -24,7 +24,7 @@ from typing import Any, Final
 from tests.support.hosts_apart import NETWORK
 
 _SUBREAPER: Final = 36
-"""PR_SET_CHILD_SUBREAPER of prctl(2): orphans below us become our children."""
+"""PR_SET_CHILD_SUBREAPER of prctl(2): orphaned descendants become children of this process."""
 
 _SCRIPT: Final = str(Path(sys.executable).with_name("aeorsync"))
 _OURS: Final = ("aeorsync", "tests.support.")
@@ -36,8 +36,8 @@ class Command:
     """A command that can be forked.
 
     Attributes:
-        module: Which is run as ``python -m`` does; None for our script.
-        words: Its arguments.
+        module: The module to run as with ``python -m``, or None for the `aeorsync` script.
+        words: The command's arguments.
     """
 
     module: str | None
@@ -45,7 +45,7 @@ class Command:
 
 
 def command_of(words: object) -> Command | None:
-    """What of ours a command line starts; None for anything else."""
+    """Return the forkable command for a command line, or None for any other program."""
     if not isinstance(words, Sequence) or isinstance(words, (str, bytes)):
         return None
     match [os.fspath(word) for word in words]:
@@ -58,7 +58,7 @@ def command_of(words: object) -> Command | None:
 
 
 def is_alike(environment: Mapping[str, str]) -> bool:
-    """Whether an interpreter would start with it as this one did."""
+    """Return whether an environment has the same interpreter settings as this process."""
     keys = {*environment, *os.environ}
     return all(
         environment.get(key) == os.environ.get(key)
@@ -68,7 +68,7 @@ def is_alike(environment: Mapping[str, str]) -> bool:
 
 
 class _Loader:
-    """The process that has loaded everything; started when it is first needed."""
+    """A handle for the fork server, which is started on first use."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -92,15 +92,15 @@ class _Loader:
             return int(self._asking.recv(32))
 
     def stop(self) -> None:
-        """End it; what it started goes on."""
+        """Stop the fork server. The processes that it forked keep running."""
         if self._asking is not None:
             self._asking.close()
             self._process.wait(30)
 
     def _start(self) -> socket.socket:
         if ctypes.CDLL(None).prctl(_SUBREAPER, 1, 0, 0, 0):
-            raise OSError("this process cannot adopt others")
-        # One message is one request: no lengths, no halves.
+            raise OSError("this process cannot become a subreaper")
+        # SOCK_SEQPACKET preserves message boundaries, so requests need no framing.
         ours, others = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with others:
             self._process = subprocess.Popen(
@@ -113,7 +113,7 @@ class _Loader:
 
 @contextlib.contextmanager
 def hastened() -> Iterator[None]:
-    """Fork what can be forked, whoever starts it, as long as this lasts."""
+    """Patch `subprocess` during the block, so that forkable commands use the fork server."""
     if os.environ.get("TEST_EXEC") or sys.platform != "linux":
         yield
         return
@@ -144,4 +144,4 @@ def hastened() -> Iterator[None]:
 
 
 _USUAL: Final = (None, None, None, -1, False, -1)
-"""No other user or group, no mask, no session and no process group of its own."""
+"""The defaults of `Popen` for user, groups, umask, session and process group."""

@@ -1,7 +1,7 @@
-"""Proxies as people put them before a node: the examples of `docs/settings.md`, run.
+"""Runs reverse proxies in front of a node, with the examples from `docs/settings.md`.
 
-`scripts/install --test` unpacks them into the environment. An example is changed in nothing but
-its addresses, its names and its files.
+`scripts/install --test` unpacks the proxies into the virtual environment. Only the addresses, host
+names and file paths of an example are changed.
 """
 
 import os
@@ -35,7 +35,7 @@ http {{
 
 
 def example(kind: str) -> str:
-    """The example for a proxy, by the language of its block."""
+    """Return a proxy's example configuration, selected by the language of its code block."""
     found = re.search(rf"```{kind}\n(.*?)```", (_ROOT / "docs/settings.md").read_text(), re.DOTALL)
     assert found is not None
     return found[1]
@@ -68,14 +68,14 @@ KINDS: Final = tuple(_KINDS)
 def standing(
     kind: str, site: str, folder: Path, target: int, authority: CertificateAuthority
 ) -> Iterator[str]:
-    """Run a proxy; gives its URL.
+    """Run a proxy during the block, and yield its URL.
 
     Args:
         kind: One of `KINDS`.
-        site: What it is told, as in the examples.
-        folder: For its files; made.
-        target: Port of the node behind it.
-        authority: Signs its certificate.
+        site: The configuration, in the form of the examples.
+        folder: The folder to create for the proxy's files.
+        target: The port of the node behind the proxy.
+        authority: The CA that signs the proxy's certificate.
     """
     folder.mkdir()
     port = free_port()
@@ -97,7 +97,7 @@ def standing(
         text = f"{command[0]} is not in {_HOME}: ./scripts/install --test could not get it by apt"
         (pytest.fail if "CI" in os.environ else pytest.skip)(text)
     libraries = ":".join(map(str, _HOME.glob("usr/lib/*-linux-*")))
-    with (folder / "said").open("wb") as said:
+    with (folder / "output").open("wb") as said:
         process = subprocess.Popen(
             [_HOME / command[0], *command[1:]],
             stdout=said,
@@ -114,11 +114,11 @@ def standing(
 
 def _await(port: int, process: subprocess.Popen[bytes], folder: Path) -> None:
     for _ in range(1000):
-        assert process.poll() is None, (folder / "said").read_text()
+        assert process.poll() is None, (folder / "output").read_text()
         try:
             socket.create_connection(("127.0.0.1", port)).close()
         except OSError:
             time.sleep(0.02)
         else:
             return
-    raise TimeoutError((folder / "said").read_text())
+    raise TimeoutError((folder / "output").read_text())

@@ -1,4 +1,4 @@
-"""Bytes to a node's socket and back, in shapes that no HTTP client would send."""
+"""Sends raw bytes to a node's socket, for requests that no HTTP client would send."""
 
 import contextlib
 import socket
@@ -8,16 +8,16 @@ from tests.support.nodes import NodeProcess
 
 
 def head(node: NodeProcess, request: str, *fields: str) -> bytes:
-    """The head of a request by somebody who may do everything."""
+    """Return a request head that is authorized with the root key."""
     lines = [f"{request} HTTP/1.1", "Host: node", f"Authorization: Bearer {node.key}", *fields]
     return "\r\n".join([*lines, "", ""]).encode()
 
 
 def say(node: NodeProcess, data: bytes, *, ends: bool = False) -> bytes:
-    """What comes back until the node closes, or says no more.
+    """Send bytes, and return the response once the node closes the connection or goes quiet.
 
     Args:
-        ends: close our side once all is said
+        ends: Whether to shut down the sending side after the data.
     """
     received = b""
     talk = socket.create_connection(("127.0.0.1", node.port), 10)
@@ -32,6 +32,6 @@ def say(node: NodeProcess, data: bytes, *, ends: bool = False) -> bytes:
 
 
 def memory_of(node: NodeProcess) -> int:
-    """Resident bytes."""
+    """Return the node's resident memory in bytes."""
     text = Path(f"/proc/{node.process.pid}/status").read_text()
     return int(text.partition("VmRSS:")[2].split()[0]) * 1024

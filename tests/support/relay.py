@@ -1,4 +1,4 @@
-"""A wire between two nodes that a test can cut, stall and mend."""
+"""A TCP relay between two nodes that a test can cut, stall, throttle and restore."""
 
 import socket
 import threading
@@ -10,22 +10,23 @@ _PIECE = 1 << 16
 
 
 class Relay:
-    """Passes connections on to a port of this machine.
+    """Forwards connections to a local port.
 
     Attributes:
-        url: Where it listens.
-        passed: Bytes passed towards the target.
-        returned: Bytes passed back.
-        heard: If a test sets it, gets all that passes towards the target.
-        rate: Bytes that pass each way in a second, over all connections; 0 for any number.
+        url: The relay's URL.
+        passed: The number of bytes forwarded to the target.
+        returned: The number of bytes forwarded from the target.
+        heard: If a test sets this buffer, it records all bytes forwarded to the target.
+        rate: The limit in bytes per second for each direction, shared by all connections. 0 means
+            no limit.
     """
 
     def __init__(self, target: int, rate: float = 0) -> None:
-        """Listen at a free port.
+        """Listen on a free port.
 
         Args:
-            target: Where connections go.
-            rate: See there.
+            target: The port to forward connections to.
+            rate: The initial rate limit.
         """
         self.rate = rate
         self.heard: bytearray | None = None
@@ -47,7 +48,7 @@ class Relay:
 
     @property
     def is_cut(self) -> bool:
-        """Whether nothing passes."""
+        """Whether the relay is refusing connections."""
         return self._is_cut.is_set()
 
     def cut(self) -> None:
@@ -64,19 +65,19 @@ class Relay:
         self._may_flow.set()
 
     def stall(self) -> None:
-        """Take everything, and pass nothing on."""
+        """Keep accepting connections, but forward no data."""
         self._may_flow.clear()
 
     def forget(self) -> None:
-        """Pass nothing on that comes by a connection of now, for ever; new ones work.
+        """Silently drop all further data of the open connections. New connections work.
 
-        So it is for whoever changed their network, or woke up in another one.
+        This simulates a computer that changes networks or wakes up in another network.
         """
         self._forgotten, old = threading.Event(), self._forgotten
         old.set()
 
     def close(self) -> None:
-        """End it."""
+        """Close all connections and stop the relay."""
         self.cut()
         self._may_flow.set()
         with suppress(OSError):
@@ -115,7 +116,7 @@ class Relay:
             with far:
                 far.settimeout(None)
                 for end in (near, far):
-                    # Or what comes in two pieces is held back for 40 ms, and the delay is ours.
+                    # Otherwise Nagle's algorithm delays a message in two pieces by 40 ms.
                     end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 with self._lock:
                     self._open |= {near, far}
@@ -130,7 +131,7 @@ class Relay:
                     self._open -= {near, far}
 
     def _hold_back(self, size: int, *, is_forward: bool) -> None:
-        """Wait as long as a slow line would."""
+        """Sleep as long as the rate limit requires."""
         if self.rate:
             with self._lock:
                 begins = max(time.monotonic(), self._free_at[is_forward])

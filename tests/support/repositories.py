@@ -1,4 +1,4 @@
-"""Repositories to test with, and short words for what tests do to them."""
+"""Creates repositories for tests, with shortcuts for common operations on them."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -25,11 +25,11 @@ from tests.support.memory_store import MemoryStore
 T = TypeVar("T")
 
 make_store: Callable[[Path, Head, WallClock], Store] = EmbeddedStore
-"""Opens the stores of `open_repository`; ``tests/api`` can put shared ones in their place."""
+"""The store factory of `open_repository`. ``tests/api`` can replace it to use shared stores."""
 
 
 def open_repository(folder: Path, node: int = 7, wall: WallClock | None = None) -> Repository:
-    """A repository in a folder, made when it is not there."""
+    """Open the repository in a folder, and create it if necessary."""
     folder.mkdir(exist_ok=True)
     wall = wall or FakeClock()
     store = make_store(folder, first_head(node), wall)
@@ -41,7 +41,7 @@ def open_repository(folder: Path, node: int = 7, wall: WallClock | None = None) 
 
 
 def memory_repository(node: int = 7, wall: WallClock | None = None) -> Repository:
-    """A repository that is gone with the process."""
+    """Return an in-memory repository."""
     wall = wall or FakeClock()
     return Repository(MemoryStore(first_head(node), wall), wall)
 
@@ -55,7 +55,7 @@ def put(
     store: Repository | None = None,
     **state: object,
 ) -> Version:
-    """Write a file and wait until it is durable; in a fork, ``store`` takes its bytes."""
+    """Write a file and wait until it is durable. For a fork, ``store`` stores the content."""
     content = (store or cast("Repository", tree)).store_bytes(data)
     file = FileState(content, "text/plain", **state)  # type: ignore[arg-type]
     conditions = Conditions(base=base)
@@ -75,14 +75,14 @@ def put_many(repository: Repository, names: list[str], text: bytes = b"x") -> No
 
 
 def get(tree: Revision, path: str) -> bytes | None:
-    """The bytes readers see at a path; None when it is not live."""
+    """Return the visible content at a path, or None if there is none."""
     with tree.view() as view:
         sight = view.visible_at(parse(path))
     return None if sight is None else b"".join(tree.read(sight.winner.content))
 
 
 def files(tree: Revision) -> dict[str, bytes]:
-    """All live files and what is in them."""
+    """Return the content of every live file, by path."""
     with tree.view() as view:
         entries = [(key, decode_entry(data)) for key, data in view.walk()]
     return {
@@ -94,7 +94,7 @@ def files(tree: Revision) -> dict[str, bytes]:
 
 
 def pull(target: Repository, source: Repository) -> MergeCounts:
-    """Bring everything that ``source`` knows to ``target``, as a replication cycle would."""
+    """Copy all entries and chunks from ``source`` to ``target``, like a replication cycle."""
     with source.view() as view:
         items = [*view.walk(system=True), *view.tombstones(system=True)]
     entries = [(key, parse_entry(data)) for key, data in items]
@@ -113,7 +113,7 @@ def pull(target: Repository, source: Repository) -> MergeCounts:
 
 
 def exchange(*repositories: Repository) -> None:
-    """Let everybody pull from everybody until all know all."""
+    """Let each repository pull from every other until all have the same entries."""
     for _ in range(2):
         for target in repositories:
             for source in repositories:
@@ -122,7 +122,7 @@ def exchange(*repositories: Repository) -> None:
 
 
 def entry_at(repository: Repository, path: str) -> Entry | None:
-    """The whole entry at a path, live or deleted."""
+    """Return the entry at a path, whether it is live or deleted."""
     with repository.view() as view:
         return view.entry(to_key(parse(path)))
 
@@ -133,7 +133,7 @@ def do(tree: Revision, operation: Callable[..., T], *values: object, **named: ob
 
 
 def take_snapshot(repository: Repository, name: str) -> bytes:
-    """As the endpoint does: keep the nodes of the current tree, and note its root."""
+    """Take a snapshot like the endpoint: retain the current tree's nodes and record its root."""
     head = repository.head
     repository.store.retain_nodes_up_to(head.seq)
     root, graves = head.root.hex(), head.graves.hex()

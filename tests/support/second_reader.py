@@ -1,7 +1,7 @@
-"""Reads a private folder as "Private folders" in docs/formats.md says, and knows nothing else.
+"""An independent reader for the format described under "Private folders" in docs/formats.md.
 
-It was written from that page alone and imports nothing of aeorsync. If it cannot read what
-aeorsync writes, then the format has changed or the page is wrong: mend those, not this.
+The reader was written from that page alone and imports nothing from aeorsync. If it cannot read
+what aeorsync writes, then the format has changed or the page is wrong. Fix those, not the reader.
 
     python tests/support/second_reader.py diary.private < passphrase
 """
@@ -29,16 +29,16 @@ RECORDS = ".aeorsync-private"
 MOST_BYTES = 258_044
 
 History = dict[int, int]
-"""The edit of each writer."""
+"""The latest edit number of each writer."""
 
 
 class RefusedError(Exception):
-    """The page says not to read this."""
+    """The format documentation requires a reader to reject this data."""
 
 
 @dataclass(frozen=True)
 class File:
-    """A file or a symlink, in plain."""
+    """A decrypted file or symlink."""
 
     kind: str
     history: History
@@ -50,7 +50,7 @@ class File:
 
 @dataclass
 class Folder:
-    """All that a private folder holds, by plain paths."""
+    """The decrypted contents of a private folder, by plaintext path."""
 
     key: "Key"
     files: dict[str, File] = field(default_factory=dict)
@@ -58,17 +58,17 @@ class Folder:
     notes: dict[bytes, History] = field(default_factory=dict)
 
     def deleted_at(self, path: str) -> History | None:
-        """The history of what was deleted there. Notes do not tell paths: one has to ask."""
+        """Return the history of a deleted path. Deletion records contain only hashes of paths."""
         return self.notes.get(blake3(path.encode(), key=self.key.of("paths")).digest(16))
 
 
 def read(store: Path, passphrase: str) -> Folder:
-    """Open a directory with what a node has in `/diary.private`."""
+    """Decrypt a directory that is a copy of a node's `/diary.private`."""
     return read_with(store, unlock(store / RECORDS / "keys", passphrase))
 
 
 def read_with(store: Path, key: "Key") -> Folder:
-    """Open it with the folder key."""
+    """Decrypt such a directory with the folder key."""
     folder = Folder(key)
     for note in (store / RECORDS / "gone").glob("*"):
         for name, history in msgpack.decode(key.open("gone", note.read_bytes())):
@@ -102,7 +102,7 @@ class Key:
         return blake3(self.secret, derive_key_context=f"{CONTEXT} {use}").digest(size)
 
     def open(self, use: str, piece: bytes) -> bytes:
-        """The bytes in one piece."""
+        """Decrypt and decompress one piece."""
         nonce, box = piece[4:28], piece[28:]
         if len(nonce) != 24 or int.from_bytes(piece[:4]) != len(box):
             raise RefusedError("a piece is not as long as it says")
@@ -126,7 +126,7 @@ def unbox(box: bytes, associated: bytes | None, nonce: bytes, key: bytes) -> byt
 
 
 def unlock(keys: Path, passphrase: str) -> Key:
-    """Find the slot of a passphrase, and take the folder key out of it."""
+    """Find the key slot for a passphrase, and decrypt the folder key in it."""
     kdf = json.loads((keys / "kdf.json").read_bytes())
     if kdf["format"] != 1:
         raise RefusedError("another format")
@@ -150,7 +150,7 @@ def unlock(keys: Path, passphrase: str) -> Key:
 
 
 def spelled(passphrase: str) -> str:
-    """A passphrase in the form that is hashed."""
+    """Normalize a passphrase to the form that is hashed."""
     if re.fullmatch(r"(?ai)[a-z2-7]{4}([- ]?[a-z2-7]{4}){7}", passphrase.strip()):
         return "-".join(re.findall(r"[a-z2-7]{4}", passphrase.lower()))
     return unicodedata.normalize("NFC", passphrase)
@@ -160,7 +160,7 @@ def spelled(passphrase: str) -> str:
 
 
 def walk(key: Key, store: Path, directory: Path, plain: str) -> Iterator[tuple[str, Path]]:
-    """Each plain path below a directory of the store, with the place where it lies."""
+    """Yield the plaintext path and the stored path of each entry below a directory."""
     above = "" if directory == store else directory.relative_to(store).as_posix()
     for child in sorted(directory.iterdir()):
         if not above and child.name in {RECORDS, ".aeorsyncignore"}:
@@ -173,7 +173,7 @@ def walk(key: Key, store: Path, directory: Path, plain: str) -> Iterator[tuple[s
 
 
 def open_name(key: Key, above: str, stored: str) -> str:
-    """The plain name of `stored`, which is `NAME` or `NAME+/REST`."""
+    """Decrypt the name `stored`, which has the form `NAME` or `NAME+/REST`."""
     try:
         sealed = urlsafe_b64decode(stored.replace("+/", "") + "==")
         padded = AESSIV(key.of("names", 64)).decrypt(sealed, [above.encode()])
@@ -188,7 +188,7 @@ def open_name(key: Key, above: str, stored: str) -> str:
 
 
 def seal_name(key: Key, above: str, name: str) -> str:
-    """How a writer spells a name."""
+    """Encrypt and encode a name as a writer does."""
     padded = name.encode() + bytes(-len(name.encode()) % 16)
     sealed = AESSIV(key.of("names", 64)).encrypt(padded, [above.encode()])
     text = urlsafe_b64encode(sealed).decode().rstrip("=")
@@ -207,7 +207,7 @@ def pieces_of(stored: bytes) -> Iterator[bytes]:
 
 
 def open_file(key: Key, path: str, stored: bytes) -> File:
-    """Open what lies at a path, and hold it against its seal."""
+    """Decrypt a stored file, and verify it against its authenticated header."""
     first, *data = list(pieces_of(stored)) or [b""]
     seal = msgpack.decode(key.open("seal", first))
     kind, sealed_path, history, size, content, pieces, mtime, mode, target = seal[:9]

@@ -1,4 +1,4 @@
-"""Shared stores for tests: a schema of PostgreSQL and a bucket in memory for each folder."""
+"""Shared stores for tests: one PostgreSQL schema and one in-memory bucket for each folder."""
 
 from contextlib import ExitStack
 from pathlib import Path
@@ -12,7 +12,7 @@ from tests.support.postgres import Server
 
 
 class SharedStores(ExitStack):
-    """The shared stores of one test; what they hold is gone at the end of the ``with`` block."""
+    """The shared stores of one test. Their data is deleted at the end of the ``with`` block."""
 
     def __init__(self, server: Server) -> None:
         super().__init__()
@@ -20,7 +20,7 @@ class SharedStores(ExitStack):
         self._places: dict[Path, tuple[str, Bucket]] = {}
 
     def open(self, folder: Path, first_head: Head, wall: WallClock) -> SharedStore:
-        """Open the store that stands for a folder, once more for each process that has it."""
+        """Open the store for a folder. Each call simulates another process of the same node."""
         if folder not in self._places:
             self._places[folder] = self.enter_context(self._server.schema()), Bucket()
         conninfo, bucket = self._places[folder]

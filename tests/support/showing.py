@@ -1,4 +1,4 @@
-"""A process that shows what it was given, and ends as its first argument says."""
+"""A process that prints its arguments, input and environment, and then exits as requested."""
 
 import os
 import sys
@@ -6,7 +6,7 @@ import time
 
 
 def main(end: str, *more: str) -> None:
-    """Print everything; wait, fail, or exit with a code."""
+    """Print the process's inputs. ``end`` is "wait", "error" or an exit code."""
     if end == "wait":
         sys.stdout.write("here\n")
         sys.stdout.flush()

@@ -8,7 +8,7 @@ from tests.support.clock import SKEW
 
 
 def main() -> None:
-    """Change what the package reads as the time of day, and nothing else; then run it."""
+    """Offset the wall clock, leave the other clocks unchanged, and run aeorsync."""
     true, offset = time.time_ns, int(os.environ[SKEW]) * 1_000_000_000
     time.time_ns = lambda: true() + offset
     time.time = lambda: time.time_ns() / 1e9

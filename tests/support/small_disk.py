@@ -1,4 +1,4 @@
-"""Disks with little room: real ones where we may mount them, and a made-up one."""
+"""Disks with little free space: a real tmpfs if mounting is permitted, and a fake."""
 
 import errno
 import subprocess
@@ -13,11 +13,12 @@ from aeorsync.storage.store.disk_space import StorageSpace
 
 
 class SmallRoom(StorageSpace):
-    """Room that is used up by what is taken, or by others.
+    """Fake free space, which this process or other programs can use up.
 
     Attributes:
-        free: Bytes that are left, as far as anybody is told.
-        truly: Bytes that can be taken before others have the rest; None for as many as said.
+        free: The reported number of free bytes.
+        truly: The number of bytes that can be claimed before other programs take the rest. None
+            means that the reported number is correct.
     """
 
     def __init__(self, free: int, truly: int | None = None) -> None:
@@ -31,7 +32,7 @@ class SmallRoom(StorageSpace):
     def claim_bytes(self, size: int) -> None:
         if self.truly is not None and size > self.truly:
             self.free = self.truly = 0
-            raise DiskFullError("others were faster")
+            raise DiskFullError("other programs used the free space")
         self.require(size)
         self.free -= size
         if self.truly is not None:
@@ -40,10 +41,10 @@ class SmallRoom(StorageSpace):
 
 @contextmanager
 def tmpfs(folder: Path, size: str) -> Iterator[Path]:
-    """A file system of its own in a folder that is made.
+    """Create a folder, and mount a tmpfs on it during the block.
 
     Raises:
-        Skipped: We may not mount one.
+        Skipped: Mounting is not permitted.
     """
     folder.mkdir()
     mount = ["mount", "-t", "tmpfs", "-o", f"size={size}", "aeorsync-test", str(folder)]
@@ -56,7 +57,7 @@ def tmpfs(folder: Path, size: str) -> Iterator[Path]:
 
 
 def fill(path: Path) -> None:
-    """Write into a file until not one more byte fits on its disk."""
+    """Append to a file until its disk is completely full."""
     with path.open("ab", buffering=0) as file:
         for piece in (1 << 16, 1):
             with suppress_full():

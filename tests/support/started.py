@@ -1,6 +1,8 @@
-"""``python -m tests.support.started service|terminal COMMAND``: as systemd or a login starts it.
+"""Runs a command as systemd or a login session would start it.
 
-A shell or a ``preexec_fn`` could do the same, but `tests.support.processes` forks neither.
+    python -m tests.support.started service|terminal COMMAND
+
+A shell or a ``preexec_fn`` could do the same, but `tests.support.processes` cannot fork either.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""Stands in for argon2id, which takes a second and 256 MiB, where it is not the subject."""
+"""A fast replacement for argon2id, which takes a second and 256 MiB for each key."""
 
 import pytest
 from blake3 import blake3

@@ -1,4 +1,4 @@
-"""A command at a terminal of its own, and who types there."""
+"""Runs a command in a pseudo-terminal, types into it and reads its output."""
 
 import os
 import pty
@@ -15,7 +15,7 @@ from typing import Self
 
 
 class Terminal:
-    """A terminal of 80 columns and 24 lines; what runs there ends with it."""
+    """A terminal with 80 columns and 24 lines. Leaving the ``with`` block kills its command."""
 
     def __init__(self, command: Sequence[str], environment: dict[str, str]) -> None:
         self._ours, theirs = pty.openpty()
@@ -41,12 +41,12 @@ class Terminal:
         os.close(self._ours)
 
     def type(self, keys: str) -> None:
-        """Type; `await_text` then sees only what comes after it."""
+        """Send keystrokes. `await_text` then sees only later output."""
         self._seen = ""
         os.write(self._ours, keys.encode())
 
     def await_text(self, text: str, seconds: float = 60) -> None:
-        """Wait until a text was shown, without its colours and moves of the cursor."""
+        """Wait until the output contains a text, ignoring color and cursor escape sequences."""
         end = time.monotonic() + seconds
         while text not in re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]", "", self._seen):
             assert time.monotonic() < end, self._seen
@@ -54,13 +54,13 @@ class Terminal:
                 self._seen += os.read(self._ours, 65536).decode(errors="replace")
 
     def await_end(self, seconds: float = 60) -> int:
-        """Return the exit code; reads on, since nobody can end who waits to be read."""
+        """Wait for the exit code. Keep reading, since a process with unread output may block."""
         end = time.monotonic() + seconds
         while self.process.poll() is None:
             assert time.monotonic() < end, self._seen
             if select.select([self._ours], [], [], 0.2)[0]:
                 try:
                     os.read(self._ours, 65536)
-                except OSError:  # it has closed the terminal
+                except OSError:  # the process has closed the terminal
                     break
         return self.process.wait(timeout=60)

@@ -1,11 +1,13 @@
-"""Runs a program under the rules of a systemd unit, where no systemd runs.
+"""Runs a program under the restrictions of a systemd unit, without systemd.
 
     python -m tests.support.unit_rules UNIT STATE PROGRAM ARGUMENT...
 
-The unit itself is read, so a rule that is changed there holds here, too: no capabilities, all
-disks read-only but STATE, and only the system calls and socket families that it allows. `unknown`
-names rules that nobody has thought about. What hides things from the program (``PrivateDevices=``
-and the like) is left out, and so is the user of its own, who could not read what tests make.
+The restrictions are read from the unit file, so changes to that file apply here too. The program
+has no capabilities, can write only to STATE, and can use only the permitted system calls and
+socket families. `unknown` lists the directives that this module does not know.
+
+Directives that hide things from the program, such as ``PrivateDevices=``, are not applied. Neither
+is the separate user, who could not read the files that tests create.
 """
 
 import ctypes
@@ -41,7 +43,7 @@ _ELSEWHERE = {
 
 
 class _Condition(ctypes.Structure):
-    _fields_ = [  # as ctypes wants it
+    _fields_ = [  # ctypes requires this attribute
         ("argument", ctypes.c_uint),
         ("how", ctypes.c_int),
         ("a", ctypes.c_uint64),
@@ -50,7 +52,7 @@ class _Condition(ctypes.Structure):
 
 
 def read(unit: Path) -> dict[str, list[str]]:
-    """All that a unit says of its service, by name, in order."""
+    """Return the values of each directive in a unit's ``[Service]`` section, in order."""
     rules: dict[str, list[str]] = {}
     for line in unit.read_text().partition("[Service]")[2].partition("\n[")[0].splitlines():
         name, is_rule, value = line.partition("=")
@@ -60,12 +62,12 @@ def read(unit: Path) -> dict[str, list[str]]:
 
 
 def unknown(unit: Path) -> set[str]:
-    """Rules of a unit that this module has never heard of."""
+    """Return the directives of a unit that this module does not know."""
     return read(unit).keys() - _HERE - _ELSEWHERE
 
 
 def system_calls(filters: Iterable[str]) -> set[str]:
-    """The names of the system calls that lines of ``SystemCallFilter=`` leave."""
+    """Return the names of the system calls that ``SystemCallFilter=`` lines allow."""
     allowed: set[str] = set()
     for line in filters:
         names = {call for word in line.lstrip("~").split() for call in _calls(word)}
@@ -87,7 +89,7 @@ def _calls(word: str) -> Iterator[str]:
 
 
 def _restrict(rules: dict[str, list[str]]) -> None:
-    """Refuse system calls as the filters do that systemd makes of the rules."""
+    """Install a seccomp filter like the one that systemd builds from the directives."""
     library = ctypes.CDLL("libseccomp.so.2")
     library.seccomp_init.restype = ctypes.c_void_p
     refuse, filters = _ERRNO | errno.EPERM, rules.get("SystemCallFilter")
@@ -96,7 +98,7 @@ def _restrict(rules: dict[str, list[str]]) -> None:
 
     def rule(name: str, action: int, *conditions: tuple[int, int, int, int]) -> None:
         number = library.seccomp_syscall_resolve_name(name.encode())
-        if number >= 0 and action != usual:  # below, this machine has no such call
+        if number >= 0 and action != usual:  # negative: no such call on this machine
             some = (_Condition * len(conditions))(*conditions)
             add = library.seccomp_rule_add_array
             assert add(context, ctypes.c_uint32(action), number, len(conditions), some) == 0, name
@@ -119,7 +121,7 @@ def _restrict(rules: dict[str, list[str]]) -> None:
 
 
 def _protect(state: Path) -> None:
-    """Make all disks read-only but one folder; needs a mount namespace."""
+    """Make all mounts read-only except for one folder. Requires a mount namespace."""
     subprocess.run(["mount", "--bind", state, state], check=True)
     for line in Path("/proc/self/mounts").read_text().splitlines():
         place = line.split()[1].encode().decode("unicode_escape")
@@ -129,7 +131,7 @@ def _protect(state: Path) -> None:
 
 
 def main(unit: Path, state: Path, program: list[str]) -> None:
-    """Take on the rules, and become the program."""
+    """Apply the unit's restrictions, and execute the program."""
     rules = read(unit)
     if "LimitNOFILE" in rules:
         files = min(int(rules["LimitNOFILE"][0]), resource.getrlimit(resource.RLIMIT_NOFILE)[1])

@@ -1,4 +1,4 @@
-"""What speaks with peers that tell no versions, for nodes of tests."""
+"""Builds the adapter for AeorDB peers, which report no versions."""
 
 from aeorsync.adapters.aeordb.peers import AeordbPeers
 from aeorsync.adapters.aeordb.state_store import AeordbStateStore
@@ -8,5 +8,5 @@ from tests.support.clock import FakeClock
 
 
 def versionless_peers(repository: Repository, wall: WallClock | None = None) -> AeordbPeers:
-    """The adapter that `server` takes, with nothing stored."""
+    """Return the adapter that `server` uses, with empty state."""
     return AeordbPeers(repository, AeordbStateStore(), bytes(32), wall or FakeClock())
