@@ -96,12 +96,12 @@ _CALLS: dict[str, tuple[Any, ...]] = {
 class OddDisk:
     """Mirrors a folder. The public methods are the FUSE operations in `_CALLS`."""
 
-    def __init__(self, source: str, habits: list[str]) -> None:
+    def __init__(self, source: str, quirks: list[str]) -> None:
         self._source = os.fsencode(source)
-        self._is_decomposed = "decomposed" in habits
-        self._is_folding = "one-case" in habits
-        self._syncs = "no-sync" not in habits
-        late = [habit.partition("=")[2] for habit in habits if habit.startswith("late=")]
+        self._is_decomposed = "decomposed" in quirks
+        self._is_folding = "one-case" in quirks
+        self._syncs = "no-sync" not in quirks
+        late = [quirk.partition("=")[2] for quirk in quirks if quirk.startswith("late=")]
         self._late = int(late[0]) if late else None
 
     def _at(self, path: bytes) -> bytes:
@@ -128,14 +128,14 @@ class OddDisk:
         config.contents.entry_timeout = config.contents.attr_timeout = 0
 
     def getattr(self, path: bytes, result: Any, _: Any) -> None:
-        found, told = os.lstat(self._at(path)), result.contents
+        found, stat = os.lstat(self._at(path)), result.contents
         for name in ("ino", "nlink", "mode", "uid", "gid", "size", "blksize", "blocks"):
-            setattr(told, f"st_{name}", getattr(found, f"st_{name}"))
+            setattr(stat, f"st_{name}", getattr(found, f"st_{name}"))
         for name in ("atime", "mtime", "ctime"):
             date = getattr(found, f"st_{name}_ns")
             if self._late is not None:
                 date = found.st_mtime_ns // _SECOND_NS * _SECOND_NS
-            setattr(told, name, _Time(*divmod(date, _SECOND_NS)))
+            setattr(stat, name, _Time(*divmod(date, _SECOND_NS)))
 
     def readdir(self, path: bytes, buffer: Any, fill: Any, *_: Any) -> None:
         for name in (b".", b"..", *os.listdir(self._at(path))):
@@ -226,17 +226,17 @@ def _answering(act: Callable[..., int | None]) -> Callable[..., int]:
     return answer
 
 
-def serve(source: str, place: str, habits: list[str]) -> int:
+def serve(source: str, mount_point: str, quirks: list[str]) -> int:
     """Mount a folder, and serve it until it is unmounted."""
-    disk, members, calls = OddDisk(source, habits), [], {}
-    for name, takes in _CALLS.items():
-        gives = _Pointer if name == "init" else ctypes.c_int
-        kind = ctypes.CFUNCTYPE(gives, *takes) if takes else _Pointer
+    disk, members, calls = OddDisk(source, quirks), [], {}
+    for name, parameter_types in _CALLS.items():
+        return_type = _Pointer if name == "init" else ctypes.c_int
+        kind = ctypes.CFUNCTYPE(return_type, *parameter_types) if parameter_types else _Pointer
         members.append((name, kind))
-        if takes:
+        if parameter_types:
             calls[name] = kind(_answering(getattr(disk, name)))
     operations = type("Operations", (ctypes.Structure,), {"_fields_": members})(**calls)
-    words = [b"odd", b"-f", b"-s", b"-o", b"subtype=odd,default_permissions", os.fsencode(place)]
+    words = [b"odd", b"-f", b"-s", b"-o", b"subtype=odd,default_permissions", os.fsencode(mount_point)]
     size = ctypes.sizeof(operations)
     given = (ctypes.c_char_p * len(words))(*words)
     main = ctypes.CDLL(LIBRARY).fuse_main_real
@@ -244,30 +244,30 @@ def serve(source: str, place: str, habits: list[str]) -> int:
 
 
 @contextmanager
-def odd_disk(base: Path, *habits: str) -> Iterator[Path]:
+def odd_disk(base: Path, *quirks: str) -> Iterator[Path]:
     """Mount an empty disk with the given quirks, and yield its mount point.
 
     Raises:
         Skipped: Mounting is not permitted, or FUSE is not available.
     """
-    source, place = base / "source", base / "mounted"
+    source, mount_point = base / "source", base / "mounted"
     source.mkdir(parents=True)
-    place.mkdir()
+    mount_point.mkdir()
     if os.uname().machine != "x86_64" or not Path("/dev/fuse").exists() or os.geteuid():
         pytest.skip("a disk with quirks needs root and FUSE on x86-64")
     try:
         ctypes.CDLL(LIBRARY)
     except OSError:
         pytest.skip("a disk with quirks needs Debian's package libfuse3-3")
-    command = [sys.executable, "-m", __name__, str(source), str(place), *habits]
+    command = [sys.executable, "-m", __name__, str(source), str(mount_point), *quirks]
     server = subprocess.Popen(command)
     try:
-        while not os.path.ismount(place):
+        while not os.path.ismount(mount_point):
             assert server.poll() is None, "the FUSE server exited"
             time.sleep(0.02)
-        yield place
+        yield mount_point
     finally:
-        subprocess.run(["umount", "--lazy", place], check=False, stderr=subprocess.DEVNULL)
+        subprocess.run(["umount", "--lazy", mount_point], check=False, stderr=subprocess.DEVNULL)
         server.wait(20)
 
 
