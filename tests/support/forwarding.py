@@ -48,8 +48,8 @@ class ForwardProxy:
             method, target, _ = head.split(b" ", 2)
             self.requests.append(f"{method.decode()} {target.decode()}")
             self.heads.append(head)
-            place = target.removeprefix(b"http://").partition(b"/")[0]
-            host, _, port = place.decode().rpartition(":")
+            authority = target.removeprefix(b"http://").partition(b"/")[0]
+            host, _, port = authority.decode().rpartition(":")
             host = self._hosts.get(host, host)
             try:
                 server = socket.create_connection((host.strip("[]"), int(port)))
@@ -60,21 +60,21 @@ class ForwardProxy:
                 if method == b"CONNECT":
                     client.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
                 else:
-                    server.sendall(_to_origin_form(head, place))
+                    server.sendall(_to_origin_form(head, authority))
                 back = threading.Thread(target=_forward, args=(server, client, b""), daemon=True)
                 back.start()
-                _forward(client, server, place)
+                _forward(client, server, authority)
                 back.join()
 
 
-def _to_origin_form(data: bytes, place: bytes) -> bytes:
+def _to_origin_form(data: bytes, authority: bytes) -> bytes:
     """Rewrite a proxy request into the form that a server receives."""
-    return data.replace(b" http://" + place, b" ", 1) if place else data
+    return data.replace(b" http://" + authority, b" ", 1) if authority else data
 
 
-def _forward(source: socket.socket, sink: socket.socket, place: bytes) -> None:
+def _forward(source: socket.socket, sink: socket.socket, authority: bytes) -> None:
     with suppress(OSError):
         while piece := source.recv(_PIECE):
-            sink.sendall(_to_origin_form(piece, place))
+            sink.sendall(_to_origin_form(piece, authority))
     with suppress(OSError):
         sink.shutdown(socket.SHUT_WR)
