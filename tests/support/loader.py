@@ -70,29 +70,29 @@ def request_huge_pages() -> None:
             advise(ctypes.c_void_p(start), ctypes.c_size_t(end - start), _COLLAPSE)
 
 
-def next_request(asked: socket.socket) -> dict[str, Any]:
+def next_request(channel: socket.socket) -> dict[str, Any]:
     """Serve requests. Each forked process returns with its own request."""
     while True:
-        text, files, _, _ = socket.recv_fds(asked, _REQUEST_BYTES, 4)
+        text, files, _, _ = socket.recv_fds(channel, _REQUEST_BYTES, 4)
         if not text:
             os._exit(0)  # the caller has exited
-        told, telling = os.pipe()
+        pid_reader, pid_writer = os.pipe()
         child = os.fork()
         if child:
-            os.close(telling)
+            os.close(pid_writer)
             # The process becomes the caller's child only after the intermediate one has exited.
             os.waitpid(child, 0)
-            asked.send(os.read(told, 32))
-            for file in (told, *files):
+            channel.send(os.read(pid_reader, 32))
+            for file in (pid_reader, *files):
                 os.close(file)
             continue
-        os.close(told)
+        os.close(pid_reader)
         process = os.fork()
         if process:
-            os.write(telling, str(process).encode())
+            os.write(pid_writer, str(process).encode())
             os._exit(0)
-        os.close(telling)
-        asked.close()
+        os.close(pid_writer)
+        channel.close()
         network = files.pop()
         if not os.path.samestat(os.fstat(network), NETWORK.stat()):
             enter_namespace(network)
@@ -134,10 +134,10 @@ def exit_quickly(code: int) -> None:
 
 def main() -> None:
     """Load everything, then serve; in each forked process, run the command."""
-    asked = socket.socket(fileno=int(sys.argv[1]))
+    channel = socket.socket(fileno=int(sys.argv[1]))
     on_interrupt = signal.signal(signal.SIGINT, signal.SIG_IGN)
     load()
-    request = next_request(asked)
+    request = next_request(channel)
     signal.signal(signal.SIGINT, on_interrupt)
     apply_request(request)
     try:
