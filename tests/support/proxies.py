@@ -97,11 +97,11 @@ def standing(
         text = f"{command[0]} is not in {_HOME}: ./scripts/install --test could not get it by apt"
         (pytest.fail if "CI" in os.environ else pytest.skip)(text)
     libraries = ":".join(map(str, _HOME.glob("usr/lib/*-linux-*")))
-    with (folder / "output").open("wb") as said:
+    with (folder / "output").open("wb") as output:
         process = subprocess.Popen(
             [_HOME / command[0], *command[1:]],
-            stdout=said,
-            stderr=said,
+            stdout=output,
+            stderr=output,
             env={**os.environ, "LD_LIBRARY_PATH": libraries, "HOME": str(folder)},
         )
     try:
