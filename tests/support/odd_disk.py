@@ -104,7 +104,7 @@ class OddDisk:
         late = [quirk.partition("=")[2] for quirk in quirks if quirk.startswith("late=")]
         self._late = int(late[0]) if late else None
 
-    def _at(self, path: bytes) -> bytes:
+    def _source_path(self, path: bytes) -> bytes:
         if self._is_decomposed:
             path = unicodedata.normalize("NFD", path.decode()).encode()
         if not self._is_folding:
@@ -120,7 +120,7 @@ class OddDisk:
         """Set a changed file's timestamps from this disk's delayed clock, if it has one."""
         if self._late is not None:
             now = (int(time.time()) - self._late) * _SECOND_NS
-            os.utime(self._at(path), ns=(now, now))
+            os.utime(self._source_path(path), ns=(now, now))
 
     def init(self, _: Any, config: Any) -> None:
         """Use the source folder's inode numbers, and disable the kernel's caches."""
@@ -128,7 +128,7 @@ class OddDisk:
         config.contents.entry_timeout = config.contents.attr_timeout = 0
 
     def getattr(self, path: bytes, result: Any, _: Any) -> None:
-        found, stat = os.lstat(self._at(path)), result.contents
+        found, stat = os.lstat(self._source_path(path)), result.contents
         for name in ("ino", "nlink", "mode", "uid", "gid", "size", "blksize", "blocks"):
             setattr(stat, f"st_{name}", getattr(found, f"st_{name}"))
         for name in ("atime", "mtime", "ctime"):
@@ -138,41 +138,41 @@ class OddDisk:
             setattr(stat, name, _Time(*divmod(date, _SECOND_NS)))
 
     def readdir(self, path: bytes, buffer: Any, fill: Any, *_: Any) -> None:
-        for name in (b".", b"..", *os.listdir(self._at(path))):
+        for name in (b".", b"..", *os.listdir(self._source_path(path))):
             fill(buffer, name, None, 0, 0)
 
     def readlink(self, path: bytes, buffer: int, size: int) -> None:
-        target = os.readlink(self._at(path))[: size - 1] + b"\0"
+        target = os.readlink(self._source_path(path))[: size - 1] + b"\0"
         ctypes.memmove(buffer, target, len(target))
 
     def mkdir(self, path: bytes, mode: int) -> None:
-        os.mkdir(self._at(path), mode)
+        os.mkdir(self._source_path(path), mode)
 
     def unlink(self, path: bytes) -> None:
-        os.unlink(self._at(path))
+        os.unlink(self._source_path(path))
 
     def rmdir(self, path: bytes) -> None:
-        os.rmdir(self._at(path))
+        os.rmdir(self._source_path(path))
 
     def symlink(self, target: bytes, path: bytes) -> None:
-        os.symlink(target, self._at(path))
+        os.symlink(target, self._source_path(path))
 
     def link(self, old: bytes, new: bytes) -> None:
-        os.link(self._at(old), self._at(new))
+        os.link(self._source_path(old), self._source_path(new))
 
     def rename(self, old: bytes, new: bytes, flags: int) -> None:
         if flags:
             raise OSError(errno.EINVAL, "rename flags are not supported")
-        source, target = self._at(old), self._at(new)
+        source, target = self._source_path(old), self._source_path(new)
         if source == target:
             target = os.path.dirname(target) + b"/" + os.path.basename(new)
         os.rename(source, target)
 
     def chmod(self, path: bytes, mode: int, _: Any) -> None:
-        os.chmod(self._at(path), mode)
+        os.chmod(self._source_path(path), mode)
 
     def truncate(self, path: bytes, size: int, _: Any) -> None:
-        os.truncate(self._at(path), size)
+        os.truncate(self._source_path(path), size)
         self._date(path)
 
     def open(self, path: bytes, how: int) -> None:
@@ -181,17 +181,17 @@ class OddDisk:
             self.truncate(path, 0, None)
 
     def create(self, path: bytes, mode: int, _: Any) -> None:
-        os.close(os.open(self._at(path), os.O_CREAT | os.O_EXCL | os.O_WRONLY, mode))
+        os.close(os.open(self._source_path(path), os.O_CREAT | os.O_EXCL | os.O_WRONLY, mode))
         self._date(path)
 
     def read(self, path: bytes, buffer: int, size: int, at: int, _: Any) -> int:
-        with open(self._at(path), "rb") as file:
+        with open(self._source_path(path), "rb") as file:
             data = os.pread(file.fileno(), size, at)
         ctypes.memmove(buffer, data, len(data))
         return len(data)
 
     def write(self, path: bytes, buffer: int, size: int, at: int, _: Any) -> int:
-        with open(self._at(path), "r+b") as file:
+        with open(self._source_path(path), "r+b") as file:
             done = os.pwrite(file.fileno(), ctypes.string_at(buffer, size), at)
         self._date(path)
         return done
@@ -204,7 +204,7 @@ class OddDisk:
             raise OSError(errno.EINVAL, "fsync of a directory is not supported")
 
     def utimens(self, path: bytes, times: Any, _: Any) -> None:
-        found = os.lstat(self._at(path))
+        found = os.lstat(self._source_path(path))
         now = time.time_ns() - (self._late or 0) * _SECOND_NS
         dates = []
         for wanted, before in zip(
@@ -213,7 +213,7 @@ class OddDisk:
             special = {_UTIME_NOW: now, _UTIME_OMIT: before}
             given = wanted.seconds * _SECOND_NS + wanted.nanoseconds
             dates.append(special.get(wanted.nanoseconds, given))
-        os.utime(self._at(path), ns=(dates[0], dates[1]), follow_symlinks=False)
+        os.utime(self._source_path(path), ns=(dates[0], dates[1]), follow_symlinks=False)
 
 
 def _answering(act: Callable[..., int | None]) -> Callable[..., int]:
