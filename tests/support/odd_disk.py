@@ -116,7 +116,7 @@ class OddDisk:
             found += b"/" + (alike[0] if alike else name)
         return found
 
-    def _date(self, path: bytes) -> None:
+    def _update_timestamps(self, path: bytes) -> None:
         """Set a changed file's timestamps from this disk's delayed clock, if it has one."""
         if self._late is not None:
             now = (int(time.time()) - self._late) * _SECOND_NS
@@ -173,7 +173,7 @@ class OddDisk:
 
     def truncate(self, path: bytes, size: int, _: Any) -> None:
         os.truncate(self._source_path(path), size)
-        self._date(path)
+        self._update_timestamps(path)
 
     def open(self, path: bytes, how: int) -> None:
         # The open flags are the first member of ``struct fuse_file_info``.
@@ -182,7 +182,7 @@ class OddDisk:
 
     def create(self, path: bytes, mode: int, _: Any) -> None:
         os.close(os.open(self._source_path(path), os.O_CREAT | os.O_EXCL | os.O_WRONLY, mode))
-        self._date(path)
+        self._update_timestamps(path)
 
     def read(self, path: bytes, buffer: int, size: int, at: int, _: Any) -> int:
         with open(self._source_path(path), "rb") as file:
@@ -193,7 +193,7 @@ class OddDisk:
     def write(self, path: bytes, buffer: int, size: int, at: int, _: Any) -> int:
         with open(self._source_path(path), "r+b") as file:
             done = os.pwrite(file.fileno(), ctypes.string_at(buffer, size), at)
-        self._date(path)
+        self._update_timestamps(path)
         return done
 
     def fsync(self, *_: Any) -> None:
