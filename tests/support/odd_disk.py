@@ -102,7 +102,7 @@ class OddDisk:
         self._is_folding = "one-case" in quirks
         self._syncs = "no-sync" not in quirks
         late = [quirk.partition("=")[2] for quirk in quirks if quirk.startswith("late=")]
-        self._late = int(late[0]) if late else None
+        self._delay_s = int(late[0]) if late else None
 
     def _source_path(self, path: bytes) -> bytes:
         if self._is_decomposed:
@@ -118,8 +118,8 @@ class OddDisk:
 
     def _update_timestamps(self, path: bytes) -> None:
         """Set a changed file's timestamps from this disk's delayed clock, if it has one."""
-        if self._late is not None:
-            now = (int(time.time()) - self._late) * _SECOND_NS
+        if self._delay_s is not None:
+            now = (int(time.time()) - self._delay_s) * _SECOND_NS
             os.utime(self._source_path(path), ns=(now, now))
 
     def init(self, _: Any, config: Any) -> None:
@@ -133,7 +133,7 @@ class OddDisk:
             setattr(stat, f"st_{name}", getattr(found, f"st_{name}"))
         for name in ("atime", "mtime", "ctime"):
             date = getattr(found, f"st_{name}_ns")
-            if self._late is not None:
+            if self._delay_s is not None:
                 date = found.st_mtime_ns // _SECOND_NS * _SECOND_NS
             setattr(stat, name, _Time(*divmod(date, _SECOND_NS)))
 
@@ -205,7 +205,7 @@ class OddDisk:
 
     def utimens(self, path: bytes, times: Any, _: Any) -> None:
         found = os.lstat(self._source_path(path))
-        now = time.time_ns() - (self._late or 0) * _SECOND_NS
+        now = time.time_ns() - (self._delay_s or 0) * _SECOND_NS
         dates = []
         for wanted, before in zip(
             times.contents, (found.st_atime_ns, found.st_mtime_ns), strict=True
