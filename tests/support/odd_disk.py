@@ -100,7 +100,7 @@ class OddDisk:
         self._source = os.fsencode(source)
         self._is_decomposed = "decomposed" in quirks
         self._is_folding = "one-case" in quirks
-        self._syncs = "no-sync" not in quirks
+        self._supports_directory_fsync = "no-sync" not in quirks
         late = [quirk.partition("=")[2] for quirk in quirks if quirk.startswith("late=")]
         self._delay_s = int(late[0]) if late else None
 
@@ -200,7 +200,7 @@ class OddDisk:
         """Do nothing, because these tests simulate no power cuts."""
 
     def fsyncdir(self, *_: Any) -> None:
-        if not self._syncs:
+        if not self._supports_directory_fsync:
             raise OSError(errno.EINVAL, "fsync of a directory is not supported")
 
     def utimens(self, path: bytes, times: Any, _: Any) -> None:
