@@ -72,7 +72,7 @@ class _Loader:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._asking: socket.socket | None = None
+        self._channel: socket.socket | None = None
 
     def fork(self, command: Command, folder: str, environment: object, files: list[int]) -> int:
         """Start a command; return its process id."""
@@ -84,17 +84,17 @@ class _Loader:
             "environment": environment,
         }
         with self._lock, NETWORK.open() as network:
-            if self._asking is None:
-                self._asking = self._start()
+            if self._channel is None:
+                self._channel = self._start()
             socket.send_fds(
-                self._asking, [json.dumps(request).encode()], [*files, network.fileno()]
+                self._channel, [json.dumps(request).encode()], [*files, network.fileno()]
             )
-            return int(self._asking.recv(32))
+            return int(self._channel.recv(32))
 
     def stop(self) -> None:
         """Stop the fork server. The processes that it forked keep running."""
-        if self._asking is not None:
-            self._asking.close()
+        if self._channel is not None:
+            self._channel.close()
             self._process.wait(30)
 
     def _start(self) -> socket.socket:
