@@ -216,7 +216,7 @@ class OddDisk:
         os.utime(self._source_path(path), ns=(dates[0], dates[1]), follow_symlinks=False)
 
 
-def _answering(act: Callable[..., int | None]) -> Callable[..., int]:
+def _with_errno_result(act: Callable[..., int | None]) -> Callable[..., int]:
     def answer(*values: Any) -> int:
         try:
             return act(*values) or 0
@@ -234,7 +234,7 @@ def serve(source: str, mount_point: str, quirks: list[str]) -> int:
         kind = ctypes.CFUNCTYPE(return_type, *parameter_types) if parameter_types else _Pointer
         members.append((name, kind))
         if parameter_types:
-            calls[name] = kind(_answering(getattr(disk, name)))
+            calls[name] = kind(_with_errno_result(getattr(disk, name)))
     operations = type("Operations", (ctypes.Structure,), {"_fields_": members})(**calls)
     words = [b"odd", b"-f", b"-s", b"-o", b"subtype=odd,default_permissions", os.fsencode(mount_point)]
     size = ctypes.sizeof(operations)
