@@ -20,7 +20,7 @@ from aeorsync.runtime.disk import mounts
 from tests.folder.scenarios import Person, PersonFactory, create_and_sync, paths_and_reasons, sync
 from tests.support.mounts import disk, run
 from tests.support.nodes import wait_until
-from tests.support.odd_disk import odd_disk
+from tests.support.odd_disk import mount_quirky_disk
 from tests.support.small_disk import fill, tmpfs
 
 
@@ -125,7 +125,7 @@ def test_a_file_is_not_downloaded_until_there_is_enough_free_space(
 def there(home: Person, person: PersonFactory, tmp_path: Path, habit: str) -> Iterator[Person]:
     """A folder synced with ``home``, on a disk with the quirk that ``habit`` names."""
     there = person("there", home.options)
-    with odd_disk(tmp_path / "disk", habit) as there.path:
+    with mount_quirky_disk(tmp_path / "disk", habit) as there.path:
         assert not there.sync().problems
         yield there
 

@@ -6,7 +6,7 @@
     late=6      sets timestamps 6 s in the past, in whole seconds, with no separate ctime (sshfs,
         FAT)
 
-``python -m tests.support.odd_disk SOURCE MOUNT_POINT QUIRK...`` serves until it is unmounted.
+``python -m tests.support.mount_quirky_disk SOURCE MOUNT_POINT QUIRK...`` serves until it is unmounted.
 """
 
 import ctypes
@@ -244,7 +244,7 @@ def serve(source: str, mount_point: str, quirks: list[str]) -> int:
 
 
 @contextmanager
-def odd_disk(base: Path, *quirks: str) -> Iterator[Path]:
+def mount_quirky_disk(base: Path, *quirks: str) -> Iterator[Path]:
     """Mount an empty disk with the given quirks, and yield its mount point.
 
     Raises:
