@@ -93,7 +93,7 @@ _CALLS: dict[str, tuple[Any, ...]] = {
 """The members of ``struct fuse_operations`` in order, with parameter types if implemented."""
 
 
-class OddDisk:
+class QuirkyFileSystem:
     """Mirrors a folder. The public methods are the FUSE operations in `_CALLS`."""
 
     def __init__(self, source: str, quirks: list[str]) -> None:
@@ -228,7 +228,7 @@ def _with_errno_result(act: Callable[..., int | None]) -> Callable[..., int]:
 
 def serve(source: str, mount_point: str, quirks: list[str]) -> int:
     """Mount a folder, and serve it until it is unmounted."""
-    disk, members, calls = OddDisk(source, quirks), [], {}
+    disk, members, calls = QuirkyFileSystem(source, quirks), [], {}
     for name, parameter_types in _CALLS.items():
         return_type = _Pointer if name == "init" else ctypes.c_int
         kind = ctypes.CFUNCTYPE(return_type, *parameter_types) if parameter_types else _Pointer
