@@ -15,16 +15,16 @@ from aeorsync.folder import transfers
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.session import FolderSync
 
-PIECES = 10
+REQUESTS_BEFORE_SIGNAL = 10
 """The number of transfer requests that complete before the signal is raised."""
 
 
 def stop_half_way(name: str) -> None:
-    """Make transfer requests small, and raise a signal after `PIECES` requests."""
+    """Make transfer requests small, and raise a signal after `REQUESTS_BEFORE_SIGNAL` requests."""
     count = itertools.count(1)
 
     def took(*_: object) -> None:
-        if next(count) == PIECES:
+        if next(count) == REQUESTS_BEFORE_SIGNAL:
             signal.raise_signal(signal.Signals[name])
 
     transfers.INITIAL_REQUEST_BYTES = transfers.MIN_REQUEST_BYTES
