@@ -19,7 +19,7 @@ REQUESTS_BEFORE_SIGNAL = 10
 """The number of transfer requests that complete before the signal is raised."""
 
 
-def stop_half_way(name: str) -> None:
+def raise_signal_mid_transfer(name: str) -> None:
     """Make transfer requests small, and raise a signal after `REQUESTS_BEFORE_SIGNAL` requests."""
     count = itertools.count(1)
 
@@ -34,7 +34,7 @@ def stop_half_way(name: str) -> None:
 async def main(url: str, key: str, root: str, remote: str, ledger: str, stop: str = "") -> None:
     """Print "open" once the folder is open, then sync the folder."""
     if stop:
-        stop_half_way(stop)
+        raise_signal_mid_transfer(stop)
     async with AsyncClient(url, key) as client:
         options = Options(max_delete=DeleteLimit.parse("100%"))
         async with FolderSync(Path(root), client, remote, options, Path(ledger)) as sync:
