@@ -9,7 +9,7 @@ import uvloop
 
 from aeorsync import AsyncClient
 from tests.nodes.conftest import seconds_until
-from tests.support.hosts_apart import SERVER, SERVER_ON_WIRE, NamespacePair
+from tests.support.hosts_apart import SERVER, SERVER_LINK_LOCAL, NamespacePair
 from tests.support.nodes import NodeProcess, await_peer_connections, is_active, wait_until
 from tests.support.relay import Relay
 from tests.tools.folders.clients import FolderProcess
@@ -20,7 +20,7 @@ def test_a_link_local_address_keeps_its_scope_in_every_event_loop(
 ) -> None:
     with hosts.at_server():
         node = NodeProcess(tmp_path / "n", "--host", "::")
-    url = f"http://[{SERVER_ON_WIRE}%25wire]:{node.port}"
+    url = f"http://[{SERVER_LINK_LOCAL}%25wire]:{node.port}"
 
     async def ask() -> int:
         async with AsyncClient(url, node.key) as client:

@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 SERVER = "10.99.0.1"
-SERVER_ON_WIRE = "fe80::99:1"
+SERVER_LINK_LOCAL = "fe80::99:1"
 """The server's link-local address, valid only with the zone ``%wire``."""
 CLIENT = ("10.99.0.2", "10.99.0.3")
 NETWORK = Path("/proc/thread-self/ns/net")
@@ -36,7 +36,7 @@ class NamespacePair:
                 ip("-n", host, "address", "add", f"{address}/24", "dev", "wire")
             ip("-n", host, "link", "set", "wire", "up")
         # Automatic link-local addresses are unusable for a second or two.
-        for host, local in ((self._server, SERVER_ON_WIRE), (self._client, "fe80::99:2")):
+        for host, local in ((self._server, SERVER_LINK_LOCAL), (self._client, "fe80::99:2")):
             ip("-n", host, "address", "add", f"{local}/64", "dev", "wire", "nodad")
         self._use_address(0)
 
