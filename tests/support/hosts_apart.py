@@ -11,7 +11,7 @@ SERVER = "10.99.0.1"
 SERVER_LINK_LOCAL = "fe80::99:1"
 """The server's link-local address, valid only with the zone ``%wire``."""
 CLIENT = ("10.99.0.2", "10.99.0.3")
-NETWORK = Path("/proc/thread-self/ns/net")
+THREAD_NAMESPACE = Path("/proc/thread-self/ns/net")
 """The network namespace of the thread that opens this path."""
 _NEW_NET = 0x40000000
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -77,7 +77,7 @@ class NamespacePair:
 
 @contextmanager
 def in_namespace(host: str) -> Iterator[None]:
-    with NETWORK.open() as home, Path("/run/netns", host).open() as there:
+    with THREAD_NAMESPACE.open() as home, Path("/run/netns", host).open() as there:
         enter_namespace(there.fileno())
         try:
             yield

@@ -27,7 +27,7 @@ from typing import Any, Final
 
 import aeorsync
 from aeorsync.remote.trust import system_trust
-from tests.support.hosts_apart import NETWORK, enter_namespace
+from tests.support.hosts_apart import THREAD_NAMESPACE, enter_namespace
 
 _REQUEST_BYTES: Final = 1 << 20
 _LAZY_IMPORTS: Final = (
@@ -94,7 +94,7 @@ def next_request(channel: socket.socket) -> dict[str, Any]:
         os.close(pid_writer)
         channel.close()
         network = files.pop()
-        if not os.path.samestat(os.fstat(network), NETWORK.stat()):
+        if not os.path.samestat(os.fstat(network), THREAD_NAMESPACE.stat()):
             enter_namespace(network)
         os.close(network)
         for number, file in enumerate(files):

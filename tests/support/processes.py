@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from tests.support.hosts_apart import NETWORK
+from tests.support.hosts_apart import THREAD_NAMESPACE
 
 _SUBREAPER: Final = 36
 """PR_SET_CHILD_SUBREAPER of prctl(2): orphaned descendants become children of this process."""
@@ -83,7 +83,7 @@ class _Loader:
             "folder": folder,
             "environment": environment,
         }
-        with self._lock, NETWORK.open() as network:
+        with self._lock, THREAD_NAMESPACE.open() as network:
             if self._channel is None:
                 self._channel = self._start()
             socket.send_fds(
