@@ -13,7 +13,7 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import SOON, Run, absence, aeorsync, backup, peer_token, told
-from tests.support.advice import command_in
+from tests.support.advice import find_recommended_command
 from tests.support.nodes import (
     NodeFailedError,
     NodeProcess,
@@ -143,7 +143,7 @@ def test_a_removed_node_refuses_changes_and_comes_back_with_its_files(tmp_path: 
             b.restart()
         b.stop()
         old = b.node_id
-        aeorsync(*command_in(refused["error"], "leave", DATA=b.data), "--yes")
+        aeorsync(*find_recommended_command(refused["error"], "leave", DATA=b.data), "--yes")
         b.flags = SOON
         b.start()
         b.put("/alone")
@@ -207,7 +207,7 @@ def test_removing_the_last_writer_warns_and_local_changes_are_not_stranded(
         wait_until(lambda: try_put(c, f"/photos/try{next(tries)}").status_code == 403)
         error = try_put(c, "/photos/b").json()["error"]
         c.put("/elsewhere")
-        run(*command_in(error, "policies set", FOLDER="/photos", NODE=c.node_id), *here)
+        run(*find_recommended_command(error, "policies set", FOLDER="/photos", NODE=c.node_id), *here)
         wait_until(lambda: try_put(c, "/photos/b").status_code == 201)
         wait_until(lambda: {"/photos/b", "/photos/kept-here"} <= a.paths())
 
@@ -221,7 +221,7 @@ def test_node_with_a_lost_signing_key_recommends_a_command_that_keeps_its_files(
         (node.data / "signing.key").unlink()
         with pytest.raises(NodeFailedError) as caught:
             node.start()
-        aeorsync(*command_in(caught.value.output, "leave", DATA=node.data), "--yes")
+        aeorsync(*find_recommended_command(caught.value.output, "leave", DATA=node.data), "--yes")
         node.start()
         node.put("/new")
         assert node.paths() == {"/docs/plan", "/new"}
@@ -246,7 +246,7 @@ def test_node_that_leaves_continues_alone_with_all_its_files(tmp_path: Path) -> 
         wait_until(lambda: not b.get("/files/deleted")["items"])
         assert b.get("/sync/members")["items"] == []
         wait_until(lambda: "another cluster" in str(a.peers()[0]["reason"]))
-        aeorsync(*command_in(said, "cluster remove", URL=a.url), "--yes", "--key", a.key)
+        aeorsync(*find_recommended_command(said, "cluster remove", URL=a.url), "--yes", "--key", a.key)
         assert a.members()[left]["removed_at"]
         assert (a.paths(), b.paths()) == ({"/x", "/y"}, {"/x"})
         # Rejoining counts as joining another cluster.

@@ -6,7 +6,7 @@ import shutil
 import time
 from pathlib import Path
 
-from tests.support.advice import command_in
+from tests.support.advice import find_recommended_command
 from tests.support.mounts import mounted
 from tests.support.nodes import NodeProcess, wait_until
 from tests.tools.folders.clients import FolderProcess
@@ -122,7 +122,7 @@ def test_folders_that_would_copy_each_other_endlessly_are_refused(
     # Neither a refused folder nor a forgotten one blocks the other.
     assert outer.once().returncode == 0
     assert [path.name for path in (home / "notes").iterdir()] == ["a"]
-    outer.aeorsync(*command_in(done.stdout, "sync forget"))
+    outer.aeorsync(*find_recommended_command(done.stdout, "sync forget"))
     assert inner.once().returncode == 0
     assert outer.once().returncode == 3
 
@@ -152,7 +152,7 @@ def test_folders_of_two_users_that_would_copy_each_other_are_refused(
     outer.flags = ()
     assert outer.once().returncode == 0
     assert inner.once().returncode == 3
-    outer.aeorsync(*command_in(done.stdout, "sync forget"))
+    outer.aeorsync(*find_recommended_command(done.stdout, "sync forget"))
     assert inner.once().returncode == 0
 
 

@@ -15,7 +15,7 @@ from aeorsync.errors import UnavailableError
 from tests.nodes.conftest import COMMAND, Run, aeorsync, told
 from tests.nodes.test_recommended_commands import advice, diary, there
 from tests.nodes.test_recommended_repairs import plain
-from tests.support.advice import command_in
+from tests.support.advice import find_recommended_command
 from tests.support.nodes import NodeProcess
 from tests.support.stretching import quick_stretch
 
@@ -31,12 +31,12 @@ def test_recommended_revoke_affects_only_the_invited_computer_despite_equal_name
     with subprocess.Popen([*COMMAND, *invite], stdout=subprocess.PIPE, text=True) as inviting:
         try:
             assert inviting.stdout is not None
-            code = command_in(inviting.stdout.readline(), "accept")[2]
+            code = find_recommended_command(inviting.stdout.readline(), "accept")[2]
             run("login", node.url, "--key", code, "--profile", "second")
             printed = inviting.stdout.read()
         finally:
             inviting.kill()
-    run(*command_in(printed, "keys revoke"))
+    run(*find_recommended_command(printed, "keys revoke"))
     monkeypatch.delenv("AEORSYNC_KEY")
     run("cat", "/shared/plan", *there, "--profile", "first")
     run("cat", "/shared/plan", *there, "--profile", "second", code=Exit.NODE_REFUSED)
@@ -165,7 +165,7 @@ def test_a_used_console_link_is_replaced_by_the_recommended_command(
         assert (first.is_success, second.status_code) == (True, 401), first.text
         return second
 
-    sign_in(*command_in(sign_in("console").json()["error"], "console"))
+    sign_in(*find_recommended_command(sign_in("console").json()["error"], "console"))
 
 
 def test_stale_copies_are_deleted_after_the_recommended_release(

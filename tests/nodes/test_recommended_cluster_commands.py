@@ -14,7 +14,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from tests.nodes.conftest import SOON, Run, absence, told
 from tests.nodes.test_recommended_commands import advice, make_conflict
-from tests.support.advice import command_in
+from tests.support.advice import find_recommended_command
 from tests.support.nodes import (
     NodeProcess,
     Pair,
@@ -124,7 +124,7 @@ def test_node_with_the_only_copies_and_too_few_peers_leaves_as_recommended(
     await_same_tree(a, b)
     asked = run("cluster", "remove", str(b.node_id), "--url", a.url, code=Exit.USAGE)
     warning = asked.stderr.decode().partition(" alone (")[2]
-    run(*command_in(warning, "cluster leave", ITS_URL=b.url))
+    run(*find_recommended_command(warning, "cluster leave", ITS_URL=b.url))
     b.kill()
     assert [a.read(path) for path in paths] == [path.encode() * 1000 for path in paths]
 
@@ -141,7 +141,7 @@ def test_recommended_command_gives_a_new_writer_to_a_folder_that_lost_its_last(
     run(*advice(warned, "policies set", FOLDER="/before", NODE=a.node_id), "--url", a.url)
     run(*remove, "--yes")
     refused = write_refusal(a, "/refused/file")
-    run(*command_in(refused, "policies set", FOLDER="/refused", NODE=a.node_id), "--url", a.url)
+    run(*find_recommended_command(refused, "policies set", FOLDER="/refused", NODE=a.node_id), "--url", a.url)
     run(*advice(run("cluster", "status", "--url", a.url), "policies set", NODE=a.node_id))
     for folder in folders:
         a.put(f"{folder}/file")
@@ -166,7 +166,7 @@ def test_a_node_that_seems_lost_is_removed_and_comes_back_as_recommended(
     wait_until(lambda: "aeorsync leave" in str(b.peers()))
     reason = b.link(a)["reason"]
     b.stop()
-    run(*command_in(reason, "leave", DATA=b.data), "--yes")
+    run(*find_recommended_command(reason, "leave", DATA=b.data), "--yes")
     join_as_recommended(reason, b, a)
     wait_until(lambda: a.read("/only here"))
 
@@ -190,8 +190,8 @@ def test_copy_of_a_running_node_becomes_a_separate_node_as_recommended(
         with NodeProcess(tmp_path / "my copy", *SOON) as copy:
             copy.key = a.key
             refused, reason = write_refusal(copy), copy.link(a)["reason"]
-            leave = command_in(reason, "leave", DATA=copy.data)
-            assert command_in(refused, "leave", DATA=copy.data) == leave
+            leave = find_recommended_command(reason, "leave", DATA=copy.data)
+            assert find_recommended_command(refused, "leave", DATA=copy.data) == leave
             copy.stop()
             run(*leave, "--yes")
             join_as_recommended(reason, copy, a)

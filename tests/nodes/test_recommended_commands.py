@@ -11,7 +11,7 @@ from aeorsync import Client
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import Done, Run, absence, told
 from tests.nodes.test_put_back import put_back_late
-from tests.support.advice import command_in
+from tests.support.advice import find_recommended_command
 from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
 from tests.support.ports import NOBODY
 from tests.support.stretching import quick_stretch
@@ -21,7 +21,7 @@ __all__ = ["quick_stretch"]
 
 def advice(done: Done, name: str, **values: object) -> list[str]:
     """Return the arguments of the printed command ``name``, with its placeholders filled in."""
-    return command_in((done.stdout + done.stderr).decode(), name, **values)
+    return find_recommended_command((done.stdout + done.stderr).decode(), name, **values)
 
 
 @pytest.fixture

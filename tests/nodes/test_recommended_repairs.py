@@ -14,7 +14,7 @@ from aeorsync.folder.ledger import private_key
 from aeorsync.storage.data_folder import DataFolder
 from tests.nodes.conftest import Run, told
 from tests.nodes.test_recommended_commands import advice, diary, there
-from tests.support.advice import command_in
+from tests.support.advice import find_recommended_command
 from tests.support.mounts import mounted
 from tests.support.nodes import NodeFailedError, NodeProcess, await_peer_connections, wait_until
 from tests.support.stretching import quick_stretch
@@ -168,13 +168,13 @@ def test_a_node_with_a_lost_or_replaced_signing_key_or_identity_file_starts_agai
         run("key", "import", str(saved), "-D", str(node.data), "--yes")
         assert DataFolder(node.data).read_signing_key().to_text() == saved.read_text().strip()
         (node.data / "signing.key").write_text(DataFolder.generate_signing_key().to_file())
-        run(*command_in(refusal(node), "key import"), "-D", str(node.data), "--yes")
+        run(*find_recommended_command(refusal(node), "key import"), "-D", str(node.data), "--yes")
         node.start()
         assert node.read("/kept") == b"1"
         node.stop()
         (node.data / "signing.key").replace(saved)
         node.flags = "--auth", f"file://{tmp_path}/identity"
-        run(*command_in(refusal(node), "key import", FILE=saved, DATA=node.data), "--yes")
+        run(*find_recommended_command(refusal(node), "key import", FILE=saved, DATA=node.data), "--yes")
         node.start()
         assert node.read("/kept") == b"1"
 
@@ -190,7 +190,7 @@ def test_a_folder_is_synced_again_with_a_node_that_left_its_cluster(
             run(*words)
         node.stop()
         (node.data / "signing.key").unlink()
-        left = run(*command_in(refusal(node), "leave", DATA=node.data), "--yes")
+        left = run(*find_recommended_command(refusal(node), "leave", DATA=node.data), "--yes")
         node.start()
         run(*advice(left, "sync forget", FOLDER="a"))
         run(*advice(run(*syncs[1], code=Exit.FOLDER_GONE), "sync forget"))
@@ -212,7 +212,7 @@ def test_recommended_leave_commands_target_the_named_node_not_the_default_server
         leave = advice(asked, "cluster leave", ITS_URL=peer.url)
         run(*leave)
         refused = peer.ask("PUT", "/files/refused", content=b"1").json()["error"]
-        run(*command_in(refused, "cluster leave"), "--url", peer.url)
+        run(*find_recommended_command(refused, "cluster leave"), "--url", peer.url)
         peer.put("/accepted")
         run(*advice(run(*leave), "cluster leave --remove"), "--yes")
         wait_until(lambda: node.members()[peer.node_id]["removed_at"])

@@ -20,7 +20,7 @@ from tests.nodes.conftest import COMMAND, Run, refused_start, told
 from tests.nodes.test_recommended_commands import advice
 from tests.nodes.test_recommended_repairs import refusal
 from tests.nodes.test_shared_store import KEYS, Site, database, site
-from tests.support.advice import command_in
+from tests.support.advice import find_recommended_command
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import free_port
 
@@ -83,9 +83,9 @@ def test_following_the_hint_and_the_banner_starts_two_nodes(
     monkeypatch.setenv("AEORSYNC_URL", f"http://localhost:{port}")
     first = start(advice(run("ls", "/", code=Exit.NODE_UNREACHABLE), "start"), port)
     [key] = set(re.findall(r"aeor_k_\w+", first.banner))
-    run(*command_in(first.banner, "login"), give=f"{key}\n".encode())
+    run(*find_recommended_command(first.banner, "login"), give=f"{key}\n".encode())
     run("put", "-", "/plan", give=b"1")
-    second = start(command_in(first.banner, "start", **{"6831": free_port()}))
+    second = start(find_recommended_command(first.banner, "start", **{"6831": free_port()}))
     wait_until(lambda: has_file(second.url, key, "/plan"))
 
 
@@ -166,6 +166,6 @@ def test_node_given_a_folder_invitation_joins_by_the_recommended_commands(
     node.put("/shared/plan")
     code = told(run("invite", "/shared", "--json", *node.client_flags))["code"]
     refused = refused_start(Exit.JOIN_REFUSED, tmp_path / "b", *node.join_flags[:3], code)
-    invited = told(run(*command_in(refused, "invite"), "--json", *node.client_flags))
-    second = start(command_in(invited["command"], "start"))
+    invited = told(run(*find_recommended_command(refused, "invite"), "--json", *node.client_flags))
+    second = start(find_recommended_command(invited["command"], "start"))
     wait_until(lambda: has_file(second.url, node.key, "/shared/plan"))

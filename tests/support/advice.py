@@ -4,7 +4,7 @@ import re
 import shlex
 
 
-def command_in(message: str, name: str, **values: object) -> list[str]:
+def find_recommended_command(message: str, name: str, **values: object) -> list[str]:
     """Return the arguments of the printed command ``name``, with its placeholders filled in."""
     end = r"[.,] |[;)`]|  |$"
     found = re.search(rf"aeorsync ({name}\b.*?)(?:{end})", message, re.MULTILINE)

@@ -14,7 +14,7 @@ from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.snapshots.snapshots import SNAPSHOTS
 from aeorsync.storage.store.lock import FolderLock
 from tests.cli.conftest import Call
-from tests.support.advice import command_in
+from tests.support.advice import find_recommended_command
 from tests.support.cycles import remove
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import entry_at, files, open_repository, put, take_snapshot
@@ -129,7 +129,7 @@ def test_a_damaged_file_stops_an_export(aeorsync: Call, data: Path, tmp_path: Pa
     damage(data)
     done = aeorsync("export", "-D", data, tmp_path / "all.export", code=20)
     assert "/b.txt cannot be exported" in done.err
-    assert "/b.txt" in aeorsync(*command_in(done.err, "verify"), "-D", data, code=20).out
+    assert "/b.txt" in aeorsync(*find_recommended_command(done.err, "verify"), "-D", data, code=20).out
     assert not (tmp_path / "all.export").exists()
 
 

@@ -12,7 +12,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.storage.data_folder import read_identity
 from aeorsync.storage.shared import opening
 from tests.cli.conftest import Call
-from tests.support.advice import command_in
+from tests.support.advice import find_recommended_command
 from tests.support.nodes import NodeFailedError, NodeProcess
 from tests.support.ports import NOBODY
 from tests.support.postgres import serving
@@ -71,7 +71,7 @@ def test_a_node_moves_there_and_back_and_starts_only_where_its_data_is(
     place += "--auth", f"file://{tmp_path / 'identity'}"
     with pytest.raises(NodeFailedError) as refused:
         NodeProcess(old, "--store", "shared", *place)
-    told = json.loads(aeorsync(*command_in(refused.value.output, "move"), *place, "--json").out)
+    told = json.loads(aeorsync(*find_recommended_command(refused.value.output, "move"), *place, "--json").out)
     identity = read_identity(tmp_path / "identity")
     assert identity is not None
     assert told["root_key"].startswith("aeor_k_")
@@ -84,7 +84,7 @@ def test_a_node_moves_there_and_back_and_starts_only_where_its_data_is(
     wrong = move(new, "folder", Exit.CONFIG, identity="none")
     assert "does not exist" in wrong["error"]["message"]
     assert not new.exists()
-    start = command_in(move(new, "folder", as_json=False), "start")
+    start = find_recommended_command(move(new, "folder", as_json=False), "start")
     assert start == ["start", "-D", str(new)]
     with NodeProcess(new) as node:
         node.key = key
