@@ -42,7 +42,7 @@ _LAZY_IMPORTS: Final = (
     "zoneinfo",
 )
 """Modules that dependencies import lazily."""
-_AUTHORITIES: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR")
+_CA_VARIABLES: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR")
 _COLLAPSE: Final = 25
 """MADV_COLLAPSE of madvise(2)."""
 
@@ -107,7 +107,7 @@ def next_request(channel: socket.socket) -> dict[str, Any]:
 def apply_request(request: dict[str, Any]) -> None:
     """Apply the request's working directory, environment, streams and arguments."""
     os.chdir(request["folder"])
-    if any(os.environ.get(name) != request["environment"].get(name) for name in _AUTHORITIES):
+    if any(os.environ.get(name) != request["environment"].get(name) for name in _CA_VARIABLES):
         system_trust.cache_clear()
     os.environ.clear()
     os.environ.update(request["environment"])
