@@ -47,7 +47,7 @@ _COLLAPSE: Final = 25
 """MADV_COLLAPSE of madvise(2)."""
 
 
-def load() -> None:
+def preload_modules() -> None:
     """Import all modules."""
     for module in pkgutil.walk_packages(aeorsync.__path__, "aeorsync."):
         if not module.name.endswith("__main__"):
@@ -136,7 +136,7 @@ def main() -> None:
     """Load everything, then serve; in each forked process, run the command."""
     channel = socket.socket(fileno=int(sys.argv[1]))
     on_interrupt = signal.signal(signal.SIGINT, signal.SIG_IGN)
-    load()
+    preload_modules()
     request = next_request(channel)
     signal.signal(signal.SIGINT, on_interrupt)
     apply_request(request)
