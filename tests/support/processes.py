@@ -27,7 +27,7 @@ _SUBREAPER: Final = 36
 """PR_SET_CHILD_SUBREAPER of prctl(2): orphaned descendants become children of this process."""
 
 _SCRIPT: Final = str(Path(sys.executable).with_name("aeorsync"))
-_OURS: Final = ("aeorsync", "tests.support.")
+_FORKABLE_MODULES: Final = ("aeorsync", "tests.support.")
 _OF_THE_INTERPRETER: Final = ("PYTHON", "LD_", "LC_", "LANG")
 
 
@@ -49,7 +49,7 @@ def command_of(words: object) -> Command | None:
     if not isinstance(words, Sequence) or isinstance(words, (str, bytes)):
         return None
     match [os.fspath(word) for word in words]:
-        case [sys.executable, "-m", module, *rest] if module.startswith(_OURS):
+        case [sys.executable, "-m", module, *rest] if module.startswith(_FORKABLE_MODULES):
             return Command(module, rest)
         case [head, *rest] if head == _SCRIPT:
             return Command(None, rest)
