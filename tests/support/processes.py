@@ -28,7 +28,7 @@ _SUBREAPER: Final = 36
 
 _SCRIPT: Final = str(Path(sys.executable).with_name("aeorsync"))
 _FORKABLE_MODULES: Final = ("aeorsync", "tests.support.")
-_OF_THE_INTERPRETER: Final = ("PYTHON", "LD_", "LC_", "LANG")
+_INTERPRETER_VARIABLES: Final = ("PYTHON", "LD_", "LC_", "LANG")
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ def is_alike(environment: Mapping[str, str]) -> bool:
     return all(
         environment.get(key) == os.environ.get(key)
         for key in keys
-        if key.startswith(_OF_THE_INTERPRETER)
+        if key.startswith(_INTERPRETER_VARIABLES)
     )
 
 
