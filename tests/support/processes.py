@@ -125,7 +125,7 @@ def hastened() -> Iterator[None]:
         # shell, six files, restore_signals, gid, gids, uid, umask, start_new_session, group
         command = command_of(how[0])
         environment = dict(os.environ if how[6] is None else how[6])
-        is_usual = not (how[2] or how[4] or how[9]) and how[17:] == _USUAL
+        is_usual = not (how[2] or how[4] or how[9]) and how[17:] == _POPEN_DEFAULTS
         if command is None or not is_usual or not is_alike(environment):
             plain(self, *how)
             return
@@ -143,5 +143,5 @@ def hastened() -> Iterator[None]:
         loader.stop()
 
 
-_USUAL: Final = (None, None, None, -1, False, -1)
+_POPEN_DEFAULTS: Final = (None, None, None, -1, False, -1)
 """The defaults of `Popen` for user, groups, umask, session and process group."""
