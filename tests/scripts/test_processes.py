@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.processes import Command, command_of, is_alike
+from tests.support.processes import Command, forkable_command, is_alike
 
 SHOW = [sys.executable, "-m", "tests.support.showing"]
 
@@ -68,11 +68,11 @@ def test_forked_process_is_terminated_by_signals(number: signal.Signals) -> None
 
 def test_only_project_commands_with_a_compatible_environment_are_forked() -> None:
     python = sys.executable
-    assert command_of([python, "-m", "aeorsync", "ls"]) == Command("aeorsync", ["ls"])
-    assert command_of([python, "-m", "pip"]) is None
-    assert command_of([python, "-c", "pass"]) is None
-    assert command_of(["git", "-m", "aeorsync"]) is None
-    assert command_of("aeorsync") is None
+    assert forkable_command([python, "-m", "aeorsync", "ls"]) == Command("aeorsync", ["ls"])
+    assert forkable_command([python, "-m", "pip"]) is None
+    assert forkable_command([python, "-c", "pass"]) is None
+    assert forkable_command(["git", "-m", "aeorsync"]) is None
+    assert forkable_command("aeorsync") is None
     assert is_alike({**os.environ, "AEORSYNC_KEY": "x"})
     assert not is_alike({**os.environ, "LD_PRELOAD": "x.so"})
     assert not is_alike({**os.environ, "PYTHONOPTIMIZE": "1"})

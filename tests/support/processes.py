@@ -44,7 +44,7 @@ class Command:
     words: list[str]
 
 
-def command_of(words: object) -> Command | None:
+def forkable_command(words: object) -> Command | None:
     """Return the forkable command for a command line, or None for any other program."""
     if not isinstance(words, Sequence) or isinstance(words, (str, bytes)):
         return None
@@ -123,7 +123,7 @@ def hastened() -> Iterator[None]:
     def execute(self: Any, *how: Any) -> None:
         # args, executable, preexec_fn, close_fds, pass_fds, cwd, env, startupinfo, creationflags,
         # shell, six files, restore_signals, gid, gids, uid, umask, start_new_session, group
-        command = command_of(how[0])
+        command = forkable_command(how[0])
         environment = dict(os.environ if how[6] is None else how[6])
         is_usual = not (how[2] or how[4] or how[9]) and how[17:] == _POPEN_DEFAULTS
         if command is None or not is_usual or not is_alike(environment):
