@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.processes import Command, forkable_command, is_alike
+from tests.support.processes import Command, forkable_command, has_same_interpreter_settings
 
 SHOW = [sys.executable, "-m", "tests.support.showing"]
 
@@ -73,6 +73,6 @@ def test_only_project_commands_with_a_compatible_environment_are_forked() -> Non
     assert forkable_command([python, "-c", "pass"]) is None
     assert forkable_command(["git", "-m", "aeorsync"]) is None
     assert forkable_command("aeorsync") is None
-    assert is_alike({**os.environ, "AEORSYNC_KEY": "x"})
-    assert not is_alike({**os.environ, "LD_PRELOAD": "x.so"})
-    assert not is_alike({**os.environ, "PYTHONOPTIMIZE": "1"})
+    assert has_same_interpreter_settings({**os.environ, "AEORSYNC_KEY": "x"})
+    assert not has_same_interpreter_settings({**os.environ, "LD_PRELOAD": "x.so"})
+    assert not has_same_interpreter_settings({**os.environ, "PYTHONOPTIMIZE": "1"})

@@ -57,7 +57,7 @@ def forkable_command(words: object) -> Command | None:
             return None
 
 
-def is_alike(environment: Mapping[str, str]) -> bool:
+def has_same_interpreter_settings(environment: Mapping[str, str]) -> bool:
     """Return whether an environment has the same interpreter settings as this process."""
     keys = {*environment, *os.environ}
     return all(
@@ -126,7 +126,7 @@ def hastened() -> Iterator[None]:
         command = forkable_command(how[0])
         environment = dict(os.environ if how[6] is None else how[6])
         is_usual = not (how[2] or how[4] or how[9]) and how[17:] == _POPEN_DEFAULTS
-        if command is None or not is_usual or not is_alike(environment):
+        if command is None or not is_usual or not has_same_interpreter_settings(environment):
             plain(self, *how)
             return
         files = [how[at] if how[at] >= 0 else own for own, at in enumerate((10, 13, 15))]
