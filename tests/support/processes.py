@@ -67,7 +67,7 @@ def has_same_interpreter_settings(environment: Mapping[str, str]) -> bool:
     )
 
 
-class _Loader:
+class _ForkServer:
     """A handle for the fork server, which is started on first use."""
 
     def __init__(self) -> None:
@@ -117,7 +117,7 @@ def hastened() -> Iterator[None]:
     if os.environ.get("TEST_EXEC") or sys.platform != "linux":
         yield
         return
-    loader = _Loader()
+    loader = _ForkServer()
     plain: Any = subprocess.Popen._execute_child  # type: ignore[attr-defined]
 
     def execute(self: Any, *how: Any) -> None:
