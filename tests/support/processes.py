@@ -112,7 +112,7 @@ class _ForkServer:
 
 
 @contextlib.contextmanager
-def hastened() -> Iterator[None]:
+def using_fork_server() -> Iterator[None]:
     """Patch `subprocess` during the block, so that forkable commands use the fork server."""
     if os.environ.get("TEST_EXEC") or sys.platform != "linux":
         yield
