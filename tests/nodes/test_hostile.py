@@ -19,7 +19,7 @@ from aeorsync.wire.limits import MAX_CHUNK_HASHES, MAX_CHUNKS_BODY, MIB
 from aeorsync.wire.sync import IDS_TYPE
 from tests.nodes.conftest import peer_token
 from tests.support.nodes import NodeProcess, root_of, wait_until
-from tests.support.raw import head, memory_of, say
+from tests.support.raw import request_head, memory_of, say
 
 CRLF = b"\r\n"
 
@@ -96,18 +96,18 @@ BAD_FRAMING = {
 @pytest.mark.parametrize("name", BAD_FRAMING)
 def test_request_smuggling_through_bad_framing_is_rejected(node: NodeProcess, name: str) -> None:
     fields, body = BAD_FRAMING[name]
-    hidden = head(node, "PUT /files/hidden", "Content-Length: 1") + b"1"
-    assert status_of(say(node, head(node, "PUT /files/n", *fields) + body + hidden)) == 400
+    hidden = request_head(node, "PUT /files/hidden", "Content-Length: 1") + b"1"
+    assert status_of(say(node, request_head(node, "PUT /files/n", *fields) + body + hidden)) == 400
     for path in ("/files/n", "/files/hidden"):
         assert node.ask("GET", path).status_code == 404
 
 
 @pytest.mark.usefixtures("unchanged")
 def test_a_refused_body_is_not_read_as_requests(node: NodeProcess, client: httpx.Client) -> None:
-    hidden = head(node, "PUT /files/hidden", "Content-Length: 1") + b"1"
+    hidden = request_head(node, "PUT /files/hidden", "Content-Length: 1") + b"1"
     length = f"Content-Length: {len(hidden)}"
     for request, expected in (("PUT /nothing", 404), ("PUT /files/a/../b", 400)):
-        assert status_of(say(node, head(node, request, length) + hidden)) == expected
+        assert status_of(say(node, request_head(node, request, length) + hidden)) == expected
     nobody = b"PUT /files/n HTTP/1.1\r\nHost: x\r\n" + length.encode() + CRLF + CRLF
     assert status_of(say(node, nobody + hidden)) == 401
     assert client.get("/files/hidden").status_code == 404
@@ -116,7 +116,7 @@ def test_a_refused_body_is_not_read_as_requests(node: NodeProcess, client: httpx
 def test_applied_write_is_not_reported_as_rejected(
     node: NodeProcess, client: httpx.Client
 ) -> None:
-    answer = say(node, head(node, "PUT /files/done", "Content-Length: 2") + b"ab" + b"GARBAGE\r\n")
+    answer = say(node, request_head(node, "PUT /files/done", "Content-Length: 2") + b"ab" + b"GARBAGE\r\n")
     time.sleep(0.2)  # the write may complete after the response
     is_there = client.get("/files/done").status_code == 200
     assert is_there == (status_of(answer) == 201)
@@ -237,7 +237,7 @@ def test_oversized_chunk_request_is_rejected(node: NodeProcess, client: httpx.Cl
         answer = client.post("/sync/chunks", content=body, headers={"Content-Type": kind})
         assert (answer.status_code, "at most" in answer.text) == (400, True), kind
         fields = (f"Content-Type: {kind}", f"Content-Length: {MAX_CHUNKS_BODY + 32}")
-        too_long = head(node, "POST /sync/chunks", *fields, "Expect: 100-continue")
+        too_long = request_head(node, "POST /sync/chunks", *fields, "Expect: 100-continue")
         assert status_of(say(node, too_long)) == 413, kind
 
 
@@ -310,8 +310,8 @@ def test_concurrent_moves_and_deletes_leave_a_consistent_tree(node: NodeProcess)
 def test_clients_that_hold_connections_open_do_not_affect_others(
     node: NodeProcess, client: httpx.Client
 ) -> None:
-    clinging = [head(node, "GET /system/events"), head(node, "GET /sync/events")] * 200
-    clinging += [head(node, "PUT /files/n", "Content-Length: 9") + b"abc"] * 50
+    clinging = [request_head(node, "GET /system/events"), request_head(node, "GET /sync/events")] * 200
+    clinging += [request_head(node, "PUT /files/n", "Content-Length: 9") + b"abc"] * 50
     clinging += [b"GET /files/f HTTP/1.1\r\nHost: x\r\n"] * 50
     used, before = sockets_of(node), memory_of(node)
     with contextlib.ExitStack() as stack:
@@ -349,7 +349,7 @@ def test_stalled_uploads_use_memory_only_for_the_bytes_received(
         for number in range(150):
             talk = socket.create_connection(("127.0.0.1", node.port), 10)
             stack.enter_context(talk)
-            talk.sendall(head(node, f"PUT /files/b{number}", f"Content-Length: {9 * MIB}") + b"a")
+            talk.sendall(request_head(node, f"PUT /files/b{number}", f"Content-Length: {9 * MIB}") + b"a")
         assert client.get("/files/f").status_code == 200
         time.sleep(1)
         assert memory_of(node) - before < 60 * MIB

@@ -18,7 +18,7 @@ from aeorsync.wire.framing import Codec, Kind, encode, encode_chunk
 from aeorsync.wire.limits import MAX_CHUNK, MIB
 from aeorsync.wire.sync import FRAMES_TYPE
 from tests.support.nodes import NodeProcess, root_of, wait_until
-from tests.support.raw import head, memory_of, say
+from tests.support.raw import request_head, memory_of, say
 
 STREAMS = 300
 FRAMED = {"Content-Type": FRAMES_TYPE}
@@ -130,22 +130,22 @@ def test_chunked_body_is_parsed_in_the_standard_way_or_rejected(
 ) -> None:
     field, body, expected = BODIES[name]
     client.delete("/files/odd")
-    hidden = head(node, "PUT /files/hidden", "Content-Length: 1") + b"1"
-    answer = say(node, head(node, "PUT /files/odd", field) + body)
+    hidden = request_head(node, "PUT /files/hidden", "Content-Length: 1") + b"1"
+    answer = say(node, request_head(node, "PUT /files/odd", field) + body)
     seen = statuses(answer)[0]
     assert seen in {expected, 400}, answer
     stored = client.get("/files/odd")
     assert (stored.status_code == 200) == (seen == 201)
     assert seen != 201 or stored.content == b"abc"
     if seen == 400:
-        say(node, head(node, "PUT /files/odd", field) + body + hidden)
+        say(node, request_head(node, "PUT /files/odd", field) + body + hidden)
         assert client.get("/files/hidden").status_code == 404
 
 
 def test_expect_100_continue_gets_a_continue_or_an_error(node: NodeProcess) -> None:
     expect = "Expect: 100-continue"
     with socket.create_connection(("127.0.0.1", node.port), 10) as talk:
-        talk.sendall(head(node, "PUT /files/go", "Content-Length: 3", expect))
+        talk.sendall(request_head(node, "PUT /files/go", "Content-Length: 3", expect))
         assert talk.recv(64).startswith(b"HTTP/1.1 100")
         talk.sendall(b"abc")
         assert talk.recv(64).startswith(b"HTTP/1.1 201")
@@ -156,28 +156,28 @@ def test_expect_100_continue_gets_a_continue_or_an_error(node: NodeProcess) -> N
 @pytest.mark.usefixtures("unchanged")
 def test_a_body_that_ends_before_its_length_stores_nothing(node: NodeProcess) -> None:
     for length in (10, MIB):
-        data = head(node, "PUT /files/cut", f"Content-Length: {length}") + b"x" * (length // 2)
+        data = request_head(node, "PUT /files/cut", f"Content-Length: {length}") + b"x" * (length // 2)
         assert 201 not in statuses(say(node, data, ends=True))
-    data = head(node, "PUT /files/cut", CHUNKED) + b"5\r\nab"
+    data = request_head(node, "PUT /files/cut", CHUNKED) + b"5\r\nab"
     assert 201 not in statuses(say(node, data, ends=True))
 
 
 def test_bytes_after_a_body_belong_to_the_next_request(
     node: NodeProcess, client: httpx.Client
 ) -> None:
-    answer = say(node, head(node, "PUT /files/two", "Content-Length: 2") + b"abcdef")
+    answer = say(node, request_head(node, "PUT /files/two", "Content-Length: 2") + b"abcdef")
     assert statuses(answer)[0] in {201, 400}
     if client.get("/files/two").status_code == 200:
         assert client.get("/files/two").content == b"ab"
 
 
 def test_a_socket_that_is_half_closed_is_answered(node: NodeProcess) -> None:
-    assert statuses(say(node, head(node, GET), ends=True)) in ([200], [])
+    assert statuses(say(node, request_head(node, GET), ends=True)) in ([200], [])
 
 
 def test_ten_thousand_pipelined_requests_are_served_in_order_or_refused(node: NodeProcess) -> None:
     before = memory_of(node)
-    answer = say(node, head(node, "GET /system/health") * 10_000)
+    answer = say(node, request_head(node, "GET /system/health") * 10_000)
     assert set(statuses(answer)) <= {200, 429}
     assert 429 not in statuses(answer)[:-1]
     assert memory_of(node) - before < 40 * MIB
@@ -285,7 +285,7 @@ RANGES = {
 def test_range_request_is_served_exactly_or_rejected(node: NodeProcess, text: str) -> None:
     expected = RANGES[text]
     field = b"Range: " + text.encode()
-    answer = say(node, head(node, GET)[:-2] + field + b"\r\n\r\n")
+    answer = say(node, request_head(node, GET)[:-2] + field + b"\r\n\r\n")
     assert statuses(answer)[0] in (expected if isinstance(expected, set) else {expected})
     assert len(answer) < 3000
 
@@ -345,11 +345,11 @@ def test_node_without_auth_rejects_foreign_host_headers(tmp_path: Path) -> None:
 def test_clients_that_never_read_use_little_memory_and_block_nobody(
     node: NodeProcess, client: httpx.Client
 ) -> None:
-    wanted = [head(node, "GET /files/large")] * 40
+    wanted = [request_head(node, "GET /files/large")] * 40
     body = json.dumps({"paths": ["/large", "/f"]}).encode()
     length = f"Content-Length: {len(body)}"
-    wanted += [head(node, "POST /files/download", length) + body] * 10
-    wanted += [head(node, "POST /files/fetch", length) + body] * 10
+    wanted += [request_head(node, "POST /files/download", length) + body] * 10
+    wanted += [request_head(node, "POST /files/fetch", length) + body] * 10
     before = memory_of(node)
     with contextlib.ExitStack() as stack:
         for data in wanted:
@@ -382,7 +382,7 @@ def test_idle_event_streams_use_little_memory_and_are_released(
         talks = []
         for _ in range(STREAMS):
             talk = stack.enter_context(socket.create_connection(("127.0.0.1", node.port), 30))
-            talk.sendall(head(node, "GET /system/events"))
+            talk.sendall(request_head(node, "GET /system/events"))
             talks.append(talk)
         for talk in talks:
             assert talk.recv(12) == b"HTTP/1.1 200"

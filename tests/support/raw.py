@@ -7,7 +7,7 @@ from pathlib import Path
 from tests.support.nodes import NodeProcess
 
 
-def head(node: NodeProcess, request: str, *fields: str) -> bytes:
+def request_head(node: NodeProcess, request: str, *fields: str) -> bytes:
     """Return a request head that is authorized with the root key."""
     lines = [f"{request} HTTP/1.1", "Host: node", f"Authorization: Bearer {node.key}", *fields]
     return "\r\n".join([*lines, "", ""]).encode()
