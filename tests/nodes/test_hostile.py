@@ -19,7 +19,7 @@ from aeorsync.wire.limits import MAX_CHUNK_HASHES, MAX_CHUNKS_BODY, MIB
 from aeorsync.wire.sync import IDS_TYPE
 from tests.nodes.conftest import peer_token
 from tests.support.nodes import NodeProcess, root_of, wait_until
-from tests.support.raw import request_head, memory_of, say
+from tests.support.raw import request_head, memory_of, send_raw
 
 CRLF = b"\r\n"
 
@@ -72,7 +72,7 @@ BAD_LINES = {
 @pytest.mark.usefixtures("unchanged")
 @pytest.mark.parametrize("name", BAD_LINES)
 def test_malformed_request_is_rejected_immediately(node: NodeProcess, name: str) -> None:
-    assert status_of(say(node, BAD_LINES[name])) == 400
+    assert status_of(send_raw(node, BAD_LINES[name])) == 400
 
 
 CHUNKED = "Transfer-Encoding: chunked"
@@ -97,7 +97,7 @@ BAD_FRAMING = {
 def test_request_smuggling_through_bad_framing_is_rejected(node: NodeProcess, name: str) -> None:
     fields, body = BAD_FRAMING[name]
     hidden = request_head(node, "PUT /files/hidden", "Content-Length: 1") + b"1"
-    assert status_of(say(node, request_head(node, "PUT /files/n", *fields) + body + hidden)) == 400
+    assert status_of(send_raw(node, request_head(node, "PUT /files/n", *fields) + body + hidden)) == 400
     for path in ("/files/n", "/files/hidden"):
         assert node.ask("GET", path).status_code == 404
 
@@ -107,16 +107,16 @@ def test_a_refused_body_is_not_read_as_requests(node: NodeProcess, client: httpx
     hidden = request_head(node, "PUT /files/hidden", "Content-Length: 1") + b"1"
     length = f"Content-Length: {len(hidden)}"
     for request, expected in (("PUT /nothing", 404), ("PUT /files/a/../b", 400)):
-        assert status_of(say(node, request_head(node, request, length) + hidden)) == expected
+        assert status_of(send_raw(node, request_head(node, request, length) + hidden)) == expected
     nobody = b"PUT /files/n HTTP/1.1\r\nHost: x\r\n" + length.encode() + CRLF + CRLF
-    assert status_of(say(node, nobody + hidden)) == 401
+    assert status_of(send_raw(node, nobody + hidden)) == 401
     assert client.get("/files/hidden").status_code == 404
 
 
 def test_applied_write_is_not_reported_as_rejected(
     node: NodeProcess, client: httpx.Client
 ) -> None:
-    answer = say(node, request_head(node, "PUT /files/done", "Content-Length: 2") + b"ab" + b"GARBAGE\r\n")
+    answer = send_raw(node, request_head(node, "PUT /files/done", "Content-Length: 2") + b"ab" + b"GARBAGE\r\n")
     time.sleep(0.2)  # the write may complete after the response
     is_there = client.get("/files/done").status_code == 200
     assert is_there == (status_of(answer) == 201)
@@ -238,7 +238,7 @@ def test_oversized_chunk_request_is_rejected(node: NodeProcess, client: httpx.Cl
         assert (answer.status_code, "at most" in answer.text) == (400, True), kind
         fields = (f"Content-Type: {kind}", f"Content-Length: {MAX_CHUNKS_BODY + 32}")
         too_long = request_head(node, "POST /sync/chunks", *fields, "Expect: 100-continue")
-        assert status_of(say(node, too_long)) == 413, kind
+        assert status_of(send_raw(node, too_long)) == 413, kind
 
 
 def test_move_and_copy_cannot_create_a_path_that_is_too_long(client: httpx.Client) -> None:

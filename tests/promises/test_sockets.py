@@ -18,7 +18,7 @@ from aeorsync.wire.framing import Codec, Kind, encode, encode_chunk
 from aeorsync.wire.limits import MAX_CHUNK, MIB
 from aeorsync.wire.sync import FRAMES_TYPE
 from tests.support.nodes import NodeProcess, root_of, wait_until
-from tests.support.raw import request_head, memory_of, say
+from tests.support.raw import request_head, memory_of, send_raw
 
 STREAMS = 300
 FRAMED = {"Content-Type": FRAMES_TYPE}
@@ -93,7 +93,7 @@ SHAPES = {
 
 
 def test_request_without_an_http_version_never_gets_a_bare_body(node: NodeProcess) -> None:
-    answer = say(node, b"GET /files/f\r\n\r\n")
+    answer = send_raw(node, b"GET /files/f\r\n\r\n")
     assert statuses(answer) in ([400], [401])
     assert b"0123456789" not in answer
 
@@ -102,7 +102,7 @@ def test_request_without_an_http_version_never_gets_a_bare_body(node: NodeProces
 @pytest.mark.parametrize("name", SHAPES)
 def test_unusual_request_gets_exactly_one_response(node: NodeProcess, name: str) -> None:
     data, expected = SHAPES[name]
-    answer = say(node, data)
+    answer = send_raw(node, data)
     assert len(statuses(answer)) == 1, answer
     assert statuses(answer)[0] in expected
     assert b"secret" not in answer
@@ -131,14 +131,14 @@ def test_chunked_body_is_parsed_in_the_standard_way_or_rejected(
     field, body, expected = BODIES[name]
     client.delete("/files/odd")
     hidden = request_head(node, "PUT /files/hidden", "Content-Length: 1") + b"1"
-    answer = say(node, request_head(node, "PUT /files/odd", field) + body)
+    answer = send_raw(node, request_head(node, "PUT /files/odd", field) + body)
     seen = statuses(answer)[0]
     assert seen in {expected, 400}, answer
     stored = client.get("/files/odd")
     assert (stored.status_code == 200) == (seen == 201)
     assert seen != 201 or stored.content == b"abc"
     if seen == 400:
-        say(node, request_head(node, "PUT /files/odd", field) + body + hidden)
+        send_raw(node, request_head(node, "PUT /files/odd", field) + body + hidden)
         assert client.get("/files/hidden").status_code == 404
 
 
@@ -150,34 +150,34 @@ def test_expect_100_continue_gets_a_continue_or_an_error(node: NodeProcess) -> N
         talk.sendall(b"abc")
         assert talk.recv(64).startswith(b"HTTP/1.1 201")
     nobody = b"PUT /files/go HTTP/1.1\r\nHost: x\r\nContent-Length: 3\r\n%b\r\n\r\n"
-    assert statuses(say(node, nobody % expect.encode())) == [401]
+    assert statuses(send_raw(node, nobody % expect.encode())) == [401]
 
 
 @pytest.mark.usefixtures("unchanged")
 def test_a_body_that_ends_before_its_length_stores_nothing(node: NodeProcess) -> None:
     for length in (10, MIB):
         data = request_head(node, "PUT /files/cut", f"Content-Length: {length}") + b"x" * (length // 2)
-        assert 201 not in statuses(say(node, data, ends=True))
+        assert 201 not in statuses(send_raw(node, data, ends=True))
     data = request_head(node, "PUT /files/cut", CHUNKED) + b"5\r\nab"
-    assert 201 not in statuses(say(node, data, ends=True))
+    assert 201 not in statuses(send_raw(node, data, ends=True))
 
 
 def test_bytes_after_a_body_belong_to_the_next_request(
     node: NodeProcess, client: httpx.Client
 ) -> None:
-    answer = say(node, request_head(node, "PUT /files/two", "Content-Length: 2") + b"abcdef")
+    answer = send_raw(node, request_head(node, "PUT /files/two", "Content-Length: 2") + b"abcdef")
     assert statuses(answer)[0] in {201, 400}
     if client.get("/files/two").status_code == 200:
         assert client.get("/files/two").content == b"ab"
 
 
 def test_a_socket_that_is_half_closed_is_answered(node: NodeProcess) -> None:
-    assert statuses(say(node, request_head(node, GET), ends=True)) in ([200], [])
+    assert statuses(send_raw(node, request_head(node, GET), ends=True)) in ([200], [])
 
 
 def test_ten_thousand_pipelined_requests_are_served_in_order_or_refused(node: NodeProcess) -> None:
     before = memory_of(node)
-    answer = say(node, request_head(node, "GET /system/health") * 10_000)
+    answer = send_raw(node, request_head(node, "GET /system/health") * 10_000)
     assert set(statuses(answer)) <= {200, 429}
     assert 429 not in statuses(answer)[:-1]
     assert memory_of(node) - before < 40 * MIB
@@ -285,7 +285,7 @@ RANGES = {
 def test_range_request_is_served_exactly_or_rejected(node: NodeProcess, text: str) -> None:
     expected = RANGES[text]
     field = b"Range: " + text.encode()
-    answer = say(node, request_head(node, GET)[:-2] + field + b"\r\n\r\n")
+    answer = send_raw(node, request_head(node, GET)[:-2] + field + b"\r\n\r\n")
     assert statuses(answer)[0] in (expected if isinstance(expected, set) else {expected})
     assert len(answer) < 3000
 

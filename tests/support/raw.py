@@ -13,7 +13,7 @@ def request_head(node: NodeProcess, request: str, *fields: str) -> bytes:
     return "\r\n".join([*lines, "", ""]).encode()
 
 
-def say(node: NodeProcess, data: bytes, *, ends: bool = False) -> bytes:
+def send_raw(node: NodeProcess, data: bytes, *, ends: bool = False) -> bytes:
     """Send bytes, and return the response once the node closes the connection or goes quiet.
 
     Args:
