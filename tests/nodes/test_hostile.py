@@ -19,7 +19,7 @@ from aeorsync.wire.limits import MAX_CHUNK_HASHES, MAX_CHUNKS_BODY, MIB
 from aeorsync.wire.sync import IDS_TYPE
 from tests.nodes.conftest import peer_token
 from tests.support.nodes import NodeProcess, root_of, wait_until
-from tests.support.raw import request_head, memory_of, send_raw
+from tests.support.raw import request_head, resident_bytes, send_raw
 
 CRLF = b"\r\n"
 
@@ -313,7 +313,7 @@ def test_clients_that_hold_connections_open_do_not_affect_others(
     clinging = [request_head(node, "GET /system/events"), request_head(node, "GET /sync/events")] * 200
     clinging += [request_head(node, "PUT /files/n", "Content-Length: 9") + b"abc"] * 50
     clinging += [b"GET /files/f HTTP/1.1\r\nHost: x\r\n"] * 50
-    used, before = sockets_of(node), memory_of(node)
+    used, before = sockets_of(node), resident_bytes(node)
     with contextlib.ExitStack() as stack:
         talks = []
         for data in clinging:
@@ -325,7 +325,7 @@ def test_clients_that_hold_connections_open_do_not_affect_others(
         assert client.put("/files/clung", content=b"after").status_code == 201
         assert client.get("/files/clung").content == b"after"
         assert client.get("/files/n").status_code == 404
-        assert memory_of(node) - before < 60 * MIB
+        assert resident_bytes(node) - before < 60 * MIB
     wait_until(lambda: len(sockets_of(node) - used) <= 1)  # the socket of `client`
 
 
@@ -344,7 +344,7 @@ def sockets_of(node: NodeProcess) -> set[str]:
 def test_stalled_uploads_use_memory_only_for_the_bytes_received(
     node: NodeProcess, client: httpx.Client
 ) -> None:
-    before = memory_of(node)
+    before = resident_bytes(node)
     with contextlib.ExitStack() as stack:
         for number in range(150):
             talk = socket.create_connection(("127.0.0.1", node.port), 10)
@@ -352,21 +352,21 @@ def test_stalled_uploads_use_memory_only_for_the_bytes_received(
             talk.sendall(request_head(node, f"PUT /files/b{number}", f"Content-Length: {9 * MIB}") + b"a")
         assert client.get("/files/f").status_code == 200
         time.sleep(1)
-        assert memory_of(node) - before < 60 * MIB
+        assert resident_bytes(node) - before < 60 * MIB
 
 
 def test_endless_request_header_is_cut_off(node: NodeProcess) -> None:
-    before = memory_of(node)
+    before = resident_bytes(node)
     assert flood(node, b"GET /system/health HTTP/1.1\r\nX: ", b"a" * 65536, 16 * MIB) < 16 * MIB
-    assert memory_of(node) - before < 60 * MIB
+    assert resident_bytes(node) - before < 60 * MIB
 
 
 def test_endless_pipelined_requests_wait_until_the_responses_are_read(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a") as node:
-        before = memory_of(node)
+        before = resident_bytes(node)
         sent = flood(node, b"", b"GET /files/f HTTP/1.1\r\nHost: x\r\n\r\n" * 2000, 32 * MIB)
         assert sent < 32 * MIB
-        assert memory_of(node) - before < 60 * MIB
+        assert resident_bytes(node) - before < 60 * MIB
 
 
 def flood(node: NodeProcess, start: bytes, more: bytes, most: int) -> int:

@@ -18,7 +18,7 @@ from aeorsync.wire.framing import Codec, Kind, encode, encode_chunk
 from aeorsync.wire.limits import MAX_CHUNK, MIB
 from aeorsync.wire.sync import FRAMES_TYPE
 from tests.support.nodes import NodeProcess, root_of, wait_until
-from tests.support.raw import request_head, memory_of, send_raw
+from tests.support.raw import request_head, resident_bytes, send_raw
 
 STREAMS = 300
 FRAMED = {"Content-Type": FRAMES_TYPE}
@@ -176,11 +176,11 @@ def test_a_socket_that_is_half_closed_is_answered(node: NodeProcess) -> None:
 
 
 def test_ten_thousand_pipelined_requests_are_served_in_order_or_refused(node: NodeProcess) -> None:
-    before = memory_of(node)
+    before = resident_bytes(node)
     answer = send_raw(node, request_head(node, "GET /system/health") * 10_000)
     assert set(statuses(answer)) <= {200, 429}
     assert 429 not in statuses(answer)[:-1]
-    assert memory_of(node) - before < 40 * MIB
+    assert resident_bytes(node) - before < 40 * MIB
 
 
 # Decompression bombs
@@ -207,7 +207,7 @@ def bombs() -> Iterator[tuple[str, bytes]]:
 
 @pytest.mark.usefixtures("unchanged")
 def test_decompression_bombs_are_rejected(node: NodeProcess, client: httpx.Client) -> None:
-    before = memory_of(node)
+    before = resident_bytes(node)
     for path, body in bombs():
         reply = client.post(path, content=body, headers=FRAMED)
         assert 400 <= reply.status_code < 500, path
@@ -215,7 +215,7 @@ def test_decompression_bombs_are_rejected(node: NodeProcess, client: httpx.Clien
     for path in ("/blobs/check", "/files/mkdir", "/sync/diff", "/files/fetch"):
         reply = client.post(path, content=body, headers={"Content-Encoding": "gzip"})
         assert 400 <= reply.status_code < 500, path
-    assert memory_of(node) - before < 60 * MIB
+    assert resident_bytes(node) - before < 60 * MIB
 
 
 # Lists, numbers, names
@@ -223,7 +223,7 @@ def test_decompression_bombs_are_rejected(node: NodeProcess, client: httpx.Clien
 
 @pytest.mark.usefixtures("unchanged")
 def test_a_list_of_ten_million_is_refused(node: NodeProcess, client: httpx.Client) -> None:
-    before = memory_of(node)
+    before = resident_bytes(node)
     for path, field, item, count in (
         ("/blobs/check", "hashes", b'""', 10_000_000),
         ("/sync/chunks", "hashes", b'""', 3_000_000),
@@ -235,7 +235,7 @@ def test_a_list_of_ten_million_is_refused(node: NodeProcess, client: httpx.Clien
         body = b'{"%b":[' % field.encode() + b",".join([item] * count) + b"]}"
         reply = client.post(path, content=body)
         assert reply.status_code in {400, 413, 422, 429}, path
-    assert memory_of(node) - before < 300 * MIB
+    assert resident_bytes(node) - before < 300 * MIB
 
 
 @pytest.mark.usefixtures("unchanged")
@@ -350,7 +350,7 @@ def test_clients_that_never_read_use_little_memory_and_block_nobody(
     length = f"Content-Length: {len(body)}"
     wanted += [request_head(node, "POST /files/download", length) + body] * 10
     wanted += [request_head(node, "POST /files/fetch", length) + body] * 10
-    before = memory_of(node)
+    before = resident_bytes(node)
     with contextlib.ExitStack() as stack:
         for data in wanted:
             talk = stack.enter_context(socket.socket())
@@ -361,7 +361,7 @@ def test_clients_that_never_read_use_little_memory_and_block_nobody(
         for _ in range(20):
             assert client.get("/files/f").content == b"0123456789"
         assert time.monotonic() - began < 40
-        assert memory_of(node) - before < 400 * MIB
+        assert resident_bytes(node) - before < 400 * MIB
     # Their memory is freed once the node notices that they disconnected.
     wait_until(lambda: client.get("/files/large").status_code == 200)
 
@@ -377,7 +377,7 @@ def test_idle_event_streams_use_little_memory_and_are_released(
         return found
 
     client.get("/files/f")
-    used, before = sockets(), memory_of(node)
+    used, before = sockets(), resident_bytes(node)
     with contextlib.ExitStack() as stack:
         talks = []
         for _ in range(STREAMS):
@@ -387,5 +387,5 @@ def test_idle_event_streams_use_little_memory_and_are_released(
         for talk in talks:
             assert talk.recv(12) == b"HTTP/1.1 200"
         assert client.put("/files/told", content=b"x").status_code == 201
-        assert memory_of(node) - before < STREAMS * MIB / 8
+        assert resident_bytes(node) - before < STREAMS * MIB / 8
     wait_until(lambda: sockets() <= used + 2)

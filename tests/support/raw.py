@@ -31,7 +31,7 @@ def send_raw(node: NodeProcess, data: bytes, *, ends: bool = False) -> bytes:
     return received
 
 
-def memory_of(node: NodeProcess) -> int:
+def resident_bytes(node: NodeProcess) -> int:
     """Return the node's resident memory in bytes."""
     text = Path(f"/proc/{node.process.pid}/status").read_text()
     return int(text.partition("VmRSS:")[2].split()[0]) * 1024
