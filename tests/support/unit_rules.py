@@ -25,7 +25,7 @@ _WRITE, _EXEC = 2, 4
 _NAMESPACES = 0x7E020080
 _NO_NEW_PRIVILEGES, _DROP_CAPABILITY, _CAPABILITIES = 38, 24, 64
 _FAMILIES = {"AF_UNIX": 1, "AF_INET": 2, "AF_INET6": 10, "AF_NETLINK": 16, "AF_PACKET": 17}
-_MOST_FAMILIES = 64
+_MAX_FAMILIES = 64
 _BY_ARGUMENT = {"clone", "clone3", "mmap", "mprotect", "setns", "socket", "unshare"}
 _HERE = {
     "CapabilityBoundingSet", "DynamicUser", "Environment", "LimitNOFILE", "MemoryDenyWriteExecute",
@@ -106,7 +106,7 @@ def _restrict(rules: dict[str, list[str]]) -> None:
     for name in system_calls([*filters, "@default"]) - _BY_ARGUMENT if filters else ():
         rule(name, _ALLOW)
     families = {_FAMILIES[one] for one in rules["RestrictAddressFamilies"][0].split()}
-    for family in range(_MOST_FAMILIES):
+    for family in range(_MAX_FAMILIES):
         action = _ALLOW if family in families else _ERRNO | errno.EAFNOSUPPORT
         rule("socket", action, (0, _EQUAL, family, 0))
     for protection in (0, _WRITE, _EXEC, _WRITE | _EXEC):
