@@ -27,7 +27,7 @@ _NO_NEW_PRIVILEGES, _DROP_CAPABILITY, _CAPABILITIES = 38, 24, 64
 _FAMILIES = {"AF_UNIX": 1, "AF_INET": 2, "AF_INET6": 10, "AF_NETLINK": 16, "AF_PACKET": 17}
 _MAX_FAMILIES = 64
 _BY_ARGUMENT = {"clone", "clone3", "mmap", "mprotect", "setns", "socket", "unshare"}
-_HERE = {
+_APPLIED_DIRECTIVES = {
     "CapabilityBoundingSet", "DynamicUser", "Environment", "LimitNOFILE", "MemoryDenyWriteExecute",
     "NoNewPrivileges", "ProtectSystem", "RestrictAddressFamilies", "RestrictNamespaces",
     "StateDirectory", "SystemCallErrorNumber", "SystemCallFilter", "UMask",
@@ -63,7 +63,7 @@ def read(unit: Path) -> dict[str, list[str]]:
 
 def unknown(unit: Path) -> set[str]:
     """Return the directives of a unit that this module does not know."""
-    return read(unit).keys() - _HERE - _ELSEWHERE
+    return read(unit).keys() - _APPLIED_DIRECTIVES - _ELSEWHERE
 
 
 def system_calls(filters: Iterable[str]) -> set[str]:
