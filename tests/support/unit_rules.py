@@ -32,7 +32,7 @@ _APPLIED_DIRECTIVES = {
     "NoNewPrivileges", "ProtectSystem", "RestrictAddressFamilies", "RestrictNamespaces",
     "StateDirectory", "SystemCallErrorNumber", "SystemCallFilter", "UMask",
 }  # fmt: skip
-_ELSEWHERE = {
+_IGNORED_DIRECTIVES = {
     "AmbientCapabilities", "EnvironmentFile", "ExecReload", "ExecStart", "KillSignal",
     "LockPersonality", "PrivateDevices", "PrivateTmp", "PrivateUsers", "ProtectClock",
     "ProtectControlGroups", "ProtectHome", "ProtectHostname", "ProtectKernelLogs",
@@ -63,7 +63,7 @@ def read(unit: Path) -> dict[str, list[str]]:
 
 def unknown(unit: Path) -> set[str]:
     """Return the directives of a unit that this module does not know."""
-    return read(unit).keys() - _APPLIED_DIRECTIVES - _ELSEWHERE
+    return read(unit).keys() - _APPLIED_DIRECTIVES - _IGNORED_DIRECTIVES
 
 
 def system_calls(filters: Iterable[str]) -> set[str]:
