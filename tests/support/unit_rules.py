@@ -51,7 +51,7 @@ class _Condition(ctypes.Structure):
     ]
 
 
-def read(unit: Path) -> dict[str, list[str]]:
+def read_directives(unit: Path) -> dict[str, list[str]]:
     """Return the values of each directive in a unit's ``[Service]`` section, in order."""
     rules: dict[str, list[str]] = {}
     for line in unit.read_text().partition("[Service]")[2].partition("\n[")[0].splitlines():
@@ -63,7 +63,7 @@ def read(unit: Path) -> dict[str, list[str]]:
 
 def unknown(unit: Path) -> set[str]:
     """Return the directives of a unit that this module does not know."""
-    return read(unit).keys() - _APPLIED_DIRECTIVES - _IGNORED_DIRECTIVES
+    return read_directives(unit).keys() - _APPLIED_DIRECTIVES - _IGNORED_DIRECTIVES
 
 
 def system_calls(filters: Iterable[str]) -> set[str]:
@@ -132,7 +132,7 @@ def _protect(state: Path) -> None:
 
 def main(unit: Path, state: Path, program: list[str]) -> None:
     """Apply the unit's restrictions, and execute the program."""
-    rules = read(unit)
+    rules = read_directives(unit)
     if "LimitNOFILE" in rules:
         files = min(int(rules["LimitNOFILE"][0]), resource.getrlimit(resource.RLIMIT_NOFILE)[1])
         resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
