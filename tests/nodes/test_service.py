@@ -63,7 +63,7 @@ def finds(node: NodeProcess, word: str) -> bool:
 
 def test_every_rule_of_the_units_is_known_to_the_tests() -> None:
     units = [NODE, FOLDERS, *FOLDERS.resolve().parent.glob("*.service")]
-    assert set().union(*map(unit_rules.unknown, units)) == set()
+    assert set().union(*map(unit_rules.unknown_directives, units)) == set()
 
 
 def test_a_service_has_https_search_and_peers(node: Service, tmp_path: Path) -> None:

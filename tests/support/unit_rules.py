@@ -4,7 +4,7 @@
 
 The restrictions are read from the unit file, so changes to that file apply here too. The program
 has no capabilities, can write only to STATE, and can use only the permitted system calls and
-socket families. `unknown` lists the directives that this module does not know.
+socket families. `unknown_directives` lists the directives that this module does not know.
 
 Directives that hide things from the program, such as ``PrivateDevices=``, are not applied. Neither
 is the separate user, who could not read the files that tests create.
@@ -61,7 +61,7 @@ def read_directives(unit: Path) -> dict[str, list[str]]:
     return rules
 
 
-def unknown(unit: Path) -> set[str]:
+def unknown_directives(unit: Path) -> set[str]:
     """Return the directives of a unit that this module does not know."""
     return read_directives(unit).keys() - _APPLIED_DIRECTIVES - _IGNORED_DIRECTIVES
 
