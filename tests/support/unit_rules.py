@@ -66,7 +66,7 @@ def unknown_directives(unit: Path) -> set[str]:
     return read_directives(unit).keys() - _APPLIED_DIRECTIVES - _IGNORED_DIRECTIVES
 
 
-def system_calls(filters: Iterable[str]) -> set[str]:
+def allowed_system_calls(filters: Iterable[str]) -> set[str]:
     """Return the names of the system calls that ``SystemCallFilter=`` lines allow."""
     allowed: set[str] = set()
     for line in filters:
@@ -103,7 +103,7 @@ def _restrict(rules: dict[str, list[str]]) -> None:
             add = library.seccomp_rule_add_array
             assert add(context, ctypes.c_uint32(action), number, len(conditions), some) == 0, name
 
-    for name in system_calls([*filters, "@default"]) - _BY_ARGUMENT if filters else ():
+    for name in allowed_system_calls([*filters, "@default"]) - _BY_ARGUMENT if filters else ():
         rule(name, _ALLOW)
     families = {_FAMILIES[one] for one in rules["RestrictAddressFamilies"][0].split()}
     for family in range(_MAX_FAMILIES):
