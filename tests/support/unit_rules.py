@@ -70,12 +70,12 @@ def allowed_system_calls(filters: Iterable[str]) -> set[str]:
     """Return the names of the system calls that ``SystemCallFilter=`` lines allow."""
     allowed: set[str] = set()
     for line in filters:
-        names = {call for word in line.lstrip("~").split() for call in _calls(word)}
+        names = {call for word in line.lstrip("~").split() for call in _expand_call_group(word)}
         allowed = allowed - names if line.startswith("~") else allowed | names
     return allowed
 
 
-def _calls(word: str) -> Iterator[str]:
+def _expand_call_group(word: str) -> Iterator[str]:
     if not word.startswith("@"):
         yield word
         return
@@ -85,7 +85,7 @@ def _calls(word: str) -> Iterator[str]:
     ):
         name = line.strip()
         if name and not name.startswith("#") and name != word:
-            yield from _calls(name)
+            yield from _expand_call_group(name)
 
 
 def _restrict(rules: dict[str, list[str]]) -> None:
