@@ -88,7 +88,7 @@ def _expand_call_group(word: str) -> Iterator[str]:
             yield from _expand_call_group(name)
 
 
-def _restrict(rules: dict[str, list[str]]) -> None:
+def _install_seccomp_filter(rules: dict[str, list[str]]) -> None:
     """Install a seccomp filter like the one that systemd builds from the directives."""
     library = ctypes.CDLL("libseccomp.so.2")
     library.seccomp_init.restype = ctypes.c_void_p
@@ -147,7 +147,7 @@ def main(unit: Path, state: Path, program: list[str]) -> None:
         for number in range(_CAPABILITIES):
             library.prctl(_DROP_CAPABILITY, number, 0, 0, 0)
     assert library.prctl(_NO_NEW_PRIVILEGES, 1, 0, 0, 0) == 0
-    _restrict(rules)
+    _install_seccomp_filter(rules)
     os.execve(program[0], program, {**os.environ, **given})  # noqa: S606  # no shell is wanted
 
 
