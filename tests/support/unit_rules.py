@@ -120,7 +120,7 @@ def _install_seccomp_filter(rules: dict[str, list[str]]) -> None:
     assert library.seccomp_load(context) == 0
 
 
-def _protect(state: Path) -> None:
+def _remount_read_only(state: Path) -> None:
     """Make all mounts read-only except for one folder. Requires a mount namespace."""
     subprocess.run(["mount", "--bind", state, state], check=True)
     for line in Path("/proc/self/mounts").read_text().splitlines():
@@ -140,7 +140,7 @@ def main(unit: Path, state: Path, program: list[str]) -> None:
     given = dict(one.split("=", 1) for one in rules.get("Environment", []))
     given["AEORSYNC_DATA"] = str(state / "data.aeorsync")
     if "DynamicUser" in rules:
-        _protect(state)
+        _remount_read_only(state)
         given["HOME"] = "/"
     library = ctypes.CDLL(None)
     if "CapabilityBoundingSet" in rules:
