@@ -20,7 +20,7 @@ from tests.support.certificates import CertificateAuthority
 from tests.support.ports import free_port
 
 _ROOT: Final = Path(__file__).parents[2]
-_HOME: Final = _ROOT / ".venv/proxies"
+_INSTALL_DIR: Final = _ROOT / ".venv/proxies"
 _NAME: Final = "files.example"
 _MAIN: Final = """
 daemon off; master_process off; worker_processes 1; pid {folder}/pid; error_log {folder}/log;
@@ -93,13 +93,13 @@ def standing(
     ):
         site = site.replace(old, new)
     command = _KINDS[kind](folder, site)
-    if not (_HOME / command[0]).exists():
-        text = f"{command[0]} is not in {_HOME}: ./scripts/install --test could not get it by apt"
+    if not (_INSTALL_DIR / command[0]).exists():
+        text = f"{command[0]} is not in {_INSTALL_DIR}: ./scripts/install --test could not get it by apt"
         (pytest.fail if "CI" in os.environ else pytest.skip)(text)
-    libraries = ":".join(map(str, _HOME.glob("usr/lib/*-linux-*")))
+    libraries = ":".join(map(str, _INSTALL_DIR.glob("usr/lib/*-linux-*")))
     with (folder / "output").open("wb") as output:
         process = subprocess.Popen(
-            [_HOME / command[0], *command[1:]],
+            [_INSTALL_DIR / command[0], *command[1:]],
             stdout=output,
             stderr=output,
             env={**os.environ, "LD_LIBRARY_PATH": libraries, "HOME": str(folder)},

@@ -55,7 +55,7 @@ class Site:
             self.nodes.append(stack.enter_context(node))
             node.key = key = node.key or key
         self.doors = [node.url for node in self.nodes]
-        if (proxies._HOME / "usr/sbin/nginx").exists():
+        if (proxies._INSTALL_DIR / "usr/sbin/nginx").exists():
             self.doors.append(stack.enter_context(_nginx(folder / "nginx", self.nodes)))
         self._copy = self.database.folder / "copy"
 
@@ -100,10 +100,10 @@ def _nginx(folder: Path, nodes: list[NodeProcess]) -> Iterator[str]:
     for letter, node in zip("abc", nodes, strict=True):
         site = site.replace(f"server {letter}:6830", f"server 127.0.0.1:{node.port}")
     site = site.replace("listen 443 ssl", f"listen 127.0.0.1:{port}")
-    libraries = ":".join(map(str, proxies._HOME.glob("usr/lib/*-linux-*")))
+    libraries = ":".join(map(str, proxies._INSTALL_DIR.glob("usr/lib/*-linux-*")))
     with (folder / "said").open("wb") as said:
         process = subprocess.Popen(
-            [proxies._HOME / "usr/sbin/nginx", *proxies._nginx(folder, site)[1:]],
+            [proxies._INSTALL_DIR / "usr/sbin/nginx", *proxies._nginx(folder, site)[1:]],
             stdout=said,
             stderr=said,
             env={**os.environ, "LD_LIBRARY_PATH": libraries},
