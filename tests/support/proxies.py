@@ -22,7 +22,7 @@ from tests.support.ports import free_port
 _ROOT: Final = Path(__file__).parents[2]
 _INSTALL_DIR: Final = _ROOT / ".venv/proxies"
 _NAME: Final = "files.example"
-_MAIN: Final = """
+_NGINX_MAIN_CONFIG: Final = """
 daemon off; master_process off; worker_processes 1; pid {folder}/pid; error_log {folder}/log;
 events {{}}
 http {{
@@ -42,7 +42,7 @@ def example(kind: str) -> str:
 
 
 def _nginx(folder: Path, site: str) -> list[str]:
-    (folder / "conf").write_text(_MAIN.format(folder=folder, site=site))
+    (folder / "conf").write_text(_NGINX_MAIN_CONFIG.format(folder=folder, site=site))
     return ["usr/sbin/nginx", "-e", str(folder / "log"), "-c", str(folder / "conf")]
 
 
