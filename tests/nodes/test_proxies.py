@@ -21,7 +21,7 @@ from tests.nodes.conftest import aeorsync
 from tests.support.certificates import CertificateAuthority
 from tests.support.forwarding import ForwardProxy
 from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
-from tests.support.proxies import KINDS, example, standing
+from tests.support.proxies import KINDS, documented_config, standing
 from tests.tools.folders.clients import FolderProcess
 
 COMPRESSING = {
@@ -94,7 +94,7 @@ def node(folder: Path) -> Iterator[NodeProcess]:
 @pytest.fixture(scope="module", params=KINDS)
 def place(request: pytest.FixtureRequest, folder: Path, node: NodeProcess) -> Iterator[Place]:
     kind = request.param
-    site = example(kind)
+    site = documented_config(kind)
     assert COMPRESSING[kind][0] in site
     authority = CertificateAuthority(folder, f"{kind}-ca")
     site = site.replace(*COMPRESSING[kind])
@@ -252,7 +252,7 @@ def test_caching_proxy_never_serves_an_authenticated_response_to_another_client(
     authority = CertificateAuthority(folder, "keeping-ca")
     keeping = "proxy_cache all; proxy_cache_valid any 1h; proxy_http_version"
     site = f"proxy_cache_path {folder / 'keeping/kept'} keys_zone=all:1m;\n"
-    site += example("nginx").replace("proxy_http_version", keeping)
+    site += documented_config("nginx").replace("proxy_http_version", keeping)
     with (
         standing("nginx", site, folder / "keeping", node.port, authority) as url,
         Place(node, url, authority).client() as client,

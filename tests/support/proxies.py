@@ -34,7 +34,7 @@ http {{
 """
 
 
-def example(kind: str) -> str:
+def documented_config(kind: str) -> str:
     """Return a proxy's example configuration, selected by the language of its code block."""
     found = re.search(rf"```{kind}\n(.*?)```", (_ROOT / "docs/settings.md").read_text(), re.DOTALL)
     assert found is not None
