@@ -21,7 +21,7 @@ from tests.nodes.conftest import aeorsync
 from tests.support.certificates import CertificateAuthority
 from tests.support.forwarding import ForwardProxy
 from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
-from tests.support.proxies import KINDS, documented_config, standing
+from tests.support.proxies import KINDS, documented_config, running_proxy
 from tests.tools.folders.clients import FolderProcess
 
 COMPRESSING = {
@@ -98,7 +98,7 @@ def place(request: pytest.FixtureRequest, folder: Path, node: NodeProcess) -> It
     assert COMPRESSING[kind][0] in site
     authority = CertificateAuthority(folder, f"{kind}-ca")
     site = site.replace(*COMPRESSING[kind])
-    with standing(kind, site, folder / kind, node.port, authority) as url:
+    with running_proxy(kind, site, folder / kind, node.port, authority) as url:
         yield Place(node, url, authority)
 
 
@@ -222,7 +222,7 @@ def test_proxy_hides_a_starting_process_while_another_one_is_ready(
             assert old in site
             site = site.replace(old, new)
         with (
-            standing("nginx", site, folder / "several", node.port, authority) as url,
+            running_proxy("nginx", site, folder / "several", node.port, authority) as url,
             Place(node, url, authority).client() as client,
         ):
             answers = {client.get("/system/ready").status_code for _ in range(10)}
@@ -235,7 +235,7 @@ def test_error_pages_and_redirects_from_a_proxy_are_explained_in_plain_text(
 ) -> None:
     authority = CertificateAuthority(folder, "bare-ca")
     (tmp_path / "large").write_bytes(os.urandom(2_000_000))
-    with standing("nginx", AS_IT_COMES, folder / "bare", node.port, authority) as url:
+    with running_proxy("nginx", AS_IT_COMES, folder / "bare", node.port, authority) as url:
         place = Place(node, url, authority)
         refused = place.run("put", str(tmp_path / "large"), "/large", code=Exit.FAILED)
         assert "413: Request Entity Too Large (a web page)" in " ".join(refused.stderr.split())
@@ -254,7 +254,7 @@ def test_caching_proxy_never_serves_an_authenticated_response_to_another_client(
     site = f"proxy_cache_path {folder / 'keeping/kept'} keys_zone=all:1m;\n"
     site += documented_config("nginx").replace("proxy_http_version", keeping)
     with (
-        standing("nginx", site, folder / "keeping", node.port, authority) as url,
+        running_proxy("nginx", site, folder / "keeping", node.port, authority) as url,
         Place(node, url, authority).client() as client,
     ):
         client.put("/files/kept/a", content=b"a").raise_for_status()
@@ -325,7 +325,7 @@ def test_webdav_moves_and_copies_work_behind_a_proxy_that_rewrites_the_host(
     site = AS_IT_COMES.replace("proxy_pass", f"proxy_http_version {version}; proxy_pass")
     node.put(f"/dav-{version}/a", b"text")
     with (
-        standing("nginx", site, tmp_path / "nginx", node.port, authority) as url,
+        running_proxy("nginx", site, tmp_path / "nginx", node.port, authority) as url,
         Place(node, url, authority).client() as client,
     ):
         top = f"{url}/dav/dav-{version}"

@@ -65,7 +65,7 @@ KINDS: Final = tuple(_KINDS)
 
 
 @contextmanager
-def standing(
+def running_proxy(
     kind: str, site: str, folder: Path, target: int, authority: CertificateAuthority
 ) -> Iterator[str]:
     """Run a proxy during the block, and yield its URL.
