@@ -105,14 +105,14 @@ def running_proxy(
             env={**os.environ, "LD_LIBRARY_PATH": libraries, "HOME": str(folder)},
         )
     try:
-        _await(port, process, folder)
+        _wait_until_listening(port, process, folder)
         yield f"https://localhost:{port}"
     finally:
         process.kill()
         process.wait()
 
 
-def _await(port: int, process: subprocess.Popen[bytes], folder: Path) -> None:
+def _wait_until_listening(port: int, process: subprocess.Popen[bytes], folder: Path) -> None:
     for _ in range(1000):
         assert process.poll() is None, (folder / "output").read_text()
         try:

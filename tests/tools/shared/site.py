@@ -109,7 +109,7 @@ def _nginx(folder: Path, nodes: list[NodeProcess]) -> Iterator[str]:
             env={**os.environ, "LD_LIBRARY_PATH": libraries},
         )
     try:
-        proxies._await(port, process, folder)
+        proxies._wait_until_listening(port, process, folder)
         yield f"http://127.0.0.1:{port}"
     finally:
         process.kill()
