@@ -15,10 +15,10 @@ _COUNT: Final = 22_000
 _next = itertools.count(os.getpid() * 97)
 """The port counter. Concurrent processes start at different offsets."""
 
-_DEAF: Final = socket.socket()
-_DEAF.bind(("127.0.0.1", 0))
-atexit.register(_DEAF.close)
-NOBODY: Final = f"http://127.0.0.1:{_DEAF.getsockname()[1]}"
+_UNLISTENING_SOCKET: Final = socket.socket()
+_UNLISTENING_SOCKET.bind(("127.0.0.1", 0))
+atexit.register(_UNLISTENING_SOCKET.close)
+NOBODY: Final = f"http://127.0.0.1:{_UNLISTENING_SOCKET.getsockname()[1]}"
 """A URL that refuses every connection, because its port is bound but not listening."""
 
 
