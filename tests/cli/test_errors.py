@@ -16,7 +16,7 @@ import typer
 from aeorsync.cli import main
 from aeorsync.config.settings import Exit
 from tests.cli.conftest import Call
-from tests.support.ports import NOBODY
+from tests.support.ports import REFUSING_URL
 
 NO_JSON = {"shell", "top", "start", "cat", "diff", "conflicts diff"}
 """Commands whose output is not structured data."""
@@ -53,7 +53,7 @@ def test_an_error_is_printed_as_json_on_stdout_and_as_text_on_stderr(
     aeorsync: Call, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     """No server is reachable, and the data folder does not exist."""
-    monkeypatch.setenv("AEORSYNC_URL", NOBODY)
+    monkeypatch.setenv("AEORSYNC_URL", REFUSING_URL)
     words = name.split()
     for parameter in COMMANDS[name].params:
         if parameter.required:
@@ -130,12 +130,12 @@ def test_incompatible_flags_are_rejected(aeorsync: Call, words: str, named: str)
 def test_an_empty_argument_means_neither_the_root_nor_the_default(
     aeorsync: Call, monkeypatch: pytest.MonkeyPatch, words: str
 ) -> None:
-    monkeypatch.setenv("AEORSYNC_URL", NOBODY)
+    monkeypatch.setenv("AEORSYNC_URL", REFUSING_URL)
     assert aeorsync(*words.split(), "", code=None).code in {Exit.USAGE, Exit.CONFIG}
 
 
 def test_an_empty_name_is_not_the_whole_working_folder(aeorsync: Call) -> None:
-    assert "empty" in aeorsync("put", "", "/public/", "--url", NOBODY, code=Exit.USAGE).err
+    assert "empty" in aeorsync("put", "", "/public/", "--url", REFUSING_URL, code=Exit.USAGE).err
 
 
 def test_ctrl_c_during_cluster_leave_exits_with_the_interrupted_code(
@@ -145,7 +145,7 @@ def test_ctrl_c_during_cluster_leave_exits_with_the_interrupted_code(
     monkeypatch.setattr("aeorsync.cli.commands.send_request", lambda *_, **__: state)
     asked = Mock(side_effect=[state, state, KeyboardInterrupt])
     monkeypatch.setattr("aeorsync.cli.cluster.command.send_request", asked)
-    assert "--stay" in aeorsync("cluster", "leave", "--url", NOBODY, code=Exit.INTERRUPTED).err
+    assert "--stay" in aeorsync("cluster", "leave", "--url", REFUSING_URL, code=Exit.INTERRUPTED).err
 
 
 def test_invite_exits_with_a_documented_code_if_its_node_is_killed(
@@ -155,4 +155,4 @@ def test_invite_exits_with_a_documented_code_if_its_node_is_killed(
     monkeypatch.setattr(
         "aeorsync.cli.devices.local_node.service_command", lambda _: ["sh", "-c", "kill -9 $$"]
     )
-    aeorsync("invite", "--node", "--no-service", "--json", "--url", NOBODY, code=Exit.FAILED)
+    aeorsync("invite", "--node", "--no-service", "--json", "--url", REFUSING_URL, code=Exit.FAILED)

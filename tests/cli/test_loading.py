@@ -12,7 +12,7 @@ import typer
 from aeorsync import cli
 from aeorsync.cli import main
 from tests.support.nodes import NodeProcess
-from tests.support.ports import NOBODY
+from tests.support.ports import REFUSING_URL
 
 SLOW = {
     "aeorsync.folder",
@@ -35,7 +35,7 @@ KEEPS = {"aeorsync.folder", "sqlite3", "uvloop"}
 """Slow modules that syncing a folder requires."""
 HTTP = {"aeorsync.client", "asyncio", "httpx", "ssl"}
 COMPLETION = {"_AEORSYNC_COMPLETE": "complete_bash", "COMP_CWORD": "2"}
-PROFILED = {"PYTHONPROFILEIMPORTTIME": "1", "AEORSYNC_URL": NOBODY}
+PROFILED = {"PYTHONPROFILEIMPORTTIME": "1", "AEORSYNC_URL": REFUSING_URL}
 COMMANDS = typer.main.get_group(main.app).commands
 
 

@@ -13,7 +13,7 @@ import pytest
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import COMMAND, Run, aeorsync, told
 from tests.support.nodes import NodeProcess, wait_until
-from tests.support.ports import NOBODY
+from tests.support.ports import REFUSING_URL
 
 
 def test_a_login_is_stored_once_it_works_and_used_from_then_on(
@@ -137,7 +137,7 @@ def test_invalid_paths_are_refused_and_shown_escaped(run: Run, path: str) -> Non
 def test_paths_on_two_servers_are_refused(run: Run) -> None:
     run("mv", "http://127.0.0.1:1/a", "http://127.0.0.1:2/b", code=Exit.USAGE)
     run("ls", "http://127.0.0.1:1/a", "--url", "http://127.0.0.1:2", code=Exit.USAGE)
-    run("ls", f"{NOBODY}/a", code=Exit.NODE_UNREACHABLE)
+    run("ls", f"{REFUSING_URL}/a", code=Exit.NODE_UNREACHABLE)
 
 
 def in_conflict(run: Run, node: NodeProcess, path: str) -> None:

@@ -20,7 +20,7 @@ from tests.support.nodes import (
     pair,
     wait_until,
 )
-from tests.support.ports import NOBODY, free_port
+from tests.support.ports import REFUSING_URL, free_port
 
 
 def is_linked(*nodes: NodeProcess) -> bool:
@@ -62,7 +62,7 @@ def test_srv_records_connect_nodes_and_a_dns_failure_changes_nothing(tmp_path: P
     auth = ("--auth", f"file://{tmp_path}/identity", "--topology", "explicit")
     with ExitStack() as stack:
         a, b = (stack.enter_context(NodeProcess(tmp_path / name, *auth)) for name in "ab")
-        records = (f"0 0 {url.rpartition(':')[2]} 127.0.0.1." for url in (a.url, NOBODY))
+        records = (f"0 0 {url.rpartition(':')[2]} 127.0.0.1." for url in (a.url, REFUSING_URL))
         server = stack.enter_context(NameServer(*records))
         config = tmp_path / "c.toml"
         config.write_text(f'[cluster]\npeers_srv = "{server.service}"\n')
@@ -72,8 +72,8 @@ def test_srv_records_connect_nodes_and_a_dns_failure_changes_nothing(tmp_path: P
         await_peer_connections(c)
         assert srv(c) == {
             "name": NAME,
-            "addresses": sorted([NOBODY, a.url]),
-            "silent": [NOBODY],
+            "addresses": sorted([REFUSING_URL, a.url]),
+            "silent": [REFUSING_URL],
             "read_at": srv(c)["read_at"],
             "error": None,
         }
@@ -108,7 +108,7 @@ def test_one_reachable_seed_of_several_is_enough(tmp_path: Path) -> None:
     with ExitStack() as stack:
         a = stack.enter_context(NodeProcess(tmp_path / "a", *auth))
         b = stack.enter_context(NodeProcess(tmp_path / "b", *auth, "--peers", a.url))
-        seeds = f"{NOBODY},{b.url},http://127.0.0.1:{free_port()}"
+        seeds = f"{REFUSING_URL},{b.url},http://127.0.0.1:{free_port()}"
         c = stack.enter_context(NodeProcess(tmp_path / "c", *auth, AEORSYNC_PEERS=seeds))
         c.key = a.key
         both = {a.node_id, b.node_id}

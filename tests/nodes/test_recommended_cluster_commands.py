@@ -23,14 +23,14 @@ from tests.support.nodes import (
     pair,
     wait_until,
 )
-from tests.support.ports import NOBODY
+from tests.support.ports import REFUSING_URL
 
 
 @pytest.fixture
 def environment(tmp_path: Path) -> dict[str, str]:
     """An environment with no reachable default server, wide enough that no command wraps."""
     home = {"HOME": str(tmp_path), "XDG_CONFIG_HOME": str(tmp_path / "config")}
-    return {**home, "AEORSYNC_URL": NOBODY, "COLUMNS": "1000", "NO_COLOR": "1"}
+    return {**home, "AEORSYNC_URL": REFUSING_URL, "COLUMNS": "1000", "NO_COLOR": "1"}
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from tests.nodes.conftest import Done, Run, absence, told
 from tests.nodes.test_put_back import put_back_late
 from tests.support.advice import find_recommended_command
 from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
-from tests.support.ports import NOBODY
+from tests.support.ports import REFUSING_URL
 from tests.support.stretching import quick_stretch
 
 __all__ = ["quick_stretch"]
@@ -28,7 +28,7 @@ def advice(done: Done, name: str, **values: object) -> list[str]:
 def there(run: Run, node: NodeProcess, monkeypatch: pytest.MonkeyPatch) -> tuple[str, str]:
     """The option that selects the node. A command without it targets another server."""
     assert run
-    monkeypatch.setenv("AEORSYNC_URL", NOBODY)
+    monkeypatch.setenv("AEORSYNC_URL", REFUSING_URL)
     return "--url", node.url
 
 

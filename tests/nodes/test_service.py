@@ -14,7 +14,7 @@ from tests.support.buckets import S3Server
 from tests.support.certificates import CertificateAuthority
 from tests.support.name_server import NameServer
 from tests.support.nodes import NodeProcess, wait_until
-from tests.support.ports import NOBODY, free_port
+from tests.support.ports import REFUSING_URL, free_port
 from tests.support.postgres import serving
 
 UNITS = Path(__file__).parents[2] / "systemd"
@@ -90,7 +90,7 @@ def test_service_accepts_every_setting(tmp_path: Path) -> None:
             "tls": "auto", "cluster_port": str(free_port()), "cluster_token": "t" * 20,
             "admin_token": "a" * 20, "name": "attic", "zone": "home", "topology": "explicit",
             "peers_srv": names.service, "peers_srv_interval": "1",
-            "peers": NOBODY, "console": "off", "search": "auto",
+            "peers": REFUSING_URL, "console": "off", "search": "auto",
             "share": "off", "share_url": "https://files.example",
             "cors_origins": "https://app.example", "replica_only": "off",
             "reject_local_writes": "off", "jwt_expiry": "60", "sync_interval": "1",
@@ -102,7 +102,7 @@ def test_service_accepts_every_setting(tmp_path: Path) -> None:
         }  # fmt: skip
         shared = {
             "store": "shared", "postgres": database.conninfo, "s3": bucket.url,
-            "s3_credentials": str(tmp_path / "bucket.json"), "own_url": NOBODY,
+            "s3_credentials": str(tmp_path / "bucket.json"), "own_url": REFUSING_URL,
             "auth": f"file://{tmp_path / 'shared/identity'}", "tls_cert": cert, "tls_key": key,
             "trusted_proxies": "127.0.0.1", "cluster_ca": cert,
         }  # fmt: skip

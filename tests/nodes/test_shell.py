@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.nodes.conftest import COMMAND, Run
-from tests.support.ports import NOBODY
+from tests.support.ports import REFUSING_URL
 from tests.support.terminal import Terminal
 
 
@@ -41,8 +41,8 @@ def test_invalid_line_is_refused_and_the_next_one_runs(
 
 
 def test_shell_options_apply_to_its_commands(run: Run) -> None:
-    done = run("shell", "--url", NOBODY, give=b"ls /\n", code=10)
-    assert NOBODY.encode() in done.stderr
+    done = run("shell", "--url", REFUSING_URL, give=b"ls /\n", code=10)
+    assert REFUSING_URL.encode() in done.stderr
 
 
 def test_ctrl_c_ends_a_command_and_not_the_shell(

@@ -29,7 +29,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.server.endpoints import ENDPOINTS
 from tests.api.conftest import browsing
 from tests.api.desk import STRANGERS, Caller, Desk
-from tests.support.ports import NOBODY
+from tests.support.ports import REFUSING_URL
 from tests.tools.crashes.stories import scratch
 
 ANYBODY, TOKEN, SOMEBODY, ROOT, ADMIN = "anybody", "token", "somebody", "root", "admin"
@@ -346,7 +346,7 @@ ROWS: dict[tuple[str, str], list[Row]] = {
         Row("/", ROOT, {"operation": "cluster_status"}, LET_IN),
     ],
     ("POST", "/sync/joining"): [
-        Row("/sync/joining", ADMIN, {"address": NOBODY, "key": "x"}, LET_IN)
+        Row("/sync/joining", ADMIN, {"address": REFUSING_URL, "key": "x"}, LET_IN)
     ],
     ("POST", "/sync/absence"): [Row("/sync/absence", ADMIN, {}, LET_IN)],
     ("GET", "/sync/events"): [Row("/sync/events", ROOT)],

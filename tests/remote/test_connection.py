@@ -23,7 +23,7 @@ from aeorsync.remote import messages
 from aeorsync.remote.connection import Connection
 from tests.support.loops import run
 from tests.support.peer import Body, answer, each
-from tests.support.ports import NOBODY
+from tests.support.ports import REFUSING_URL
 
 
 def call(
@@ -179,8 +179,8 @@ async def test_key_is_not_sent_to_another_origin() -> None:
 def test_httpx_does_not_pick_up_proxies_from_the_environment(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setenv("HTTP_PROXY", NOBODY)
-    monkeypatch.setenv("ALL_PROXY", NOBODY)
+    monkeypatch.setenv("HTTP_PROXY", REFUSING_URL)
+    monkeypatch.setenv("ALL_PROXY", REFUSING_URL)
     way = Connection("http://peer")
     assert way._client._mounts == {}
     run(way.close())

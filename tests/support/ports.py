@@ -18,7 +18,7 @@ _next = itertools.count(os.getpid() * 97)
 _UNLISTENING_SOCKET: Final = socket.socket()
 _UNLISTENING_SOCKET.bind(("127.0.0.1", 0))
 atexit.register(_UNLISTENING_SOCKET.close)
-NOBODY: Final = f"http://127.0.0.1:{_UNLISTENING_SOCKET.getsockname()[1]}"
+REFUSING_URL: Final = f"http://127.0.0.1:{_UNLISTENING_SOCKET.getsockname()[1]}"
 """A URL that refuses every connection, because its port is bound but not listening."""
 
 

@@ -14,7 +14,7 @@ from aeorsync.storage.shared import opening
 from tests.cli.conftest import Call
 from tests.support.advice import find_recommended_command
 from tests.support.nodes import NodeFailedError, NodeProcess
-from tests.support.ports import NOBODY
+from tests.support.ports import REFUSING_URL
 from tests.support.postgres import serving
 
 
@@ -41,7 +41,7 @@ def move(conninfo: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, aeorsyn
         as_json: bool = True,
     ) -> Any:
         words = ["move", "-D", str(data), "--to", to, "--postgres", conninfo]
-        words += ["--s3", f"{NOBODY}/bucket", "--auth", f"file://{tmp_path / identity}"]
+        words += ["--s3", f"{REFUSING_URL}/bucket", "--auth", f"file://{tmp_path / identity}"]
         output = aeorsync(*words, *["--json"] * as_json, code=code).out
         return json.loads(output) if as_json else output
 
@@ -67,7 +67,7 @@ def test_a_node_moves_there_and_back_and_starts_only_where_its_data_is(
         before, key = facts(node), node.key
         assert "uses" in move(old, "shared", Exit.DATA_LOCKED)["error"]["message"]
         node.stop()
-    place = "--postgres", conninfo, "--s3", f"{NOBODY}/bucket"
+    place = "--postgres", conninfo, "--s3", f"{REFUSING_URL}/bucket"
     place += "--auth", f"file://{tmp_path / 'identity'}"
     with pytest.raises(NodeFailedError) as refused:
         NodeProcess(old, "--store", "shared", *place)

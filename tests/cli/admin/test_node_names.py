@@ -5,7 +5,7 @@ import pytest
 from aeorsync.cli.admin import node_names
 from aeorsync.cli.node_call import CommandError
 from aeorsync.config.settings import TargetNode
-from tests.support.ports import NOBODY
+from tests.support.ports import REFUSING_URL
 
 
 @pytest.mark.parametrize("name", ["", "/", "None"])
@@ -15,4 +15,4 @@ def test_missing_fields_do_not_match_a_node_name(
     behind_nat = {"node_id": 7, "label": None, "name": "laptop", "address": None}
     monkeypatch.setattr(node_names, "send_request", lambda *_: {"items": [behind_nat]})
     with pytest.raises(CommandError, match="there is no node"):
-        node_names.find_node(TargetNode(NOBODY, None), name, node_names.MEMBERS_ROUTE)
+        node_names.find_node(TargetNode(REFUSING_URL, None), name, node_names.MEMBERS_ROUTE)

@@ -10,7 +10,7 @@ from aeorsync.cli.cluster.top_view import ClusterView, ConfirmDialog
 from aeorsync.config.settings import TargetNode
 from aeorsync.errors import NotFoundError
 from tests.support.loops import until
-from tests.support.ports import NOBODY
+from tests.support.ports import REFUSING_URL
 
 LINE = "3 files in /films are only on attic."
 
@@ -19,7 +19,7 @@ LINE = "3 files in /films are only on attic."
 async def test_unreplicated_data_is_listed_before_a_node_is_removed(
     monkeypatch: pytest.MonkeyPatch, told: object
 ) -> None:
-    view = ClusterView(TargetNode(NOBODY, None))
+    view = ClusterView(TargetNode(REFUSING_URL, None))
     row = SimpleNamespace(node_id=7, name="attic", cells=("attic", "away"), note="")
     for name in ("_refresh_status", "_listen_for_events"):
         monkeypatch.setattr(view, name, AsyncMock())

@@ -10,7 +10,7 @@ from aeorsync.cli.amounts import parse_moment
 from aeorsync.cli.files import restore_to_time, undelete
 from aeorsync.client.model import PointInTimeChange, RestoreResult, UndeleteResult
 from aeorsync.runtime.clock import format_exact_time
-from tests.support.ports import NOBODY
+from tests.support.ports import REFUSING_URL
 
 
 async def test_a_preview_has_the_paths_of_all_pages() -> None:
@@ -38,12 +38,12 @@ def test_a_folder_with_no_restored_files_is_not_reported_as_restored(
 ) -> None:
     answer = UndeleteResult(path="/docs", changed=0, missing=["/docs/a"])
     monkeypatch.setattr(undelete, "run_on_paths", Mock(return_value=answer))
-    done = aeorsync("restore", f"{NOBODY}/docs", code=1)
+    done = aeorsync("restore", f"{REFUSING_URL}/docs", code=1)
     assert ("is back" in done.out, "/docs/a" in done.out) == (False, True)
 
 
 def test_a_partial_restore_prints_one_json_object(aeorsync, monkeypatch) -> None:
     answer = UndeleteResult(path="/docs", paths=["/docs"], missing=["/docs/a"])
     monkeypatch.setattr(undelete, "run_on_paths", Mock(return_value=answer))
-    done = aeorsync("restore", f"{NOBODY}/docs", "--json", code=1)
+    done = aeorsync("restore", f"{REFUSING_URL}/docs", "--json", code=1)
     assert json.loads(done.out)["missing"] == ["/docs/a"]

@@ -9,7 +9,7 @@ import pytest
 from aeorsync.config.settings import Exit
 from tests.cli.private.test_opening import fill
 from tests.nodes.conftest import told
-from tests.support.ports import NOBODY
+from tests.support.ports import REFUSING_URL
 from tests.tools.folders.trees import look
 
 
@@ -95,7 +95,7 @@ def test_a_copy_and_an_archive_open_without_a_node(run, node, root, here, copy):
     with node.client() as http:
         packed = http.get("/files/download", params={"path": f"{root}.private"}).content
     zipfile.ZipFile(io.BytesIO(packed)).extractall(here / "zip")
-    away = {"AEORSYNC_URL": NOBODY}
+    away = {"AEORSYNC_URL": REFUSING_URL}
     for source, goal in ((copy.name, "a"), ("zip", "b"), (copy.name, "a")):
         run("private", "decrypt", source, "-o", goal, **away)
         assert look(here / goal).tree == look(here / "from").tree

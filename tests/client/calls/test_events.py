@@ -11,7 +11,7 @@ from aeorsync.client.model import Event
 from aeorsync.errors import UnavailableError
 from tests.support.loops import run
 from tests.support.nodes import NodeProcess
-from tests.support.ports import NOBODY
+from tests.support.ports import REFUSING_URL
 
 
 def paths(events: list[Event]) -> list[str]:
@@ -69,7 +69,7 @@ def test_missed_events_are_delivered_after_reconnecting(tmp_path: Path) -> None:
 
 def test_event_stream_fails_if_the_server_has_never_responded() -> None:
     async def main() -> None:
-        async with AsyncClient(NOBODY) as client:
+        async with AsyncClient(REFUSING_URL) as client:
             with pytest.raises(UnavailableError):
                 await anext(client.events())
 

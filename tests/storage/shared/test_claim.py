@@ -25,7 +25,7 @@ from aeorsync.storage.store.movable import MOVING_FROM
 from tests.storage.shared.places import LARGE, Place
 from tests.storage.stores import chunk, has_all, keep
 from tests.support.clock import FakeClock
-from tests.support.ports import NOBODY
+from tests.support.ports import REFUSING_URL
 
 FRESH = chunk(LARGE.data[::-1])
 
@@ -95,7 +95,7 @@ def test_incompletely_moved_node_does_not_claim_the_bucket(place: Place) -> None
 def test_move_refuses_the_wrong_bucket_folder(place: Place) -> None:
     database_id(store := place.open())
     store.begin_run()
-    where = SharedStoreLocation(place.conninfo, NOBODY, "bucket")
+    where = SharedStoreLocation(place.conninfo, REFUSING_URL, "bucket")
     with patch.object(opening, "create_bucket_client", side_effect=[Bucket(), place.bucket]):
         with pytest.raises(StartupError, match="does not belong to the node"):
             opening.open_store(where, None)

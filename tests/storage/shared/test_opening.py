@@ -16,7 +16,7 @@ from aeorsync.storage.shared.bucket import Bucket as Calls
 from aeorsync.storage.shared.database import translate_database_error
 from aeorsync.storage.shared.opening import _with_tls_verification, open_store
 from tests.support.buckets import S3Server
-from tests.support.ports import NOBODY
+from tests.support.ports import REFUSING_URL
 from tests.support.postgres import Server
 
 PROVEN = "sslmode=verify-full"
@@ -108,7 +108,7 @@ def test_missing_database_raises_a_retryable_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(database, "RETRY_TIMEOUT_S", 0)
-    place = SharedStoreLocation(f"host={tmp_path}", NOBODY, "bucket", keys=("a", "b"))
+    place = SharedStoreLocation(f"host={tmp_path}", REFUSING_URL, "bucket", keys=("a", "b"))
     with pytest.raises(UnavailableError, match="the database does not respond") as failed:
         open_store(place, None)
     assert "\\n" not in failed.value.message

@@ -16,7 +16,7 @@ from aeorsync.runtime.shared_location import SharedStoreLocation
 from aeorsync.storage.shared.bucket import Bucket
 from aeorsync.storage.shared.opening import create_bucket_client
 from tests.support.buckets import S3Server
-from tests.support.ports import NOBODY
+from tests.support.ports import REFUSING_URL
 
 OK = b'HTTP/1.1 200 OK\r\nETag: "x"\r\nContent-Length: 0\r\n\r\n'
 BODY = os.urandom(1 << 20)
@@ -91,7 +91,7 @@ def test_stalled_upload_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_a_bucket_on_this_machine_is_reached_without_the_proxy(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    monkeypatch.setenv("http_proxy", NOBODY)
+    monkeypatch.setenv("http_proxy", REFUSING_URL)
     with S3Server(tmp_path / "bucket") as server:
         bucket = calls(server.url)
         bucket.put("packs/1", BODY)
