@@ -12,7 +12,7 @@ from aeorsync.errors import DiskFullError
 from aeorsync.storage.store.disk_space import StorageSpace
 
 
-class SmallRoom(StorageSpace):
+class FakeStorageSpace(StorageSpace):
     """Fake free space, which this process or other programs can use up.
 
     Attributes:

@@ -23,7 +23,7 @@ from tests.support.cycles import context, noise, put_large, remove
 from tests.support.loops import until
 from tests.support.peer import FakePeer, answer
 from tests.support.repositories import files, memory_repository, put
-from tests.support.small_disk import SmallRoom
+from tests.support.small_disk import FakeStorageSpace
 
 pytestmark = pytest.mark.usefixtures("short_pauses")
 BAD = (b"bad", b"\xc1")
@@ -273,7 +273,7 @@ async def test_file_that_does_not_fit_is_downloaded_once_there_is_free_space(
 ) -> None:
     monkeypatch.setattr(link_module, "SPACE_CHECK_S", 0.01)
     put_large(peer.repository, "/big", noise(MIB))
-    room = ours.store.disk_space = SmallRoom(MIB // 3)
+    room = ours.store.disk_space = FakeStorageSpace(MIB // 3)
     async with linked(ours, peer) as link:
         await until(lambda: link.peer_state().awaited_bytes == MIB)
         assert "not enough space" in status(link).last_error

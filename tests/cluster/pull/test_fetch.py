@@ -21,7 +21,7 @@ from tests.support.clock import FakeClock
 from tests.support.cycles import cycle, noise, put_large, remove
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, get, put
-from tests.support.small_disk import SmallRoom
+from tests.support.small_disk import FakeStorageSpace
 
 OLD = noise(MIB)
 
@@ -119,7 +119,7 @@ def test_only_files_that_fit_on_the_disk_are_fetched(
     for path, body in small.items():
         put(theirs, path, body)
     remove(theirs, "/gone")
-    ours.store.disk_space = SmallRoom(2 * MIB)
+    ours.store.disk_space = FakeStorageSpace(2 * MIB)
     report = cycle(ours, peer)
     assert files(ours) == small
     assert (report.problem_count, report.space_needed) == (1, len(big))
@@ -127,7 +127,7 @@ def test_only_files_that_fit_on_the_disk_are_fetched(
         report.problem_summary or ""
     )
     assert not any(row.size > 20_000 for row in ours.store.chunk_rows(b"", 1000))
-    ours.store.disk_space = SmallRoom(4 * MIB)
+    ours.store.disk_space = FakeStorageSpace(4 * MIB)
     assert cycle(ours, peer).space_needed == 0
     assert files(ours) == small | {"/big": big}
 
@@ -137,7 +137,7 @@ def test_edited_file_needs_disk_space_only_for_the_difference(
 ) -> None:
     put_large(theirs, "/big", OLD)
     cycle(ours, peer)
-    ours.store.disk_space = SmallRoom(MIB // 2)
+    ours.store.disk_space = FakeStorageSpace(MIB // 2)
     put_large(theirs, "/big", b"edited" + OLD)
     assert not cycle(ours, peer).is_partial
     assert files(ours) == {"/big": b"edited" + OLD}
@@ -147,7 +147,7 @@ def test_a_file_of_a_peer_that_does_not_fit_triggers_a_garbage_collection(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put(theirs, "/file", noise(20_000))
-    ours.store.disk_space = SmallRoom(10_000)
+    ours.store.disk_space = FakeStorageSpace(10_000)
     assert cycle(ours, peer).space_needed > 0
     assert ours.store.disk_space.is_under_pressure
 
@@ -157,14 +157,14 @@ def test_partial_download_is_released_when_other_writes_fill_the_disk(
 ) -> None:
     put_large(theirs, "/big", noise(12 * MIB))
     put(theirs, "/.aeordb-small", b"s")
-    ours.store.disk_space = SmallRoom(20 * MIB, truly=5 * MIB)
+    ours.store.disk_space = FakeStorageSpace(20 * MIB, truly=5 * MIB)
     report = cycle(ours, peer)
     assert report.space_needed > 0
     assert ours.store.disk_space.is_under_pressure
     wall = FakeClock()
     wall.now += FULL_DISK_GRACE_MS
     assert GarbageCollector(ours, wall).run().chunk_bytes > MIB
-    ours.store.disk_space = SmallRoom(20 * MIB)
+    ours.store.disk_space = FakeStorageSpace(20 * MIB)
     assert not cycle(ours, peer).is_partial
     assert files(ours) == files(theirs)
 

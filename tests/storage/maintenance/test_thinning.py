@@ -13,13 +13,13 @@ from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import held, snapshot
 from tests.support.clock import FakeClock
 from tests.support.repositories import get, put
-from tests.support.small_disk import SmallRoom
+from tests.support.small_disk import FakeStorageSpace
 
 SIZE = 10_000
 TEXTS = [Random(n).randbytes(SIZE) for n in range(6)]
 
 
-class Disk(SmallRoom):
+class Disk(FakeStorageSpace):
     def __init__(self, size: int, free: int) -> None:
         super().__init__(free)
         self.size = size
