@@ -21,7 +21,7 @@ from tests.folder.scenarios import Person, PersonFactory, create_and_sync, paths
 from tests.support.mounts import disk, run
 from tests.support.nodes import wait_until
 from tests.support.odd_disk import mount_quirky_disk
-from tests.support.small_disk import fill, tmpfs
+from tests.support.small_disk import fill_disk, tmpfs
 
 
 def contents(folder: Path) -> dict[str, bytes | None]:
@@ -104,7 +104,7 @@ def test_a_file_is_not_downloaded_until_there_is_enough_free_space(
         b.path = small / "folder"
         b.path.mkdir()
         b.sync()
-        fill(small / "others")
+        fill_disk(small / "others")
         for name in "xyz":
             home.write(name, name * 5000)
         home.write("empty", "")

@@ -16,7 +16,7 @@ from tests.support.nodes import (
     pair,
     wait_until,
 )
-from tests.support.small_disk import empty, fill, tmpfs
+from tests.support.small_disk import empty, fill_disk, tmpfs
 
 OLD = os.urandom(3_000_000)
 DELETED = os.urandom(50_000)
@@ -68,7 +68,7 @@ def test_cluster_leave_fails_while_the_other_node_has_no_space_for_the_history(
             await_peer_connections(old, new)
             await_same_tree(old, new)
             (disk / "slack").write_bytes(bytes(2_500_000))
-            fill(disk / "other")
+            fill_disk(disk / "other")
             empty(disk / "slack")
             leave = ("cluster", "leave", "--remove", "--yes", *old.client_flags)
             failed = run(*leave, code=1)

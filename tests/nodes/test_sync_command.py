@@ -19,7 +19,7 @@ from tests.nodes.conftest import Run, aeorsync
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import free_port
 from tests.support.relay import Relay
-from tests.support.small_disk import fill, tmpfs
+from tests.support.small_disk import fill_disk, tmpfs
 from tests.tools.folders.clients import FolderProcess
 from tests.tools.folders.trees import look
 
@@ -337,7 +337,7 @@ def test_full_state_disk_is_reported_and_waited_for(
     with tmpfs(kept.state, "2m") as small:
         kept.start()
         arrives(node, kept, "one")
-        fill(small / "others")
+        fill_disk(small / "others")
         for number in range(300):
             (kept.root / f"{number:0200}").write_text(str(number))
         wait_until(lambda: "aeorsync's own records" in kept.log_file.read_text())

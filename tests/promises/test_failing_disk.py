@@ -25,7 +25,7 @@ from aeorsync.storage.maintenance.verify import verify
 from tests.support.cycles import noise
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.repositories import get, open_repository, put
-from tests.support.small_disk import fill
+from tests.support.small_disk import fill_disk
 from tests.tools.folders.clients import FolderProcess
 
 MANY = 200
@@ -51,7 +51,7 @@ class SmallDisk:
     def fill(self, node: NodeProcess | FolderProcess) -> None:
         """Use up the free space. Without a separate file system, limit the file size."""
         if self.is_mounted:
-            fill(self.folder / "filler")
+            fill_disk(self.folder / "filler")
         else:
             limit(node, resource.RLIMIT_FSIZE, 1)
 

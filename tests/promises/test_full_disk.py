@@ -12,7 +12,7 @@ from aeorsync import Client
 from aeorsync.errors import DiskFullError
 from tests.support.cycles import noise
 from tests.support.nodes import NodeProcess, is_active, wait_until
-from tests.support.small_disk import empty, fill, tmpfs
+from tests.support.small_disk import empty, fill_disk, tmpfs
 
 BIG = noise(48 << 20)
 BODY = noise(30_000)
@@ -75,12 +75,12 @@ def test_deletions_commands_and_startup_work_on_a_completely_full_disk(
             a.put(f"/files/{name}", content=BODY).raise_for_status()
         with nodes[1].client() as b:
             wait_until(lambda: has(b, "gone"))
-            fill(small / "others")
+            fill_disk(small / "others")
             b.delete("/files/gone").raise_for_status()
             wait_until(lambda: has(a, "gone", 404))
             assert b.post("/system/gc").status_code == 200
         assert nodes[1].stop() == 0
-        fill(small / "others")
+        fill_disk(small / "others")
         for command in ("gc", "verify"):
             run = [sys.executable, "-m", "aeorsync", command, "-D", str(nodes[1].data)]
             subprocess.run(run, check=True, capture_output=True)
@@ -114,7 +114,7 @@ def test_full_server_fails_large_uploads_early_and_other_changes_still_sync(
         assert [entry.name for entry in client.list("/f")] == ["small"]
         with node.client() as http:  # no part of the oversized file was stored
             assert http.get("/system/stats").json()["sizes"]["chunk_bytes"] < 1_000_000
-            fill(small / "others")
+            fill_disk(small / "others")
             (folder / "small").unlink()
             (folder / "new").write_bytes(BODY * 10)
             assert subprocess.run(sync, check=False, capture_output=True).returncode == 31

@@ -56,7 +56,7 @@ def tmpfs(folder: Path, size: str) -> Iterator[Path]:
         subprocess.run(["umount", "-l", folder], check=False)
 
 
-def fill(path: Path) -> None:
+def fill_disk(path: Path) -> None:
     """Append to a file until its disk is completely full."""
     with path.open("ab", buffering=0) as file:
         for piece in (1 << 16, 1):

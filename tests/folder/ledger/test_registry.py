@@ -7,7 +7,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from aeorsync.folder.ledger.registry import FolderRecord, FolderState, StatusRecord, StoredProblem
-from tests.support.small_disk import fill, tmpfs
+from tests.support.small_disk import fill_disk, tmpfs
 
 
 def test_the_status_record_is_updated_even_on_a_full_disk(tmp_path: Path) -> None:
@@ -18,7 +18,7 @@ def test_the_status_record_is_updated_even_on_a_full_disk(tmp_path: Path) -> Non
         record = FolderRecord(small / "record")
         record.create_directory()
         record.write(note)
-        fill(small / "others")
+        fill_disk(small / "others")
         record.write(full)
         found = record.read()
         assert found is not None

@@ -20,7 +20,7 @@ from tests.storage.stores import no_space, pack_files
 from tests.support.clock import FakeClock
 from tests.support.cycles import noise, put_large, remove
 from tests.support.repositories import files, get, open_repository, put
-from tests.support.small_disk import empty, fill, tmpfs
+from tests.support.small_disk import empty, fill_disk, tmpfs
 
 MIB = 1 << 20
 
@@ -60,7 +60,7 @@ def test_deletions_notes_and_garbage_collection_work_on_a_full_disk(
     for number in range(100):
         put(node, f"/f{number}", noise(60_000, number))
     put_large(node, "/kept", kept := noise(2 * MIB))
-    fill(small / "others")
+    fill_disk(small / "others")
     for number in range(100):
         remove(node, f"/f{number}")
         node.set_record("a note", f"{number}", b"n" * 100)
@@ -76,7 +76,7 @@ def test_compaction_needs_little_free_space(
         put(node, path, body)
         put(node, "/over", noise(180_000, 1000 + number))
     clock.now += GRACE_MS
-    fill(small / "others")
+    fill_disk(small / "others")
     os.truncate(small / "others", (small / "others").stat().st_size - MIB)
     before = size_of_packs(small / "data")
     assert GarbageCollector(node, clock).run().freed_bytes > 7 * MIB
@@ -102,8 +102,8 @@ def test_a_node_starts_on_a_disk_without_one_free_byte(small: Path) -> None:
     with closing(open_repository(small / "data")) as node:
         node.store.disk_space.maintain_reserve()
         put(node, "/a", b"a")
-        fill(small / "others")
-    fill(small / "others")
+        fill_disk(small / "others")
+    fill_disk(small / "others")
     assert DiskUsage.for_folder(small).free == 0
     with closing(open_repository(small / "data")) as node:
         assert files(node) == {"/a": b"a"}
@@ -126,7 +126,7 @@ def test_uncommitted_pack_data_is_truncated_when_the_disk_is_full(
     assert (small / "data" / "meta.sqlite3-wal").exists() == was_killed
     [pack] = pack_files(small / "data")
     end = pack.stat().st_size
-    fill(pack)  # as an older version did, when a file did not fit
+    fill_disk(pack)  # as an older version did, when a file did not fit
     with closing(other), closing(open_repository(small / "data")) as node:
         assert (pack.stat().st_size, files(node)) == (end, {"/a": noise(MIB)})
         put(node, "/b", b"b")
@@ -140,7 +140,7 @@ def test_restored_pack_is_not_truncated_to_free_space(small: Path) -> None:
     away = pack.rename(small / "away")
     open_repository(small / "data").close()
     away.rename(pack)
-    fill(small / "others")
+    fill_disk(small / "others")
     with suppress(AeorError):
         open_repository(small / "data").close()
     empty(small / "others")
