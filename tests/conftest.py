@@ -101,7 +101,11 @@ def _our_processes_start_at_once(
     _no_logins_of_whoever_runs_this: None, _ctrl_c_is_heard: None, pytestconfig: pytest.Config
 ) -> Iterator[None]:
     """In a quick run no process starts at all."""
-    with quick.skipping_processes() if pytestconfig.getoption("quick") else processes.using_fork_server():
+    with (
+        quick.skipping_processes()
+        if pytestconfig.getoption("quick")
+        else processes.using_fork_server()
+    ):
         yield
 
 

@@ -145,7 +145,9 @@ def test_ctrl_c_during_cluster_leave_exits_with_the_interrupted_code(
     monkeypatch.setattr("aeorsync.cli.commands.send_request", lambda *_, **__: state)
     asked = Mock(side_effect=[state, state, KeyboardInterrupt])
     monkeypatch.setattr("aeorsync.cli.cluster.command.send_request", asked)
-    assert "--stay" in aeorsync("cluster", "leave", "--url", REFUSING_URL, code=Exit.INTERRUPTED).err
+    assert (
+        "--stay" in aeorsync("cluster", "leave", "--url", REFUSING_URL, code=Exit.INTERRUPTED).err
+    )
 
 
 def test_invite_exits_with_a_documented_code_if_its_node_is_killed(

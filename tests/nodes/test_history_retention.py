@@ -16,7 +16,7 @@ from tests.support.nodes import (
     pair,
     wait_until,
 )
-from tests.support.small_disk import empty, fill_disk, tmpfs
+from tests.support.small_disk import fill_disk, remove_files, tmpfs
 
 OLD = os.urandom(3_000_000)
 DELETED = os.urandom(50_000)
@@ -69,7 +69,7 @@ def test_cluster_leave_fails_while_the_other_node_has_no_space_for_the_history(
             await_same_tree(old, new)
             (disk / "slack").write_bytes(bytes(2_500_000))
             fill_disk(disk / "other")
-            empty(disk / "slack")
+            remove_files(disk / "slack")
             leave = ("cluster", "leave", "--remove", "--yes", *old.client_flags)
             failed = run(*leave, code=1)
             assert b"everything" not in failed.stdout
@@ -80,7 +80,7 @@ def test_cluster_leave_fails_while_the_other_node_has_no_space_for_the_history(
                 run(*advice, "--yes", *new.client_flags)
                 assert new.members()[old.node_id]["removed_at"]
                 return
-            empty(disk / "other")
+            remove_files(disk / "other")
             assert told(run(*leave, "--json"))["removed"]
             old.kill()
             check_history(new, run)

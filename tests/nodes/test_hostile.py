@@ -97,7 +97,10 @@ BAD_FRAMING = {
 def test_request_smuggling_through_bad_framing_is_rejected(node: NodeProcess, name: str) -> None:
     fields, body = BAD_FRAMING[name]
     hidden = request_head(node, "PUT /files/hidden", "Content-Length: 1") + b"1"
-    assert status_of(send_raw(node, request_head(node, "PUT /files/n", *fields) + body + hidden)) == 400
+    assert (
+        status_of(send_raw(node, request_head(node, "PUT /files/n", *fields) + body + hidden))
+        == 400
+    )
     for path in ("/files/n", "/files/hidden"):
         assert node.ask("GET", path).status_code == 404
 
@@ -116,7 +119,9 @@ def test_a_refused_body_is_not_read_as_requests(node: NodeProcess, client: httpx
 def test_applied_write_is_not_reported_as_rejected(
     node: NodeProcess, client: httpx.Client
 ) -> None:
-    answer = send_raw(node, request_head(node, "PUT /files/done", "Content-Length: 2") + b"ab" + b"GARBAGE\r\n")
+    answer = send_raw(
+        node, request_head(node, "PUT /files/done", "Content-Length: 2") + b"ab" + b"GARBAGE\r\n"
+    )
     time.sleep(0.2)  # the write may complete after the response
     is_there = client.get("/files/done").status_code == 200
     assert is_there == (status_of(answer) == 201)
@@ -310,7 +315,10 @@ def test_concurrent_moves_and_deletes_leave_a_consistent_tree(node: NodeProcess)
 def test_clients_that_hold_connections_open_do_not_affect_others(
     node: NodeProcess, client: httpx.Client
 ) -> None:
-    clinging = [request_head(node, "GET /system/events"), request_head(node, "GET /sync/events")] * 200
+    clinging = [
+        request_head(node, "GET /system/events"),
+        request_head(node, "GET /sync/events"),
+    ] * 200
     clinging += [request_head(node, "PUT /files/n", "Content-Length: 9") + b"abc"] * 50
     clinging += [b"GET /files/f HTTP/1.1\r\nHost: x\r\n"] * 50
     used, before = sockets_of(node), resident_bytes(node)
@@ -349,7 +357,9 @@ def test_stalled_uploads_use_memory_only_for_the_bytes_received(
         for number in range(150):
             talk = socket.create_connection(("127.0.0.1", node.port), 10)
             stack.enter_context(talk)
-            talk.sendall(request_head(node, f"PUT /files/b{number}", f"Content-Length: {9 * MIB}") + b"a")
+            talk.sendall(
+                request_head(node, f"PUT /files/b{number}", f"Content-Length: {9 * MIB}") + b"a"
+            )
         assert client.get("/files/f").status_code == 200
         time.sleep(1)
         assert resident_bytes(node) - before < 60 * MIB

@@ -207,7 +207,10 @@ def test_removing_the_last_writer_warns_and_local_changes_are_not_stranded(
         wait_until(lambda: try_put(c, f"/photos/try{next(tries)}").status_code == 403)
         error = try_put(c, "/photos/b").json()["error"]
         c.put("/elsewhere")
-        run(*find_recommended_command(error, "policies set", FOLDER="/photos", NODE=c.node_id), *here)
+        run(
+            *find_recommended_command(error, "policies set", FOLDER="/photos", NODE=c.node_id),
+            *here,
+        )
         wait_until(lambda: try_put(c, "/photos/b").status_code == 201)
         wait_until(lambda: {"/photos/b", "/photos/kept-here"} <= a.paths())
 
@@ -246,7 +249,9 @@ def test_node_that_leaves_continues_alone_with_all_its_files(tmp_path: Path) -> 
         wait_until(lambda: not b.get("/files/deleted")["items"])
         assert b.get("/sync/members")["items"] == []
         wait_until(lambda: "another cluster" in str(a.peers()[0]["reason"]))
-        aeorsync(*find_recommended_command(said, "cluster remove", URL=a.url), "--yes", "--key", a.key)
+        aeorsync(
+            *find_recommended_command(said, "cluster remove", URL=a.url), "--yes", "--key", a.key
+        )
         assert a.members()[left]["removed_at"]
         assert (a.paths(), b.paths()) == ({"/x", "/y"}, {"/x"})
         # Rejoining counts as joining another cluster.

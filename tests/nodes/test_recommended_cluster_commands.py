@@ -141,7 +141,11 @@ def test_recommended_command_gives_a_new_writer_to_a_folder_that_lost_its_last(
     run(*advice(warned, "policies set", FOLDER="/before", NODE=a.node_id), "--url", a.url)
     run(*remove, "--yes")
     refused = write_refusal(a, "/refused/file")
-    run(*find_recommended_command(refused, "policies set", FOLDER="/refused", NODE=a.node_id), "--url", a.url)
+    run(
+        *find_recommended_command(refused, "policies set", FOLDER="/refused", NODE=a.node_id),
+        "--url",
+        a.url,
+    )
     run(*advice(run("cluster", "status", "--url", a.url), "policies set", NODE=a.node_id))
     for folder in folders:
         a.put(f"{folder}/file")

@@ -174,7 +174,10 @@ def test_a_node_with_a_lost_or_replaced_signing_key_or_identity_file_starts_agai
         node.stop()
         (node.data / "signing.key").replace(saved)
         node.flags = "--auth", f"file://{tmp_path}/identity"
-        run(*find_recommended_command(refusal(node), "key import", FILE=saved, DATA=node.data), "--yes")
+        run(
+            *find_recommended_command(refusal(node), "key import", FILE=saved, DATA=node.data),
+            "--yes",
+        )
         node.start()
         assert node.read("/kept") == b"1"
 

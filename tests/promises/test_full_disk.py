@@ -12,7 +12,7 @@ from aeorsync import Client
 from aeorsync.errors import DiskFullError
 from tests.support.cycles import noise
 from tests.support.nodes import NodeProcess, is_active, wait_until
-from tests.support.small_disk import empty, fill_disk, tmpfs
+from tests.support.small_disk import fill_disk, remove_files, tmpfs
 
 BIG = noise(48 << 20)
 BODY = noise(30_000)
@@ -89,7 +89,7 @@ def test_deletions_commands_and_startup_work_on_a_completely_full_disk(
         nodes[1].start()
         with nodes[1].client() as b:
             assert b.get("/files/kept").content == BODY
-            empty(small / "others")
+            remove_files(small / "others")
             assert b.put("/files/mine", content=BODY).status_code == 201
 
 

@@ -156,7 +156,9 @@ def test_expect_100_continue_gets_a_continue_or_an_error(node: NodeProcess) -> N
 @pytest.mark.usefixtures("unchanged")
 def test_a_body_that_ends_before_its_length_stores_nothing(node: NodeProcess) -> None:
     for length in (10, MIB):
-        data = request_head(node, "PUT /files/cut", f"Content-Length: {length}") + b"x" * (length // 2)
+        data = request_head(node, "PUT /files/cut", f"Content-Length: {length}") + b"x" * (
+            length // 2
+        )
         assert 201 not in statuses(send_raw(node, data, ends=True))
     data = request_head(node, "PUT /files/cut", CHUNKED) + b"5\r\nab"
     assert 201 not in statuses(send_raw(node, data, ends=True))

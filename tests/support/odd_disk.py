@@ -6,7 +6,8 @@
     late=6      sets timestamps 6 s in the past, in whole seconds, with no separate ctime (sshfs,
         FAT)
 
-``python -m tests.support.mount_quirky_disk SOURCE MOUNT_POINT QUIRK...`` serves until it is unmounted.
+``python -m tests.support.mount_quirky_disk SOURCE MOUNT_POINT QUIRK...`` serves until it is
+unmounted.
 """
 
 import ctypes
@@ -236,7 +237,14 @@ def serve(source: str, mount_point: str, quirks: list[str]) -> int:
         if parameter_types:
             calls[name] = kind(_with_errno_result(getattr(disk, name)))
     operations = type("Operations", (ctypes.Structure,), {"_fields_": members})(**calls)
-    words = [b"odd", b"-f", b"-s", b"-o", b"subtype=odd,default_permissions", os.fsencode(mount_point)]
+    words = [
+        b"odd",
+        b"-f",
+        b"-s",
+        b"-o",
+        b"subtype=odd,default_permissions",
+        os.fsencode(mount_point),
+    ]
     size = ctypes.sizeof(operations)
     given = (ctypes.c_char_p * len(words))(*words)
     main = ctypes.CDLL(LIBRARY).fuse_main_real

@@ -74,7 +74,7 @@ def suppress_full() -> Iterator[None]:
             raise
 
 
-def empty(*paths: Path) -> None:
+def remove_files(*paths: Path) -> None:
     for path in paths:
         with suppress(FileNotFoundError):
             path.unlink()

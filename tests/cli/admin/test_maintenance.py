@@ -129,7 +129,10 @@ def test_a_damaged_file_stops_an_export(aeorsync: Call, data: Path, tmp_path: Pa
     damage(data)
     done = aeorsync("export", "-D", data, tmp_path / "all.export", code=20)
     assert "/b.txt cannot be exported" in done.err
-    assert "/b.txt" in aeorsync(*find_recommended_command(done.err, "verify"), "-D", data, code=20).out
+    assert (
+        "/b.txt"
+        in aeorsync(*find_recommended_command(done.err, "verify"), "-D", data, code=20).out
+    )
     assert not (tmp_path / "all.export").exists()
 
 

@@ -71,7 +71,9 @@ def test_a_node_moves_there_and_back_and_starts_only_where_its_data_is(
     place += "--auth", f"file://{tmp_path / 'identity'}"
     with pytest.raises(NodeFailedError) as refused:
         NodeProcess(old, "--store", "shared", *place)
-    told = json.loads(aeorsync(*find_recommended_command(refused.value.output, "move"), *place, "--json").out)
+    told = json.loads(
+        aeorsync(*find_recommended_command(refused.value.output, "move"), *place, "--json").out
+    )
     identity = read_identity(tmp_path / "identity")
     assert identity is not None
     assert told["root_key"].startswith("aeor_k_")

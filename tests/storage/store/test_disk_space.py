@@ -20,7 +20,7 @@ from tests.storage.stores import no_space, pack_files
 from tests.support.clock import FakeClock
 from tests.support.cycles import noise, put_large, remove
 from tests.support.repositories import files, get, open_repository, put
-from tests.support.small_disk import empty, fill_disk, tmpfs
+from tests.support.small_disk import fill_disk, remove_files, tmpfs
 
 MIB = 1 << 20
 
@@ -108,7 +108,7 @@ def test_a_node_starts_on_a_disk_without_one_free_byte(small: Path) -> None:
     with closing(open_repository(small / "data")) as node:
         assert files(node) == {"/a": b"a"}
         remove(node, "/a")
-        empty(small / "others")
+        remove_files(small / "others")
         node.store.disk_space.maintain_reserve()
         put(node, "/b", noise(MIB))
     assert (small / "data" / "reserve").stat().st_size == DiskUsage.for_folder(small).total // 32
@@ -143,7 +143,7 @@ def test_restored_pack_is_not_truncated_to_free_space(small: Path) -> None:
     fill_disk(small / "others")
     with suppress(AeorError):
         open_repository(small / "data").close()
-    empty(small / "others")
+    remove_files(small / "others")
     with closing(open_repository(small / "data")) as node:
         assert get(node, "/a") == noise(MIB)
 

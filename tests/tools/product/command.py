@@ -72,7 +72,11 @@ def main() -> int:
     first = random.randrange(10**6) if options.seed is None else options.seed
     for name in ("http_proxy", "https_proxy", "all_proxy", "HTTPS_PROXY", "ALL_PROXY"):
         os.environ.pop(name, None)  # all nodes are on this machine
-    with processes.using_fork_server(), scratch() as base, ThreadPoolExecutor(options.jobs) as pool:
+    with (
+        processes.using_fork_server(),
+        scratch() as base,
+        ThreadPoolExecutor(options.jobs) as pool,
+    ):
 
         def run(seed: int) -> Result:
             if options.script:
