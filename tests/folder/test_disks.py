@@ -18,9 +18,9 @@ from aeorsync.folder.model.local import is_recent_timestamp
 from aeorsync.folder.pair import ScanScope
 from aeorsync.runtime.disk import mounts
 from tests.folder.scenarios import Person, PersonFactory, create_and_sync, paths_and_reasons, sync
+from tests.support.fuse_disk import mount_quirky_disk
 from tests.support.mounts import disk, run
 from tests.support.nodes import wait_until
-from tests.support.odd_disk import mount_quirky_disk
 from tests.support.small_disk import fill_disk, tmpfs
 
 
