@@ -22,7 +22,7 @@ from tests.support.folders import ScannedFolder
 
 def started(who: Person, *stop: str) -> subprocess.Popen[bytes]:
     """Start a sync pass in a subprocess, and wait until it has opened the folder."""
-    command = [sys.executable, "-m", "tests.support.one_pass", who.node.url, who.key()]
+    command = [sys.executable, "-m", "tests.support.sync_once", who.node.url, who.key()]
     command += [str(who.path), who.remote, str(who.ledger), *stop]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
     assert process.stdout.readline() == b"open\n"
