@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.processes import Command, forkable_command, has_same_interpreter_settings
 
-SHOW = [sys.executable, "-m", "tests.support.showing"]
+SHOW = [sys.executable, "-m", "tests.support.print_inputs"]
 
 
 def plain(words: list[str], folder: Path) -> subprocess.CompletedProcess[str]:
