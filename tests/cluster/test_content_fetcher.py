@@ -20,7 +20,7 @@ from aeorsync.storage.store.base import LOST_CHUNKS
 from aeorsync.wire.framing import Chunk, Codec, encode_chunk
 from tests.storage.stores import lose
 from tests.support.clock import FakeClock
-from tests.support.keeping import FakePlacement
+from tests.support.fake_placement import FakePlacement
 from tests.support.loops import in_background, run, until
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, memory_repository, open_repository, put

@@ -26,7 +26,7 @@ from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from tests.api.blob_calls import commit_framed, file, frames_of, in_frames, in_json, names
 from tests.api.conftest import Browser
 from tests.support.clock import FakeClock
-from tests.support.keeping import FakePlacement
+from tests.support.fake_placement import FakePlacement
 from tests.support.loops import run
 from tests.support.repositories import entry_at, put
 

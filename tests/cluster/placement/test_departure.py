@@ -17,7 +17,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
 from tests.cluster.pairs import put_each
 from tests.support.cycles import remove
-from tests.support.keeping import FakePlacement
+from tests.support.fake_placement import FakePlacement
 from tests.support.repositories import put
 
 

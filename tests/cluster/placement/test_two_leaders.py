@@ -22,7 +22,7 @@ from aeorsync.storage.records.placement import PlacementGroup
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.wire.holdings import HeldFile
-from tests.support.keeping import FakePlacement
+from tests.support.fake_placement import FakePlacement
 from tests.support.postgres import Server, serving
 from tests.support.repositories import get, put
 

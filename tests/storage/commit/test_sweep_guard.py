@@ -11,7 +11,7 @@ from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import winner
 from tests.support.clock import FakeClock
-from tests.support.keeping import FakePlacement
+from tests.support.fake_placement import FakePlacement
 from tests.support.repositories import do, get, memory_repository, put
 
 

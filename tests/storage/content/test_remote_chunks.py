@@ -9,7 +9,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import LOST_CHUNKS, StoredChunk
 from tests.storage.shortcuts import held
 from tests.support.cycles import noise
-from tests.support.keeping import FakePlacement
+from tests.support.fake_placement import FakePlacement
 from tests.support.repositories import memory_repository, put
 
 

@@ -10,7 +10,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import EVICTION_PERMIT
 from tests.storage.shortcuts import held, sides
 from tests.support.clock import FakeClock
-from tests.support.keeping import FakePlacement
+from tests.support.fake_placement import FakePlacement
 from tests.support.repositories import do, get, put
 
 AWAY = "/away/film"

@@ -33,7 +33,7 @@ from tests.storage.shortcuts import conflict, conflicts, held, put_with_manifest
 from tests.storage.stores import lose
 from tests.support.clock import FakeClock
 from tests.support.cycles import noise, remove
-from tests.support.keeping import FakePlacement
+from tests.support.fake_placement import FakePlacement
 from tests.support.repositories import (
     entry_at,
     exchange,
