@@ -16,8 +16,8 @@ from tests.nodes.conftest import COMMAND, Run, aeorsync, told
 from tests.nodes.test_recommended_commands import advice, diary, there
 from tests.nodes.test_recommended_repairs import plain
 from tests.support.advice import find_recommended_command
+from tests.support.fast_kdf import quick_stretch
 from tests.support.nodes import NodeProcess
-from tests.support.stretching import quick_stretch
 
 __all__ = ["diary", "plain", "quick_stretch", "there"]
 

@@ -12,9 +12,9 @@ from aeorsync.config.settings import Exit
 from tests.nodes.conftest import Done, Run, absence, told
 from tests.nodes.test_put_back import put_back_late
 from tests.support.advice import find_recommended_command
+from tests.support.fast_kdf import quick_stretch
 from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
 from tests.support.ports import REFUSING_URL
-from tests.support.stretching import quick_stretch
 
 __all__ = ["quick_stretch"]
 

@@ -12,8 +12,8 @@ from tests.cli.test_errors import COMMANDS
 from tests.house.test_recommended_commands import all_recommended
 from tests.nodes.conftest import Run
 from tests.nodes.test_recommended_commands import make_conflict
+from tests.support.fast_kdf import quick_stretch
 from tests.support.nodes import NodeProcess, wait_until
-from tests.support.stretching import quick_stretch
 
 __all__ = ["quick_stretch"]
 

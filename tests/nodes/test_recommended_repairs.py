@@ -15,9 +15,9 @@ from aeorsync.storage.data_folder import DataFolder
 from tests.nodes.conftest import Run, told
 from tests.nodes.test_recommended_commands import advice, diary, there
 from tests.support.advice import find_recommended_command
+from tests.support.fast_kdf import quick_stretch
 from tests.support.mounts import mounted
 from tests.support.nodes import NodeFailedError, NodeProcess, await_peer_connections, wait_until
-from tests.support.stretching import quick_stretch
 
 __all__ = ["diary", "quick_stretch", "there"]
 

@@ -11,8 +11,8 @@ from aeorsync.config.settings import Exit
 from aeorsync.errors import UnavailableError
 from tests.nodes.conftest import Run, told
 from tests.nodes.test_recommended_commands import make_conflict
+from tests.support.fast_kdf import quick_stretch
 from tests.support.nodes import NodeProcess, await_peer_connections, await_same_tree, pair, pause
-from tests.support.stretching import quick_stretch
 
 __all__ = ["quick_stretch"]
 

@@ -7,8 +7,8 @@ import pytest
 
 from aeorsync import Client
 from tests.nodes.conftest import Run, environment, node, run
+from tests.support.fast_kdf import quick_stretch
 from tests.support.nodes import NodeProcess
-from tests.support.stretching import quick_stretch
 
 __all__ = ["environment", "node", "quick_stretch", "run"]
 

@@ -22,8 +22,8 @@ from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.runtime.clock import format_exact_time
 from tests.cli.conftest import Call
+from tests.support.fast_kdf import quick_stretch
 from tests.support.nodes import NodeProcess
-from tests.support.stretching import quick_stretch
 
 __all__ = ["quick_stretch"]
 

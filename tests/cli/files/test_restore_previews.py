@@ -12,8 +12,8 @@ from aeorsync.client.base import BaseClient
 from aeorsync.config.settings import Exit
 from tests.cli.conftest import Call
 from tests.cli.files.test_restore_folder import node, now
+from tests.support.fast_kdf import quick_stretch
 from tests.support.nodes import NodeProcess
-from tests.support.stretching import quick_stretch
 
 __all__ = ["node", "quick_stretch"]
 

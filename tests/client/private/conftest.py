@@ -5,7 +5,7 @@ import pytest
 from aeorsync import Client, CommitFile, CommitRequest, PrivateFolder
 from aeorsync.client.private.vault import chunk_ids_of
 from aeorsync.core.paths import path_to_literal_glob
-from tests.support.stretching import quick_stretch
+from tests.support.fast_kdf import quick_stretch
 
 __all__ = ["quick_stretch"]
 
