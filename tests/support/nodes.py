@@ -227,7 +227,7 @@ def service(data: Path, *flags: str, log: Path, **environment: str) -> Iterator[
     words += ["--host", "127.0.0.1", "--port", str(port)]
     with log.open("wb") as log_stream:
         process = subprocess.Popen(
-            [sys.executable, "-m", "tests.support.started", "service", *words],
+            [sys.executable, "-m", "tests.support.launcher", "service", *words],
             stdout=subprocess.DEVNULL,
             stderr=log_stream,
             env={**os.environ, **environment},

@@ -22,7 +22,7 @@ class Terminal:
         ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", 24, 80, 0, 0))
         usual = {name: value for name, value in environment.items() if name != "COLUMNS"}
         self.process = subprocess.Popen(
-            [sys.executable, "-m", "tests.support.started", "terminal", *command],
+            [sys.executable, "-m", "tests.support.launcher", "terminal", *command],
             stdin=theirs,
             stdout=theirs,
             stderr=theirs,

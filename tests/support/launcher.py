@@ -1,6 +1,6 @@
 """Runs a command as systemd or a login session would start it.
 
-    python -m tests.support.started service|terminal COMMAND
+    python -m tests.support.launcher service|terminal COMMAND
 
 A shell or a ``preexec_fn`` could do the same, but `tests.support.processes` cannot fork either.
 """
