@@ -19,7 +19,7 @@ import pytest
 from aeorsync.cli.entry import main
 from aeorsync.core.auth.tokens import ROOT, SYNC_SCOPE, mint
 from aeorsync.storage.data_folder import DataFolder
-from tests.support.hosts_apart import NamespacePair
+from tests.support.namespaces import NamespacePair
 from tests.support.nodes import (
     NodeFailedError,
     NodeProcess,

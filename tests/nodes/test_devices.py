@@ -20,7 +20,7 @@ import pytest
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import COMMAND
-from tests.support.hosts_apart import NamespacePair
+from tests.support.namespaces import NamespacePair
 from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
 from tests.support.ports import free_port
 from tests.support.terminal import Terminal

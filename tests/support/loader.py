@@ -27,7 +27,7 @@ from typing import Any, Final
 
 import aeorsync
 from aeorsync.remote.trust import system_trust
-from tests.support.hosts_apart import THREAD_NAMESPACE, enter_namespace
+from tests.support.namespaces import THREAD_NAMESPACE, enter_namespace
 
 _REQUEST_BYTES: Final = 1 << 20
 _LAZY_IMPORTS: Final = (

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
-from tests.support.hosts_apart import in_namespace, ip
+from tests.support.namespaces import in_namespace, ip
 
 _UNUSED_MAC: Final = "02:00:00:00:ff:ff"
 
