@@ -82,7 +82,7 @@ def test_a_crash_at_any_step_leaves_a_complete_file_and_keeps_user_edits(
         (world.path / "file").write_text("agreed")
         world.record_synced(world.scan())
         args = [str(world.path), verb, str(steps), str(saves), str(swaps)]
-        dying = [sys.executable, "-m", "tests.support.dying_folder", *args]
+        dying = [sys.executable, "-m", "tests.support.crashing_process", *args]
         done = subprocess.run(dying, check=False)
         killed = done.returncode == -9
         assert killed or done.returncode == 0
