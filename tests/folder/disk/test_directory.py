@@ -22,7 +22,7 @@ from aeorsync.folder.disk.root import (
 from aeorsync.runtime.disk import rename
 from aeorsync.runtime.disk.open_files import list_entries
 from tests.support.folders import change, put, texts
-from tests.support.folding import fold_case, strip_trailing_dots
+from tests.support.name_folding import fold_case, strip_trailing_dots
 
 
 @pytest.fixture

@@ -36,7 +36,7 @@ from tests.folder.scenarios import (
     sync_with_failure,
     sync_with_lost_response,
 )
-from tests.support.folding import fold_case
+from tests.support.name_folding import fold_case
 from tests.support.nodes import NodeProcess, pair, pause, root_of, wait_until
 from tests.support.people import tree
 
