@@ -11,7 +11,7 @@ from aeorsync.config.settings import Exit
 from tests.nodes.conftest import COMMAND
 from tests.nodes.test_devices import CRONTAB, SYSTEMCTL, Machine, Make, invited, machine, nas
 from tests.support.certificates import CertificateAuthority
-from tests.support.forwarding import ForwardProxy
+from tests.support.forward_proxy import ForwardProxy
 from tests.support.nodes import NodeProcess, wait_until
 
 __all__ = ["machine", "nas"]

@@ -19,7 +19,7 @@ from aeorsync import Client
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import aeorsync
 from tests.support.certificates import CertificateAuthority
-from tests.support.forwarding import ForwardProxy
+from tests.support.forward_proxy import ForwardProxy
 from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
 from tests.support.proxies import KINDS, documented_config, running_proxy
 from tests.tools.folders.clients import FolderProcess
