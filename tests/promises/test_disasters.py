@@ -40,7 +40,7 @@ class Laptop:
         """Start a command, and end it afterwards if it still runs."""
         inherited = {name: value for name, value in os.environ.items() if "XDG_" not in name}
         own = {"HOME": str(self.home), "COLUMNS": "80", SKEW: str(-self.days_ago * DAY_S)}
-        module = "tests.support.skewed" if self.days_ago else "aeorsync"
+        module = "tests.support.skewed_clock" if self.days_ago else "aeorsync"
         with subprocess.Popen(
             [sys.executable, "-m", module, *words],
             cwd=Path.cwd() if self.days_ago else self.folder,  # where Python finds the module

@@ -5,7 +5,7 @@ from typing import Final
 from aeorsync.runtime.clock import SystemClock
 
 SKEW: Final = "TEST_SKEW_S"
-"""The environment variable with the clock offset for `tests.support.skewed`."""
+"""The environment variable with the clock offset for `tests.support.skewed_clock`."""
 
 
 def skewed(seconds: int) -> dict[str, str]:

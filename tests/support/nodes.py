@@ -62,7 +62,7 @@ class NodeProcess:
 
     def launch(self) -> None:
         """Start the process without waiting."""
-        module = "tests.support.skewed" if SKEW in self.environment else "aeorsync"
+        module = "tests.support.skewed_clock" if SKEW in self.environment else "aeorsync"
         command = [sys.executable, "-m", module, "start", "-D", str(self.data)]
         command += ["--host", "127.0.0.1", "--port", str(self.port), "--log-format", "json"]
         with self.log_file.open("ab") as log:
