@@ -104,7 +104,7 @@ class _ForkServer:
         ours, others = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with others:
             self._process = subprocess.Popen(
-                [sys.executable, "-m", "tests.support.loader", str(others.fileno())],
+                [sys.executable, "-m", "tests.support.fork_server", str(others.fileno())],
                 pass_fds=[others.fileno()],
                 cwd=Path(__file__).parents[2],
             )
