@@ -19,7 +19,7 @@ from aeorsync.wire.limits import MAX_CHUNK_HASHES, MAX_CHUNKS_BODY, MIB
 from aeorsync.wire.sync import IDS_TYPE
 from tests.nodes.conftest import peer_token
 from tests.support.nodes import NodeProcess, root_of, wait_until
-from tests.support.raw import request_head, resident_bytes, send_raw
+from tests.support.raw_http import request_head, resident_bytes, send_raw
 
 CRLF = b"\r\n"
 

@@ -18,7 +18,7 @@ from aeorsync.wire.framing import Codec, Kind, encode, encode_chunk
 from aeorsync.wire.limits import MAX_CHUNK, MIB
 from aeorsync.wire.sync import FRAMES_TYPE
 from tests.support.nodes import NodeProcess, root_of, wait_until
-from tests.support.raw import request_head, resident_bytes, send_raw
+from tests.support.raw_http import request_head, resident_bytes, send_raw
 
 STREAMS = 300
 FRAMED = {"Content-Type": FRAMES_TYPE}
