@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config.settings import SETTINGS
-from tests.support import unit_rules
+from tests.support import systemd_sandbox
 from tests.support.buckets import S3Server
 from tests.support.certificates import CertificateAuthority
 from tests.support.name_server import NameServer
@@ -41,7 +41,7 @@ class Service(NodeProcess):
 
 def under(unit: Path, state: Path) -> list[str]:
     """Return the prefix that runs an aeorsync command under the restrictions of a unit."""
-    rules = [sys.executable, "-m", "tests.support.unit_rules", str(unit), str(state)]
+    rules = [sys.executable, "-m", "tests.support.systemd_sandbox", str(unit), str(state)]
     return ["unshare", "--mount", *rules, sys.executable, "-m", "aeorsync"]
 
 
@@ -63,7 +63,7 @@ def finds(node: NodeProcess, word: str) -> bool:
 
 def test_every_rule_of_the_units_is_known_to_the_tests() -> None:
     units = [NODE, FOLDERS, *FOLDERS.resolve().parent.glob("*.service")]
-    assert set().union(*map(unit_rules.unknown_directives, units)) == set()
+    assert set().union(*map(systemd_sandbox.unknown_directives, units)) == set()
 
 
 def test_a_service_has_https_search_and_peers(node: Service, tmp_path: Path) -> None:

@@ -1,6 +1,6 @@
 """Runs a program under the restrictions of a systemd unit, without systemd.
 
-    python -m tests.support.unit_rules UNIT STATE PROGRAM ARGUMENT...
+    python -m tests.support.systemd_sandbox UNIT STATE PROGRAM ARGUMENT...
 
 The restrictions are read from the unit file, so changes to that file apply here too. The program
 has no capabilities, can write only to STATE, and can use only the permitted system calls and
