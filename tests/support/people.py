@@ -37,9 +37,9 @@ class Synced:
         """Run one sync pass."""
         return run(self._sync(options or self.options), 60)
 
-    def look(self, look: ScanScope) -> Outcome:
+    def look(self, scope: ScanScope) -> Outcome:
         """Run a sync pass over part of the folder, as a watching client does."""
-        return run(self._sync(self.options, look), 60)
+        return run(self._sync(self.options, scope), 60)
 
     def key(self) -> str | None:
         """Return the API key that the folder syncs with."""
@@ -51,7 +51,7 @@ class Synced:
         client = AsyncClient(self.node.url, self.node.key)
         return FolderSync(self.path, client, self.remote, self.options, self.ledger).status()
 
-    async def _sync(self, options: Options, look: ScanScope | None = None) -> Outcome:
+    async def _sync(self, options: Options, scope: ScanScope | None = None) -> Outcome:
         self.events = []
         patience_s = RETRY_TIMEOUT_S if self.consistency is None else 0
         async with AsyncClient(
@@ -62,8 +62,8 @@ class Synced:
                 self.path, client, self.remote, options, self.ledger, private=private
             )
             async with sync:
-                if look is not None:
-                    return await sync._run_until_done(look, self.events.append)
+                if scope is not None:
+                    return await sync._run_until_done(scope, self.events.append)
                 return await sync.run_once(self.events.append)
 
     def write(self, path: str, text: str) -> None:
