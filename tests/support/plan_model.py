@@ -113,11 +113,11 @@ class Client:
         paths = [*(self.tree.keys() | self.agreed.keys() | self.server.tree.keys())]
         self.chance.shuffle(paths)
         for path in paths:
-            agreed, here, told = self.agreed.get(path), self.tree.get(path), self.server.told(path)
-            found = self._found(path, agreed, here)
-            is_known = self._is_known(agreed, told)
+            synced, local, remote = self.agreed.get(path), self.tree.get(path), self.server.told(path)
+            found = self._found(path, synced, local)
+            is_known = self._is_known(synced, remote)
             if found is not None or not is_known:
-                planner.add_path(path, agreed, found, UNCHANGED if is_known else told)
+                planner.add_path(path, synced, found, UNCHANGED if is_known else remote)
         plan = planner.finish()
         self.clashes = {problem.path for problem in plan.problems}
         return plan
@@ -126,8 +126,8 @@ class Client:
         """Run one sync pass. Return True if it changed nothing."""
         before = self._seen()
         plan = self.plan()
-        for path, agreed in plan.state_updates.items():
-            self._agree(path, agreed)
+        for path, synced in plan.state_updates.items():
+            self._agree(path, synced)
         if self.chance.random() < 0.5:
             self._push(plan)
             self._pull(plan)
@@ -149,54 +149,54 @@ class Client:
         self.clashes.update((path, *above(path)))
 
     @staticmethod
-    def _found(path: str, agreed: SyncedState | None, here: State | None) -> LocalChange | None:
-        if here is None:
-            return None if agreed is None else LocalChange(path, None, agreed, was_looked_up=True)
-        fingerprint = look(here)
-        is_like = agreed is not None and agreed.fingerprint == fingerprint
-        if is_like and agreed is not None and agreed.content == here.content:
+    def _found(path: str, synced: SyncedState | None, local: State | None) -> LocalChange | None:
+        if local is None:
+            return None if synced is None else LocalChange(path, None, synced, was_looked_up=True)
+        fingerprint = look(local)
+        is_like = synced is not None and synced.fingerprint == fingerprint
+        if is_like and synced is not None and synced.content == local.content:
             return None
         content, target = None, ""
-        if here.kind is Kind.FILE:
-            content = Content(here.content, len(here.content), b"")
-        elif here.kind is Kind.SYMLINK:
-            target = here.content.decode()
-        return LocalChange(path, fingerprint, agreed, content, target)
+        if local.kind is Kind.FILE:
+            content = Content(local.content, len(local.content), b"")
+        elif local.kind is Kind.SYMLINK:
+            target = local.content.decode()
+        return LocalChange(path, fingerprint, synced, content, target)
 
     @staticmethod
-    def _is_known(agreed: SyncedState | None, told: RemoteState | None) -> bool:
-        if agreed is None or told is None:
-            return agreed is None and told is None
-        return (agreed.kind, agreed.version) == (told.kind, told.version)
+    def _is_known(synced: SyncedState | None, remote: RemoteState | None) -> bool:
+        if synced is None or remote is None:
+            return synced is None and remote is None
+        return (synced.kind, synced.version) == (remote.kind, remote.version)
 
     # Local changes
 
     def _pull(self, plan: Plan) -> None:
         early: list[Download] = []
         late: list[Download] = []
-        for take in plan.downloads:
-            was_folder = take.fingerprint is not None and take.fingerprint.kind is Kind.DIRECTORY
-            is_late = was_folder and take.remote.kind != Kind.DIRECTORY
-            (late if is_late else early).append(take)
-        for take in early:
-            if take.remote.kind == Kind.DIRECTORY:
-                self._take(take)
-        leaves = [take for take in early if take.remote.kind != Kind.DIRECTORY]
+        for download in plan.downloads:
+            was_folder = download.fingerprint is not None and download.fingerprint.kind is Kind.DIRECTORY
+            is_late = was_folder and download.remote.kind != Kind.DIRECTORY
+            (late if is_late else early).append(download)
+        for download in early:
+            if download.remote.kind == Kind.DIRECTORY:
+                self._take(download)
+        leaves = [download for download in early if download.remote.kind != Kind.DIRECTORY]
         self.chance.shuffle(leaves)
-        for take in leaves:
-            self._take(take)
+        for download in leaves:
+            self._take(download)
         self._remove(plan.local_deletes)
         self.chance.shuffle(late)
-        for take in late:
-            self._take(take)
+        for download in late:
+            self._take(download)
 
-    def _take(self, take: Download) -> None:
-        path, state = take.path, take.remote.state
+    def _take(self, download: Download) -> None:
+        path, state = download.path, download.remote.state
         old = self.tree.get(path)
         if not has_room(self.tree, path):
             self._is_stuck(path)
             return
-        if (None if old is None else look(old)) != take.fingerprint:
+        if (None if old is None else look(old)) != download.fingerprint:
             return
         if old == FOLDER != state and below(self.tree, path):
             self._is_stuck(path)
@@ -204,7 +204,7 @@ class Client:
         for folder in above(path):
             self.tree.setdefault(folder, FOLDER)
         self.tree[path] = state
-        version = take.remote.version
+        version = download.remote.version
         self._agree(
             path, SyncedState(look(state), state.mtime_ns, state.content, b"", version, version)
         )
@@ -226,44 +226,44 @@ class Client:
 
     def _push(self, plan: Plan) -> None:
         self._drop(plan.remote_deletes)
-        folders = [give for give in plan.uploads if give.fingerprint.kind is Kind.DIRECTORY]
-        leaves = [give for give in plan.uploads if give.fingerprint.kind is not Kind.DIRECTORY]
+        folders = [upload for upload in plan.uploads if upload.fingerprint.kind is Kind.DIRECTORY]
+        leaves = [upload for upload in plan.uploads if upload.fingerprint.kind is not Kind.DIRECTORY]
         self.chance.shuffle(leaves)
-        for give in (*folders, *leaves):
-            self._give(give)
+        for upload in (*folders, *leaves):
+            self._give(upload)
 
     def _drop(self, drops: list[DeleteRemote]) -> None:
         for drop in sorted(drops, key=lambda one: one.path.split("/"), reverse=True):
             is_folder = drop.kind is Kind.DIRECTORY
-            there = self.server.tree.get(drop.path)
-            if there is not None and is_folder != (there == FOLDER):
+            remote = self.server.tree.get(drop.path)
+            if remote is not None and is_folder != (remote == FOLDER):
                 continue
             if self.server.delete(drop.path, None if is_folder else drop.base):
                 self._agree(drop.path, None)
 
-    def _give(self, give: Upload) -> None:
-        state = self.tree.get(give.path)
-        if state is None or look(state) != give.fingerprint:
+    def _give(self, upload: Upload) -> None:
+        state = self.tree.get(upload.path)
+        if state is None or look(state) != upload.fingerprint:
             return
-        if self.server.tree.get(give.path) == FOLDER != state:
+        if self.server.tree.get(upload.path) == FOLDER != state:
             # An empty remote folder is replaced only if this client deleted the folder.
-            is_ours = give.synced is not None and give.synced.kind is Kind.DIRECTORY
-            if not (is_ours and self.server.delete(give.path, None)):
-                self._is_stuck(give.path)
+            is_ours = upload.synced is not None and upload.synced.kind is Kind.DIRECTORY
+            if not (is_ours and self.server.delete(upload.path, None)):
+                self._is_stuck(upload.path)
                 return
-        is_leaf = self.server.tree.get(give.path) not in {None, FOLDER}
-        if is_leaf and state == FOLDER and not self.server.delete(give.path, give.base):
-            self._is_stuck(give.path)
+        is_leaf = self.server.tree.get(upload.path) not in {None, FOLDER}
+        if is_leaf and state == FOLDER and not self.server.delete(upload.path, upload.base):
+            self._is_stuck(upload.path)
             return
-        if self.server.put(give.path, state, give.base):
-            version = self.server.versions.get(give.path, "")
+        if self.server.put(upload.path, state, upload.base):
+            version = self.server.versions.get(upload.path, "")
             fields = (state.mtime_ns, state.content, b"", version, version)
-            self._agree(give.path, SyncedState(look(state), *fields))
+            self._agree(upload.path, SyncedState(look(state), *fields))
         else:
-            self._is_stuck(give.path)
+            self._is_stuck(upload.path)
 
-    def _agree(self, path: str, agreed: SyncedState | None) -> None:
-        if agreed is None:
+    def _agree(self, path: str, synced: SyncedState | None) -> None:
+        if synced is None:
             self.agreed.pop(path, None)
         else:
-            self.agreed[path] = agreed
+            self.agreed[path] = synced
