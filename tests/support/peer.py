@@ -183,9 +183,9 @@ class FakePeer(httpx.AsyncBaseTransport):
         reply = ClockReply(t0, now, now, self.node_id, self.repository.database_id, "test")
         return answer(200, msgspec.json.encode(reply))
 
-    def _diff(self, asked: dict[str, object]) -> Frames:
+    def _diff(self, query: dict[str, object]) -> Frames:
         head = self.repository.head
-        mark = str(asked.get("cursor") or f"list:0:{head.seq}")
+        mark = str(query.get("cursor") or f"list:0:{head.seq}")
         kind, at, seq, *last = mark.split(":")
         with self.repository.view() as view:
             if kind == "list":
@@ -200,7 +200,7 @@ class FakePeer(httpx.AsyncBaseTransport):
                     after = f"list:{int(at) + self.page_size}:{seq}:{left[self.page_size - 1]}"
             else:
                 rows = self.repository.changes(int(at), self.page_size)
-                keys = {row.key for row in rows if row.via != asked.get("node_id")}
+                keys = {row.key for row in rows if row.via != query.get("node_id")}
                 entries = {**dict(view.walk(system=True)), **dict(view.tombstones(system=True))}
                 items = [(key, entries[key]) for key in sorted(keys)]
                 more = bool(rows) and rows[-1].seq < head.seq
@@ -284,9 +284,9 @@ class FakePeer(httpx.AsyncBaseTransport):
     def tell(self, name: str = "root", data: object = None) -> None:
         """Send an event to all open event streams."""
         head = self.repository.head
-        told = RootChangedEvent(head.root.hex(), head.seq) if data is None else data
+        payload = RootChangedEvent(head.root.hex(), head.seq) if data is None else data
         for queue in self.listeners:
-            queue.put_nowait(event(name, told))
+            queue.put_nowait(event(name, payload))
 
     async def hang_up(self) -> None:
         """Wait for an event stream, which a new connection may still be opening, then end all."""
