@@ -105,7 +105,7 @@ class Relay:
             thread.start()
 
     def _serve(self, near: socket.socket) -> None:
-        is_forgotten = self._forgotten
+        is_blackholed = self._forgotten
         with near:
             if self._is_cut.is_set():
                 return
@@ -122,10 +122,10 @@ class Relay:
                     self._open |= {near, far}
                 if self._is_cut.is_set():
                     self.cut()
-                ends = far, near, is_forgotten
+                ends = far, near, is_blackholed
                 back = threading.Thread(target=self._pass, args=ends, daemon=True)
                 back.start()
-                self._pass(near, far, is_forgotten, is_forward=True)
+                self._pass(near, far, is_blackholed, is_forward=True)
                 back.join()
                 with self._lock:
                     self._open -= {near, far}
@@ -142,14 +142,14 @@ class Relay:
         self,
         source: socket.socket,
         sink: socket.socket,
-        is_forgotten: threading.Event,
+        is_blackholed: threading.Event,
         *,
         is_forward: bool = False,
     ) -> None:
         with suppress(OSError):
             while piece := source.recv(_PIECE // 8 if self.rate else _PIECE):
                 self._may_flow.wait()
-                if is_forgotten.is_set():
+                if is_blackholed.is_set():
                     continue
                 self._hold_back(len(piece), is_forward=is_forward)
                 if is_forward and self.heard is not None:
@@ -160,6 +160,6 @@ class Relay:
                 else:
                     self.returned += len(piece)
         with suppress(OSError):
-            if is_forgotten.is_set():
+            if is_blackholed.is_set():
                 self._is_cut.wait()
             sink.shutdown(socket.SHUT_WR)
