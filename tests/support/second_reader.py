@@ -74,11 +74,11 @@ def read_with(store: Path, key: "Key") -> Folder:
         for name, history in msgpack.decode(key.open("gone", note.read_bytes())):
             known = folder.notes.setdefault(name, {})
             known |= {writer: max(edit, known.get(writer, 0)) for writer, edit in history}
-    for path, place in walk(key, store, store, ""):
-        if place.is_dir():
+    for path, stored_path in walk(key, store, store, ""):
+        if stored_path.is_dir():
             folder.folders.add(path)
             continue
-        file = folder.files[path] = open_file(key, path, place.read_bytes())
+        file = folder.files[path] = open_file(key, path, stored_path.read_bytes())
         deleted = folder.deleted_at(path)
         if deleted is not None and covers(deleted, file.history):
             raise RefusedError(f"{path} was deleted, and has been brought back")
@@ -132,12 +132,12 @@ def unlock(keys: Path, passphrase: str) -> Key:
         raise RefusedError("another format")
     if not (3 <= kdf["passes"] <= 20 and 256 << 20 <= kdf["memory"] <= 1 << 30):
         raise RefusedError("costs out of bounds")
-    said = spelled(passphrase).encode()
-    both = argon2id.kdf(64, said, b64decode(kdf["salt"]), kdf["passes"], kdf["memory"])
+    normalized = spelled(passphrase).encode()
+    both = argon2id.kdf(64, normalized, b64decode(kdf["salt"]), kdf["passes"], kdf["memory"])
     check, wrap = both[:32], both[32:]
-    for place in keys.glob("*.json"):
+    for stored_path in keys.glob("*.json"):
         try:
-            slot = json.loads(place.read_bytes())
+            slot = json.loads(stored_path.read_bytes())
             its_check, nonce, box = (b64decode(slot[name]) for name in ("check", "nonce", "box"))
         except (ValueError, KeyError, TypeError):
             continue
@@ -165,11 +165,11 @@ def walk(key: Key, store: Path, directory: Path, plain: str) -> Iterator[tuple[s
     for child in sorted(directory.iterdir()):
         if not above and child.name in {RECORDS, ".aeorsyncignore"}:
             continue
-        for place in sorted(child.iterdir()) if child.name.endswith("+") else [child]:
-            path = plain + open_name(key, above, place.relative_to(directory).as_posix())
-            yield path, place
-            if place.is_dir():
-                yield from walk(key, store, place, f"{path}/")
+        for stored_path in sorted(child.iterdir()) if child.name.endswith("+") else [child]:
+            path = plain + open_name(key, above, stored_path.relative_to(directory).as_posix())
+            yield path, stored_path
+            if stored_path.is_dir():
+                yield from walk(key, store, stored_path, f"{path}/")
 
 
 def open_name(key: Key, above: str, stored: str) -> str:
