@@ -188,10 +188,10 @@ class Window:
 
 def sign_in(page: Page, node: NodeProcess, key: str | None = None, place: str = "") -> None:
     """Sign in with a key, and load the console."""
-    answer = page.context.request.post(
+    response = page.context.request.post(
         f"{node.url}/console/session", data={"key": key or node.key}, headers={"Origin": node.url}
     )
-    assert answer.ok, answer.text()
+    assert response.ok, response.text()
     page.goto(f"{node.url}/console/#/{place}")
 
 
@@ -210,14 +210,14 @@ def go(page: Page, place: str) -> None:
 @contextmanager
 def requests(page: Page) -> Iterator[list[Request]]:
     """Record the requests that a page sends during the block."""
-    asked: list[Request] = []
+    recorded: list[Request] = []
 
     def note(request: Request) -> None:
-        asked.append(request)
+        recorded.append(request)
 
     page.on("request", note)
     try:
-        yield asked
+        yield recorded
     finally:
         page.remove_listener("request", note)
 
