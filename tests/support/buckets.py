@@ -82,9 +82,9 @@ class S3Server:
 
     def draw(self) -> Fault:
         """Choose the fault for the next response."""
-        trouble = self.trouble if random.random() < self.part else "none"
-        self.troubled += trouble != "none"
-        return trouble
+        fault = self.trouble if random.random() < self.part else "none"
+        self.troubled += fault != "none"
+        return fault
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -103,43 +103,43 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_PUT(self) -> None:
         body = self._body()
-        trouble = self._inject_fault()
-        if trouble in _UNSERVED:
+        fault = self._inject_fault()
+        if fault in _UNSERVED:
             return
         path = self.server_of.file_of(self._key)
         fresh = path.with_name(f"{path.name}.{threading.get_ident()}")
         fresh.write_bytes(body)
         fresh.replace(path)
-        self._respond(200, trouble=trouble)
+        self._respond(200, fault=fault)
 
     def do_GET(self) -> None:
-        trouble = self._inject_fault()
-        if trouble in _UNSERVED:
+        fault = self._inject_fault()
+        if fault in _UNSERVED:
             return
         if not self._key:
             self._list()
             return
         try:
             with self.server_of.file_of(self._key).open("rb") as file:
-                self._send(file, trouble)
+                self._send(file, fault)
         except FileNotFoundError:
             self._respond(404, b"<Error><Code>NoSuchKey</Code></Error>")
 
-    def _send(self, file: BinaryIO, trouble: Fault) -> None:
-        asked = re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))
-        if asked is None:
-            self._respond(200, file.read(), trouble)
+    def _send(self, file: BinaryIO, fault: Fault) -> None:
+        requested = re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))
+        if requested is None:
+            self._respond(200, file.read(), fault)
             return
         size = file.seek(0, 2)
-        first = int(asked[1])
-        last = min(int(asked[2] or size), size - 1)
+        first = int(requested[1])
+        last = min(int(requested[2] or size), size - 1)
         if first > last:
             self._respond(416, b"<Error><Code>InvalidRange</Code></Error>")
             return
         file.seek(first)
         place = f"bytes {first}-{last}/{size}"
         data = file.read(last + 1 - first)
-        self._respond(206, data, trouble, **{"Content-Range": place})
+        self._respond(206, data, fault, **{"Content-Range": place})
 
     do_HEAD = do_GET  # noqa: N815
 
@@ -160,9 +160,9 @@ class _Handler(BaseHTTPRequestHandler):
         self._respond(200, f"<DeleteResult>{gone}</DeleteResult>".encode())
 
     def _list(self) -> None:
-        asked = parse_qs(urlsplit(self.path).query)
+        requested = parse_qs(urlsplit(self.path).query)
         rows = []
-        for key in self.server_of.keys(asked.get("prefix", [""])[0]):
+        for key in self.server_of.keys(requested.get("prefix", [""])[0]):
             found = self.server_of.file_of(key).stat()
             at = datetime.fromtimestamp(found.st_mtime, UTC).strftime("%Y-%m-%dT%H:%M:%S.000Z")
             rows.append(
@@ -184,25 +184,25 @@ class _Handler(BaseHTTPRequestHandler):
             status, code = self.server_of.refusal
             self._respond(status, f"<Error><Code>{code}</Code></Error>".encode())
             return "refuses"
-        trouble = self.server_of.draw()
-        while trouble == "hangs" and self.server_of.trouble == "hangs":
+        fault = self.server_of.draw()
+        while fault == "hangs" and self.server_of.trouble == "hangs":
             time.sleep(0.05)
-        if trouble == "slow":
+        if fault == "slow":
             time.sleep(random.uniform(0.5, 3))
-        elif trouble == "refuses":
+        elif fault == "refuses":
             self._respond(503, b"<Error><Code>SlowDown</Code></Error>")
-        elif trouble == "hides":
+        elif fault == "hides":
             self._respond(404, b"404 page not found\n")
-        return trouble
+        return fault
 
     def _respond(
-        self, status: int, data: bytes = b"", trouble: Fault = "none", **fields: str
+        self, status: int, data: bytes = b"", fault: Fault = "none", **fields: str
     ) -> None:
-        if trouble == "deaf":
+        if fault == "deaf":
             time.sleep(random.uniform(0, 1))
             self.close_connection = True
             return
-        if trouble == "lies" and data:
+        if fault == "lies" and data:
             at = random.randrange(len(data))
             data = data[:at] + bytes([data[at] ^ 1]) + data[at + 1 :]
         self.send_response(status)
@@ -212,7 +212,7 @@ class _Handler(BaseHTTPRequestHandler):
         for name, value in fields.items():
             self.send_header(name, value)
         self.end_headers()
-        if trouble == "cuts" and data:
+        if fault == "cuts" and data:
             data = data[: len(data) // 2]
             self.close_connection = True
         if self.command != "HEAD":
