@@ -76,10 +76,10 @@ class ScannedFolder:
                     continue
                 content = one.content.hash if one.content else one.target.encode()
                 chunks = one.content.chunks if one.content else b""
-                agreed = SyncedState(
+                synced = SyncedState(
                     one.fingerprint, one.mtime_ns, content, chunks, is_racy=one.is_racy
                 )
-                self.ledger.record_synced([(path, agreed)])
+                self.ledger.record_synced([(path, synced)])
 
 
 def put(folder: Directory, name: str, expected: Fingerprint | None, text: str = "theirs") -> None:
