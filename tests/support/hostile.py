@@ -98,16 +98,16 @@ class HostileServer:
 
     def echo(self) -> dict[str, Any]:
         """Return the received commits as a list of changes."""
-        told = {"etag": '"e"', "version": "9-9"}
+        version_fields = {"etag": '"e"', "version": "9-9"}
         found: dict[str, Any] = {"files_added": [], "symlinks_added": [], "directories_added": []}
         for request in self.taken:
             for one in request.files:
                 size = one.size or 0
-                plain = file_entry(one.path, b"", **told, size=size, mtime_ns=one.mtime_ns)
+                plain = file_entry(one.path, b"", **version_fields, size=size, mtime_ns=one.mtime_ns)
                 hashes = {"chunk_hashes": one.chunks, "content_hash": one.content_hash}
                 found["files_added"].append({**plain, **hashes})
             for link in request.links:
-                stated = link_entry(link.path, link.target, **told, mtime_ns=link.mtime_ns)
+                stated = link_entry(link.path, link.target, **version_fields, mtime_ns=link.mtime_ns)
                 found["symlinks_added"].append(stated)
             found["directories_added"] += [{"path": one.path} for one in request.folders]
         return found
@@ -272,7 +272,7 @@ class Victim:
         for path in sorted(self.base.rglob("*")):
             name = str(path.relative_to(self.base))
             if not name.startswith(("folder", "state")):
-                facts = path.lstat()
+                stat = path.lstat()
                 body = path.read_bytes() if path.is_file() else b""
-                found[name] = body, facts.st_mode, facts.st_mtime_ns, facts.st_ino
+                found[name] = body, stat.st_mode, stat.st_mtime_ns, stat.st_ino
         return found
