@@ -42,9 +42,9 @@ class HookedTransport(httpx.AsyncBaseTransport):
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         await self._call_hook(request.url.path, is_done=False)
         inner = httpx.ASGITransport(self.host.here.app, raise_app_exceptions=False)
-        answer = await inner.handle_async_request(request)
+        response = await inner.handle_async_request(request)
         await self._call_hook(request.url.path, is_done=True)
-        return answer
+        return response
 
     async def _call_hook(self, path: str, *, is_done: bool) -> None:
         if self.hook is not None and (waiting := self.hook(path, is_done)) is not None:
