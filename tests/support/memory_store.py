@@ -194,9 +194,9 @@ class MemoryStore:
             self._roots[commit.after.root] = commit.after.seq
             for key, is_conflict in commit.conflicts.items():
                 (self._conflicts.add if is_conflict else self._conflicts.discard)(key)
-            for name, answer in commit.responses.items():
+            for name, response in commit.responses.items():
                 self._responses.pop(name, None)
-                self._responses[name] = answer
+                self._responses[name] = response
             while (
                 sum(RESPONSE_OVERHEAD + len(one) for one in self._responses.values())
                 > MAX_RESPONSE_BYTES
@@ -255,8 +255,8 @@ class MemoryStore:
             for name, one in self.list_records(space).items()
         }
         notes.pop(EPOCHS.key, None)
-        conflicts, answers = sorted(self._conflicts), dict(self._responses)
-        return StoreMetadata(self._head, known_epochs(self), self._kept, conflicts, notes, answers)
+        conflicts, responses = sorted(self._conflicts), dict(self._responses)
+        return StoreMetadata(self._head, known_epochs(self), self._kept, conflicts, notes, responses)
 
     def replace_metadata(self, metadata: StoreMetadata) -> None:
         with self._lock:
