@@ -50,13 +50,13 @@ class NameServer:
             if not question:
                 return
             self.query_count += 1
-            asked = dns.message.from_wire(question)
-            reply = dns.message.make_response(asked)
+            query = dns.message.from_wire(question)
+            reply = dns.message.make_response(query)
             reply.flags |= dns.flags.RA
             if self.fails:
                 reply.set_rcode(dns.rcode.SERVFAIL)
             elif self.records:
-                name = asked.question[0].name
+                name = query.question[0].name
                 reply.answer.append(dns.rrset.from_text(name, 60, "IN", "SRV", *self.records))
             else:
                 reply.set_rcode(dns.rcode.NXDOMAIN)
