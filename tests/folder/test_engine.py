@@ -159,7 +159,7 @@ def test_random_changes_by_two_users_lose_and_resurrect_nothing(
         for _ in range(3):
             for _ in range(20):
                 model.step()
-            model.settle()
+            model.sync_until_stable()
             model.check_edits()
     except AssertionError:
         print("\n".join(model.log))  # noqa: T201  # the steps that led to the failure

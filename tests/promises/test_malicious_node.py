@@ -212,7 +212,7 @@ def test_node_cannot_change_files_unnoticed_by_lying_about_seen_versions(
 
 
 class Lagging(Model):
-    """A model of users on two nodes, which are known to be in sync only during `settle`."""
+    """A model of users on two nodes, which are known to be in sync only during `sync_until_stable`."""
 
     def __init__(self, people, seed, nodes):
         super().__init__(people, seed)
@@ -223,7 +223,7 @@ class Lagging(Model):
         self.on_committed(who, f"sync {outcome}")
         assert not forged(outcome)
 
-    def settle(self):
+    def sync_until_stable(self):
         for _ in range(10):
             outcomes = []
             for who in self.people:
@@ -246,7 +246,7 @@ def test_honest_nodes_are_never_reported_as_forging_despite_clock_skew(nodes, ba
         for _ in range(3):
             for _ in range(25):
                 model.step()
-            model.settle()
+            model.sync_until_stable()
             model.check_edits()
             model.random.choice(clocks).ms -= YEAR_MS
             new = diary.home(nodes[1])

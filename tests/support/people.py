@@ -161,7 +161,7 @@ class Model:
         )
         act(who)
 
-    def settle(self) -> None:
+    def sync_until_stable(self) -> None:
         """Sync all folders until nothing changes."""
         outcomes: list[Outcome] = []
         for _ in range(8):
