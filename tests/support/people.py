@@ -187,7 +187,7 @@ class Model:
     def write(self, who: Synced) -> None:
         path = who.path / (self.random.choice(self.FOLDERS) + self.random.choice(self.FILES))
         if self.random.random() < 0.2:
-            path = self.pick(who) or path
+            path = self.pick_file(who) or path
         self.count += 1
         size = self.random.choice((1, 10, 1000, 100_000))
         data = f"{self.count} ".encode() * size
@@ -199,7 +199,7 @@ class Model:
         self.on_committed(who, f"write {path.name} {self.count}")
 
     def delete(self, who: Synced) -> None:
-        path = self.pick(who)
+        path = self.pick_file(who)
         if path is not None:
             self.gone.add(path.read_bytes())
             path.unlink()
@@ -218,7 +218,7 @@ class Model:
             self.on_committed(who, f"delete folder {folder.name}")
 
     def move(self, who: Synced) -> None:
-        path = self.pick(who)
+        path = self.pick_file(who)
         target = who.path / (self.random.choice(self.FOLDERS) + self.random.choice(self.FILES))
         if path is None or not target.parent.is_dir() or path == target:
             return
@@ -240,7 +240,7 @@ class Model:
         self.on_committed(who, f"move folder {source.name} to {target.name}")
 
     def chmod(self, who: Synced) -> None:
-        path = self.pick(who)
+        path = self.pick_file(who)
         # A mode change alone is not uploaded for a conflict copy.
         if path is not None and "(conflict" not in path.name:
             # A user who deletes the file elsewhere has not seen this version, so it survives.
@@ -248,7 +248,7 @@ class Model:
             path.chmod(path.stat().st_mode ^ 0o111)
             self.on_committed(who, f"chmod {path.name}")
 
-    def pick(self, who: Synced) -> Path | None:
+    def pick_file(self, who: Synced) -> Path | None:
         """Return a random file of a user, which may be a conflict copy."""
         files = sorted(path for path in who.path.rglob("*") if path.is_file())
         return self.random.choice(files) if files else None
