@@ -220,7 +220,7 @@ class Lagging(Model):
 
     def sync(self, who):
         outcome = who.sync()
-        self.on_committed(who, f"sync {outcome}")
+        self._log_action(who, f"sync {outcome}")
         assert not forged(outcome)
 
     def sync_until_stable(self):

@@ -181,7 +181,7 @@ class Model:
 
     def sync(self, who: Synced) -> None:
         outcome = who.sync()
-        self.on_committed(who, f"sync {outcome}")
+        self._log_action(who, f"sync {outcome}")
         assert not outcome.failures
 
     def write(self, who: Synced) -> None:
@@ -196,14 +196,14 @@ class Model:
             self.gone.add(path.read_bytes())
         path.write_bytes(data)
         self.written.add(data)
-        self.on_committed(who, f"write {path.name} {self.count}")
+        self._log_action(who, f"write {path.name} {self.count}")
 
     def delete(self, who: Synced) -> None:
         path = self.pick_file(who)
         if path is not None:
             self.gone.add(path.read_bytes())
             path.unlink()
-            self.on_committed(who, f"delete {path.name}")
+            self._log_action(who, f"delete {path.name}")
 
     def delete_folder(self, who: Synced) -> None:
         folder = who.path / self.random.choice(self.FOLDERS[1:])
@@ -215,7 +215,7 @@ class Model:
                     self.gone.add(path.read_bytes())
                     path.unlink()
             folder.rmdir()
-            self.on_committed(who, f"delete folder {folder.name}")
+            self._log_action(who, f"delete folder {folder.name}")
 
     def move(self, who: Synced) -> None:
         path = self.pick_file(who)
@@ -226,7 +226,7 @@ class Model:
             self.gone.add(target.read_bytes())
         self.moved.add(path.read_bytes())
         path.rename(target)
-        self.on_committed(who, f"move {path.name} to {target.name}")
+        self._log_action(who, f"move {path.name} to {target.name}")
 
     def move_folder(self, who: Synced) -> None:
         source, target = (who.path / name for name in self.random.sample(self.FOLDERS[1:], 2))
@@ -237,7 +237,7 @@ class Model:
             if path.is_file():
                 self.moved.add(path.read_bytes())
         source.rename(target)
-        self.on_committed(who, f"move folder {source.name} to {target.name}")
+        self._log_action(who, f"move folder {source.name} to {target.name}")
 
     def chmod(self, who: Synced) -> None:
         path = self.pick_file(who)
@@ -246,12 +246,12 @@ class Model:
             # A user who deletes the file elsewhere has not seen this version, so it survives.
             self.moved.add(path.read_bytes())
             path.chmod(path.stat().st_mode ^ 0o111)
-            self.on_committed(who, f"chmod {path.name}")
+            self._log_action(who, f"chmod {path.name}")
 
     def pick_file(self, who: Synced) -> Path | None:
         """Return a random file of a user, which may be a conflict copy."""
         files = sorted(path for path in who.path.rglob("*") if path.is_file())
         return self.random.choice(files) if files else None
 
-    def on_committed(self, who: Synced, text: str) -> None:
+    def _log_action(self, who: Synced, text: str) -> None:
         self.log.append(f"{self.people.index(who)} {text}")
