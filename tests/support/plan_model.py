@@ -49,7 +49,7 @@ class Server:
 
     tree: Tree = field(default_factory=dict)
     versions: dict[str, str] = field(default_factory=dict)
-    beside: dict[str, set[bytes]] = field(default_factory=dict)
+    conflicts: dict[str, set[bytes]] = field(default_factory=dict)
     _numbers: "count[int]" = field(default_factory=lambda: count(1))
 
     def put(self, path: str, state: State, base: str) -> bool:
@@ -64,7 +64,7 @@ class Server:
             if old == FOLDER:
                 return False
             if old is not None and base != self.versions[path]:
-                self.beside.setdefault(path, set()).add(old.content)
+                self.conflicts.setdefault(path, set()).add(old.content)
             self.versions[path] = f"v{next(self._numbers)}"
         for folder in above(path):
             self.tree[folder] = FOLDER

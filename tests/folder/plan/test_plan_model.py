@@ -171,7 +171,7 @@ class World:
             assert here == server
         held = {state.content for state in self.server.tree.values()}
         held |= {state.content for client in self.clients for state in client.tree.values()}
-        held |= set[bytes]().union(*self.server.beside.values())
+        held |= set[bytes]().union(*self.server.conflicts.values())
         assert self.born - self.ended <= held, "something is lost"
         assert held - {b""} <= self.born
 
