@@ -104,16 +104,16 @@ class Client:
     chance: random.Random
     policy: SyncPolicy = field(default_factory=SyncPolicy)
     tree: Tree = field(default_factory=dict)
-    agreed: dict[str, SyncedState] = field(default_factory=dict)
+    synced: dict[str, SyncedState] = field(default_factory=dict)
     clashes: set[str] = field(default_factory=set)
 
     def plan(self) -> Plan:
         """Return the plan of a sync pass, with the paths added in random order."""
         planner = Planner(self.policy)
-        paths = [*(self.tree.keys() | self.agreed.keys() | self.server.tree.keys())]
+        paths = [*(self.tree.keys() | self.synced.keys() | self.server.tree.keys())]
         self.chance.shuffle(paths)
         for path in paths:
-            synced, local, remote = self.agreed.get(path), self.tree.get(path), self.server.told(path)
+            synced, local, remote = self.synced.get(path), self.tree.get(path), self.server.told(path)
             found = self._found(path, synced, local)
             is_known = self._is_known(synced, remote)
             if found is not None or not is_known:
@@ -139,7 +139,7 @@ class Client:
     def _seen(self) -> object:
         return (
             dict(self.tree),
-            dict(self.agreed),
+            dict(self.synced),
             dict(self.server.tree),
             dict(self.server.versions),
         )
@@ -264,6 +264,6 @@ class Client:
 
     def _agree(self, path: str, synced: SyncedState | None) -> None:
         if synced is None:
-            self.agreed.pop(path, None)
+            self.synced.pop(path, None)
         else:
-            self.agreed[path] = synced
+            self.synced[path] = synced
