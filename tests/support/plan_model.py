@@ -124,7 +124,7 @@ class Client:
 
     def run(self) -> bool:
         """Run one sync pass. Return True if it changed nothing."""
-        before = self._seen()
+        before = self._snapshot()
         plan = self.plan()
         for path, synced in plan.state_updates.items():
             self._agree(path, synced)
@@ -134,9 +134,9 @@ class Client:
         else:
             self._pull(plan)
             self._push(plan)
-        return self._seen() == before
+        return self._snapshot() == before
 
-    def _seen(self) -> object:
+    def _snapshot(self) -> object:
         return (
             dict(self.tree),
             dict(self.synced),
