@@ -144,7 +144,7 @@ class Client:
             dict(self.server.versions),
         )
 
-    def _is_stuck(self, path: str) -> None:
+    def _record_clash(self, path: str) -> None:
         """Record that an entry and a non-empty folder compete for the same name."""
         self.clashes.update((path, *above(path)))
 
@@ -194,12 +194,12 @@ class Client:
         path, state = download.path, download.remote.state
         old = self.tree.get(path)
         if not has_room(self.tree, path):
-            self._is_stuck(path)
+            self._record_clash(path)
             return
         if (None if old is None else look(old)) != download.fingerprint:
             return
         if old == FOLDER != state and below(self.tree, path):
-            self._is_stuck(path)
+            self._record_clash(path)
             return
         for folder in above(path):
             self.tree.setdefault(folder, FOLDER)
@@ -249,18 +249,18 @@ class Client:
             # An empty remote folder is replaced only if this client deleted the folder.
             is_ours = upload.synced is not None and upload.synced.kind is Kind.DIRECTORY
             if not (is_ours and self.server.delete(upload.path, None)):
-                self._is_stuck(upload.path)
+                self._record_clash(upload.path)
                 return
         is_leaf = self.server.tree.get(upload.path) not in {None, FOLDER}
         if is_leaf and state == FOLDER and not self.server.delete(upload.path, upload.base):
-            self._is_stuck(upload.path)
+            self._record_clash(upload.path)
             return
         if self.server.put(upload.path, state, upload.base):
             version = self.server.versions.get(upload.path, "")
             fields = (state.mtime_ns, state.content, b"", version, version)
             self._agree(upload.path, SyncedState(look(state), *fields))
         else:
-            self._is_stuck(upload.path)
+            self._record_clash(upload.path)
 
     def _agree(self, path: str, synced: SyncedState | None) -> None:
         if synced is None:
