@@ -114,7 +114,7 @@ class Client:
         self.chance.shuffle(paths)
         for path in paths:
             synced, local, remote = self.synced.get(path), self.tree.get(path), self.server.told(path)
-            found = self._found(path, synced, local)
+            found = self._local_change(path, synced, local)
             is_known = self._is_known(synced, remote)
             if found is not None or not is_known:
                 planner.add_path(path, synced, found, UNCHANGED if is_known else remote)
@@ -149,7 +149,7 @@ class Client:
         self.clashes.update((path, *above(path)))
 
     @staticmethod
-    def _found(path: str, synced: SyncedState | None, local: State | None) -> LocalChange | None:
+    def _local_change(path: str, synced: SyncedState | None, local: State | None) -> LocalChange | None:
         if local is None:
             return None if synced is None else LocalChange(path, None, synced, was_looked_up=True)
         fingerprint = look(local)
