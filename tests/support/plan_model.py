@@ -115,7 +115,7 @@ class Client:
         for path in paths:
             synced, local, remote = self.synced.get(path), self.tree.get(path), self.server.told(path)
             found = self._local_change(path, synced, local)
-            is_known = self._is_known(synced, remote)
+            is_known = self._is_remote_unchanged(synced, remote)
             if found is not None or not is_known:
                 planner.add_path(path, synced, found, UNCHANGED if is_known else remote)
         plan = planner.finish()
@@ -164,7 +164,7 @@ class Client:
         return LocalChange(path, fingerprint, synced, content, target)
 
     @staticmethod
-    def _is_known(synced: SyncedState | None, remote: RemoteState | None) -> bool:
+    def _is_remote_unchanged(synced: SyncedState | None, remote: RemoteState | None) -> bool:
         if synced is None or remote is None:
             return synced is None and remote is None
         return (synced.kind, synced.version) == (remote.kind, remote.version)
