@@ -180,17 +180,17 @@ class Client:
             (late if is_late else early).append(download)
         for download in early:
             if download.remote.kind == Kind.DIRECTORY:
-                self._take(download)
+                self._download(download)
         leaves = [download for download in early if download.remote.kind != Kind.DIRECTORY]
         self.chance.shuffle(leaves)
         for download in leaves:
-            self._take(download)
+            self._download(download)
         self._remove(plan.local_deletes)
         self.chance.shuffle(late)
         for download in late:
-            self._take(download)
+            self._download(download)
 
-    def _take(self, download: Download) -> None:
+    def _download(self, download: Download) -> None:
         path, state = download.path, download.remote.state
         old = self.tree.get(path)
         if not has_room(self.tree, path):
