@@ -230,7 +230,7 @@ class Client:
         leaves = [upload for upload in plan.uploads if upload.fingerprint.kind is not Kind.DIRECTORY]
         self.chance.shuffle(leaves)
         for upload in (*folders, *leaves):
-            self._give(upload)
+            self._upload(upload)
 
     def _drop(self, drops: list[DeleteRemote]) -> None:
         for drop in sorted(drops, key=lambda one: one.path.split("/"), reverse=True):
@@ -241,7 +241,7 @@ class Client:
             if self.server.delete(drop.path, None if is_folder else drop.base):
                 self._agree(drop.path, None)
 
-    def _give(self, upload: Upload) -> None:
+    def _upload(self, upload: Upload) -> None:
         state = self.tree.get(upload.path)
         if state is None or look(state) != upload.fingerprint:
             return
