@@ -185,7 +185,7 @@ class Client:
         self.chance.shuffle(leaves)
         for download in leaves:
             self._download(download)
-        self._remove(plan.local_deletes)
+        self._delete_local(plan.local_deletes)
         self.chance.shuffle(late)
         for download in late:
             self._download(download)
@@ -209,7 +209,7 @@ class Client:
             path, SyncedState(look(state), state.mtime_ns, state.content, b"", version, version)
         )
 
-    def _remove(self, removes: list[DeleteLocal]) -> None:
+    def _delete_local(self, removes: list[DeleteLocal]) -> None:
         leaves = [step for step in removes if step.fingerprint.kind is not Kind.DIRECTORY]
         self.chance.shuffle(leaves)
         inner = [step for step in removes if step.fingerprint.kind is Kind.DIRECTORY]
