@@ -225,14 +225,14 @@ class Client:
     # Remote changes
 
     def _push(self, plan: Plan) -> None:
-        self._drop(plan.remote_deletes)
+        self._delete_remote(plan.remote_deletes)
         folders = [upload for upload in plan.uploads if upload.fingerprint.kind is Kind.DIRECTORY]
         leaves = [upload for upload in plan.uploads if upload.fingerprint.kind is not Kind.DIRECTORY]
         self.chance.shuffle(leaves)
         for upload in (*folders, *leaves):
             self._upload(upload)
 
-    def _drop(self, drops: list[DeleteRemote]) -> None:
+    def _delete_remote(self, drops: list[DeleteRemote]) -> None:
         for drop in sorted(drops, key=lambda one: one.path.split("/"), reverse=True):
             is_folder = drop.kind is Kind.DIRECTORY
             remote = self.server.tree.get(drop.path)
