@@ -127,7 +127,7 @@ class Client:
         before = self._snapshot()
         plan = self.plan()
         for path, synced in plan.state_updates.items():
-            self._agree(path, synced)
+            self._record_synced(path, synced)
         if self.chance.random() < 0.5:
             self._push(plan)
             self._pull(plan)
@@ -205,7 +205,7 @@ class Client:
             self.tree.setdefault(folder, FOLDER)
         self.tree[path] = state
         version = download.remote.version
-        self._agree(
+        self._record_synced(
             path, SyncedState(look(state), state.mtime_ns, state.content, b"", version, version)
         )
 
@@ -220,7 +220,7 @@ class Client:
                 continue
             if old is None or look(old) == step.fingerprint:
                 self.tree.pop(step.path, None)
-                self._agree(step.path, None)
+                self._record_synced(step.path, None)
 
     # Remote changes
 
@@ -239,7 +239,7 @@ class Client:
             if remote is not None and is_folder != (remote == FOLDER):
                 continue
             if self.server.delete(drop.path, None if is_folder else drop.base):
-                self._agree(drop.path, None)
+                self._record_synced(drop.path, None)
 
     def _upload(self, upload: Upload) -> None:
         state = self.tree.get(upload.path)
@@ -258,11 +258,11 @@ class Client:
         if self.server.put(upload.path, state, upload.base):
             version = self.server.versions.get(upload.path, "")
             fields = (state.mtime_ns, state.content, b"", version, version)
-            self._agree(upload.path, SyncedState(look(state), *fields))
+            self._record_synced(upload.path, SyncedState(look(state), *fields))
         else:
             self._record_clash(upload.path)
 
-    def _agree(self, path: str, synced: SyncedState | None) -> None:
+    def _record_synced(self, path: str, synced: SyncedState | None) -> None:
         if synced is None:
             self.synced.pop(path, None)
         else:
