@@ -80,7 +80,7 @@ class Server:
             db.execute(f"DROP SCHEMA {name} CASCADE")
 
     @contextmanager
-    def copied(self, conninfo: str) -> Iterator[str]:
+    def copy_schema(self, conninfo: str) -> Iterator[str]:
         """Yield the connection string of a copy of a schema, as if restored from a dump."""
         source = conninfo.rpartition("search_path=")[2].strip("'")
         with self.schema() as copy, psycopg.connect(copy, autocommit=True) as db:

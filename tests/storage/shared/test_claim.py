@@ -107,7 +107,7 @@ def test_move_refuses_the_wrong_bucket_folder(place: Place) -> None:
 
 def copy(place: Place) -> str:
     """Copy the database as it is now."""
-    return place.enter_context(place.server.copied(place.conninfo))
+    return place.enter_context(place.server.copy_schema(place.conninfo))
 
 
 def twin(place: Place) -> str:
