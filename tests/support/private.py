@@ -43,16 +43,16 @@ class Diary:
         self.node, self.root, self.base = node, root, base
         self.key = FolderKey(random.Random(root).randbytes(32))
         self.store = vault.store_path(root)
-        self.homes = 0
+        self.device_count = 0
         kdf = msgspec.json.encode(Kdf(1, self.key.id, bytes(16)))
         self.call(lambda client: client.put(f"{self.store}/{layout.KDF_FILE}", kdf))
         self.call(lambda client: vault.repair_marker(client, root))
 
     def home(self, node: NodeProcess | None = None, clock: SystemClock | None = None) -> Synced:
         """Add a trusted device, and return its synced folder."""
-        self.homes += 1
-        writer = MAX_INITIAL_WRITER + self.homes
-        home = Synced(self.base / f"home{self.homes}", node or self.node, self.root, OPTIONS)
+        self.device_count += 1
+        writer = MAX_INITIAL_WRITER + self.device_count
+        home = Synced(self.base / f"home{self.device_count}", node or self.node, self.root, OPTIONS)
         home.private = lambda client: PrivateServer(
             client, self.root, self.key, writer=writer, clock=clock
         )
