@@ -113,7 +113,7 @@ class Operator:
     def bring_back_without_notes(self, path, _):
         self.has_notes = False
         versions = self.delete(path)
-        self.diary.drop_notes()
+        self.diary.remove_deletion_records()
         self.diary.put(path, self.random.choice(versions))
         return {path}, set()
 

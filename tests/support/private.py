@@ -98,7 +98,7 @@ class Diary:
         glob = f"{path_to_literal_glob(self.store)}/{path_to_literal_glob(layout.DELETIONS_DIR)}/*"
         return [file.path for file in self.call(lambda client: vault.list_files(client, [glob]))]
 
-    def drop_notes(self) -> None:
+    def remove_deletion_records(self) -> None:
         request = CommitRequest(deletes=[CommitDelete(path=path) for path in self.notes()])
         self.call(lambda client: client.commit(request))
 
