@@ -53,7 +53,7 @@ async def test_chunk_comes_from_the_first_peer_that_has_a_valid_copy(
     assert ours.missing_chunks([NAME]) == {NAME}
     assert await source(ours, third, FakePeer(theirs, down=True), liar, peer).fetch_chunks([NAME])
     assert files(ours) == {"/a": b"precious"}
-    assert peer.asked("/sync/chunks")[0].headers["x-aeorsync-chunks"] == "held"
+    assert peer.requests_to("/sync/chunks")[0].headers["x-aeorsync-chunks"] == "held"
 
 
 def test_read_skips_a_stalled_peer_and_times_out(

@@ -263,7 +263,7 @@ def test_a_file_cut_into_too_many_chunks_is_refused(
     monkeypatch.setattr("aeorsync.cluster.pull.fetch.MAX_FILE_CHUNKS", 100)
     body = pack_references([(i.to_bytes(32), 1) for i in range(1, 102)])
     assert "more chunks than any file needs" in refused(ours, liar, manifest(liar, body, 101))
-    assert all(len(request.body) < 100 * 32 for request in liar.asked("/sync/chunks"))
+    assert all(len(request.body) < 100 * 32 for request in liar.requests_to("/sync/chunks"))
 
 
 def test_chunks_that_claim_to_be_huge_do_not_make_large_batches(
@@ -272,7 +272,7 @@ def test_chunks_that_claim_to_be_huge_do_not_make_large_batches(
     huge = MAX_FILE // 40
     refs = pack_references([(i.to_bytes(32), huge) for i in range(1, 41)])
     assert refused(ours, liar, Content(bytes(32), huge * 40, 0, refs))
-    sizes = [len(request.body) // 32 for request in liar.asked("/sync/chunks")]
+    sizes = [len(request.body) // 32 for request in liar.requests_to("/sync/chunks")]
     assert max(sizes) * MAX_CHUNK <= BATCH_BYTES
     assert len(sizes) <= 4
 

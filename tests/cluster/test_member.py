@@ -260,7 +260,7 @@ async def test_notified_peer_removes_its_link_without_notifying_anyone(
         assert await member.forget_peer(2) is None
         assert (
             member.peers()
-            == peer.asked("/sync/leave")
+            == peer.requests_to("/sync/leave")
             == PeerConnectionStore(ours).load_all()
             == []
         )
@@ -322,4 +322,4 @@ async def test_trigger_skips_push_only_peers(peer: FakePeer, network: Network) -
         await until(lambda: state(member).state == "active")
         report = await member.trigger_sync(force_activate=True)
     assert [one.reason for one in report.skipped] == ["nothing is pulled: its direction is push"]
-    assert (report.results, peer.asked("/sync/diff")) == ((), [])
+    assert (report.results, peer.requests_to("/sync/diff")) == ((), [])

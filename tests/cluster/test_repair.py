@@ -59,7 +59,7 @@ def test_repair_pulls_all_missing_entries_and_the_next_needs_one_round_trip(
     before, report = ours.head, repair(ours, peer)
     assert (report.round_trips, report.nodes, report.pulled.changed) == (1, 0, 0)
     assert run(apply_entries(context(ours, peer), [])).changed == 0
-    assert (report.is_equal, ours.head, peer.asked("/sync/wake")) == (True, before, [])
+    assert (report.is_equal, ours.head, peer.requests_to("/sync/wake")) == (True, before, [])
 
 
 def test_repair_keeps_local_only_files_and_asks_the_peer_to_pull_them(

@@ -106,7 +106,7 @@ def test_snapshot_tree_is_fetched_once_and_forgotten_with_the_snapshot(
 def test_interrupted_tree_fetch_resumes(ours: Repository, peer: FakePeer, root: bytes) -> None:
     assert not completes(ours, cut_off(peer, 2))
     assert completes(ours, peer)
-    assert root not in b"".join(request.body for request in peer.asked("/sync/nodes"))
+    assert root not in b"".join(request.body for request in peer.requests_to("/sync/nodes"))
     assert is_whole(ours, root)
 
 

@@ -115,17 +115,17 @@ class FakePeer(httpx.AsyncBaseTransport):
         """Return a client that is connected to this peer."""
         return PeerClient(Connection(address, lambda: "token", self))
 
-    def asked(self, path: str) -> list[Request]:
+    def requests_to(self, path: str) -> list[Request]:
         """Return the requests received for a path."""
         return [request for request in self.requests if request.path == path]
 
     def count(self, path: str) -> int:
         """Return the number of requests received for a path."""
-        return len(self.asked(path))
+        return len(self.requests_to(path))
 
     def said(self, path: str) -> list[dict[str, Any]]:
         """Return the decoded JSON bodies of the requests received for a path."""
-        return [msgspec.json.decode(request.body) for request in self.asked(path)]
+        return [msgspec.json.decode(request.body) for request in self.requests_to(path)]
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         body = b"".join([piece async for piece in request.stream])  # type: ignore[union-attr]

@@ -65,7 +65,7 @@ async def test_existing_and_new_files_are_pushed_immediately(
         put(ours, "/after", b"2")
         await arrived(theirs, "/after")
         await until(lambda: link.peer_state().last_push_at is not None)
-        assert (link.peer_state().push_error, peer.asked("/sync/diff")) == (None, [])
+        assert (link.peer_state().push_error, peer.requests_to("/sync/diff")) == (None, [])
 
 
 async def test_peer_that_pulls_is_polled_periodically_and_sent_nothing(
@@ -76,9 +76,9 @@ async def test_peer_that_pulls_is_polled_periodically_and_sent_nothing(
         for i in range(20):
             put(ours, f"/f{i}", b"x")
             await asyncio.sleep(0.005)
-        await until(lambda: peer.asked("/sync/offer"))
+        await until(lambda: peer.requests_to("/sync/offer"))
         assert peer.count("/sync/offer") <= 3 + (time.monotonic() - began) / 0.05
-        assert (link.peer_state().last_push_at, peer.asked("/sync/offer/chunks")) == (None, [])
+        assert (link.peer_state().last_push_at, peer.requests_to("/sync/offer/chunks")) == (None, [])
         assert files(theirs) == {}
         # The peer can no longer pull, so the next offer pushes everything.
         peer.stance = PushPolicy()
@@ -97,7 +97,7 @@ async def test_peer_that_pulled_recently_gets_no_offer(
             await asyncio.sleep(0.02)
             times.append(time.monotonic())
         stood_still = any(end - begin > 0.25 for begin, end in pairwise(times))  # a busy machine
-        assert stood_still or peer.asked("/sync/offer") == []
+        assert stood_still or peer.requests_to("/sync/offer") == []
         # The peer stops pulling. After one interval it is offered everything.
         await arrived(theirs, "/f19")
 
@@ -106,7 +106,7 @@ async def test_a_peer_is_offered_its_own_files_only_once_after_each_connection(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     def offered(name: bytes) -> bool:
-        return any(name in request.body for request in peer.asked("/sync/offer"))
+        return any(name in request.body for request in peer.requests_to("/sync/offer"))
 
     async with pushing(ours, peer) as link:
         await until(lambda: link.peer_state().last_push_at)
@@ -129,7 +129,7 @@ async def test_a_link_that_only_pulls_never_pushes(ours: Repository, peer: FakeP
         with pytest.raises(ConflictError):
             await link.pusher.wait_for_push()
         await asyncio.sleep(0.1)
-        assert peer.asked("/sync/offer") == []
+        assert peer.requests_to("/sync/offer") == []
 
 
 async def test_caller_gets_the_push_result_even_if_the_connection_then_closes(
@@ -210,7 +210,7 @@ async def test_rejected_entry_is_offered_again_only_when_the_retry_is_due(
         for i in range(3):
             put(ours, f"/f{i}", b"%d" % i)
             await arrived(theirs, f"/f{i}")
-        assert sum(b"refused" in request.body for request in peer.asked("/sync/offer")) == 1
+        assert sum(b"refused" in request.body for request in peer.requests_to("/sync/offer")) == 1
         assert "/refused" in link.peer_state().push_error
         monkeypatch.undo()
         await link.pusher.wait_for_push()
@@ -251,7 +251,7 @@ async def test_caller_waiting_for_a_repair_fails_when_the_link_is_lost(
     async with linked(ours, peer) as link:
         await until(lambda: link.is_active)
         waiting = asyncio.create_task(link.repairs.wait_for_repair())
-        await until(lambda: peer.asked("/sync/nodes"))
+        await until(lambda: peer.requests_to("/sync/nodes"))
         await peer.hang_up()
         with pytest.raises(UnavailableError):
             await waiting
@@ -305,7 +305,7 @@ async def test_repair_runs_periodically_but_only_on_request_with_a_filter(
     repairs = RepairLoop(lambda _: None)
     async with in_background(repairs.run(lambda: context(ours, peer, sync_paths=("/in/**",)))):
         await asyncio.sleep(0.05)
-        assert peer.asked("/sync/nodes") == []
+        assert peer.requests_to("/sync/nodes") == []
         await repairs.wait_for_repair()
         assert files(ours) == {"/in/a": b"one"}
     async with in_background(RepairLoop(lambda _: None).run(lambda: context(ours, peer))):

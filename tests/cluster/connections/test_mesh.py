@@ -69,12 +69,12 @@ async def test_unconfigured_member_is_connected_after_the_initial_sync(
     async with network.member(facts=ME) as member:
         peer.hang = {"/sync/diff"}
         await member.add_peer(B)
-        await until(lambda: peer.asked("/sync/diff"))
+        await until(lambda: peer.requests_to("/sync/diff"))
         assert (member.roster.facts.own.topology, third.requests) == (Topology.JOINING, [])
         peer.hang = set()
         await peer.hang_up()
         await has_links(member, {2: False, 3: True})
-        await until(lambda: third.asked("/sync/diff"))
+        await until(lambda: third.requests_to("/sync/diff"))
     # The trees are compared before anything is listed.
     paths = [one.path for one in third.requests]
     assert paths.index("/sync/nodes") < paths.index("/sync/diff")

@@ -45,7 +45,7 @@ async def test_connection_pulls_immediately_and_saves_the_peer_id_and_sync_time(
 ) -> None:
     put(peer.repository, "/a", b"one")
     async with linked(ours, peer) as link:
-        await until(lambda: link.peer_state().last_sync_at and peer.asked("/sync/wake"))
+        await until(lambda: link.peer_state().last_sync_at and peer.requests_to("/sync/wake"))
         assert files(ours) == {"/a": b"one"}
         told = link.peer_state()
         assert (told.state, told.reason, told.forced) == ("active", None, False)
@@ -143,7 +143,7 @@ async def test_waiting_caller_fails_when_the_peer_is_unreachable_or_the_link_sto
         with pytest.raises(UnavailableError, match="refused"):
             await link.wait_for_pull()
         peer.down, peer.hang = False, {"/sync/diff"}
-        await until(lambda: peer.asked("/sync/diff"))
+        await until(lambda: peer.requests_to("/sync/diff"))
         waiting = asyncio.create_task(link.wait_for_pull())
         await asyncio.sleep(0)
     with pytest.raises(AeorError):
@@ -163,7 +163,7 @@ async def test_push_only_link_pulls_nothing_and_fails_the_waiting_caller(
         with pytest.raises(ConflictError, match="only pushes"):
             await link.wait_for_pull()
         await asyncio.sleep(0.03)
-        assert peer.asked("/sync/diff") == []
+        assert peer.requests_to("/sync/diff") == []
         await link.update_record(direction=Direction.BOTH, bandwidth_limit=7, excludes=("/x/**",))
         assert PeerConnectionStore(ours).load_all() == [link.record]
         await arrived(ours, "/a")
@@ -178,7 +178,7 @@ async def test_peer_is_asked_for_the_configured_compression(
     put(peer.repository, "/a", bytes(50_000))
     async with linked(ours, peer, compression=Encoding(compression)):
         await arrived(ours, "/a")
-    first = [peer.asked(f"/sync/{name}")[0] for name in ("diff", "chunks", "clock")]
+    first = [peer.requests_to(f"/sync/{name}")[0] for name in ("diff", "chunks", "clock")]
     assert [one.headers["accept-encoding"] for one in first] == [asked, asked, "identity"]
 
 
@@ -210,7 +210,7 @@ async def test_failed_system_record_is_retried_even_with_auto_sync_off(
     whole, peer.chunk = peer.chunk, lambda _: None
     async with linked(ours, peer, interval=0.01) as link:
         link.context.defaults = PeerConnectionDefaults(auto_sync=False)
-        await until(lambda: peer.asked("/sync/chunks") and peer.count("/sync/diff") > 1)
+        await until(lambda: peer.requests_to("/sync/chunks") and peer.count("/sync/diff") > 1)
         peer.chunk = whole
         revocations = Revocations(ours)
         await until(lambda: 7 in revocations.all())
@@ -251,7 +251,7 @@ async def test_changed_filter_restarts_the_listing_even_after_a_partial_cycle(
         await link.update_record(sync_paths=("/a",))
         peer.requests.clear()
         peer.tell()
-        await until(lambda: peer.asked("/sync/diff"))
+        await until(lambda: peer.requests_to("/sync/diff"))
     body = peer.said("/sync/diff")[0]
     assert (body.get("cursor"), body["paths"]) == (None, ["/a"])
 
@@ -401,7 +401,7 @@ async def test_change_missing_from_the_feed_is_found_once_the_peer_is_idle(
     peer.items = lambda _: []
     peer.status = {} if shows_tree else {"/sync/nodes": (404, b"{}")}
     async with linked(ours, peer, interval=0.01) as link:
-        await until(lambda: peer.asked("/sync/diff"))
+        await until(lambda: peer.requests_to("/sync/diff"))
         peer.items = lambda items: items
         await arrived(ours, "/hidden")
         await cycles(link, 4)
@@ -434,4 +434,4 @@ async def test_cursor_is_kept_without_a_tree_mismatch(
         peer.items = lambda items: [*items, BAD]
     async with linked(ours, peer, interval=0.002, node_id=2, sync_paths=filters) as link:
         await cycles(link, 8)
-    assert (listings(peer), peer.asked("/sync/nodes")) == (1, [])
+    assert (listings(peer), peer.requests_to("/sync/nodes")) == (1, [])

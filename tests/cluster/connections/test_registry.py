@@ -40,7 +40,7 @@ async def test_peer_added_under_a_new_address_keeps_its_settings_and_cursor(
         assert (moved.node_id, moved.address, moved.other_addresses) == (2, NEW, (B,))
         assert (moved.label, moved.excludes) == ("b", ("/x", "/x/**"))
         peer.requests.clear()
-        await until(lambda: peer.asked("/sync/diff"))
+        await until(lambda: peer.requests_to("/sync/diff"))
         assert peer.said("/sync/diff")[0]["cursor"]
         await member.add_peer(B)  # the old address still identifies the same peer
         assert is_at(member, 2, NEW)
@@ -132,7 +132,7 @@ async def test_peer_is_not_followed_from_https_to_http(peer: FakePeer, network: 
         # An explicit address change is allowed, and the cursor is kept.
         peer.requests.clear()
         await member.change_peer(2, PeerPatch(address=NEW))
-        await until(lambda: is_at(member, 2, NEW) and peer.asked("/sync/diff"))
+        await until(lambda: is_at(member, 2, NEW) and peer.requests_to("/sync/diff"))
         assert peer.said("/sync/diff")[0]["cursor"]
 
 

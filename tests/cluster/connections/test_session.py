@@ -53,7 +53,7 @@ async def test_invalid_clock_probe_response_is_rejected_with_a_reason(
     peer.status["/sync/clock"] = (200, msgspec.json.encode(sound | told))
     async with linked(ours, peer, node_id=1) as link:
         await until(lambda: status(link).total_failures > 1)
-        assert (link.peer_state().state, peer.asked("/sync/diff")) == ("disconnected", [])
+        assert (link.peer_state().state, peer.requests_to("/sync/diff")) == ("disconnected", [])
         assert reason in link.peer_state().reason
 
 
@@ -112,7 +112,7 @@ async def test_no_data_moves_before_the_clocks_agree(ours: Repository, peer: Fak
         assert state.state == "honeymoon"
         assert "ahead of ours" in state.reason
         assert state.clock_offset_ms == pytest.approx(45_000, abs=1000)
-        assert peer.asked("/sync/diff") == []
+        assert peer.requests_to("/sync/diff") == []
         peer.clock_ms = lambda: NOW
         await until(lambda: files(ours))
         assert link.is_active
@@ -150,7 +150,7 @@ async def test_failed_probe_extends_the_honeymoon_and_is_reported(
         await until(lambda: "probe failed" in (link.peer_state().reason or ""))
         assert link.status.state is ConnectionState.HONEYMOON
         assert "busy" in (link.peer_state().reason or "")
-        assert peer.asked("/sync/diff") == []
+        assert peer.requests_to("/sync/diff") == []
         peer.status.clear()
         await until(lambda: link.is_active)
         assert status(link).total_failures == 0
@@ -163,7 +163,7 @@ async def test_high_jitter_keeps_a_connection_in_its_honeymoon(
     async with linked(ours, peer) as link:
         await until(lambda: "round trips differ" in (link.peer_state().reason or ""))
         assert link.status.state is ConnectionState.HONEYMOON
-        assert peer.asked("/sync/diff") == []
+        assert peer.requests_to("/sync/diff") == []
         monkeypatch.setattr("aeorsync.core.replication.peer_state.MAX_JITTER_MS", 1000)
         await until(lambda: link.is_active)
 
@@ -256,13 +256,13 @@ async def test_cycle_reports_are_batched_and_empty_cycles_are_not_reported(
     async with linked(ours, peer) as link:
         await settled(link, peer)
         await asyncio.sleep(0.6)
-        assert peer.asked("/sync/cycles") == []
+        assert peer.requests_to("/sync/cycles") == []
         began = time.monotonic()
         for name in ("/a", "/b"):
             put(peer.repository, name, b"1")
             await link.wait_for_pull()
         is_burst = time.monotonic() - began < 0.5  # unless the machine is very busy
-        await until(lambda: peer.asked("/sync/cycles"))
+        await until(lambda: peer.requests_to("/sync/cycles"))
     told = [(one["direction"], one["files"]) for one in peer.said("/sync/cycles")[0]["cycles"]]
     assert told == [("pull", 1)] * 2 or not is_burst
 
@@ -275,7 +275,7 @@ async def test_peer_without_cycle_reports_is_sent_only_one(
         for number in range(3):
             put(peer.repository, f"/{number}", b"1")
             await link.wait_for_pull()
-            await until(lambda: peer.asked("/sync/cycles"))
+            await until(lambda: peer.requests_to("/sync/cycles"))
         assert (peer.count("/sync/cycles"), status(link).total_failures) == (1, 0)
 
 

@@ -28,7 +28,7 @@ OLD = noise(MIB)
 
 def requested_ids(peer: FakePeer) -> list[list[bytes]]:
     """Return the chunk ids of each request."""
-    bodies = [request.body for request in peer.asked("/sync/chunks")]
+    bodies = [request.body for request in peer.requests_to("/sync/chunks")]
     return [[body[at : at + 32] for at in range(0, len(body), 32)] for body in bodies]
 
 
@@ -184,7 +184,7 @@ def willing(ours: Repository, theirs: Repository, peer: FakePeer) -> FakePeer:
 
 
 def request_kinds(peer: FakePeer) -> set[str]:
-    return {one.headers["content-type"] for one in peer.asked("/sync/chunks")}
+    return {one.headers["content-type"] for one in peer.requests_to("/sync/chunks")}
 
 
 EDITED = b"8 bytes!".join(OLD[at : at + 300_000 - 8] for at in range(0, MIB, 300_000))
@@ -212,7 +212,7 @@ def test_edit_transfers_about_as_many_bytes_as_it_changed(
     put_large(theirs, "/f", new)
     assert cycle(ours, peer).bytes < most
     assert (get(ours, "/f"), content_of(ours, "/f").depth) == (new, old is LONG)
-    wants = [parse_wants(one.body) for one in peer.asked("/sync/chunks")]
+    wants = [parse_wants(one.body) for one in peer.requests_to("/sync/chunks")]
     assert not ours.missing_chunks(
         [base for one in wants for bases in one.values() for base in bases]
     )
@@ -244,7 +244,7 @@ def test_corrupt_delta_falls_back_to_the_full_chunk(
     report = cycle(ours, willing)
     assert not report.is_partial
     assert files(ours) == {"/f": EDITED}
-    last = willing.asked("/sync/chunks")[-1].headers
+    last = willing.requests_to("/sync/chunks")[-1].headers
     assert (last["content-type"], last["x-aeorsync-chunks"]) == (IDS_TYPE, "checked")
     assert report.bytes > 100_000
 
