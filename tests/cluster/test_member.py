@@ -226,13 +226,13 @@ async def test_removed_peer_is_notified_and_forgotten(
     async with network.member(B) as member:
         removal = await member.remove_peer(2)
         assert (removal.node_id, removal.peer_told, removal.reason) == (2, True, None)
-        assert peer.said("/sync/leave") == [{"node_id": 1, "told": 2}]
+        assert peer.json_bodies("/sync/leave") == [{"node_id": 1, "told": 2}]
         with pytest.raises(NotFoundError):
             await member.remove_peer(2)
         assert member.peers() == peer.listeners == PeerConnectionStore(ours).load_all() == []
         assert ours.list_records("cursors") == {}
         await add(member, B)
-    assert [body.get("cursor") for body in peer.said("/sync/diff")].count(None) == 2
+    assert [body.get("cursor") for body in peer.json_bodies("/sync/diff")].count(None) == 2
 
 
 @pytest.mark.parametrize("fault", ["down", "hangs", "refuses"])

@@ -72,7 +72,7 @@ def test_repair_keeps_local_only_files_and_asks_the_peer_to_pull_them(
     assert (report.pulled.changed, report.is_equal, report.asked_peer) == (0, False, True)
     assert files(ours) == {"/both": b"both", "/ours": b"ours"}
     run(run_repair(context(ours, peer), asks_peer=False))
-    assert peer.said("/sync/wake") == [{"node_id": 1, "repair": True}]
+    assert peer.json_bodies("/sync/wake") == [{"node_id": 1, "repair": True}]
 
 
 def test_edits_on_both_sides_conflict_although_the_peer_cannot_be_notified(
@@ -175,7 +175,7 @@ def test_first_cycle_compares_similar_trees_and_lists_dissimilar_ones(
     assert run(run_first_cycle(context(ours, peer))).files == lacking
     assert ours.head.root == theirs.head.root
     # After a tree comparison, the first page request carries the peer's own root hash.
-    asked = peer.said("/sync/diff")[0]
+    asked = peer.json_bodies("/sync/diff")[0]
     assert (asked["current_root_hash"] == theirs.head.root.hex()) is is_compared
 
 

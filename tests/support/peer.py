@@ -123,7 +123,7 @@ class FakePeer(httpx.AsyncBaseTransport):
         """Return the number of requests received for a path."""
         return len(self.requests_to(path))
 
-    def said(self, path: str) -> list[dict[str, Any]]:
+    def json_bodies(self, path: str) -> list[dict[str, Any]]:
         """Return the decoded JSON bodies of the requests received for a path."""
         return [msgspec.json.decode(request.body) for request in self.requests_to(path)]
 

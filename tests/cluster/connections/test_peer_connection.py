@@ -37,7 +37,7 @@ async def cycles(link: PeerConnection, count: int) -> None:
 
 def listings(peer: FakePeer) -> int:
     """Return how many full listings were requested."""
-    return sum(body.get("cursor") is None for body in peer.said("/sync/diff"))
+    return sum(body.get("cursor") is None for body in peer.json_bodies("/sync/diff"))
 
 
 async def test_connection_pulls_immediately_and_saves_the_peer_id_and_sync_time(
@@ -52,7 +52,7 @@ async def test_connection_pulls_immediately_and_saves_the_peer_id_and_sync_time(
         assert (told.node_id, told.samples, status(link).last_error) == (2, 5, None)
         assert abs(told.clock_offset_ms) < 10_000
         assert status(link).total_syncs >= 1
-    assert peer.said("/sync/wake") == [{"node_id": 1}]
+    assert peer.json_bodies("/sync/wake") == [{"node_id": 1}]
     assert PeerConnectionStore(ours).load_all()[0].node_id == 2
     peer.down = True
     async with linked(ours, peer) as link:
@@ -228,7 +228,7 @@ async def test_partial_cycle_is_reported_and_does_not_block_later_changes(
         put(peer.repository, "/b", b"two")
         peer.tell()
         await arrived(ours, "/b")
-        assert [body["cursor"] for body in peer.said("/sync/diff")] == ["feed:1:0"]
+        assert [body["cursor"] for body in peer.json_bodies("/sync/diff")] == ["feed:1:0"]
         assert (link.is_active, link.peer_state().last_sync_at) == (True, None)
         # An explicitly requested cycle starts from the saved cursor.
         peer.items = lambda items: items
@@ -236,9 +236,9 @@ async def test_partial_cycle_is_reported_and_does_not_block_later_changes(
         assert (report.entries_sent, report.problem_count, status(link).last_error) == (2, 0, None)
         assert link.peer_state().last_sync_at is not None
         # This node's own writes are requested too, until one cycle completes without problems.
-        assert {body.get("node_id") for body in peer.said("/sync/diff")} == {None}
+        assert {body.get("node_id") for body in peer.json_bodies("/sync/diff")} == {None}
         await link.wait_for_pull()
-        assert peer.said("/sync/diff")[-1]["node_id"] == 1
+        assert peer.json_bodies("/sync/diff")[-1]["node_id"] == 1
 
 
 async def test_changed_filter_restarts_the_listing_even_after_a_partial_cycle(
@@ -252,7 +252,7 @@ async def test_changed_filter_restarts_the_listing_even_after_a_partial_cycle(
         peer.requests.clear()
         peer.tell()
         await until(lambda: peer.requests_to("/sync/diff"))
-    body = peer.said("/sync/diff")[0]
+    body = peer.json_bodies("/sync/diff")[0]
     assert (body.get("cursor"), body["paths"]) == (None, ["/a"])
 
 
@@ -417,7 +417,7 @@ async def test_peer_that_is_behind_is_asked_to_repair_only_once(
     async with linked(ours, peer, interval=0.002) as link:
         await until(lambda: link.repairs.report)
         await cycles(link, 10)
-    assert [wake.get("repair", False) for wake in peer.said("/sync/wake")] == [False, True]
+    assert [wake.get("repair", False) for wake in peer.json_bodies("/sync/wake")] == [False, True]
     assert (listings(peer), peer.count("/sync/nodes") <= 3) == (1, True)
 
 

@@ -41,7 +41,7 @@ async def test_peer_added_under_a_new_address_keeps_its_settings_and_cursor(
         assert (moved.label, moved.excludes) == ("b", ("/x", "/x/**"))
         peer.requests.clear()
         await until(lambda: peer.requests_to("/sync/diff"))
-        assert peer.said("/sync/diff")[0]["cursor"]
+        assert peer.json_bodies("/sync/diff")[0]["cursor"]
         await member.add_peer(B)  # the old address still identifies the same peer
         assert is_at(member, 2, NEW)
 
@@ -72,8 +72,8 @@ async def test_peers_that_swap_addresses_keep_their_own_settings(
         await third.hang_up()
         await until(lambda: is_at(member, 2, C) and is_at(member, 3, B))
         assert (to(member, 2).sync_paths, to(member, 3).sync_paths) == (("/b/**",), ("/c/**",))
-    assert {tuple(body["paths"]) for body in peer.said("/sync/diff")} == {("/b/**",)}
-    assert {tuple(body["paths"]) for body in third.said("/sync/diff")} == {("/c/**",)}
+    assert {tuple(body["paths"]) for body in peer.json_bodies("/sync/diff")} == {("/b/**",)}
+    assert {tuple(body["paths"]) for body in third.json_bodies("/sync/diff")} == {("/c/**",)}
 
 
 async def test_member_at_the_address_of_another_gets_its_own_connection(
@@ -133,7 +133,7 @@ async def test_peer_is_not_followed_from_https_to_http(peer: FakePeer, network: 
         peer.requests.clear()
         await member.change_peer(2, PeerPatch(address=NEW))
         await until(lambda: is_at(member, 2, NEW) and peer.requests_to("/sync/diff"))
-        assert peer.said("/sync/diff")[0]["cursor"]
+        assert peer.json_bodies("/sync/diff")[0]["cursor"]
 
 
 async def test_displaced_peer_is_dropped_after_a_day_unless_it_has_settings(

@@ -221,7 +221,7 @@ def test_changed_filter_node_or_database_resets_the_cursor(
     peer.node_id += change == "node"
     theirs.database_id += change == "database"
     cycle(ours, peer, sync_paths=("/a",) if change == "filter" else None)
-    _, second, last = peer.said("/sync/diff")
+    _, second, last = peer.json_bodies("/sync/diff")
     assert (bool(second["cursor"]), last.get("cursor")) == (True, None)
     assert last.get("paths") == (["/a"] if change == "filter" else None)
 
