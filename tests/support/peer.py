@@ -288,7 +288,7 @@ class FakePeer(httpx.AsyncBaseTransport):
         for queue in self.listeners:
             queue.put_nowait(event(name, payload))
 
-    async def hang_up(self) -> None:
+    async def close_event_streams(self) -> None:
         """Wait for an event stream, which a new connection may still be opening, then end all."""
         await until(lambda: self.listeners or self.down)
         for queue in self.listeners:

@@ -167,7 +167,7 @@ async def test_caller_waiting_for_a_push_gets_the_report_or_the_error(
         peer.hang.add("/sync/offer")
         waiting = asyncio.create_task(link.pusher.wait_for_push())
         await asyncio.sleep(0.02)
-        await peer.hang_up()
+        await peer.close_event_streams()
         with pytest.raises(UnavailableError):
             await waiting
 
@@ -252,7 +252,7 @@ async def test_caller_waiting_for_a_repair_fails_when_the_link_is_lost(
         await until(lambda: link.is_active)
         waiting = asyncio.create_task(link.repairs.wait_for_repair())
         await until(lambda: peer.requests_to("/sync/nodes"))
-        await peer.hang_up()
+        await peer.close_event_streams()
         with pytest.raises(UnavailableError):
             await waiting
 

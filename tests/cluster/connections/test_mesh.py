@@ -72,7 +72,7 @@ async def test_unconfigured_member_is_connected_after_the_initial_sync(
         await until(lambda: peer.requests_to("/sync/diff"))
         assert (member.roster.facts.own.topology, third.requests) == (Topology.JOINING, [])
         peer.hang = set()
-        await peer.hang_up()
+        await peer.close_event_streams()
         await has_links(member, {2: False, 3: True})
         await until(lambda: third.requests_to("/sync/diff"))
     # The trees are compared before anything is listed.
@@ -177,7 +177,7 @@ async def test_excluded_node_gets_no_connection_by_taking_the_address_of_a_peer(
     async with network.member(B, facts=ME) as member:
         await until(lambda: member.roster.facts.own.linked == (2,))
         network.peers = {B: third}
-        await peer.hang_up()
+        await peer.close_event_streams()
         await until(lambda: member.peers()[0].sync_status.total_failures > 3)
         assert [one.node_id for one in member.peers()] == [2]
 

@@ -372,7 +372,7 @@ async def test_only_a_user_or_a_successful_cycle_resets_the_backoff(
         peer.down = False
         await settled(link, peer)
         pauses.clear()
-        await peer.hang_up()
+        await peer.close_event_streams()
         await until(lambda: pauses)
         assert pauses[0] == 1
 

@@ -52,7 +52,7 @@ async def test_address_added_while_offline_merges_with_the_peer_that_responds(
     async with network.member() as member:
         await add(member, B, label="b")
         peer.down = True
-        await peer.hang_up()
+        await peer.close_event_streams()
         await member.add_peer(NEW, PeerSettings(bandwidth_limit=9))
         assert len(member.peers()) == 2
         network.peers, peer.down = {NEW: peer}, False
@@ -68,8 +68,8 @@ async def test_peers_that_swap_addresses_keep_their_own_settings(
         await add(member, B, sync_paths=["/b/**"])
         await add(member, C, sync_paths=["/c/**"])
         network.peers = {B: third, C: peer}
-        await peer.hang_up()
-        await third.hang_up()
+        await peer.close_event_streams()
+        await third.close_event_streams()
         await until(lambda: is_at(member, 2, C) and is_at(member, 3, B))
         assert (to(member, 2).sync_paths, to(member, 3).sync_paths) == (("/b/**",), ("/c/**",))
     assert {tuple(body["paths"]) for body in peer.json_bodies("/sync/diff")} == {("/b/**",)}
@@ -84,7 +84,7 @@ async def test_member_at_the_address_of_another_gets_its_own_connection(
         await add(member, B, sync_paths=["/b/**"])
         Members(ours).add_missing((1, 3))
         network.peers = {B: third}
-        await peer.hang_up()
+        await peer.close_event_streams()
         await until(lambda: files(ours))
         assert to(member, 3).sync_paths is None
         await until(lambda: "node 3 answers at http://b:1 now" in str(to(member, 2).reason))
@@ -101,7 +101,7 @@ async def test_unknown_node_at_a_peer_address_exchanges_no_data(
     put(third.repository, "/theirs", b"1")
     async with network.member(B) as member:
         network.peers = {B: third}
-        await peer.hang_up()
+        await peer.close_event_streams()
         await until(lambda: state(member).sync_status.total_failures > 2)
         assert (state(member).node_id, state(member).state) == (2, "disconnected")
         network.peers = {B: peer}
@@ -117,7 +117,7 @@ async def test_unknown_address_of_a_node_is_requested_from_other_peers(
     third.status["/sync/members"] = (200, msgspec.json.encode(told))
     async with network.member(B, C) as member:
         network.peers = {NEW: peer, C: third}
-        await peer.hang_up()
+        await peer.close_event_streams()
         await until(lambda: is_at(member, 2, NEW))
 
 
@@ -125,7 +125,7 @@ async def test_peer_is_not_followed_from_https_to_http(peer: FakePeer, network: 
     network.peers = {"https://b": peer}
     async with network.member("https://b") as member:
         network.peers = {NEW: peer}
-        await peer.hang_up()
+        await peer.close_event_streams()
         member.wake_peer_connection(2, address=NEW)
         await until(lambda: state(member).sync_status.total_failures > 2)
         assert (await member.add_peer(NEW)).address == "https://b"
@@ -146,8 +146,8 @@ async def test_displaced_peer_is_dropped_after_a_day_unless_it_has_settings(
         await add(member, C, direction="pull")
         Members(ours).add_missing((1, 3))
         network.peers = {B: third, C: third}
-        await fourth.hang_up()
-        await peer.hang_up()
+        await fourth.close_event_streams()
+        await peer.close_event_streams()
         await until(lambda: len(member.peers()) == 3 and not is_at(member, 2, B))
         third.clock_ms = clock.now_ms
         clock.now += ABANDONED_AFTER_MS

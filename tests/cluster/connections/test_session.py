@@ -68,7 +68,7 @@ async def test_broken_connection_restarts_with_a_honeymoon(
         peer.repository.database_id += fault == "other database"
         peer.status = {"/sync/diff": (401, b"")} if fault == "refused" else {}
         if fault == "stream ends":
-            await peer.hang_up()
+            await peer.close_event_streams()
         else:
             peer.tell()
         await until(lambda: peer.count("/sync/clock") >= INITIAL_CLOCK_PROBES)
@@ -201,7 +201,7 @@ async def test_force_overrides_clock_skew_temporarily_and_is_reported(
         assert (link.peer_state().state, link.peer_state().forced) == ("active", True)
         assert "3600.0 s ahead" in link.peer_state().reason
         if end == "the link breaks":
-            await peer.hang_up()
+            await peer.close_event_streams()
         else:
             peer.clock_ms = lambda: NOW
             while link.peer_state().forced:
@@ -341,7 +341,7 @@ async def test_change_from_an_indirect_source_is_pulled_immediately(
         await asyncio.sleep(0.05)
         assert third.count("/sync/diff") == 1
         peer.down = True
-        await peer.hang_up()
+        await peer.close_event_streams()
         await until(lambda: third.count("/sync/diff") > 1)
 
 

@@ -89,14 +89,14 @@ async def test_connection_reports_since_when_it_is_behind(
         assert status(link).last_error is None
         # If the pull fails, the lag still starts at the notification, regardless of retries.
         peer.hang, peer.status = set(), {"/sync/diff": SORRY}
-        await peer.hang_up()
+        await peer.close_event_streams()
         await until(lambda: status(link).total_failures > 3)
         assert link.peer_state().behind_since == since
         peer.status.clear()
         await until(lambda: link.peer_state().behind_since is None)
         # While disconnected, the node would miss notifications.
         peer.down = True
-        await peer.hang_up()
+        await peer.close_event_streams()
         await until(lambda: not link.is_active)
         assert link.peer_state().behind_since is not None
 
