@@ -140,7 +140,7 @@ class FakePeer(httpx.AsyncBaseTransport):
         if path in self.status:
             return answer(*self.status[path])
         if path.startswith("/sync/offer"):
-            return await self._offered(path, body)
+            return await self._handle_offer(path, body)
         if request.headers.get("content-type") == WANTS_TYPE:
             return self._framed("chunks", self._alike(parse_wants(body)))
         route = self._routes().get(path)
@@ -159,7 +159,7 @@ class FakePeer(httpx.AsyncBaseTransport):
             "/sync/leave": lambda _: answer(200, b'{"removed":true}'),
         }
 
-    async def _offered(self, path: str, body: bytes) -> httpx.Response:
+    async def _handle_offer(self, path: str, body: bytes) -> httpx.Response:
         async def frames() -> AsyncIterator[list[Frame]]:
             yield Decoder().feed(body)
 
