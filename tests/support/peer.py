@@ -142,16 +142,16 @@ class FakePeer(httpx.AsyncBaseTransport):
         if path.startswith("/sync/offer"):
             return await self._handle_offer(path, body)
         if request.headers.get("content-type") == WANTS_TYPE:
-            return self._framed("chunks", self._alike(parse_wants(body)))
+            return self._frames_response("chunks", self._alike(parse_wants(body)))
         route = self._routes().get(path)
         return answer(404) if route is None else route(body)
 
     def _routes(self) -> dict[str, Callable[[bytes], httpx.Response]]:
         return {
             "/sync/clock": lambda body: self._clock(msgspec.json.decode(body)["t0"]),
-            "/sync/diff": lambda body: self._framed("diff", self._diff(msgspec.json.decode(body))),
-            "/sync/chunks": lambda body: self._framed("chunks", self._chunks(body)),
-            "/sync/nodes": lambda body: self._framed("nodes", self._nodes(body)),
+            "/sync/diff": lambda body: self._frames_response("diff", self._diff(msgspec.json.decode(body))),
+            "/sync/chunks": lambda body: self._frames_response("chunks", self._chunks(body)),
+            "/sync/nodes": lambda body: self._frames_response("nodes", self._nodes(body)),
             "/sync/events": lambda _: httpx.Response(200, stream=Body(self._events())),
             "/sync/wake": lambda _: answer(
                 202, msgspec.json.encode(WakeReply(linked=self.stance.pulls_from_peer))
@@ -175,7 +175,7 @@ class FakePeer(httpx.AsyncBaseTransport):
             return answer(error.status, msgspec.json.encode({"error": error.message}))
         return answer(200, msgspec.json.encode(reply))
 
-    def _framed(self, name: str, frames: Frames) -> httpx.Response:
+    def _frames_response(self, name: str, frames: Frames) -> httpx.Response:
         return httpx.Response(200, stream=Body(each(self.frames(name, frames))))
 
     def _clock(self, t0: int) -> httpx.Response:
