@@ -142,7 +142,7 @@ class FakePeer(httpx.AsyncBaseTransport):
         if path.startswith("/sync/offer"):
             return await self._handle_offer(path, body)
         if request.headers.get("content-type") == WANTS_TYPE:
-            return self._frames_response("chunks", self._alike(parse_wants(body)))
+            return self._frames_response("chunks", self._delta_frames(parse_wants(body)))
         route = self._routes().get(path)
         return answer(404) if route is None else route(body)
 
@@ -230,7 +230,7 @@ class FakePeer(httpx.AsyncBaseTransport):
             [(name, self.chunk(held[name]) if name in given else None) for name in ids]
         )
 
-    def _alike(self, wants: dict[bytes, tuple[bytes, ...]]) -> Frames:
+    def _delta_frames(self, wants: dict[bytes, tuple[bytes, ...]]) -> Frames:
         assert self.deltas is not None
         maker = DeltaEncoder(self.repository)
         sent: list[tuple[bytes, bytes | None]] = []
