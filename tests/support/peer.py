@@ -226,7 +226,7 @@ class FakePeer(httpx.AsyncBaseTransport):
         ids = [body[at : at + HASH_SIZE] for at in range(0, len(body), HASH_SIZE)]
         held = {chunk.id: chunk for chunk in self.repository.stored_chunks(ids)}
         given = held.keys() - self.withheld
-        return self._sent(
+        return self._wrap_chunk_frames(
             [(name, self.chunk(held[name]) if name in given else None) for name in ids]
         )
 
@@ -238,9 +238,9 @@ class FakePeer(httpx.AsyncBaseTransport):
             delta = maker.make(chunk, wants[chunk.id])
             frame = self.chunk(chunk) if delta is None else self.deltas(delta)
             sent.append((chunk.id, frame))
-        return self._sent(sent)
+        return self._wrap_chunk_frames(sent)
 
-    def _sent(self, sent: list[tuple[bytes, bytes | None]]) -> Frames:
+    def _wrap_chunk_frames(self, sent: list[tuple[bytes, bytes | None]]) -> Frames:
         return [
             encode(Kind.HEADER, pack({})),
             *(frame for _, frame in sent if frame is not None),
