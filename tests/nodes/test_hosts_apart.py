@@ -112,7 +112,7 @@ def test_peer_behind_a_dead_connection_is_inactive_and_syncs_after_recovery(
 
             def is_pulled_soon() -> bool:
                 await_peer_connections(b)
-                relay.forget()
+                relay.blackhole_connections()
                 a.put(path := next(paths))
                 return seconds_until(lambda: b.read(path)) < SOON_S
 

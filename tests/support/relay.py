@@ -68,7 +68,7 @@ class Relay:
         """Keep accepting connections, but forward no data."""
         self._may_flow.clear()
 
-    def forget(self) -> None:
+    def blackhole_connections(self) -> None:
         """Silently drop all further data of the open connections. New connections work.
 
         This simulates a computer that changes networks or wakes up in another network.
