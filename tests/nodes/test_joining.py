@@ -218,7 +218,7 @@ def test_the_node_without_peers_adopts_the_signing_key_of_the_cluster(tmp_path: 
 class Forgetful(Relay):
     """A relay that cuts the connection when the node responds to the join request."""
 
-    def _hold_back(self, size: int, *, is_forward: bool) -> None:
+    def _throttle(self, size: int, *, is_forward: bool) -> None:
         is_answer = not is_forward and size > len(b"HTTP/1.1 100 Continue\r\n\r\n")
         if is_answer and b"POST /sync/joining" in (self.heard or b""):
             self.cut()

@@ -130,7 +130,7 @@ class Relay:
                 with self._lock:
                     self._open -= {near, far}
 
-    def _hold_back(self, size: int, *, is_forward: bool) -> None:
+    def _throttle(self, size: int, *, is_forward: bool) -> None:
         """Sleep as long as the rate limit requires."""
         if self.rate:
             with self._lock:
@@ -151,7 +151,7 @@ class Relay:
                 self._may_flow.wait()
                 if is_blackholed.is_set():
                     continue
-                self._hold_back(len(piece), is_forward=is_forward)
+                self._throttle(len(piece), is_forward=is_forward)
                 if is_forward and self.heard is not None:
                     self.heard += piece
                 sink.sendall(piece)
