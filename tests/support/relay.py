@@ -123,9 +123,9 @@ class Relay:
                 if self._is_cut.is_set():
                     self.cut()
                 ends = far, near, is_blackholed
-                back = threading.Thread(target=self._pass, args=ends, daemon=True)
+                back = threading.Thread(target=self._forward, args=ends, daemon=True)
                 back.start()
-                self._pass(near, far, is_blackholed, is_forward=True)
+                self._forward(near, far, is_blackholed, is_forward=True)
                 back.join()
                 with self._lock:
                     self._open -= {near, far}
@@ -138,7 +138,7 @@ class Relay:
                 self._free_at[is_forward] = ends = begins + size / self.rate
             time.sleep(max(0.0, ends - time.monotonic()))
 
-    def _pass(
+    def _forward(
         self,
         source: socket.socket,
         sink: socket.socket,
