@@ -37,7 +37,7 @@ class Relay:
         self._is_cut = threading.Event()
         self._may_flow = threading.Event()
         self._may_flow.set()
-        self._forgotten = threading.Event()
+        self._blackholed = threading.Event()
         self._lock = threading.Lock()
         self._open: set[socket.socket] = set()
         self._threads: list[threading.Thread] = []
@@ -73,7 +73,7 @@ class Relay:
 
         This simulates a computer that changes networks or wakes up in another network.
         """
-        self._forgotten, old = threading.Event(), self._forgotten
+        self._blackholed, old = threading.Event(), self._blackholed
         old.set()
 
     def close(self) -> None:
@@ -105,7 +105,7 @@ class Relay:
             thread.start()
 
     def _serve(self, near: socket.socket) -> None:
-        is_blackholed = self._forgotten
+        is_blackholed = self._blackholed
         with near:
             if self._is_cut.is_set():
                 return
