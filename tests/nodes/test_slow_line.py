@@ -93,7 +93,7 @@ def test_large_transfer_is_cancelled_when_the_file_is_deleted_or_ignored(
         wait_until(lambda: on_its_way(far, "secret"))
         (far.root / ".aeorsyncignore").write_text("secret\n")
         far.await_state("in-sync")
-        assert line.passed < FILM
+        assert line.bytes_forwarded < FILM
 
 
 def on_its_way(folder: FolderProcess, name: str) -> bool:

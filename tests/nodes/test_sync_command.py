@@ -249,7 +249,7 @@ def test_sync_resumes_after_ctrl_c(node: NodeProcess, two: Two) -> None:
         process = subprocess.Popen(
             one.command("--json"), stdout=subprocess.PIPE, env=one.environment, text=True
         )
-        wait_until(lambda: line.passed > 200_000)
+        wait_until(lambda: line.bytes_forwarded > 200_000)
         process.send_signal(signal.SIGINT)
         out, _ = process.communicate(timeout=60)
     one.url = url

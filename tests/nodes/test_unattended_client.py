@@ -311,8 +311,8 @@ def test_nothing_is_sent_to_a_foreign_certificate_and_the_client_keeps_waiting(
         laptop.url = relay.url.replace("http", "https") + "/docs"
         laptop.start()
         await_client(laptop, ClientState.WAITING, "untrusted")
-        passed = relay.passed
-        wait_until(lambda: relay.passed > passed)
+        passed = relay.bytes_forwarded
+        wait_until(lambda: relay.bytes_forwarded > passed)
         assert "login page" in status_text(laptop, Exit.NODE_UNREACHABLE)
     assert requests == []
 

@@ -32,7 +32,7 @@ class Relay:
         self.heard: bytearray | None = None
         self._free_at = {True: 0.0, False: 0.0}
         self.target = target
-        self.passed = 0
+        self.bytes_forwarded = 0
         self.returned = 0
         self._is_cut = threading.Event()
         self._may_flow = threading.Event()
@@ -156,7 +156,7 @@ class Relay:
                     self.heard += piece
                 sink.sendall(piece)
                 if is_forward:
-                    self.passed += len(piece)
+                    self.bytes_forwarded += len(piece)
                 else:
                     self.returned += len(piece)
         with suppress(OSError):

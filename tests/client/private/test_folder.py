@@ -161,7 +161,7 @@ def test_moves_and_copies_transfer_no_content_and_span_several_commits(
         there = far.private(folder, passphrase="sesame")
         there.move(f"{folder}/a", f"{folder}/b")
         assert len(there.copy(f"{folder}/b", f"{folder}/c", exact=True).copied) == len(want)
-        assert wire.passed + wire.returned < 300_000
+        assert wire.bytes_forwarded + wire.returned < 300_000
     assert contents(diary) == {top + path[1:]: what for top in "bc" for path, what in want.items()}
 
 
@@ -194,7 +194,7 @@ def test_unsupported_calls_are_rejected_and_send_nothing(node, diary, folder):
     path = f"{diary.root}/a"
     with Relay(node.port) as wire, Client(wire.url, node.key) as far:
         there = far.private(folder, passphrase="sesame")
-        before = wire.passed
+        before = wire.bytes_forwarded
         for act in (
             lambda: there.search_texts("word"),
             lambda: there.patch(path, {"a": 1}),
@@ -211,7 +211,7 @@ def test_unsupported_calls_are_rejected_and_send_nothing(node, diary, folder):
         ):
             with pytest.raises(BadRequestError, match="private"):
                 act()
-        assert wire.passed == before
+        assert wire.bytes_forwarded == before
 
 
 @pytest.mark.parametrize("size", [600_000, len(LONG)])
