@@ -41,8 +41,8 @@ def store(tmp_path: Path) -> Path:
 def piece(use: str, held: bytes, codec: int = 0) -> bytes:
     """Encrypt a short piece as the format documentation specifies."""
     body = (bytes([codec]) + len(held).to_bytes(3) + held).ljust(256, b"\0")
-    nonce = blake3(body, key=KEY.of(f"{use} nonce")).digest(24)
-    box = encrypt(body, None, nonce, KEY.of(use))
+    nonce = blake3(body, key=KEY.derive_subkey(f"{use} nonce")).digest(24)
+    box = encrypt(body, None, nonce, KEY.derive_subkey(use))
     return len(box).to_bytes(4) + nonce + box
 
 
@@ -107,7 +107,7 @@ def test_reader_rejects_wrong_keys_and_key_derivation_parameters(
         second_reader.read(store, passphrase)
 
 
-NOTE_OF_MAY = [[blake3(b"2026/may.txt", key=KEY.of("paths")).digest(16), list(HISTORY.items())]]
+NOTE_OF_MAY = [[blake3(b"2026/may.txt", key=KEY.derive_subkey("paths")).digest(16), list(HISTORY.items())]]
 FORGED = {
     "a plain name": ("plain.txt", b"", "no name of this folder"),
     "a name from another folder": (MAY.partition("/")[2], SEAL + DATA, "no name of this folder"),

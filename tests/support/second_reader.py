@@ -59,7 +59,7 @@ class Folder:
 
     def deleted_at(self, path: str) -> History | None:
         """Return the history of a deleted path. Deletion records contain only hashes of paths."""
-        return self.notes.get(blake3(path.encode(), key=self.key.of("paths")).digest(16))
+        return self.notes.get(blake3(path.encode(), key=self.key.derive_subkey("paths")).digest(16))
 
 
 def read(store: Path, passphrase: str) -> Folder:
@@ -98,7 +98,7 @@ class Key:
 
     secret: bytes
 
-    def of(self, use: str, size: int = 32) -> bytes:
+    def derive_subkey(self, use: str, size: int = 32) -> bytes:
         return blake3(self.secret, derive_key_context=f"{CONTEXT} {use}").digest(size)
 
     def open(self, use: str, piece: bytes) -> bytes:
@@ -106,7 +106,7 @@ class Key:
         nonce, box = piece[4:28], piece[28:]
         if len(nonce) != 24 or int.from_bytes(piece[:4]) != len(box):
             raise RefusedError("a piece is not as long as it says")
-        body = unbox(box, None, nonce, self.of(use))
+        body = unbox(box, None, nonce, self.derive_subkey(use))
         length = int.from_bytes(body[1:4])
         if len(body) < 4 + length or length > MOST_BYTES or body[0] > 1:
             raise RefusedError("a piece has an unknown codec or a wrong length")
@@ -143,7 +143,7 @@ def unlock(keys: Path, passphrase: str) -> Key:
             continue
         if its_check == check:
             key = Key(unbox(box, CONTEXT.encode(), nonce, wrap))
-            if key.of("id", 16).hex() != kdf["key"]:
+            if key.derive_subkey("id", 16).hex() != kdf["key"]:
                 raise RefusedError("the key of another folder")
             return key
     raise RefusedError("no slot for this passphrase")
@@ -176,7 +176,7 @@ def open_name(key: Key, above: str, stored: str) -> str:
     """Decrypt the name `stored`, which has the form `NAME` or `NAME+/REST`."""
     try:
         sealed = urlsafe_b64decode(stored.replace("+/", "") + "==")
-        padded = AESSIV(key.of("names", 64)).decrypt(sealed, [above.encode()])
+        padded = AESSIV(key.derive_subkey("names", 64)).decrypt(sealed, [above.encode()])
         name = padded.rstrip(b"\0").decode()
     except (ValueError, InvalidTag):
         raise RefusedError(f"{stored} is no name of this folder") from None
@@ -190,7 +190,7 @@ def open_name(key: Key, above: str, stored: str) -> str:
 def seal_name(key: Key, above: str, name: str) -> str:
     """Encrypt and encode a name as a writer does."""
     padded = name.encode() + bytes(-len(name.encode()) % 16)
-    sealed = AESSIV(key.of("names", 64)).encrypt(padded, [above.encode()])
+    sealed = AESSIV(key.derive_subkey("names", 64)).encrypt(padded, [above.encode()])
     text = urlsafe_b64encode(sealed).decode().rstrip("=")
     return text if len(text) <= 255 else f"{text[:254]}+/{text[254:]}"
 
