@@ -104,7 +104,7 @@ def test_hanging_bucket_blocks_only_the_requests_that_need_it(site: Site) -> Non
     first.put("/small", b"x")
     first.ask("POST", "/system/gc").raise_for_status()  # which moves it into the bucket
     node = site.node("second")
-    site.bucket.trouble = "hangs"
+    site.bucket.fault = "hangs"
     with ThreadPoolExecutor(40) as pool, node.client() as client:
         readers = [pool.submit(node.ask, "GET", "/files/film") for _ in range(40)]
         time.sleep(2)
@@ -115,7 +115,7 @@ def test_hanging_bucket_blocks_only_the_requests_that_need_it(site: Site) -> Non
         # This content is already in the bucket, so the node briefly tries to confirm that.
         client.put("/files/same", content=b"x").raise_for_status()
         assert not any(reader.done() for reader in readers)
-        site.bucket.trouble = "none"
+        site.bucket.fault = "none"
         assert {reader.result().status_code for reader in readers} <= {200, 503}
         assert client.get("/files/film").content == FILM
 
@@ -126,9 +126,9 @@ def test_objects_hidden_by_a_proxy_are_not_lost_and_lost_ones_can_be_uploaded_ag
     first = site.node("first")
     first.put("/film", FILM)
     node = site.node("second")  # which has none of the file cached
-    site.bucket.trouble = "hides"
+    site.bucket.fault = "hides"
     assert node.ask("GET", "/files/film").status_code == 503
-    site.bucket.trouble = "none"
+    site.bucket.fault = "none"
     assert node.read("/film") == FILM
     for key in site.bucket.keys("packs"):
         site.bucket.file_of(key).unlink()

@@ -42,7 +42,7 @@ class S3Server:
     """
 
     def __init__(self, folder: Path, tls: ssl.SSLContext | None = None) -> None:
-        self.trouble: Fault = "none"
+        self.fault: Fault = "none"
         self.part = 1.0
         self.troubled = 0
         self.refusal: tuple[int, str] | None = None
@@ -82,7 +82,7 @@ class S3Server:
 
     def draw(self) -> Fault:
         """Choose the fault for the next response."""
-        fault = self.trouble if random.random() < self.part else "none"
+        fault = self.fault if random.random() < self.part else "none"
         self.troubled += fault != "none"
         return fault
 
@@ -185,7 +185,7 @@ class _Handler(BaseHTTPRequestHandler):
             self._respond(status, f"<Error><Code>{code}</Code></Error>".encode())
             return "refuses"
         fault = self.server_of.draw()
-        while fault == "hangs" and self.server_of.trouble == "hangs":
+        while fault == "hangs" and self.server_of.fault == "hangs":
             time.sleep(0.05)
         if fault == "slow":
             time.sleep(random.uniform(0.5, 3))

@@ -77,10 +77,10 @@ def test_proxy_404_or_a_wrong_bucket_does_not_mark_chunks_as_lost(
 ) -> None:
     save(world.start())
     repository = world.start()
-    world.bucket.trouble = "hides"
+    world.bucket.fault = "hides"
     with pytest.raises(UnavailableError, match="responded instead of the bucket"):
         load(repository)
-    world.bucket.trouble = "none"
+    world.bucket.fault = "none"
     with world.another_bucket(), pytest.raises(UnavailableError, match="may be the wrong bucket"):
         load(repository)
     assert (load(repository), repository.lost_chunks.list_to_fetch(9)) == (FILM, [])

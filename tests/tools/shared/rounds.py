@@ -109,7 +109,7 @@ class Shared:
     @property
     def is_sick(self) -> bool:
         """Whether the bucket gives wrong answers now, or did a moment ago."""
-        return self._site.bucket.trouble != "none" or time.monotonic() < self._sick_until
+        return self._site.bucket.fault != "none" or time.monotonic() < self._sick_until
 
     def acknowledged(self) -> None:
         """A write was."""
@@ -219,12 +219,12 @@ class Shared:
     def _bucket(self) -> None:
         bucket = self._site.bucket
         bucket.part = self._random.choice([0.5, 1.0])
-        bucket.trouble = self._random.choice(FAULTS)
-        self._say(f"  it {bucket.trouble}, {bucket.part:.0%}")
+        bucket.fault = self._random.choice(FAULTS)
+        self._say(f"  it {bucket.fault}, {bucket.part:.0%}")
         self._await_writes(10)
         time.sleep(self._random.uniform(0.5, 4))
         self._sick_until = time.monotonic() + _SICK_S
-        bucket.trouble = "none"
+        bucket.fault = "none"
 
     def _failover(self) -> None:
         database = self._site.database
