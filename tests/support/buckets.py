@@ -44,7 +44,7 @@ class S3Server:
     def __init__(self, folder: Path, tls: ssl.SSLContext | None = None) -> None:
         self.fault: Fault = "none"
         self.part = 1.0
-        self.troubled = 0
+        self.fault_count = 0
         self.refusal: tuple[int, str] | None = None
         self._folder = folder
         folder.mkdir()
@@ -83,7 +83,7 @@ class S3Server:
     def draw(self) -> Fault:
         """Choose the fault for the next response."""
         fault = self.fault if random.random() < self.part else "none"
-        self.troubled += fault != "none"
+        self.fault_count += fault != "none"
         return fault
 
 

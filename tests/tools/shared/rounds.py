@@ -267,7 +267,7 @@ class Shared:
         count, first, last = self._site.feed()
         if last - first + 1 != count:
             self.findings.add(f"the feed has {count} rows from {first} to {last}")
-        self.findings.count("answers of the bucket that were wrong", self._site.bucket.troubled)
+        self.findings.count("answers of the bucket that were wrong", self._site.bucket.fault_count)
         for node in self._site.nodes:
             bad = [line for line in node.log.splitlines() if '"request failed"' in line]
             self.findings.count("requests that failed inside", len(bad))
