@@ -439,7 +439,7 @@ def test_special_files_are_left_alone_and_block_nothing(victim: Victim) -> None:
     victim.sync()
     assert stat.S_ISFIFO((victim.folder / "fifo").lstat().st_mode)
     assert stat.S_ISSOCK((victim.folder / "socket").lstat().st_mode)
-    links = [link for request in victim.server.taken for link in request.links]
+    links = [link for request in victim.server.commits for link in request.links]
     assert {link.path for link in links} <= {"/zero", "/self", "/loop"}
     assert victim.server.sent == []
 
@@ -465,7 +465,7 @@ def test_local_names_that_the_server_rejects_are_kept_and_reported(victim: Victi
         Path(os.fsdecode(os.fsencode(victim.folder) + b"/" + name.raw)).write_bytes(name.raw)
     tell(victim)
     victim.sync()
-    sent = {file.path for request in victim.server.taken for file in request.files}
+    sent = {file.path for request in victim.server.commits for file in request.files}
     assert sent == {f"/{name.text}" for name in made if name.verdict is Verdict.KEPT}
     found = [event for event in victim.events if isinstance(event, Problem)]
     assert len(found) >= sum(name.verdict is not Verdict.KEPT for name in made)

@@ -63,13 +63,13 @@ class HostileServer:
         repeats: Whether to return the first page forever.
         bodies: The chunks that the server has.
         lies: Wrong chunks to send, by requested ID.
-        taken: The commits that the server received.
+        commits: The commits that the server received.
     """
 
     pages: list[Any] = field(default_factory=lambda: [diff_page()])
     bodies: list[bytes] = field(default_factory=lambda: [b"theirs"])
     lies: dict[bytes, Chunk] = field(default_factory=dict)
-    taken: list[CommitRequest] = field(default_factory=list)
+    commits: list[CommitRequest] = field(default_factory=list)
     sent: list[Chunk] = field(default_factory=list)
     repeats: bool = False
     asked: int = 0
@@ -100,7 +100,7 @@ class HostileServer:
         """Return the received commits as a list of changes."""
         version_fields = {"etag": '"e"', "version": "9-9"}
         found: dict[str, Any] = {"files_added": [], "symlinks_added": [], "directories_added": []}
-        for request in self.taken:
+        for request in self.commits:
             for one in request.files:
                 size = one.size or 0
                 plain = file_entry(one.path, b"", **version_fields, size=size, mtime_ns=one.mtime_ns)
@@ -173,7 +173,7 @@ class HostileServer:
     ) -> CommitReply:
         """Accept every commit."""
         del along
-        self.taken.append(request)
+        self.commits.append(request)
         self.sent += chunks
 
         def done(items: Iterable[Any]) -> list[CommittedPath]:
