@@ -42,7 +42,7 @@ def tell(victim: Victim, **changes: Any) -> None:  # JSON
     """Set the next changes that the server reports, and add one valid file."""
     files = [*changes.pop("files_added", []), file_entry("/honest")]
     # The first response is a full listing. Later ones are incremental.
-    is_first = not victim.server.asked
+    is_first = not victim.server.diff_count
     victim.server.told += 1
     root = f"c{victim.server.told}"
     victim.server.pages = [diff_page(full=is_first, root=root, files_added=files, **changes)]
@@ -336,7 +336,7 @@ def test_listing_whose_cursor_does_not_advance_is_rejected(victim: Victim) -> No
     victim.server.repeats = True
     with pytest.raises(BadRequestError):
         victim.sync()
-    assert victim.server.asked < 10
+    assert victim.server.diff_count < 10
 
 
 def test_malformed_response_ends_a_pass_with_an_aeorsync_error(victim: Victim) -> None:

@@ -72,7 +72,7 @@ class HostileServer:
     commits: list[CommitRequest] = field(default_factory=list)
     sent: list[Chunk] = field(default_factory=list)
     repeats: bool = False
-    asked: int = 0
+    diff_count: int = 0
     told: int = 0
 
     async def diff(
@@ -85,12 +85,12 @@ class HostileServer:
         """Return the next page of changes."""
         del cursor, paths, packed
         await asyncio.sleep(0)
-        self.asked += 1
+        self.diff_count += 1
         page = self.pages[0]
         if not self.repeats and len(self.pages) == 1:
             self.pages = [page, None]
         elif not self.repeats:
-            page = diff_page(full=False, root=f"d{self.asked}", **self.echo())
+            page = diff_page(full=False, root=f"d{self.diff_count}", **self.echo())
         try:
             return msgspec.json.decode(json.dumps(page).encode(), type=DiffReply)
         except (ValueError, RecursionError) as error:
