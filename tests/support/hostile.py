@@ -90,13 +90,13 @@ class HostileServer:
         if not self.repeats and len(self.pages) == 1:
             self.pages = [page, None]
         elif not self.repeats:
-            page = diff_page(full=False, root=f"d{self.diff_count}", **self.echo())
+            page = diff_page(full=False, root=f"d{self.diff_count}", **self.committed_changes())
         try:
             return msgspec.json.decode(json.dumps(page).encode(), type=DiffReply)
         except (ValueError, RecursionError) as error:
             raise BadRequestError(f"broken answer: {error}") from error
 
-    def echo(self) -> dict[str, Any]:
+    def committed_changes(self) -> dict[str, Any]:
         """Return the received commits as a list of changes."""
         version_fields = {"etag": '"e"', "version": "9-9"}
         found: dict[str, Any] = {"files_added": [], "symlinks_added": [], "directories_added": []}
