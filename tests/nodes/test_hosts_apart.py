@@ -49,7 +49,7 @@ def test_node_is_found_at_the_new_address_of_its_host(
         with b:
             wait_until(lambda: link()[0] == "active")
             before = link()[1]
-            hosts.move()
+            hosts.switch_client_address()
             wait_until(lambda: link()[0] == "active" and link()[1] != before)
 
 
@@ -79,7 +79,7 @@ def test_uploads_and_downloads_resume_within_seconds_after_a_network_change(
 
         def move() -> str:
             folder.await_state("in-sync")
-            hosts.move()
+            hosts.switch_client_address()
             return next(names)
 
         def is_uploaded_soon() -> bool:

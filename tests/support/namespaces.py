@@ -40,7 +40,7 @@ class NamespacePair:
             ip("-n", host, "address", "add", f"{local}/64", "dev", "wire", "nodad")
         self._use_address(0)
 
-    def move(self) -> None:
+    def switch_client_address(self) -> None:
         """Switch the client to its other address, and drop packets to the old address."""
         self._use_address(1 - self._address)
 
