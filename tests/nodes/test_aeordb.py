@@ -197,13 +197,13 @@ def test_internal_files_are_not_replicated_in_either_direction(two: Two) -> None
 def test_corrupt_chunk_is_rejected_and_other_files_still_sync(two: Two) -> None:
     two.theirs.put("/bad/spoiled", b"the right bytes")
     (name,) = two.theirs.tree["/bad/spoiled"][1][0]
-    two.theirs.spoiled[name] = b"the wrong bytes"
+    two.theirs.corrupt_chunks[name] = b"the wrong bytes"
     two.theirs.put("/bad/sound", b"sound")
     answer = two.ours.post("/sync/trigger")
     assert (answer["peers_failed"], two.read("/bad/spoiled")) == (1, None)
     assert "does not match its name" in answer["results"][0]["error"]
     assert two.read("/bad/sound") == b"sound"
-    two.theirs.spoiled.clear()
+    two.theirs.corrupt_chunks.clear()
     two.settle()
     assert two.read("/bad/spoiled") == b"the right bytes"
 

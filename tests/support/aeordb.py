@@ -73,7 +73,7 @@ class AeorDB:
     seed: bytes = field(default_factory=lambda: secrets.token_bytes(32))
     node_id: int = field(default_factory=lambda: secrets.randbelow((1 << 64) - 1) + 1)
     peers: list[Peer] = field(default_factory=list)
-    spoiled: dict[str, bytes] = field(default_factory=dict)
+    corrupt_chunks: dict[str, bytes] = field(default_factory=dict)
     slow_s: float = 0.0
     skew_ms: int = 0
     tree: Tree = field(default_factory=dict)
@@ -354,7 +354,7 @@ class AeorDB:
         chunks: list[dict[str, Any]] = []
         projected = 0
         for name in hashes:
-            data = self.spoiled.get(name, self.chunks.get(name))
+            data = self.corrupt_chunks.get(name, self.chunks.get(name))
             if data is None:
                 continue
             projected += len(data) * 4 // 3 + len(name) + 64
