@@ -55,7 +55,7 @@ class MemoryStore:
         self._feed: list[Change] = []
         self._roots: dict[bytes, int] = {head.root: head.seq}
         self._conflicts: set[bytes] = set()
-        self._notes: dict[str, dict[str, bytes]] = {}
+        self._records: dict[str, dict[str, bytes]] = {}
         self._responses: dict[bytes, bytes] = {}
 
     def head(self) -> Head:
@@ -112,7 +112,7 @@ class MemoryStore:
                 if any(map(is_intact, self.peek([name]))):
                     continue
                 self._chunks.pop(name, None)
-                self._notes.setdefault(LOST_CHUNKS.space, {})[name.hex()] = b""
+                self._records.setdefault(LOST_CHUNKS.space, {})[name.hex()] = b""
 
     def node(self, name: bytes, following: Collection[bytes] = ()) -> bytes:
         del following
@@ -227,17 +227,17 @@ class MemoryStore:
         return {name: self._responses[name] for name in names if name in self._responses}
 
     def get_record(self, space: str, name: str) -> bytes | None:
-        return self._notes.get(space, {}).get(name)
+        return self._records.get(space, {}).get(name)
 
     def list_records(self, space: str) -> dict[str, bytes]:
-        return dict(self._notes.get(space, {}))
+        return dict(self._records.get(space, {}))
 
     def set_record(self, space: str, name: str, value: bytes | None) -> None:
         with self._lock:
             if value is None:
-                self._notes.get(space, {}).pop(name, None)
+                self._records.get(space, {}).pop(name, None)
             else:
-                self._notes.setdefault(space, {})[name] = value
+                self._records.setdefault(space, {})[name] = value
 
     def other_process_urls(self) -> list[str]:
         return []
@@ -251,7 +251,7 @@ class MemoryStore:
     def metadata(self) -> StoreMetadata:
         notes = {
             (space, name): one
-            for space in self._notes
+            for space in self._records
             for name, one in self.list_records(space).items()
         }
         notes.pop(EPOCHS.key, None)
@@ -263,7 +263,7 @@ class MemoryStore:
             self._head, self._kept, self.own_incarnation = metadata.head, metadata.kept, None
             self._feed, self._roots = [], {metadata.head.root: metadata.head.seq}
             self._conflicts, self._responses = set(metadata.conflicts), dict(metadata.responses)
-            self._notes = {}
+            self._records = {}
         for name, value in metadata.notes.items():
             self.set_record(*name, value)
         EPOCHS.write(self, metadata.epochs)

@@ -79,7 +79,7 @@ class Disk(MemoryStore):
         other._feed = list(self._feed)
         other._conflicts = set(self._conflicts)
         other._kept = self._kept
-        other._notes = {space: dict(notes) for space, notes in self._notes.items()}
+        other._records = {space: dict(notes) for space, notes in self._records.items()}
         return other
 
     # What changes something
