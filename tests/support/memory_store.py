@@ -50,7 +50,7 @@ class MemoryStore:
         self._chunks: dict[bytes, StoredChunk] = {}
         self._touched: dict[bytes, int] = {}
         self._nodes: dict[bytes, bytes] = {}
-        self._births: dict[bytes, int] = {}
+        self._node_seqs: dict[bytes, int] = {}
         self._kept = -1
         self._feed: list[Change] = []
         self._roots: dict[bytes, int] = {head.root: head.seq}
@@ -187,7 +187,7 @@ class MemoryStore:
                 raise StaleError("the head moved since this commit was prepared")
             removed = self.pins.removable_nodes(commit)
             for name in removed:
-                if self._births.get(name, 0) > self._kept:
+                if self._node_seqs.get(name, 0) > self._kept:
                     self._drop_node(name)
             self._add_nodes(commit.nodes, commit.after.seq)
             self._feed.extend(commit.changes)
@@ -286,8 +286,8 @@ class MemoryStore:
     def _add_nodes(self, nodes: dict[bytes, bytes], seq: int) -> None:
         for name, body in nodes.items():
             self._nodes.setdefault(name, body)
-            self._births.setdefault(name, seq)
+            self._node_seqs.setdefault(name, seq)
 
     def _drop_node(self, name: bytes) -> None:
         self._nodes.pop(name, None)
-        self._births.pop(name, None)
+        self._node_seqs.pop(name, None)
