@@ -15,7 +15,7 @@ from aeorsync.folder.session import FolderSync, Status
 from tests.support.loops import run
 from tests.support.nodes import NodeProcess
 
-_MARK = re.compile(r" \(conflict [^)]*\)( \d+)?")
+_CONFLICT_SUFFIX = re.compile(r" \(conflict [^)]*\)( \d+)?")
 Tree = dict[str, tuple[str, object]]
 
 
@@ -110,7 +110,7 @@ def _walk(folder: Path, head: str) -> Iterator[tuple[str, tuple[str, object]]]:
 
 def _shape(some: Tree) -> list[tuple[str, object]]:
     """Summarize a tree without the timestamps in conflict copy names, which edited copies keep."""
-    shape = [(_MARK.sub(" (conflict)", path), _short(state)) for path, state in some.items()]
+    shape = [(_CONFLICT_SUFFIX.sub(" (conflict)", path), _short(state)) for path, state in some.items()]
     return sorted(shape, key=repr)
 
 
