@@ -108,7 +108,7 @@ def _walk(folder: Path, head: str) -> Iterator[tuple[str, tuple[str, object]]]:
                 yield path, ("file", (held, is_executable, found.st_mtime_ns))
 
 
-def _shape(some: Tree) -> list[tuple[str, object]]:
+def _comparable_tree(some: Tree) -> list[tuple[str, object]]:
     """Summarize a tree without the timestamps in conflict copy names, which edited copies keep."""
     shape = [(_CONFLICT_SUFFIX.sub(" (conflict)", path), _short(state)) for path, state in some.items()]
     return sorted(shape, key=repr)
@@ -174,7 +174,7 @@ class Model:
         """Assert that all folders are equal and that no content was lost or resurrected."""
         first, *others = [tree(who.path) for who in self.people]
         for other in others:
-            assert _shape(first) == _shape(other)
+            assert _comparable_tree(first) == _comparable_tree(other)
         held = {state[1][0] for state in first.values() if isinstance(state[1], tuple)}
         assert self.written - self.gone <= held, "a content is lost"
         assert not (self.gone - self.moved) & held, "a deleted content reappeared"

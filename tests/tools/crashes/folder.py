@@ -45,7 +45,7 @@ from tests.support.cycles import noise
 from tests.support.folders import AheadClock
 from tests.support.loops import run
 from tests.support.memory_store import MemoryStore
-from tests.support.people import Tree, _shape, tree
+from tests.support.people import Tree, _comparable_tree, tree
 from tests.tools.crashes.stories import Looks, Moment
 from tests.tools.disk.disk import RecordedDisk
 
@@ -274,7 +274,7 @@ class FolderStory:
         """
         folder, expected = base / "folder", self.expected
         self._settle(server, base)
-        _require_same(dict(_shape(tree(folder))), dict(_shape(expected.folder)))
+        _require_same(dict(_comparable_tree(tree(folder))), dict(_comparable_tree(expected.folder)))
         _require_same(server.tree(), expected.server)
         dots = server.dots()
         _require_same({path: dots.get(path) for path in expected.dots}, expected.dots)
