@@ -110,11 +110,11 @@ def _walk(folder: Path, head: str) -> Iterator[tuple[str, tuple[str, object]]]:
 
 def _comparable_tree(some: Tree) -> list[tuple[str, object]]:
     """Summarize a tree without the timestamps in conflict copy names, which edited copies keep."""
-    shape = [(_CONFLICT_SUFFIX.sub(" (conflict)", path), _short(state)) for path, state in some.items()]
+    shape = [(_CONFLICT_SUFFIX.sub(" (conflict)", path), _summarize_state(state)) for path, state in some.items()]
     return sorted(shape, key=repr)
 
 
-def _short(state: tuple[str, object]) -> object:
+def _summarize_state(state: tuple[str, object]) -> object:
     match state[1]:
         case (bytes(held), is_executable, mtime):
             return state[0], held[:12], len(held), is_executable, mtime
