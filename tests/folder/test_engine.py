@@ -33,7 +33,7 @@ from tests.folder.scenarios import (
     sync,
 )
 from tests.support.cycles import noise
-from tests.support.people import Model
+from tests.support.people import RandomEditModel
 
 
 def test_files_folders_links_modes_and_times_are_synced(a: Person, b: Person) -> None:
@@ -154,7 +154,7 @@ def test_a_file_that_was_removed_and_restored_unchanged_can_be_edited(
 def test_random_changes_by_two_users_lose_and_resurrect_nothing(
     a: Person, b: Person, seed: int
 ) -> None:
-    model = Model([a, b], seed)
+    model = RandomEditModel([a, b], seed)
     try:
         for _ in range(3):
             for _ in range(20):

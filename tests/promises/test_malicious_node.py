@@ -14,7 +14,7 @@ from aeorsync.folder.plan.holds import release_forged
 from aeorsync.runtime import randomness
 from aeorsync.wire.sync import VersionStatusReply
 from tests.support.nodes import NodeProcess, pair, root_of, wait_until
-from tests.support.people import Model, tree
+from tests.support.people import RandomEditModel, tree
 from tests.support.private import YEAR_MS, Diary, Skewed, forged
 from tests.tools.crashes.stories import scratch
 from tests.tools.length import TIMES
@@ -211,7 +211,7 @@ def test_node_cannot_change_files_unnoticed_by_lying_about_seen_versions(
     assert files(operator.a) == before or operator.a.status().conflicts
 
 
-class Lagging(Model):
+class Lagging(RandomEditModel):
     """A model of users on two nodes, which are known to be in sync only during `sync_until_stable`."""
 
     def __init__(self, people, seed, nodes):

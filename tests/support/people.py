@@ -122,7 +122,7 @@ def _summarize_state(state: tuple[str, object]) -> object:
             return state[0], other
 
 
-class Model:
+class RandomEditModel:
     """Simulates users who each edit a synced folder, and tracks which contents must survive.
 
     Every content is written only once, so it identifies its write. A content may disappear only if
