@@ -22,7 +22,7 @@ from aeorsync.folder.session import FolderSync
 from tests.support.clock import FastForwardClock
 from tests.support.hosts import Hook, HookedTransport, Host
 from tests.support.loops import until
-from tests.support.people import Synced, tree
+from tests.support.people import SyncedFolder, tree
 
 NO_DELETE_LIMIT = Options(max_delete=DeleteLimit.parse("100%"))
 PULL = Options(direction=Direction.PULL)
@@ -30,7 +30,7 @@ PUSH = Options(direction=Direction.PUSH)
 BAD_KEY = "aeor_k_" + "0" * 16 + "_" + "0" * 64
 
 
-class Person(Synced):
+class Person(SyncedFolder):
     """A user with a synced folder, who uses the root key unless ``token`` is set."""
 
     token: str | None = None
@@ -117,7 +117,7 @@ class InProcessPerson(Person):
 PersonFactory = Callable[..., Person]
 
 
-def sync(*people: Synced) -> None:
+def sync(*people: SyncedFolder) -> None:
     """Run one sync pass for each user, in the given order."""
     for who in people:
         who.sync()
@@ -144,7 +144,7 @@ def create_conflict(*people: Person, path: str = "f.txt") -> None:
     assert all(len(who.copies) == len(people) - 1 for who in people)
 
 
-def are_equal(*people: Synced) -> bool:
+def are_equal(*people: SyncedFolder) -> bool:
     """Return whether the folders match in names, kinds, contents, times and executable bits."""
     return all(tree(who.path) == tree(people[0].path) for who in people[1:])
 
@@ -161,7 +161,7 @@ def paths_and_reasons(problems: Iterable[Problem]) -> list[tuple[str, ProblemRea
 
 
 def sync_with_failure(
-    who: Synced, owner: type, name: str, error: BaseException | None = None
+    who: SyncedFolder, owner: type, name: str, error: BaseException | None = None
 ) -> None:
     """Run a sync pass that is killed, or fails, when it calls the given method."""
     error = error or KeyboardInterrupt()
@@ -170,7 +170,7 @@ def sync_with_failure(
 
 
 def sync_with_lost_response(
-    who: Synced,
+    who: SyncedFolder,
     scan_scope: ScanScope | None = None,
     *,
     server: type = SyncCalls,

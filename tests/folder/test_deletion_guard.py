@@ -32,7 +32,7 @@ from tests.folder.scenarios import (
 )
 from tests.support.loops import until
 from tests.support.nodes import NodeProcess
-from tests.support.people import Synced
+from tests.support.people import SyncedFolder
 from tests.support.private import Diary
 
 PHOTOS = [f"photos/{number}" for number in range(30)]
@@ -50,19 +50,19 @@ def b(person: PersonFactory) -> Person:
     return person("b", Options())
 
 
-def held_counts(who: Synced) -> dict[Side, int]:
+def held_counts(who: SyncedFolder) -> dict[Side, int]:
     with Ledger(who.ledger) as ledger:
         return holds.unreleased_counts(ledger)
 
 
-def sync_expecting_hold(who: Synced) -> dict[Side, int]:
+def sync_expecting_hold(who: SyncedFolder) -> dict[Side, int]:
     """Run a pass that the guard stops, and return the number of held deletions per side."""
     with pytest.raises(MassDeletionError):
         who.sync()
     return held_counts(who)
 
 
-def release(who: Synced, side: Side) -> None:
+def release(who: SyncedFolder, side: Side) -> None:
     with Ledger(who.ledger) as ledger:
         assert holds.release_deletions(ledger, side)
 

@@ -31,23 +31,23 @@ from tests.folder.scenarios import (
 from tests.folder.test_git import commit, git, subjects
 from tests.support.hosts import Host
 from tests.support.nodes import NodeProcess
-from tests.support.people import Synced
+from tests.support.people import SyncedFolder
 from tests.support.private import Diary
 
 DEFAULT = Options()
 NO_LOCAL_DELETES = Options(delete_local=False)
 
 
-def delete_ledger(who: Synced) -> None:
+def delete_ledger(who: SyncedFolder) -> None:
     for file in who.ledger.parent.glob("ledger.sqlite3*"):
         file.unlink()
 
 
-def notices(who: Synced) -> list[Noted]:
+def notices(who: SyncedFolder) -> list[Noted]:
     return [event for event in who.events if isinstance(event, Noted)]
 
 
-def delete_and_rename(a: Synced, b: Synced) -> None:
+def delete_and_rename(a: SyncedFolder, b: SyncedFolder) -> None:
     """Both have a tree; then ``a`` deletes a file, a symlink and directories, and renames one."""
     for path in ("keep", "junk", "draft/x", "old/deep/y"):
         a.write(path, path)
@@ -62,7 +62,7 @@ def delete_and_rename(a: Synced, b: Synced) -> None:
     a.sync()
 
 
-def stays_deleted(a: Synced, b: Synced) -> bool:
+def stays_deleted(a: SyncedFolder, b: SyncedFolder) -> bool:
     assert not b.sync(DEFAULT).problems
     a.sync()
     return a.names == b.names == ["final", "final/x", "keep"]

@@ -23,7 +23,7 @@ from aeorsync.runtime import randomness
 from aeorsync.wire.blobs import CommitFile, CommitRequest
 from tests.folder.scenarios import are_equal, paths_and_reasons, sync, sync_with_lost_response
 from tests.support.nodes import NodeProcess, pair, root_of, wait_until
-from tests.support.people import Synced, tree
+from tests.support.people import SyncedFolder, tree
 from tests.support.private import OPTIONS, YEAR_MS, Diary, Skewed, forged
 
 LONG = "é" * 127
@@ -322,7 +322,7 @@ def test_a_plain_sync_of_a_parent_uploads_nothing_into_the_private_folder(
     node, tmp_path, had_the_sign
 ):
     Diary(node, f"/{tmp_path.name}/diary", tmp_path)
-    above = Synced(tmp_path / "above", node, f"/{tmp_path.name}", OPTIONS)
+    above = SyncedFolder(tmp_path / "above", node, f"/{tmp_path.name}", OPTIONS)
     if had_the_sign:
         above.sync()
         (above.path / "diary").unlink()

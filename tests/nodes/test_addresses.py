@@ -11,7 +11,7 @@ import pytest
 from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.folder.model.options import Options
 from tests.support.nodes import Pair, await_same_tree, pair, wait_until
-from tests.support.people import Synced
+from tests.support.people import SyncedFolder
 from tests.support.ports import free_port
 from tests.tools.folders.clients import FolderProcess
 from tests.tools.folders.trees import look
@@ -142,8 +142,8 @@ def test_deleting_file_and_conflict_copy_on_partitioned_nodes_keeps_both_version
     tmp_path: Path,
 ) -> None:
     with pair(tmp_path) as (a, b):
-        ada = Synced(tmp_path / "ada", a, "/notes", Options())
-        bob = Synced(tmp_path / "bob", b, "/notes", Options())
+        ada = SyncedFolder(tmp_path / "ada", a, "/notes", Options())
+        bob = SyncedFolder(tmp_path / "bob", b, "/notes", Options())
         a.put("/notes/f.txt", b"old")
         await_same_tree(a, b)
         for who in (ada, bob):

@@ -12,7 +12,7 @@ from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.options import Options
 from tests.nodes.conftest import SOON, Run, backup, pull_twice, put_back, told
 from tests.support.nodes import NodeProcess, await_same_tree, mesh, pair, wait_until
-from tests.support.people import Synced
+from tests.support.people import SyncedFolder
 
 
 def say(node: NodeProcess, path: str, **said: Any) -> None:
@@ -61,7 +61,7 @@ def test_replica_only_changes_do_not_spread_even_through_a_synced_folder(tmp_pat
             a.put(f"/n/{name}")
         wait_until(lambda: b.paths() == a.paths())
         b.told("PATCH", f"/sync/members/{b.node_id}", json={"replica_only": True})
-        folder = Synced(tmp_path / "folder", b, "/n", Options())
+        folder = SyncedFolder(tmp_path / "folder", b, "/n", Options())
         folder.sync()
         b.delete("/n/gone")
         b.put("/n/edited", b"by b")

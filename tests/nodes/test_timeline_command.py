@@ -17,7 +17,7 @@ from aeorsync.config.settings import Exit
 from tests.nodes.conftest import Done, Run, aeorsync, told
 from tests.support.clock import skewed
 from tests.support.nodes import NodeProcess
-from tests.support.people import Synced
+from tests.support.people import SyncedFolder
 from tests.support.private import OPTIONS, Diary
 
 NAMES = [f"{'sub/' * (n % 2)}f{n:02d}.txt" for n in range(12)]
@@ -38,7 +38,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
         yield node
 
 
-def fill(home: Synced) -> Synced:
+def fill(home: SyncedFolder) -> SyncedFolder:
     for name in NAMES:
         home.write(name, f"good {name}")
     home.sync()
@@ -46,8 +46,8 @@ def fill(home: Synced) -> Synced:
 
 
 @pytest.fixture
-def home(node: NodeProcess, tmp_path: Path) -> Synced:
-    return fill(Synced(tmp_path / "home", node, f"/Ada's files {next(_NUMBERS)}", OPTIONS))
+def home(node: NodeProcess, tmp_path: Path) -> SyncedFolder:
+    return fill(SyncedFolder(tmp_path / "home", node, f"/Ada's files {next(_NUMBERS)}", OPTIONS))
 
 
 def commands(done: Done) -> list[list[str]]:
@@ -80,7 +80,7 @@ def copy_old_backup(folder: Path) -> None:
     ],
 )
 def test_the_printed_command_returns_to_just_before_the_damage(
-    run: Run, home: Synced, disaster, counts: str, reason: str
+    run: Run, home: SyncedFolder, disaster, counts: str, reason: str
 ) -> None:
     disaster(home.path)
     home.sync()
@@ -100,7 +100,7 @@ def test_the_printed_command_returns_to_just_before_the_damage(
 
 
 def test_a_renamed_directory_is_not_damage_and_json_keeps_its_fields(
-    run: Run, home: Synced
+    run: Run, home: SyncedFolder
 ) -> None:
     (home.path / "sub").rename(home.path / "other")
     home.sync()
@@ -127,7 +127,7 @@ def test_paging_back_finds_a_bad_edit_of_nine_days_ago_in_any_time_zone(
     assert b"is a file" in run("history", "/notes/plan.txt", "--commands", code=Exit.USAGE).stderr
 
 
-def test_a_deleted_directory_has_a_timeline_and_its_exit_code(run: Run, home: Synced) -> None:
+def test_a_deleted_directory_has_a_timeline_and_its_exit_code(run: Run, home: SyncedFolder) -> None:
     run("rm", "-r", "--yes", home.remote)
     done = run("history", home.remote, code=Exit.NOT_FOUND)
     assert b"12 deleted" in done.stdout
@@ -135,7 +135,7 @@ def test_a_deleted_directory_has_a_timeline_and_its_exit_code(run: Run, home: Sy
     assert home.node.read(f"{home.remote}/f00.txt") == b"good f00.txt"
 
 
-def test_the_library_lists_the_root_and_refuses_an_unknown_directory(home: Synced) -> None:
+def test_the_library_lists_the_root_and_refuses_an_unknown_directory(home: SyncedFolder) -> None:
     with Client(home.node.url, home.node.key) as client:
         page = client.timeline(limit=1)
         assert page.entries[0].authors[0].username == "root"
@@ -145,7 +145,7 @@ def test_the_library_lists_the_root_and_refuses_an_unknown_directory(home: Synce
 
 
 def test_a_server_without_the_route_is_reported_and_the_versions_are_still_shown(
-    run: Run, home: Synced, monkeypatch: pytest.MonkeyPatch
+    run: Run, home: SyncedFolder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(timelines, "url_path", lambda *_: "/versions/unknown")
     with (

@@ -19,7 +19,7 @@ _CONFLICT_SUFFIX = re.compile(r" \(conflict [^)]*\)( \d+)?")
 Tree = dict[str, tuple[str, object]]
 
 
-class Synced:
+class SyncedFolder:
     """One user's synced folder, with its ledger and the events of its last sync pass."""
 
     def __init__(self, base: Path, node: NodeProcess, remote: str, options: Options) -> None:
@@ -132,7 +132,7 @@ class RandomEditModel:
     FOLDERS = ("", "d0/", "d1/", "d1/e/")
     FILES = ("f0.txt", "f1.txt", "f2", "f3.bin")
 
-    def __init__(self, people: list[Synced], seed: int) -> None:
+    def __init__(self, people: list[SyncedFolder], seed: int) -> None:
         self.people = people
         self.random = random.Random(seed)
         self.count = 0
@@ -179,12 +179,12 @@ class RandomEditModel:
         assert self.written - self.gone <= held, "a content is lost"
         assert not (self.gone - self.moved) & held, "a deleted content reappeared"
 
-    def sync(self, who: Synced) -> None:
+    def sync(self, who: SyncedFolder) -> None:
         outcome = who.sync()
         self._log_action(who, f"sync {outcome}")
         assert not outcome.failures
 
-    def write(self, who: Synced) -> None:
+    def write(self, who: SyncedFolder) -> None:
         path = who.path / (self.random.choice(self.FOLDERS) + self.random.choice(self.FILES))
         if self.random.random() < 0.2:
             path = self.pick_file(who) or path
@@ -198,14 +198,14 @@ class RandomEditModel:
         self.written.add(data)
         self._log_action(who, f"write {path.name} {self.count}")
 
-    def delete(self, who: Synced) -> None:
+    def delete(self, who: SyncedFolder) -> None:
         path = self.pick_file(who)
         if path is not None:
             self.gone.add(path.read_bytes())
             path.unlink()
             self._log_action(who, f"delete {path.name}")
 
-    def delete_folder(self, who: Synced) -> None:
+    def delete_folder(self, who: SyncedFolder) -> None:
         folder = who.path / self.random.choice(self.FOLDERS[1:])
         if self.random.random() < 0.3 and folder.is_dir():
             for path in sorted(folder.rglob("*"), reverse=True):
@@ -217,7 +217,7 @@ class RandomEditModel:
             folder.rmdir()
             self._log_action(who, f"delete folder {folder.name}")
 
-    def move(self, who: Synced) -> None:
+    def move(self, who: SyncedFolder) -> None:
         path = self.pick_file(who)
         target = who.path / (self.random.choice(self.FOLDERS) + self.random.choice(self.FILES))
         if path is None or not target.parent.is_dir() or path == target:
@@ -228,7 +228,7 @@ class RandomEditModel:
         path.rename(target)
         self._log_action(who, f"move {path.name} to {target.name}")
 
-    def move_folder(self, who: Synced) -> None:
+    def move_folder(self, who: SyncedFolder) -> None:
         source, target = (who.path / name for name in self.random.sample(self.FOLDERS[1:], 2))
         is_inside = target.is_relative_to(source) or source.is_relative_to(target)
         if not source.is_dir() or target.exists() or is_inside or not target.parent.is_dir():
@@ -239,7 +239,7 @@ class RandomEditModel:
         source.rename(target)
         self._log_action(who, f"move folder {source.name} to {target.name}")
 
-    def chmod(self, who: Synced) -> None:
+    def chmod(self, who: SyncedFolder) -> None:
         path = self.pick_file(who)
         # A mode change alone is not uploaded for a conflict copy.
         if path is not None and "(conflict" not in path.name:
@@ -248,10 +248,10 @@ class RandomEditModel:
             path.chmod(path.stat().st_mode ^ 0o111)
             self._log_action(who, f"chmod {path.name}")
 
-    def pick_file(self, who: Synced) -> Path | None:
+    def pick_file(self, who: SyncedFolder) -> Path | None:
         """Return a random file of a user, which may be a conflict copy."""
         files = sorted(path for path in who.path.rglob("*") if path.is_file())
         return self.random.choice(files) if files else None
 
-    def _log_action(self, who: Synced, text: str) -> None:
+    def _log_action(self, who: SyncedFolder, text: str) -> None:
         self.log.append(f"{self.people.index(who)} {text}")

@@ -20,7 +20,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitRequest
 from tests.support.loops import run
 from tests.support.nodes import NodeProcess
-from tests.support.people import Synced
+from tests.support.people import SyncedFolder
 
 OPTIONS = Options(max_delete=DeleteLimit.parse("100%"))
 YEAR_MS = 365 * 86_400_000
@@ -48,17 +48,17 @@ class Diary:
         self.call(lambda client: client.put(f"{self.store}/{layout.KDF_FILE}", kdf))
         self.call(lambda client: vault.repair_marker(client, root))
 
-    def home(self, node: NodeProcess | None = None, clock: SystemClock | None = None) -> Synced:
+    def home(self, node: NodeProcess | None = None, clock: SystemClock | None = None) -> SyncedFolder:
         """Add a trusted device, and return its synced folder."""
         self.device_count += 1
         writer = MAX_INITIAL_WRITER + self.device_count
-        home = Synced(self.base / f"home{self.device_count}", node or self.node, self.root, OPTIONS)
+        home = SyncedFolder(self.base / f"home{self.device_count}", node or self.node, self.root, OPTIONS)
         home.private = lambda client: PrivateServer(
             client, self.root, self.key, writer=writer, clock=clock
         )
         return home
 
-    def state(self, home: Synced) -> str:
+    def state(self, home: SyncedFolder) -> str:
         """Return the state code that ``sync status`` shows."""
         return compute_state_code(PrivateKey(self.root, self.key.secret, 0), home.ledger)
 
