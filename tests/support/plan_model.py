@@ -22,7 +22,7 @@ from aeorsync.folder.plan.planner import UNCHANGED, Planner
 Tree = dict[str, State]
 
 
-def above(path: str) -> list[str]:
+def ancestors(path: str) -> list[str]:
     """Return the ancestors of a path, outermost first."""
     names = path.split("/")[:-1]
     return ["/".join(names[: at + 1]) for at in range(len(names))]
@@ -34,7 +34,7 @@ def below(tree: Iterable[str], folder: str) -> list[str]:
 
 def has_room(tree: Tree, path: str) -> bool:
     """Return whether every ancestor of a path is a folder or does not exist."""
-    return all(tree.get(one, FOLDER) == FOLDER for one in above(path))
+    return all(tree.get(one, FOLDER) == FOLDER for one in ancestors(path))
 
 
 def look(state: State) -> Fingerprint:
@@ -66,7 +66,7 @@ class Server:
             if old is not None and base != self.versions[path]:
                 self.conflicts.setdefault(path, set()).add(old.content)
             self.versions[path] = f"v{next(self._numbers)}"
-        for folder in above(path):
+        for folder in ancestors(path):
             self.tree[folder] = FOLDER
         self.tree[path] = state
         return True
@@ -146,7 +146,7 @@ class Client:
 
     def _record_clash(self, path: str) -> None:
         """Record that an entry and a non-empty folder compete for the same name."""
-        self.clashes.update((path, *above(path)))
+        self.clashes.update((path, *ancestors(path)))
 
     @staticmethod
     def _local_change(path: str, synced: SyncedState | None, local: State | None) -> LocalChange | None:
@@ -201,7 +201,7 @@ class Client:
         if old == FOLDER != state and below(self.tree, path):
             self._record_clash(path)
             return
-        for folder in above(path):
+        for folder in ancestors(path):
             self.tree.setdefault(folder, FOLDER)
         self.tree[path] = state
         version = download.remote.version

@@ -14,7 +14,7 @@ import pytest
 
 from aeorsync.core.reconcile import FOLDER, State
 from aeorsync.core.versions import Kind
-from tests.support.plan_model import Client, Server, Tree, above, below, has_room
+from tests.support.plan_model import Client, Server, Tree, ancestors, below, has_room
 
 NAMES: Final = ("a", "A", "b", "c")
 ROUNDS: Final = 12
@@ -54,7 +54,7 @@ class World:
         if not has_room(tree, path) or tree.get(path) == FOLDER:
             return
         self.end(tree.get(path))
-        for folder in above(path):
+        for folder in ancestors(path):
             tree[folder] = FOLDER
         self.number += 1
         content = b"%d" % self.number
@@ -76,7 +76,7 @@ class World:
     def make_folder(self, tree: Tree, path: str) -> None:
         if has_room(tree, path):
             self.end(tree.get(path))
-            for folder in (*above(path), path):
+            for folder in (*ancestors(path), path):
                 tree[folder] = FOLDER
 
     def move(self, tree: Tree, path: str) -> None:
@@ -85,7 +85,7 @@ class World:
         if path not in tree or is_inside or not has_room(tree, goal):
             return
         self.delete(tree, goal)
-        for folder in above(goal):
+        for folder in ancestors(goal):
             tree[folder] = FOLDER
         for one in (path, *below([*tree], path)):
             tree[goal + one[len(path) :]] = tree.pop(one)
@@ -163,7 +163,7 @@ class World:
 
         def is_open(path: str) -> bool:
             """Return whether the path or one of its ancestors has an unresolved clash."""
-            return path in clashes or not clashes.isdisjoint(above(path))
+            return path in clashes or not clashes.isdisjoint(ancestors(path))
 
         server = {path: state for path, state in self.server.tree.items() if not is_open(path)}
         for client in self.clients:
