@@ -28,7 +28,7 @@ def ancestors(path: str) -> list[str]:
     return ["/".join(names[: at + 1]) for at in range(len(names))]
 
 
-def below(tree: Iterable[str], folder: str) -> list[str]:
+def descendants(tree: Iterable[str], folder: str) -> list[str]:
     return [path for path in tree if path.startswith(f"{folder}/")]
 
 
@@ -77,7 +77,7 @@ class Server:
         if old is None:
             return True
         if old == FOLDER:
-            if base or below(self.tree, path):
+            if base or descendants(self.tree, path):
                 return False
         elif base is not None and base != self.versions[path]:
             return False
@@ -198,7 +198,7 @@ class Client:
             return
         if (None if old is None else look(old)) != download.fingerprint:
             return
-        if old == FOLDER != state and below(self.tree, path):
+        if old == FOLDER != state and descendants(self.tree, path):
             self._record_clash(path)
             return
         for folder in ancestors(path):
@@ -216,7 +216,7 @@ class Client:
         inner.sort(key=lambda step: step.path.split("/"), reverse=True)
         for step in (*leaves, *inner):
             old = self.tree.get(step.path)
-            if old == FOLDER and below(self.tree, step.path):
+            if old == FOLDER and descendants(self.tree, step.path):
                 continue
             if old is None or look(old) == step.fingerprint:
                 self.tree.pop(step.path, None)

@@ -14,7 +14,7 @@ import pytest
 
 from aeorsync.core.reconcile import FOLDER, State
 from aeorsync.core.versions import Kind
-from tests.support.plan_model import Client, Server, Tree, ancestors, below, has_room
+from tests.support.plan_model import Client, Server, Tree, ancestors, descendants, has_room
 
 NAMES: Final = ("a", "A", "b", "c")
 ROUNDS: Final = 12
@@ -70,7 +70,7 @@ class World:
             self.ended.add(state.content)
 
     def delete(self, tree: Tree, path: str) -> None:
-        for one in (path, *below([*tree], path)):
+        for one in (path, *descendants([*tree], path)):
             self.end(tree.pop(one, None))
 
     def make_folder(self, tree: Tree, path: str) -> None:
@@ -87,7 +87,7 @@ class World:
         self.delete(tree, goal)
         for folder in ancestors(goal):
             tree[folder] = FOLDER
-        for one in (path, *below([*tree], path)):
+        for one in (path, *descendants([*tree], path)):
             tree[goal + one[len(path) :]] = tree.pop(one)
 
     def swap(self, tree: Tree, path: str) -> None:
@@ -96,8 +96,8 @@ class World:
         is_inside = other.startswith(f"{path}/") or path.startswith(f"{other}/")
         if path == other or is_inside or path not in tree or other not in tree:
             return
-        first = {one[len(path) :]: tree.pop(one) for one in (path, *below([*tree], path))}
-        second = {one[len(other) :]: tree.pop(one) for one in (other, *below([*tree], other))}
+        first = {one[len(path) :]: tree.pop(one) for one in (path, *descendants([*tree], path))}
+        second = {one[len(other) :]: tree.pop(one) for one in (other, *descendants([*tree], other))}
         tree.update({other + tail: state for tail, state in first.items()})
         tree.update({path + tail: state for tail, state in second.items()})
 
@@ -125,7 +125,7 @@ class World:
         head, slash, last = path.rpartition("/")
         goal = f"{head}{slash}{last.swapcase()}"
         if path in tree and goal not in tree and goal != path:
-            for one in (path, *below([*tree], path)):
+            for one in (path, *descendants([*tree], path)):
                 tree[goal + one[len(path) :]] = tree.pop(one)
 
     def perturb(self, tree: Tree) -> None:
