@@ -32,7 +32,7 @@ def descendants(tree: Iterable[str], folder: str) -> list[str]:
     return [path for path in tree if path.startswith(f"{folder}/")]
 
 
-def has_room(tree: Tree, path: str) -> bool:
+def has_valid_ancestors(tree: Tree, path: str) -> bool:
     """Return whether every ancestor of a path is a folder or does not exist."""
     return all(tree.get(one, FOLDER) == FOLDER for one in ancestors(path))
 
@@ -55,7 +55,7 @@ class Server:
     def put(self, path: str, state: State, base: str) -> bool:
         """Store a file, symlink or folder. Return False if another entry is in the way."""
         old = self.tree.get(path)
-        if not has_room(self.tree, path):
+        if not has_valid_ancestors(self.tree, path):
             return False
         if state == FOLDER:
             if old not in {None, FOLDER}:
@@ -193,7 +193,7 @@ class Client:
     def _download(self, download: Download) -> None:
         path, state = download.path, download.remote.state
         old = self.tree.get(path)
-        if not has_room(self.tree, path):
+        if not has_valid_ancestors(self.tree, path):
             self._record_clash(path)
             return
         if (None if old is None else look(old)) != download.fingerprint:

@@ -14,7 +14,7 @@ import pytest
 
 from aeorsync.core.reconcile import FOLDER, State
 from aeorsync.core.versions import Kind
-from tests.support.plan_model import Client, Server, Tree, ancestors, descendants, has_room
+from tests.support.plan_model import Client, Server, Tree, ancestors, descendants, has_valid_ancestors
 
 NAMES: Final = ("a", "A", "b", "c")
 ROUNDS: Final = 12
@@ -51,7 +51,7 @@ class World:
     # User actions
 
     def write(self, tree: Tree, path: str, kind: Kind = Kind.FILE) -> None:
-        if not has_room(tree, path) or tree.get(path) == FOLDER:
+        if not has_valid_ancestors(tree, path) or tree.get(path) == FOLDER:
             return
         self.end(tree.get(path))
         for folder in ancestors(path):
@@ -74,7 +74,7 @@ class World:
             self.end(tree.pop(one, None))
 
     def make_folder(self, tree: Tree, path: str) -> None:
-        if has_room(tree, path):
+        if has_valid_ancestors(tree, path):
             self.end(tree.get(path))
             for folder in (*ancestors(path), path):
                 tree[folder] = FOLDER
@@ -82,7 +82,7 @@ class World:
     def move(self, tree: Tree, path: str) -> None:
         goal = self.path()
         is_inside = goal == path or goal.startswith(f"{path}/") or path.startswith(f"{goal}/")
-        if path not in tree or is_inside or not has_room(tree, goal):
+        if path not in tree or is_inside or not has_valid_ancestors(tree, goal):
             return
         self.delete(tree, goal)
         for folder in ancestors(goal):
