@@ -37,7 +37,7 @@ def has_valid_ancestors(tree: Tree, path: str) -> bool:
     return all(tree.get(one, FOLDER) == FOLDER for one in ancestors(path))
 
 
-def look(state: State) -> Fingerprint:
+def fingerprint_of(state: State) -> Fingerprint:
     if state == FOLDER:
         return FOLDER_LOOK
     return Fingerprint(state.kind, len(state.content), state.mtime_ns, 0, 0, state.executable)
@@ -152,7 +152,7 @@ class Client:
     def _local_change(path: str, synced: SyncedState | None, local: State | None) -> LocalChange | None:
         if local is None:
             return None if synced is None else LocalChange(path, None, synced, was_looked_up=True)
-        fingerprint = look(local)
+        fingerprint = fingerprint_of(local)
         is_like = synced is not None and synced.fingerprint == fingerprint
         if is_like and synced is not None and synced.content == local.content:
             return None
@@ -196,7 +196,7 @@ class Client:
         if not has_valid_ancestors(self.tree, path):
             self._record_clash(path)
             return
-        if (None if old is None else look(old)) != download.fingerprint:
+        if (None if old is None else fingerprint_of(old)) != download.fingerprint:
             return
         if old == FOLDER != state and descendants(self.tree, path):
             self._record_clash(path)
@@ -206,7 +206,7 @@ class Client:
         self.tree[path] = state
         version = download.remote.version
         self._record_synced(
-            path, SyncedState(look(state), state.mtime_ns, state.content, b"", version, version)
+            path, SyncedState(fingerprint_of(state), state.mtime_ns, state.content, b"", version, version)
         )
 
     def _delete_local(self, removes: list[DeleteLocal]) -> None:
@@ -218,7 +218,7 @@ class Client:
             old = self.tree.get(step.path)
             if old == FOLDER and descendants(self.tree, step.path):
                 continue
-            if old is None or look(old) == step.fingerprint:
+            if old is None or fingerprint_of(old) == step.fingerprint:
                 self.tree.pop(step.path, None)
                 self._record_synced(step.path, None)
 
@@ -243,7 +243,7 @@ class Client:
 
     def _upload(self, upload: Upload) -> None:
         state = self.tree.get(upload.path)
-        if state is None or look(state) != upload.fingerprint:
+        if state is None or fingerprint_of(state) != upload.fingerprint:
             return
         if self.server.tree.get(upload.path) == FOLDER != state:
             # An empty remote folder is replaced only if this client deleted the folder.
@@ -258,7 +258,7 @@ class Client:
         if self.server.put(upload.path, state, upload.base):
             version = self.server.versions.get(upload.path, "")
             fields = (state.mtime_ns, state.content, b"", version, version)
-            self._record_synced(upload.path, SyncedState(look(state), *fields))
+            self._record_synced(upload.path, SyncedState(fingerprint_of(state), *fields))
         else:
             self._record_clash(upload.path)
 
