@@ -159,7 +159,7 @@ def shared(base: Path, world: Path) -> dict[str, object]:
             assert node.stop() == 0
         assert bucket.keys("packs/")
         shutil.copytree(base / "bucket", world / "bucket")
-        program = shutil.which("pg_dump") or f"{postgres.programs()}/pg_dump"
+        program = shutil.which("pg_dump") or f"{postgres.find_bin_directory()}/pg_dump"
         command = [program, "--inserts", "--no-owner", database.conninfo]
         dump = subprocess.run(command, capture_output=True, text=True, check=True).stdout
     # Without psql's own commands, any client can restore it.

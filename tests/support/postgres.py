@@ -16,7 +16,7 @@ import pytest
 _numbers = count()
 
 
-def programs() -> Path | None:
+def find_bin_directory() -> Path | None:
     """Return the folder with ``initdb`` and ``pg_ctl``, or None if PostgreSQL is not installed."""
     found = shutil.which("initdb")
     folders = sorted(Path("/usr/lib/postgresql").glob("*/bin"), key=lambda path: path.parts[-2])
@@ -91,7 +91,7 @@ class Server:
             yield copy
 
     def _run(self, program: str, *words: str) -> None:
-        folder = programs()
+        folder = find_bin_directory()
         assert folder is not None
         command: Sequence[str] = (str(folder / program), "-D", str(self._data), *words)
         subprocess.run(
@@ -105,7 +105,7 @@ def serving(*, is_durable: bool = False) -> Iterator[Server]:
 
     With ``TEST_SERVERS=required``, the test fails instead.
     """
-    if programs() is None and os.environ.get("TEST_SERVERS") != "required":
+    if find_bin_directory() is None and os.environ.get("TEST_SERVERS") != "required":
         pytest.skip("PostgreSQL is not installed")
     # Socket paths have a length limit, which pytest's temporary folders can exceed.
     with tempfile.TemporaryDirectory(prefix="aeorsync-pg-") as folder:
