@@ -15,7 +15,7 @@ from tests.support.certificates import CertificateAuthority
 from tests.support.name_server import NameServer
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import REFUSING_URL, free_port
-from tests.support.postgres import serving
+from tests.support.postgres import running_postgres
 
 UNITS = Path(__file__).parents[2] / "systemd"
 NODE, FOLDERS = UNITS / "aeorsync.service", UNITS / "aeorsync-sync.service"
@@ -85,7 +85,7 @@ def test_service_accepts_every_setting(tmp_path: Path) -> None:
         '{"access_key_id": "test", "secret_access_key": "secret"}'
     )
     (tmp_path / "aeorsync.toml").write_text('[server]\nname = "nas"\n')
-    with NameServer() as names, serving() as database, S3Server(tmp_path / "s3") as bucket:
+    with NameServer() as names, running_postgres() as database, S3Server(tmp_path / "s3") as bucket:
         alone = {
             "tls": "auto", "cluster_port": str(free_port()), "cluster_token": "t" * 20,
             "admin_token": "a" * 20, "name": "attic", "zone": "home", "topology": "explicit",

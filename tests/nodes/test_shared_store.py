@@ -19,7 +19,7 @@ from tests.support.buckets import S3Server
 from tests.support.certificates import CertificateAuthority
 from tests.support.nodes import NodeFailedError, NodeProcess, await_same_tree
 from tests.support.ports import free_port
-from tests.support.postgres import Server, serving
+from tests.support.postgres import Server, running_postgres
 
 FILM = os.urandom(5 << 20)
 KEYS = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "secret"}
@@ -27,7 +27,7 @@ KEYS = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "secret"}
 
 @pytest.fixture(scope="module")
 def database() -> Iterator[Server]:
-    with serving() as server:
+    with running_postgres() as server:
         yield server
 
 
@@ -177,7 +177,7 @@ def test_database_and_bucket_use_tls_with_certificate_verification(
     _, cert, _, key = authority.issue("localhost")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(cert, key)
-    with serving() as database, S3Server(tmp_path / "bucket", context) as bucket:
+    with running_postgres() as database, S3Server(tmp_path / "bucket", context) as bucket:
         database.stop()
         owner = database.folder.stat()
         for name, file in (("server.crt", cert), ("server.key", key)):

@@ -143,7 +143,7 @@ def search(base: Path, world: Path) -> dict[str, object]:
 
 def shared(base: Path, world: Path) -> dict[str, object]:
     """Store the database dump, bucket and identity file of a shared store; return the facts."""
-    with postgres.serving() as database, S3Server(base / "bucket") as bucket:
+    with postgres.running_postgres() as database, S3Server(base / "bucket") as bucket:
         flags = ("--store", "shared", "--postgres", database.conninfo, "--s3", bucket.url)
         flags += ("--auth", f"file://{world / 'identity'}", "--name", "shared")
         with NodeProcess(base / "node", *flags, **BUCKET_KEYS) as node, node.client() as client:

@@ -12,7 +12,7 @@ from tests.samples.conftest import Sample, of_kind
 from tests.samples.opening import assert_same_answers, hash_of
 from tests.support.buckets import S3Server
 from tests.support.nodes import NodeProcess
-from tests.support.postgres import serving
+from tests.support.postgres import running_postgres
 
 pytestmark = of_kind("shared")
 
@@ -22,7 +22,7 @@ KEYS = {"AWS_ACCESS_KEY_ID": "sample", "AWS_SECRET_ACCESS_KEY": "sample"}
 @pytest.fixture
 def flags(sample: Sample, tmp_path: Path) -> Iterator[tuple[str, ...]]:
     """The flags that start a node on the restored database and bucket."""
-    with serving() as database, S3Server(tmp_path / "bucket") as bucket:
+    with running_postgres() as database, S3Server(tmp_path / "bucket") as bucket:
         with psycopg.connect(database.conninfo) as db:
             db.execute((sample.path / "database.sql").read_bytes())
         shutil.copytree(sample.path / "bucket", tmp_path / "bucket", dirs_exist_ok=True)

@@ -10,7 +10,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared import packs, pending
 from tests.storage.shared.places import Place
 from tests.support.clock import FakeClock
-from tests.support.postgres import Server, serving
+from tests.support.postgres import Server, running_postgres
 from tests.support.repositories import memory_repository
 
 
@@ -34,7 +34,7 @@ def other(clock: FakeClock) -> Iterator[Repository]:
 
 @pytest.fixture(scope="session")
 def postgres() -> Iterator[Server]:
-    with serving() as server:
+    with running_postgres() as server:
         yield server
 
 

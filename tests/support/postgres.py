@@ -100,7 +100,7 @@ class Server:
 
 
 @contextmanager
-def serving(*, is_durable: bool = False) -> Iterator[Server]:
+def running_postgres(*, is_durable: bool = False) -> Iterator[Server]:
     """Run a server during the block. Skip the test if PostgreSQL is not installed.
 
     With ``TEST_SERVERS=required``, the test fails instead.

@@ -15,12 +15,12 @@ from tests.cli.conftest import Call
 from tests.support.advice import find_recommended_command
 from tests.support.nodes import NodeFailedError, NodeProcess
 from tests.support.ports import REFUSING_URL
-from tests.support.postgres import serving
+from tests.support.postgres import running_postgres
 
 
 @pytest.fixture(scope="module")
 def conninfo() -> Iterator[str]:
-    with serving() as server, server.schema() as conninfo:
+    with running_postgres() as server, server.schema() as conninfo:
         yield conninfo
 
 

@@ -23,7 +23,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.wire.holdings import HeldFile
 from tests.support.fake_placement import FakePlacement
-from tests.support.postgres import Server, serving
+from tests.support.postgres import Server, running_postgres
 from tests.support.repositories import get, put
 
 FILM = "/away/film"
@@ -32,7 +32,7 @@ WAITING = "SELECT count(*) FROM pg_locks WHERE NOT granted"
 
 @pytest.fixture(scope="module")
 def postgres() -> Iterator[Server]:
-    with serving() as server:
+    with running_postgres() as server:
         yield server
 
 

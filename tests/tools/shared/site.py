@@ -13,7 +13,7 @@ from tests.support import proxies
 from tests.support.buckets import S3Server
 from tests.support.nodes import NodeProcess
 from tests.support.ports import free_port
-from tests.support.postgres import serving
+from tests.support.postgres import running_postgres
 
 SIZE: Final = 3
 _DOCS: Final = Path(__file__).parents[3] / "docs/shared-store.md"
@@ -44,7 +44,7 @@ class Site:
             fill: Called with the flags of the store, before any process uses it; may return the
                 root key.
         """
-        self.database = stack.enter_context(serving(is_durable=True))
+        self.database = stack.enter_context(running_postgres(is_durable=True))
         self.bucket = stack.enter_context(S3Server(folder / "bucket"))
         flags = ["--postgres", self.database.conninfo, "--s3", self.bucket.url]
         flags += ["--auth", f"file://{folder / 'identity'}"]
