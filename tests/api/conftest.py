@@ -66,7 +66,7 @@ from tests.api.streams import Served, served
 from tests.support import repositories
 from tests.support.clock import FakeClock
 from tests.support.guarantees import standalone_guarantees
-from tests.support.postgres import Server, running_postgres
+from tests.support.postgres import PostgresServer, running_postgres
 from tests.support.repositories import open_repository
 from tests.support.shared_stores import SharedStores
 from tests.support.versionless import versionless_peers
@@ -296,7 +296,7 @@ async def running(
 
 
 @pytest.fixture(scope="session")
-def postgres() -> Iterator[Server]:
+def postgres() -> Iterator[PostgresServer]:
     """A PostgreSQL for all tests of this process."""
     with running_postgres() as server:
         yield server

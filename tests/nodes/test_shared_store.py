@@ -19,14 +19,14 @@ from tests.support.buckets import S3Server
 from tests.support.certificates import CertificateAuthority
 from tests.support.nodes import NodeFailedError, NodeProcess, await_same_tree
 from tests.support.ports import free_port
-from tests.support.postgres import Server, running_postgres
+from tests.support.postgres import PostgresServer, running_postgres
 
 FILM = os.urandom(5 << 20)
 KEYS = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "secret"}
 
 
 @pytest.fixture(scope="module")
-def database() -> Iterator[Server]:
+def database() -> Iterator[PostgresServer]:
     with running_postgres() as server:
         yield server
 
@@ -34,7 +34,7 @@ def database() -> Iterator[Server]:
 class Site(ExitStack):
     """A database, a bucket, and the processes of the node that uses them."""
 
-    def __init__(self, folder: Path, database: Server) -> None:
+    def __init__(self, folder: Path, database: PostgresServer) -> None:
         super().__init__()
         self.folder = folder
         self.database = database
@@ -65,7 +65,7 @@ class Site(ExitStack):
 
 
 @pytest.fixture
-def site(tmp_path: Path, database: Server) -> Iterator[Site]:
+def site(tmp_path: Path, database: PostgresServer) -> Iterator[Site]:
     with Site(tmp_path, database) as site:
         yield site
 
@@ -230,7 +230,7 @@ def gateway(tmp_path: Path) -> Iterator[str]:
 
 
 def test_two_processes_keep_their_files_in_a_real_bucket(
-    gateway: str, database: Server, tmp_path: Path
+    gateway: str, database: PostgresServer, tmp_path: Path
 ) -> None:
     flags = ["--store", "shared", "--postgres", database.conninfo]
     flags += ["--auth", f"file://{tmp_path / 'identity'}", "--s3"]

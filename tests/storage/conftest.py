@@ -10,7 +10,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared import packs, pending
 from tests.storage.shared.places import Place
 from tests.support.clock import FakeClock
-from tests.support.postgres import Server, running_postgres
+from tests.support.postgres import PostgresServer, running_postgres
 from tests.support.repositories import memory_repository
 
 
@@ -33,13 +33,13 @@ def other(clock: FakeClock) -> Iterator[Repository]:
 
 
 @pytest.fixture(scope="session")
-def postgres() -> Iterator[Server]:
+def postgres() -> Iterator[PostgresServer]:
     with running_postgres() as server:
         yield server
 
 
 @pytest.fixture
-def place(postgres: Server) -> Iterator[Place]:
+def place(postgres: PostgresServer) -> Iterator[Place]:
     with Place(postgres) as made:
         yield made
 

@@ -23,7 +23,7 @@ def find_bin_directory() -> Path | None:
     return Path(found).parent if found else next(reversed(folders), None)
 
 
-class Server:
+class PostgresServer:
     """A PostgreSQL server. If the tests run as root, the server runs as ``postgres``.
 
     Attributes:
@@ -100,7 +100,7 @@ class Server:
 
 
 @contextmanager
-def running_postgres(*, is_durable: bool = False) -> Iterator[Server]:
+def running_postgres(*, is_durable: bool = False) -> Iterator[PostgresServer]:
     """Run a server during the block. Skip the test if PostgreSQL is not installed.
 
     With ``TEST_SERVERS=required``, the test fails instead.
@@ -109,7 +109,7 @@ def running_postgres(*, is_durable: bool = False) -> Iterator[Server]:
         pytest.skip("PostgreSQL is not installed")
     # Socket paths have a length limit, which pytest's temporary folders can exceed.
     with tempfile.TemporaryDirectory(prefix="aeorsync-pg-") as folder:
-        server = Server(Path(folder), is_durable=is_durable)
+        server = PostgresServer(Path(folder), is_durable=is_durable)
         server.start()
         try:
             yield server

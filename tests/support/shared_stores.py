@@ -8,13 +8,13 @@ from obstore.store import MemoryStore as Bucket
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import Head
-from tests.support.postgres import Server
+from tests.support.postgres import PostgresServer
 
 
 class SharedStores(ExitStack):
     """The shared stores of one test. Their data is deleted at the end of the ``with`` block."""
 
-    def __init__(self, server: Server) -> None:
+    def __init__(self, server: PostgresServer) -> None:
         super().__init__()
         self._server = server
         self._places: dict[Path, tuple[str, Bucket]] = {}

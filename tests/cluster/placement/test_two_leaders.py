@@ -23,7 +23,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.wire.holdings import HeldFile
 from tests.support.fake_placement import FakePlacement
-from tests.support.postgres import Server, running_postgres
+from tests.support.postgres import PostgresServer, running_postgres
 from tests.support.repositories import get, put
 
 FILM = "/away/film"
@@ -31,7 +31,7 @@ WAITING = "SELECT count(*) FROM pg_locks WHERE NOT granted"
 
 
 @pytest.fixture(scope="module")
-def postgres() -> Iterator[Server]:
+def postgres() -> Iterator[PostgresServer]:
     with running_postgres() as server:
         yield server
 
@@ -78,7 +78,7 @@ class Process:
 
 
 @pytest.fixture
-def conninfo(postgres: Server) -> Iterator[str]:
+def conninfo(postgres: PostgresServer) -> Iterator[str]:
     with postgres.schema() as conninfo:
         yield conninfo
 

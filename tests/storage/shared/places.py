@@ -12,7 +12,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import StoredChunk
 from tests.storage.stores import chunk
-from tests.support.postgres import Server
+from tests.support.postgres import PostgresServer
 
 LARGE = chunk(bytes(range(256)) * 4200)
 """Too large for the database: it goes into a pack."""
@@ -25,7 +25,7 @@ def many(count: int, seed: int = 1, size: int = 100_000) -> list[StoredChunk]:
 class Place(ExitStack):
     """A schema and a bucket. Everything opened through it closes with the ``with`` block."""
 
-    def __init__(self, server: Server) -> None:
+    def __init__(self, server: PostgresServer) -> None:
         super().__init__()
         self.server, self.bucket = server, Bucket()
         self.conninfo = self.schema()

@@ -18,7 +18,7 @@ from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.transfer.moving import StoreMove
 from tests.storage.shared.places import Place
 from tests.storage.stores import lose
-from tests.support.postgres import Server
+from tests.support.postgres import PostgresServer
 from tests.support.repositories import files, open_repository, put
 
 WALL = SystemClock()
@@ -66,7 +66,7 @@ def test_commits_are_synchronous_regardless_of_the_database_default(
 
 
 @pytest.fixture(params=["SQL_ASCII", "LATIN1", "UTF8"])
-def conninfo(request: pytest.FixtureRequest, postgres: Server) -> Iterator[str]:
+def conninfo(request: pytest.FixtureRequest, postgres: PostgresServer) -> Iterator[str]:
     """Yield the connection string of a new database with the given encoding."""
     name = f"in_{request.param.lower()}"
     with psycopg.connect(postgres.conninfo, autocommit=True) as db:

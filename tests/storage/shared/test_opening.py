@@ -17,7 +17,7 @@ from aeorsync.storage.shared.database import translate_database_error
 from aeorsync.storage.shared.opening import _with_tls_verification, open_store
 from tests.support.buckets import S3Server
 from tests.support.ports import REFUSING_URL
-from tests.support.postgres import Server
+from tests.support.postgres import PostgresServer
 
 PROVEN = "sslmode=verify-full"
 
@@ -92,7 +92,7 @@ def test_database_error_includes_the_libpq_hint_line() -> None:
     )
 
 
-def test_a_process_waits_for_a_database_that_is_still_starting(postgres: Server) -> None:
+def test_a_process_waits_for_a_database_that_is_still_starting(postgres: PostgresServer) -> None:
     with (
         postgres.schema() as conninfo,
         patch.object(opening, "create_bucket_client", return_value=Bucket()),
