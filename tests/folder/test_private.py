@@ -24,7 +24,7 @@ from aeorsync.wire.blobs import CommitFile, CommitRequest
 from tests.folder.scenarios import are_equal, paths_and_reasons, sync, sync_with_lost_response
 from tests.support.nodes import NodeProcess, pair, root_of, wait_until
 from tests.support.people import SyncedFolder, tree
-from tests.support.private import OPTIONS, YEAR_MS, Diary, Skewed, forged
+from tests.support.private import OPTIONS, YEAR_MS, Diary, SkewedClock, forged
 
 LONG = "é" * 127
 
@@ -93,7 +93,7 @@ def test_a_path_too_long_once_encrypted_is_reported_as_a_name_problem(diary):
 def test_resolving_a_conflict_for_the_device_with_the_earlier_clock_is_no_forgery(
     diary, name, choice
 ):
-    a, b, away = diary.home(clock=Skewed(YEAR_MS)), diary.home(), diary.home()
+    a, b, away = diary.home(clock=SkewedClock(YEAR_MS)), diary.home(), diary.home()
     a.write(name, "first")
     sync(a, b, away)
     a.write(name, "of a")

@@ -15,7 +15,7 @@ from aeorsync.runtime import randomness
 from aeorsync.wire.sync import VersionStatusReply
 from tests.support.nodes import NodeProcess, pair, root_of, wait_until
 from tests.support.people import RandomEditModel, tree
-from tests.support.private import YEAR_MS, Diary, Skewed, forged
+from tests.support.private import YEAR_MS, Diary, SkewedClock, forged
 from tests.tools.crashes.stories import scratch
 from tests.tools.length import TIMES
 
@@ -53,7 +53,7 @@ class Operator:
 
     def __init__(self, diary: Diary, seed: int) -> None:
         self.diary, self.random = diary, random.Random(seed)
-        self.a, self.b = diary.home(), diary.home(clock=Skewed(-YEAR_MS))
+        self.a, self.b = diary.home(), diary.home(clock=SkewedClock(-YEAR_MS))
         self.past = {path: [] for path in PATHS}
         self.began = dict.fromkeys(PATHS, 0)  # index in `past` where the current file began
         self.has_notes = True
@@ -239,7 +239,7 @@ class Lagging(RandomEditModel):
 def test_honest_nodes_are_never_reported_as_forging_despite_clock_skew(nodes, base, seed):
     diary = Diary(nodes[0], f"/honest{seed}", base)
     wait_until(lambda: root_of(nodes[0]) == root_of(nodes[1]))
-    clocks = Skewed(0), Skewed(50 * YEAR_MS), Skewed(-YEAR_MS)
+    clocks = SkewedClock(0), SkewedClock(50 * YEAR_MS), SkewedClock(-YEAR_MS)
     people = [diary.home(nodes[n % 2], clock) for n, clock in enumerate(clocks)]
     model = Lagging(people, seed, nodes)
     try:

@@ -26,7 +26,7 @@ OPTIONS = Options(max_delete=DeleteLimit.parse("100%"))
 YEAR_MS = 365 * 86_400_000
 
 
-class Skewed(SystemClock):
+class SkewedClock(SystemClock):
     """A skewed clock, from which a trusted device numbers its edits."""
 
     def __init__(self, ms: int) -> None:
