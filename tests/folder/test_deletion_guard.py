@@ -33,7 +33,7 @@ from tests.folder.scenarios import (
 from tests.support.loops import until
 from tests.support.nodes import NodeProcess
 from tests.support.people import SyncedFolder
-from tests.support.private import Diary
+from tests.support.private import PrivateFolderSetup
 
 PHOTOS = [f"photos/{number}" for number in range(30)]
 NOTES = [f"notes/{number}" for number in range(5)]
@@ -337,7 +337,7 @@ def test_the_deletions_of_a_restore_are_not_held(a: Person) -> None:
 def test_a_deletion_confirmation_is_synced_in_a_private_folder(
     node: NodeProcess, tmp_path: Path, confirming: Side
 ) -> None:
-    diary = Diary(node, f"/{tmp_path.name}-{confirming.value}", tmp_path)
+    diary = PrivateFolderSetup(node, f"/{tmp_path.name}-{confirming.value}", tmp_path)
     one, two, three = diary.home(), diary.home(), diary.home()
     two.options = three.options = Options()
     for path in (*PHOTOS, *NOTES):

@@ -32,7 +32,7 @@ from tests.folder.test_git import commit, git, subjects
 from tests.support.hosts import Host
 from tests.support.nodes import NodeProcess
 from tests.support.people import SyncedFolder
-from tests.support.private import Diary
+from tests.support.private import PrivateFolderSetup
 
 DEFAULT = Options()
 NO_LOCAL_DELETES = Options(delete_local=False)
@@ -370,19 +370,19 @@ def test_a_deleted_branch_stays_deleted_and_its_objects_stay(a: Person, b: Perso
 
 
 @pytest.fixture
-def diary(node: NodeProcess, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Diary:
+def diary(node: NodeProcess, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> PrivateFolderSetup:
     monkeypatch.setattr(forgeries, "RECHECK_DELAY_S", 0)
-    return Diary(node, f"/{tmp_path.name}", tmp_path)
+    return PrivateFolderSetup(node, f"/{tmp_path.name}", tmp_path)
 
 
-def test_a_lost_ledger_does_not_undo_deletions_in_a_private_folder(diary: Diary) -> None:
+def test_a_lost_ledger_does_not_undo_deletions_in_a_private_folder(diary: PrivateFolderSetup) -> None:
     a, b = diary.home(), diary.home()
     delete_and_rename(a, b)
     delete_ledger(b)
     assert stays_deleted(a, b)
 
 
-def test_a_node_cannot_pass_off_a_private_file_as_deleted(diary: Diary) -> None:
+def test_a_node_cannot_pass_off_a_private_file_as_deleted(diary: PrivateFolderSetup) -> None:
     home = diary.home()
     for name in ("keep", "dropped"):
         home.write(name, name)

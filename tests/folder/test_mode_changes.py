@@ -21,7 +21,7 @@ from tests.folder.scenarios import (
     sync,
 )
 from tests.support.nodes import NodeProcess
-from tests.support.private import Diary
+from tests.support.private import PrivateFolderSetup
 
 
 @pytest.fixture(autouse=True)
@@ -232,7 +232,7 @@ def test_a_widened_mode_is_not_sent_to_an_older_node(
 def test_mode_changes_and_new_empty_files_are_handled_in_a_private_folder(
     node: NodeProcess, tmp_path: Path
 ) -> None:
-    diary = Diary(node, f"/{tmp_path.name}", tmp_path)
+    diary = PrivateFolderSetup(node, f"/{tmp_path.name}", tmp_path)
     a, b = diary.home(), diary.home()
     a.write("f", "text")
     b.write("f", "")
@@ -247,7 +247,7 @@ def test_mode_changes_and_new_empty_files_are_handled_in_a_private_folder(
 def test_a_private_folder_widens_no_mode_without_a_chmod(
     node: NodeProcess, tmp_path: Path
 ) -> None:
-    diary = Diary(node, f"/{tmp_path.name}", tmp_path)
+    diary = PrivateFolderSetup(node, f"/{tmp_path.name}", tmp_path)
     a, b = diary.home(), diary.home()
     a.write("f", "text")
     chmod(a, 0o600)

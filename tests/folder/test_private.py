@@ -24,7 +24,7 @@ from aeorsync.wire.blobs import CommitFile, CommitRequest
 from tests.folder.scenarios import are_equal, paths_and_reasons, sync, sync_with_lost_response
 from tests.support.nodes import NodeProcess, pair, root_of, wait_until
 from tests.support.people import SyncedFolder, tree
-from tests.support.private import OPTIONS, YEAR_MS, Diary, SkewedClock, forged
+from tests.support.private import OPTIONS, YEAR_MS, PrivateFolderSetup, SkewedClock, forged
 
 LONG = "é" * 127
 
@@ -33,7 +33,7 @@ LONG = "é" * 127
 def diary(node, tmp_path, monkeypatch):
     monkeypatch.setattr(forgeries, "RECHECK_DELAY_S", 0)
     with randomness.use_random_source(random.Random(tmp_path.name)):
-        yield Diary(node, f"/{tmp_path.name}", tmp_path)
+        yield PrivateFolderSetup(node, f"/{tmp_path.name}", tmp_path)
 
 
 def sync_all(*homes):
@@ -114,7 +114,7 @@ def test_resolving_a_conflict_for_the_device_with_the_earlier_clock_is_no_forger
 
 def test_the_remaining_version_of_a_conflict_is_not_treated_as_deleted(tmp_path):
     with pair(tmp_path) as nodes, randomness.use_random_source(random.Random(1)):
-        diary = Diary(nodes[0], "/diary", tmp_path)
+        diary = PrivateFolderSetup(nodes[0], "/diary", tmp_path)
         a, b = diary.home(nodes[0]), diary.home(nodes[1])
 
         def arrives(home):
@@ -240,7 +240,7 @@ def test_a_commit_with_a_lost_response_is_neither_a_conflict_nor_a_forgery(diary
 
 def test_a_node_restored_from_a_backup_gets_back_what_it_lost_without_an_alarm(tmp_path):
     with NodeProcess(tmp_path / "node") as node:
-        diary = Diary(node, "/diary", tmp_path)
+        diary = PrivateFolderSetup(node, "/diary", tmp_path)
         a, b = diary.home(), diary.home()
         a.write("edited", "one")
         a.write("deleted", "two")
@@ -292,7 +292,7 @@ def test_a_device_stops_and_uploads_nothing_if_the_node_lacks_its_folder(diary, 
     if instead == "nothing":
         diary.call(lambda client: client.delete(diary.store, recursive=True))
     elif instead == "another key":
-        other = Diary(diary.node, f"{diary.root}-other", diary.base)
+        other = PrivateFolderSetup(diary.node, f"{diary.root}-other", diary.base)
         kdf = diary.call(lambda client: client.read(f"{other.store}/{layout.KDF_FILE}"))
         diary.call(lambda client: client.put(f"{diary.store}/{layout.KDF_FILE}", kdf))
     else:
@@ -321,7 +321,7 @@ def test_a_plain_client_refuses_the_ledger_of_a_private_folder(diary):
 def test_a_plain_sync_of_a_parent_uploads_nothing_into_the_private_folder(
     node, tmp_path, had_the_sign
 ):
-    Diary(node, f"/{tmp_path.name}/diary", tmp_path)
+    PrivateFolderSetup(node, f"/{tmp_path.name}/diary", tmp_path)
     above = SyncedFolder(tmp_path / "above", node, f"/{tmp_path.name}", OPTIONS)
     if had_the_sign:
         above.sync()

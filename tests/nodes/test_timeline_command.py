@@ -18,7 +18,7 @@ from tests.nodes.conftest import Done, Run, aeorsync, told
 from tests.support.clock import skewed
 from tests.support.nodes import NodeProcess
 from tests.support.people import SyncedFolder
-from tests.support.private import OPTIONS, Diary
+from tests.support.private import OPTIONS, PrivateFolderSetup
 
 NAMES = [f"{'sub/' * (n % 2)}f{n:02d}.txt" for n in range(12)]
 _NUMBERS = itertools.count()
@@ -160,7 +160,7 @@ def test_a_server_without_the_route_is_reported_and_the_versions_are_still_shown
 def test_a_private_folder_has_a_timeline_with_plain_names(
     node: NodeProcess, tmp_path: Path
 ) -> None:
-    diary = Diary(node, "/above/diary", tmp_path)
+    diary = PrivateFolderSetup(node, "/above/diary", tmp_path)
     home = fill(diary.home())
     ransomware(home.path)
     home.sync()

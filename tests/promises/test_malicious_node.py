@@ -15,7 +15,7 @@ from aeorsync.runtime import randomness
 from aeorsync.wire.sync import VersionStatusReply
 from tests.support.nodes import NodeProcess, pair, root_of, wait_until
 from tests.support.people import RandomEditModel, tree
-from tests.support.private import YEAR_MS, Diary, SkewedClock, forged
+from tests.support.private import YEAR_MS, PrivateFolderSetup, SkewedClock, forged
 from tests.tools.crashes.stories import scratch
 from tests.tools.length import TIMES
 
@@ -51,7 +51,7 @@ class Operator:
     and those that a new device must.
     """
 
-    def __init__(self, diary: Diary, seed: int) -> None:
+    def __init__(self, diary: PrivateFolderSetup, seed: int) -> None:
         self.diary, self.random = diary, random.Random(seed)
         self.a, self.b = diary.home(), diary.home(clock=SkewedClock(-YEAR_MS))
         self.past = {path: [] for path in PATHS}
@@ -148,7 +148,7 @@ def files(home):
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_tampering_without_the_key_is_detected_with_no_false_alarms(node, base, seed):
-    diary = Diary(node, f"/malice{seed}", base)
+    diary = PrivateFolderSetup(node, f"/malice{seed}", base)
     operator = Operator(diary, seed)
     a, b, draw = operator.a, operator.b, operator.random
     for attack in draw.sample(ATTACKS, len(ATTACKS)):
@@ -192,7 +192,7 @@ def test_tampering_without_the_key_is_detected_with_no_false_alarms(node, base, 
 def test_node_cannot_change_files_unnoticed_by_lying_about_seen_versions(
     node, base, monkeypatch, attack, lie
 ):
-    operator = Operator(Diary(node, f"/lie-{lie}-{attack.__name__}", base), 0)
+    operator = Operator(PrivateFolderSetup(node, f"/lie-{lie}-{attack.__name__}", base), 0)
     operator.write("g")
     operator.write("h")
     attack(operator, "g", "h")
@@ -237,7 +237,7 @@ class Lagging(RandomEditModel):
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_honest_nodes_are_never_reported_as_forging_despite_clock_skew(nodes, base, seed):
-    diary = Diary(nodes[0], f"/honest{seed}", base)
+    diary = PrivateFolderSetup(nodes[0], f"/honest{seed}", base)
     wait_until(lambda: root_of(nodes[0]) == root_of(nodes[1]))
     clocks = SkewedClock(0), SkewedClock(50 * YEAR_MS), SkewedClock(-YEAR_MS)
     people = [diary.home(nodes[n % 2], clock) for n, clock in enumerate(clocks)]

@@ -36,7 +36,7 @@ class SkewedClock(SystemClock):
         return super().now_ms() + self.ms
 
 
-class Diary:
+class PrivateFolderSetup:
     """A private folder without key slots, each of which would cost a second of argon2id."""
 
     def __init__(self, node: NodeProcess, root: str, base: Path) -> None:
