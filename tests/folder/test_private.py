@@ -24,7 +24,7 @@ from aeorsync.wire.blobs import CommitFile, CommitRequest
 from tests.folder.scenarios import are_equal, paths_and_reasons, sync, sync_with_lost_response
 from tests.support.nodes import NodeProcess, pair, root_of, wait_until
 from tests.support.people import SyncedFolder, tree
-from tests.support.private import OPTIONS, YEAR_MS, PrivateFolderSetup, SkewedClock, forged
+from tests.support.private import OPTIONS, YEAR_MS, PrivateFolderSetup, SkewedClock, forged_paths
 
 LONG = "é" * 127
 
@@ -153,7 +153,7 @@ def test_a_node_that_drops_a_conflict_version_is_detected_and_the_copy_is_kept(d
     sync_all(a, b)
     diary.call(lambda client: client.resolve(diary.hidden("plan"), "winner"))
     before = tree(a.path)
-    assert forged(a.sync()) == {"plan"}
+    assert forged_paths(a.sync()) == {"plan"}
     assert tree(a.path) == before
     with Ledger(a.ledger) as ledger:
         release_forged(ledger)
@@ -171,7 +171,7 @@ def test_deleting_the_local_file_accepts_the_version_on_the_node(diary):
     a.write("plan", "new")
     a.sync()
     diary.put("plan", old)
-    assert forged(a.sync()) == {"plan"}
+    assert forged_paths(a.sync()) == {"plan"}
     (a.path / "plan").unlink()
     a.sync()
     assert not a.sync().problems
@@ -187,7 +187,7 @@ def test_a_pull_only_device_accepts_a_forged_path_once_it_is_released(diary):
     a.write("plan", "new")
     sync_all(a, reader)
     diary.put("plan", old)
-    assert forged(reader.sync()) == {"plan"}
+    assert forged_paths(reader.sync()) == {"plan"}
     with Ledger(reader.ledger) as ledger:
         release_forged(ledger)
     assert not reader.sync().problems
@@ -345,7 +345,7 @@ def test_deleted_versions_replayed_as_a_conflict_are_detected_as_forged(diary):
     for ids in old:
         asked = CommitRequest(files=[CommitFile(path=diary.hidden("plan"), chunks=ids, base="")])
         diary.call(lambda client, asked=asked: client.commit(asked))
-    assert forged(a.sync()) == forged(diary.home().sync()) == {"plan"}
+    assert forged_paths(a.sync()) == forged_paths(diary.home().sync()) == {"plan"}
 
 
 def test_releasing_a_forged_path_does_not_release_held_deletions(diary):

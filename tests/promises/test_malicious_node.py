@@ -15,7 +15,7 @@ from aeorsync.runtime import randomness
 from aeorsync.wire.sync import VersionStatusReply
 from tests.support.nodes import NodeProcess, pair, root_of, wait_until
 from tests.support.people import RandomEditModel, tree
-from tests.support.private import YEAR_MS, PrivateFolderSetup, SkewedClock, forged
+from tests.support.private import YEAR_MS, PrivateFolderSetup, SkewedClock, forged_paths
 from tests.tools.crashes.stories import scratch
 from tests.tools.length import TIMES
 
@@ -163,15 +163,15 @@ def test_tampering_without_the_key_is_detected_with_no_false_alarms(node, base, 
         before = files(a)
         a.write(honest, f"{draw.random()}")
         operator.written[honest].add((a.path / honest).read_bytes())
-        assert forged(a.sync()) == known, case
-        assert forged(b.sync()) == known, case
+        assert forged_paths(a.sync()) == known, case
+        assert forged_paths(b.sync()) == known, case
         operator.past[honest].append(diary.chunks(honest))
         assert files(b) == files(a) == {**before, honest: files(a)[honest]}, case
 
         # A new device gets only content once written to that path. Its state code shows any
         # difference.
         new = diary.home()
-        assert forged(new.sync()) == anew, case
+        assert forged_paths(new.sync()) == anew, case
         assert all(state[1][0] in operator.written[at] for at, state in files(new).items()), case
         assert (diary.state(new) == diary.state(a)) == (files(new) == files(a)), case
 
@@ -221,7 +221,7 @@ class Lagging(RandomEditModel):
     def sync(self, who):
         outcome = who.sync()
         self._log_action(who, f"sync {outcome}")
-        assert not forged(outcome)
+        assert not forged_paths(outcome)
 
     def sync_until_stable(self):
         for _ in range(10):
@@ -229,7 +229,7 @@ class Lagging(RandomEditModel):
             for who in self.people:
                 wait_until(lambda: len(set(map(root_of, self.nodes))) == 1)
                 outcomes.append(who.sync())
-                assert not forged(outcomes[-1]), outcomes[-1]
+                assert not forged_paths(outcomes[-1]), outcomes[-1]
             if not any(outcome.changes or outcome.failures for outcome in outcomes):
                 return
         raise AssertionError(f"it never settles: {outcomes}")

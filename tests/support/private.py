@@ -103,6 +103,6 @@ class PrivateFolderSetup:
         self.call(lambda client: client.commit(request))
 
 
-def forged(outcome: Outcome) -> set[str]:
+def forged_paths(outcome: Outcome) -> set[str]:
     """Return the paths that a sync pass reported as forged."""
     return {problem.path for problem in outcome.problems if problem.why is ProblemReason.FORGED}
