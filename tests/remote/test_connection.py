@@ -22,7 +22,7 @@ from aeorsync.errors import (
 from aeorsync.remote import messages
 from aeorsync.remote.connection import Connection
 from tests.support.loops import run
-from tests.support.peer import Body, answer, each
+from tests.support.peer import Body, answer, stream_pieces
 from tests.support.ports import REFUSING_URL
 
 
@@ -104,7 +104,7 @@ def test_a_redirect_is_not_followed_and_its_target_is_reported(location: str, sh
 def test_endless_response_is_cut_off(status: int, words: str, most: int) -> None:
     pieces = iter([b"x" * (1 << 16)] * 16 * most)
     with pytest.raises(BadRequestError, match=words):
-        call(httpx.Response(status, stream=Body(each(pieces))))
+        call(httpx.Response(status, stream=Body(stream_pieces(pieces))))
     assert next(pieces, None), f"less than {most} MiB of it is read"
 
 

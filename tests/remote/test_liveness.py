@@ -16,7 +16,7 @@ from aeorsync.remote.pool import ConnectionPool
 from aeorsync.remote.trust import system_trust
 from aeorsync.runtime.clock import SystemClock
 from tests.remote.servers import OK, Serve, Server, serving
-from tests.support.peer import each
+from tests.support.peer import stream_pieces
 
 TIMES = LivenessTimeouts(reused_s=0.1, first_s=0.2, probe_s=0.3, lost_s=1.0)
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
@@ -128,7 +128,7 @@ async def test_a_slow_upload_that_flows_is_never_cut_off() -> None:
         writer.write(OK)
 
     pieces, fields = [bytes(KIB)] * (SIZE // KIB), {"Content-Length": str(SIZE)}
-    asked = Request("PUT", "/", lambda: each(pieces), fields, may_repeat=False, idle_s=600)
+    asked = Request("PUT", "/", lambda: stream_pieces(pieces), fields, may_repeat=False, idle_s=600)
     async with (
         checked_connection(sip, LivenessTimeouts(first_s=0.5, probe_s=0.7)) as way,
         way.exchange(asked) as answer,

@@ -24,7 +24,7 @@ from aeorsync.wire.framing import Chunk, Codec, Kind, encode, encode_chunk
 from aeorsync.wire.peers import ClockReadings, Heartbeat, HelloEvent, JoinRequest, RootChangedEvent
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE, DiffEnd, DiffHeader, pack
 from tests.support.loops import run
-from tests.support.peer import Body, each, event
+from tests.support.peer import Body, stream_pieces, event
 
 HEADER = encode(Kind.HEADER, pack(DiffHeader(5, 6, "00", "1")))
 ENTRIES = encode(Kind.ENTRIES, pack([(b"a", b"b")]))
@@ -39,7 +39,7 @@ class Peer:
         def answer(request: httpx.Request) -> httpx.Response:
             self.last = request
             fields = {"Content-Encoding": encoding} if encoding else {}
-            return httpx.Response(status, headers=fields, stream=Body(each(pieces)))
+            return httpx.Response(status, headers=fields, stream=Body(stream_pieces(pieces)))
 
         self.remote = PeerClient(
             Connection("http://peer", lambda: "t", httpx.MockTransport(answer))

@@ -53,7 +53,7 @@ class Body(httpx.AsyncByteStream):
         await self._pieces.aclose()  # type: ignore[attr-defined]
 
 
-async def each(pieces: Iterable[bytes]) -> AsyncIterator[bytes]:
+async def stream_pieces(pieces: Iterable[bytes]) -> AsyncIterator[bytes]:
     """Yield the pieces asynchronously."""
     for piece in pieces:
         yield piece
@@ -61,7 +61,7 @@ async def each(pieces: Iterable[bytes]) -> AsyncIterator[bytes]:
 
 def answer(status: int, body: bytes = b"", **headers: str) -> httpx.Response:
     """Return a response whose body is a single piece."""
-    return httpx.Response(status, headers=headers, stream=Body(each([body])))
+    return httpx.Response(status, headers=headers, stream=Body(stream_pieces([body])))
 
 
 @dataclass
@@ -176,7 +176,7 @@ class FakePeer(httpx.AsyncBaseTransport):
         return answer(200, msgspec.json.encode(reply))
 
     def _frames_response(self, name: str, frames: Frames) -> httpx.Response:
-        return httpx.Response(200, stream=Body(each(self.frames(name, frames))))
+        return httpx.Response(200, stream=Body(stream_pieces(self.frames(name, frames))))
 
     def _clock(self, t0: int) -> httpx.Response:
         now = self.clock_ms()
