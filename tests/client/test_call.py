@@ -17,7 +17,7 @@ from aeorsync.errors import (
 )
 from aeorsync.remote.connection import Connection
 from tests.support.loops import run
-from tests.support.peer import answer
+from tests.support.peer import make_response
 
 
 class Server:
@@ -50,7 +50,7 @@ GOOD = b"{}"
 
 def second_call(server: Server, method: str = "GET", body: object = None) -> object:
     """Return the result of a client's second request, after its first one succeeded."""
-    server.answers.insert(0, answer(200, GOOD))
+    server.answers.insert(0, make_response(200, GOOD))
 
     async def main() -> object:
         async with client_to(server) as client:
@@ -61,33 +61,33 @@ def second_call(server: Server, method: str = "GET", body: object = None) -> obj
 
 
 def stale() -> httpx.Response:
-    return answer(409, b'{"error":"moved","code":"STALE"}')
+    return make_response(409, b'{"error":"moved","code":"STALE"}')
 
 
 def test_requests_are_retried_if_the_server_has_responded_before() -> None:
     fault = httpx.ConnectError("refused")
-    server = Server(fault, answer(503, b"{}"), answer(200, b'{"n":1}'))
+    server = Server(fault, make_response(503, b"{}"), make_response(200, b'{"n":1}'))
     assert second_call(server) == {"n": 1}
     assert len(server.requests) == 4
 
 
 def test_requests_are_not_retried_if_the_server_never_responded() -> None:
-    server = Server(httpx.ConnectError("refused"), answer(200, GOOD))
+    server = Server(httpx.ConnectError("refused"), make_response(200, GOOD))
     with pytest.raises(UnavailableError):
         run(client_to(server).call("GET", "/x"))
     assert len(server.requests) == 1
 
 
 def test_non_idempotent_request_is_not_retried_without_server_deduplication() -> None:
-    server = Server(httpx.ReadError("reset"), answer(200, GOOD))
+    server = Server(httpx.ReadError("reset"), make_response(200, GOOD))
     with pytest.raises(UnavailableError):
         second_call(server, "PATCH", {})
     assert [one.url.path for one in server.requests] == ["/x", "/x", "/blobs/config"]
 
 
 def test_retry_reuses_the_request_id_if_the_server_deduplicates() -> None:
-    config = answer(200, b'{"remembers":true}')
-    server = Server(httpx.ReadError("reset"), config, answer(200, b'{"n":1}'))
+    config = make_response(200, b'{"remembers":true}')
+    server = Server(httpx.ReadError("reset"), config, make_response(200, b'{"n":1}'))
     assert second_call(server, "PATCH", {}) == {"n": 1}
     first, again = server.requests[1], server.requests[3]
     assert first.headers["idempotency-key"] == again.headers["idempotency-key"]
@@ -96,13 +96,13 @@ def test_retry_reuses_the_request_id_if_the_server_deduplicates() -> None:
 
 
 def test_a_stale_error_is_retried() -> None:
-    server = Server(stale(), stale(), answer(200, GOOD))
+    server = Server(stale(), stale(), make_response(200, GOOD))
     assert run(client_to(server).call("POST", "/x", {})) == {}
 
 
 @pytest.mark.parametrize("status", [301, 400, 404, 405, 410, 418, 500, 501, 507])
 def test_a_permanent_error_status_is_raised_immediately(status: int) -> None:
-    server = Server(answer(status, b"{}"), answer(200, GOOD))
+    server = Server(make_response(status, b"{}"), make_response(200, GOOD))
     with pytest.raises(AeorError) as caught:
         second_call(server)
     assert isinstance(caught.value, UnavailableError) == (status not in range(400, 500))
@@ -111,13 +111,13 @@ def test_a_permanent_error_status_is_raised_immediately(status: int) -> None:
 
 @pytest.mark.parametrize("status", [408, 429, 502, 503, 504])
 def test_a_transient_error_status_is_retried(status: int) -> None:
-    busy = answer(status, b"{}", **{"Retry-After": "0"})
-    server = Server(busy, busy, answer(200, b'{"n":1}'))
+    busy = make_response(status, b"{}", **{"Retry-After": "0"})
+    server = Server(busy, busy, make_response(200, b'{"n":1}'))
     assert second_call(server) == {"n": 1}
 
 
 def test_retry_after_is_respected() -> None:
-    server = Server(answer(503, b"{}", **{"Retry-After": "60"}))
+    server = Server(make_response(503, b"{}", **{"Retry-After": "60"}))
     with pytest.raises(UnavailableError):
         second_call(server)
     assert len(server.requests) == 2
@@ -132,7 +132,7 @@ def test_html_login_page_is_not_mistaken_for_a_file_or_folder() -> None:
         lambda client: anext(client.events()),
     ]
     for call in calls:
-        server = Server(answer(200, b"<html>Log in</html>", **{"content-type": "text/html"}))
+        server = Server(make_response(200, b"<html>Log in</html>", **{"content-type": "text/html"}))
         with pytest.raises(UnavailableError, match="a server that is not a node"):
             run(call(client_to(server)))  # type: ignore[arg-type]
 
@@ -140,7 +140,7 @@ def test_html_login_page_is_not_mistaken_for_a_file_or_folder() -> None:
 def test_retries_stop_at_the_retry_timeout() -> None:
     for told, error in [
         (stale(), StaleError),
-        (answer(429, b"{}", **{"Retry-After": "60"}), RateLimitedError),
+        (make_response(429, b"{}", **{"Retry-After": "60"}), RateLimitedError),
     ]:
         server = Server(told)
         with pytest.raises(error):
@@ -151,7 +151,7 @@ def test_errors_with_the_same_status_are_distinguished_by_code_and_carry_a_path(
     body = b'{"error":"no","code":"%s","path":"/a"}'
     for code, error in [(b"BUSY", BusyError), (b"ALREADY_EXISTS", ConflictError)]:
         with pytest.raises(error) as caught:
-            run(client_to(Server(answer(409, body % code))).call("GET", "/x"))
+            run(client_to(Server(make_response(409, body % code))).call("GET", "/x"))
         assert (caught.value.path, caught.value.remote_message) == ("/a", "no")
 
 

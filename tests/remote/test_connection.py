@@ -22,7 +22,7 @@ from aeorsync.errors import (
 from aeorsync.remote import messages
 from aeorsync.remote.connection import Connection
 from tests.support.loops import run
-from tests.support.peer import Body, answer, stream_pieces
+from tests.support.peer import Body, make_response, stream_pieces
 from tests.support.ports import REFUSING_URL
 
 
@@ -61,7 +61,7 @@ def test_an_error_response_raises_the_error_for_its_status_with_its_message(
     status: int, error: type[AeorError]
 ) -> None:
     with pytest.raises(error, match=r"http://peer responded with .*: not today") as caught:
-        call(answer(status, b'{"error":"not today","code":"X"}'))
+        call(make_response(status, b'{"error":"not today","code":"X"}'))
     assert type(caught.value) is error
 
 
@@ -80,7 +80,7 @@ def test_an_error_response_raises_the_error_for_its_status_with_its_message(
 )
 def test_peer_error_text_is_truncated_and_sanitized(body: bytes, shown: str) -> None:
     with pytest.raises(BadRequestError) as caught:
-        call(answer(400, body))
+        call(make_response(400, body))
     assert shown in caught.value.message
     assert caught.value.message.isprintable()
     assert len(caught.value.message) < 1000
@@ -96,7 +96,7 @@ def test_peer_error_text_is_truncated_and_sanitized(body: bytes, shown: str) -> 
 )
 def test_a_redirect_is_not_followed_and_its_target_is_reported(location: str, shown: str) -> None:
     with pytest.raises(UnexpectedResponseError) as caught:
-        call(answer(301, b"<html>301</html>", Location=location))
+        call(make_response(301, b"<html>301</html>", Location=location))
     assert shown in caught.value.message
 
 
@@ -111,7 +111,7 @@ def test_endless_response_is_cut_off(status: int, words: str, most: int) -> None
 @pytest.mark.parametrize(("wait", "seconds"), [("7", 7), ("later", 60), ("9" * 30, 60), ("", 1)])
 def test_retry_after_is_parsed_and_bounded(wait: str, seconds: int) -> None:
     with pytest.raises(RateLimitedError) as caught:
-        call(answer(429, b"", **{"Retry-After": wait}))
+        call(make_response(429, b"", **{"Retry-After": wait}))
     assert caught.value.retry_after == seconds
 
 
@@ -125,7 +125,7 @@ def test_a_peer_that_cannot_be_reached_is_unavailable(fault: type[httpx.Transpor
 
 
 def test_a_connection_the_peer_had_just_closed_is_tried_once_more() -> None:
-    assert call(httpx.ReadError("reset"), answer(200, b"{}")) == b"{}"
+    assert call(httpx.ReadError("reset"), make_response(200, b"{}")) == b"{}"
     with pytest.raises(UnavailableError):
         call(httpx.ReadError("reset"), httpx.RemoteProtocolError("closed"))
 
@@ -157,7 +157,7 @@ def test_an_invalid_address_is_a_bad_request() -> None:
 
 
 async def test_a_token_is_reused_and_dropped_when_the_peer_refuses_it() -> None:
-    peer = Mock(side_effect=[answer(status, b"{}") for status in (200, 401, 200)])
+    peer = Mock(side_effect=[make_response(status, b"{}") for status in (200, 401, 200)])
     way = Connection("http://peer", Mock(side_effect=["one", "two"]), httpx.MockTransport(peer))
     await way.call("GET", "/")
     with pytest.raises(UnauthorizedError):
@@ -168,7 +168,7 @@ async def test_a_token_is_reused_and_dropped_when_the_peer_refuses_it() -> None:
 
 
 async def test_key_is_not_sent_to_another_origin() -> None:
-    peer = Mock(side_effect=[answer(200, b"{}")])
+    peer = Mock(side_effect=[make_response(200, b"{}")])
     way = Connection("https://peer", lambda: "key", httpx.MockTransport(peer))
     for other in ("https://other/x", "http://peer/x", "https://peer:1/x"):
         with pytest.raises(BadRequestError, match="nothing was sent"):

@@ -59,7 +59,7 @@ async def stream_pieces(pieces: Iterable[bytes]) -> AsyncIterator[bytes]:
         yield piece
 
 
-def answer(status: int, body: bytes = b"", **headers: str) -> httpx.Response:
+def make_response(status: int, body: bytes = b"", **headers: str) -> httpx.Response:
     """Return a response whose body is a single piece."""
     return httpx.Response(status, headers=headers, stream=Body(stream_pieces([body])))
 
@@ -138,13 +138,13 @@ class FakePeer(httpx.AsyncBaseTransport):
         if path in self.hang:
             await asyncio.Event().wait()
         if path in self.status:
-            return answer(*self.status[path])
+            return make_response(*self.status[path])
         if path.startswith("/sync/offer"):
             return await self._handle_offer(path, body)
         if request.headers.get("content-type") == WANTS_TYPE:
             return self._frames_response("chunks", self._delta_frames(parse_wants(body)))
         route = self._routes().get(path)
-        return answer(404) if route is None else route(body)
+        return make_response(404) if route is None else route(body)
 
     def _routes(self) -> dict[str, Callable[[bytes], httpx.Response]]:
         return {
@@ -153,10 +153,10 @@ class FakePeer(httpx.AsyncBaseTransport):
             "/sync/chunks": lambda body: self._frames_response("chunks", self._chunks(body)),
             "/sync/nodes": lambda body: self._frames_response("nodes", self._nodes(body)),
             "/sync/events": lambda _: httpx.Response(200, stream=Body(self._events())),
-            "/sync/wake": lambda _: answer(
+            "/sync/wake": lambda _: make_response(
                 202, msgspec.json.encode(WakeReply(linked=self.stance.pulls_from_peer))
             ),
-            "/sync/leave": lambda _: answer(200, b'{"removed":true}'),
+            "/sync/leave": lambda _: make_response(200, b'{"removed":true}'),
         }
 
     async def _handle_offer(self, path: str, body: bytes) -> httpx.Response:
@@ -172,8 +172,8 @@ class FakePeer(httpx.AsyncBaseTransport):
                 reply = await self.offers.receive_offer(self.repository, offer, self.stance)
                 reply = self.reply(msgspec.structs.replace(reply, node_id=self.node_id))
         except AeorError as error:
-            return answer(error.status, msgspec.json.encode({"error": error.message}))
-        return answer(200, msgspec.json.encode(reply))
+            return make_response(error.status, msgspec.json.encode({"error": error.message}))
+        return make_response(200, msgspec.json.encode(reply))
 
     def _frames_response(self, name: str, frames: Frames) -> httpx.Response:
         return httpx.Response(200, stream=Body(stream_pieces(self.frames(name, frames))))
@@ -181,7 +181,7 @@ class FakePeer(httpx.AsyncBaseTransport):
     def _clock(self, t0: int) -> httpx.Response:
         now = self.clock_ms()
         reply = ClockReply(t0, now, now, self.node_id, self.repository.database_id, "test")
-        return answer(200, msgspec.json.encode(reply))
+        return make_response(200, msgspec.json.encode(reply))
 
     def _diff(self, query: dict[str, object]) -> Frames:
         head = self.repository.head

@@ -21,7 +21,7 @@ from aeorsync.wire.compression import Encoding
 from tests.cluster.pairs import MIB, SORRY, arrived, linked, settled, status
 from tests.support.cycles import context, noise, put_large, remove
 from tests.support.loops import until
-from tests.support.peer import FakePeer, answer
+from tests.support.peer import FakePeer, make_response
 from tests.support.repositories import files, memory_repository, put
 from tests.support.small_disk import FakeStorageSpace
 
@@ -318,7 +318,7 @@ class Calling(FakePeer):
     def _routes(self) -> dict[str, Callable[[bytes], httpx.Response]]:
         def wake(_: bytes) -> httpx.Response:
             self.woken()
-            return answer(202, b"{}")
+            return make_response(202, b"{}")
 
         return {**super()._routes(), "/sync/wake": wake}
 

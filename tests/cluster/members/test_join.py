@@ -11,7 +11,7 @@ from aeorsync.remote.connection import Connection, TokenFactory
 from aeorsync.remote.peer import PeerClient
 from aeorsync.wire.peers import JoinReply
 from tests.support.loops import run
-from tests.support.peer import answer
+from tests.support.peer import make_response
 
 KEY = SigningKey(bytes(range(32)))
 API_KEY = "aeor_k_" + "a" * 16 + "_" + "b" * 64
@@ -39,11 +39,11 @@ class Cluster:
 
 
 def welcome(key: str = KEY.to_text(), node_id: int = 5) -> httpx.Response:
-    return answer(200, msgspec.json.encode(JoinReply(key, node_id, 7)))
+    return make_response(200, msgspec.json.encode(JoinReply(key, node_id, 7)))
 
 
 def test_api_key_is_exchanged_for_a_token_and_then_for_the_signing_key() -> None:
-    cluster = Cluster(token=answer(200, b'{"token":"t"}'), join=welcome())
+    cluster = Cluster(token=make_response(200, b'{"token":"t"}'), join=welcome())
     result = run(join("http://A:6830/", API_KEY, US, cluster.dial))
     assert (result.signing_key, result.responding_node_id) == (KEY, 5)
     token, asked, _ = cluster.requests
@@ -56,7 +56,7 @@ def test_api_key_is_exchanged_for_a_token_and_then_for_the_signing_key() -> None
 
 
 def test_token_is_used_directly_and_a_missing_clock_route_means_aeordb() -> None:
-    ours, theirs = Cluster(join=welcome()), Cluster(join=welcome(), clock=answer(404))
+    ours, theirs = Cluster(join=welcome()), Cluster(join=welcome(), clock=make_response(404))
     assert not run(join("http://a", "e.y.J", US, ours.dial)).is_foreign
     assert ours.requests[0].headers["Authorization"] == "Bearer e.y.J"
     assert run(join("http://a", "e.y.J", US, theirs.dial)).is_foreign
@@ -73,13 +73,13 @@ def test_secret_that_is_not_a_valid_api_key_is_not_sent(secret: str) -> None:
 @pytest.mark.parametrize(
     ("step", "reply", "code", "text"),
     [
-        ("token", answer(401, b'{"error":"Invalid API key"}'), EXIT_REFUSED, "Invalid API key"),
-        ("token", answer(429), EXIT_REFUSED, "429"),
+        ("token", make_response(401, b'{"error":"Invalid API key"}'), EXIT_REFUSED, "Invalid API key"),
+        ("token", make_response(429), EXIT_REFUSED, "429"),
         ("token", httpx.ConnectError("refused"), EXIT_UNREACHABLE, "refused"),
         ("token", httpx.ReadTimeout("slow"), EXIT_UNREACHABLE, "in time"),
-        ("token", answer(503, b'{"status":"starting"}'), EXIT_UNREACHABLE, "503"),
-        ("token", answer(200, b"<html>"), EXIT_REFUSED, "malformed response"),
-        ("join", answer(403, b'{"error":"no root"}'), EXIT_REFUSED, "no root"),
+        ("token", make_response(503, b'{"status":"starting"}'), EXIT_UNREACHABLE, "503"),
+        ("token", make_response(200, b"<html>"), EXIT_REFUSED, "malformed response"),
+        ("join", make_response(403, b'{"error":"no root"}'), EXIT_REFUSED, "no root"),
         ("join", welcome("???"), EXIT_REFUSED, "key"),
         ("join", welcome("c2hvcnQ="), EXIT_REFUSED, "key"),
         ("join", welcome(node_id=7), EXIT_REFUSED, "this node itself"),
@@ -88,7 +88,7 @@ def test_secret_that_is_not_a_valid_api_key_is_not_sent(secret: str) -> None:
 def test_failed_join_reports_the_reason_in_one_line(
     step: str, reply: httpx.Response | Exception, code: int, text: str
 ) -> None:
-    cluster = Cluster(**{"token": answer(200, b'{"token":"t"}'), step: reply})
+    cluster = Cluster(**{"token": make_response(200, b'{"token":"t"}'), step: reply})
     with pytest.raises(StartupError, match=text) as caught:
         run(join("http://a:6830", API_KEY, US, cluster.dial))
     assert (caught.value.exit_code, caught.value.message.isprintable()) == (code, True)

@@ -26,7 +26,7 @@ from aeorsync.server.open_data import OpenedData, fingerprint
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.wire.peers import JoinReply
 from tests.support.loops import run
-from tests.support.peer import answer
+from tests.support.peer import make_response
 from tests.tools.crashes.stories import Moment
 from tests.tools.disk.disk import RecordedDisk
 
@@ -55,7 +55,7 @@ def _dial(address: str, mint: TokenFactory | None) -> PeerClient:
     def reply(request: httpx.Request) -> httpx.Response:
         if request.url.path.endswith("clock"):
             raise httpx.ConnectError("gone")
-        return answer(200, msgspec.json.encode(JoinReply(_CLUSTER.to_text(), 5, 7)))
+        return make_response(200, msgspec.json.encode(JoinReply(_CLUSTER.to_text(), 5, 7)))
 
     return PeerClient(Connection(address, mint, httpx.MockTransport(reply)))
 
