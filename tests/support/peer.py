@@ -275,7 +275,7 @@ class FakePeer(httpx.AsyncBaseTransport):
             hello = HelloEvent(
                 self.node_id, self.repository.database_id, head.root.hex(), head.seq
             )
-            yield event("hello", hello)
+            yield encode_event("hello", hello)
             while piece := await queue.get():
                 yield piece
         finally:
@@ -286,7 +286,7 @@ class FakePeer(httpx.AsyncBaseTransport):
         head = self.repository.head
         payload = RootChangedEvent(head.root.hex(), head.seq) if data is None else data
         for queue in self.listeners:
-            queue.put_nowait(event(name, payload))
+            queue.put_nowait(encode_event(name, payload))
 
     async def close_event_streams(self) -> None:
         """Wait for an event stream, which a new connection may still be opening, then end all."""
@@ -295,6 +295,6 @@ class FakePeer(httpx.AsyncBaseTransport):
             queue.put_nowait(b"")
 
 
-def event(name: str, data: object) -> bytes:
+def encode_event(name: str, data: object) -> bytes:
     """Encode a server-sent event."""
     return b"event: %b\ndata: %b\n\n" % (name.encode(), msgspec.json.encode(data))
