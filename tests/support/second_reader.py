@@ -26,7 +26,7 @@ from nacl.pwhash import argon2id
 
 CONTEXT = "aeorsync private 1"
 RECORDS = ".aeorsync-private"
-MOST_BYTES = 258_044
+MAX_PIECE_BYTES = 258_044
 
 History = dict[int, int]
 """The latest edit number of each writer."""
@@ -108,12 +108,12 @@ class Key:
             raise RefusedError("a piece is not as long as it says")
         body = unbox(box, None, nonce, self.derive_subkey(use))
         length = int.from_bytes(body[1:4])
-        if len(body) < 4 + length or length > MOST_BYTES or body[0] > 1:
+        if len(body) < 4 + length or length > MAX_PIECE_BYTES or body[0] > 1:
             raise RefusedError("a piece has an unknown codec or a wrong length")
         held = body[4 : 4 + length]
         if body[0] == 1:
-            held = zstandard.ZstdDecompressor().stream_reader(held).read(MOST_BYTES + 1)
-        if len(held) > MOST_BYTES:
+            held = zstandard.ZstdDecompressor().stream_reader(held).read(MAX_PIECE_BYTES + 1)
+        if len(held) > MAX_PIECE_BYTES:
             raise RefusedError("a piece holds too much")
         return held
 
