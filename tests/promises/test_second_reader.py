@@ -83,7 +83,7 @@ def test_reader_supports_compressed_pieces() -> None:
 @pytest.mark.parametrize("between", ["-", " ", ""])
 def test_a_generated_passphrase_may_be_typed_loosely(between: str) -> None:
     generated = VECTORS["generated_passphrase_of_bytes_0_to_19"]
-    assert second_reader.spelled(generated.upper().replace("-", between)) == generated
+    assert second_reader.normalize_passphrase(generated.upper().replace("-", between)) == generated
 
 
 @pytest.mark.parametrize(

@@ -132,7 +132,7 @@ def unlock(keys: Path, passphrase: str) -> Key:
         raise RefusedError("another format")
     if not (3 <= kdf["passes"] <= 20 and 256 << 20 <= kdf["memory"] <= 1 << 30):
         raise RefusedError("costs out of bounds")
-    normalized = spelled(passphrase).encode()
+    normalized = normalize_passphrase(passphrase).encode()
     both = argon2id.kdf(64, normalized, b64decode(kdf["salt"]), kdf["passes"], kdf["memory"])
     check, wrap = both[:32], both[32:]
     for stored_path in keys.glob("*.json"):
@@ -149,7 +149,7 @@ def unlock(keys: Path, passphrase: str) -> Key:
     raise RefusedError("no slot for this passphrase")
 
 
-def spelled(passphrase: str) -> str:
+def normalize_passphrase(passphrase: str) -> str:
     """Normalize a passphrase to the form that is hashed."""
     if re.fullmatch(r"(?ai)[a-z2-7]{4}([- ]?[a-z2-7]{4}){7}", passphrase.strip()):
         return "-".join(re.findall(r"[a-z2-7]{4}", passphrase.lower()))
