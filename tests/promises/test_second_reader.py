@@ -12,7 +12,7 @@ from msgspec import msgpack
 from nacl.bindings import crypto_aead_xchacha20poly1305_ietf_encrypt as encrypt
 
 from tests.support import second_reader
-from tests.support.second_reader import RECORDS, File, Key, RefusedError, read_with, seal_name
+from tests.support.second_reader import RECORDS, File, Key, RefusedError, read_with_key, seal_name
 
 VECTORS = json.loads((Path(__file__).parents[2] / "docs/vectors/private.json").read_text())
 KEY = Key(bytes.fromhex(VECTORS["folder_key"]))
@@ -68,7 +68,7 @@ def test_reader_opens_the_vectors_with_a_decomposed_umlaut_in_the_passphrase(sto
 def test_reader_decrypts_the_names_in_the_vectors(store: Path) -> None:
     longest = max(VECTORS["names"], key=len)
     (store / VECTORS["names"][longest]).mkdir(parents=True)
-    assert read_with(store, KEY).folders == {"2026", longest, longest.removesuffix("/a")}
+    assert read_with_key(store, KEY).folders == {"2026", longest, longest.removesuffix("/a")}
 
 
 def test_documented_format_reproduces_the_pieces_in_the_vectors() -> None:
@@ -132,4 +132,4 @@ def test_reader_rejects_forged_files(store: Path, how: str) -> None:
     name, content, why = FORGED[how]
     (store / name).write_bytes(content)
     with pytest.raises(RefusedError, match=why):
-        read_with(store, KEY)
+        read_with_key(store, KEY)

@@ -64,10 +64,10 @@ class Folder:
 
 def read(store: Path, passphrase: str) -> Folder:
     """Decrypt a directory that is a copy of a node's `/diary.private`."""
-    return read_with(store, unlock(store / RECORDS / "keys", passphrase))
+    return read_with_key(store, unlock(store / RECORDS / "keys", passphrase))
 
 
-def read_with(store: Path, key: "Key") -> Folder:
+def read_with_key(store: Path, key: "Key") -> Folder:
     """Decrypt such a directory with the folder key."""
     folder = Folder(key)
     for note in (store / RECORDS / "gone").glob("*"):
