@@ -166,13 +166,13 @@ def walk(key: Key, store: Path, directory: Path, plain: str) -> Iterator[tuple[s
         if not above and child.name in {RECORDS, ".aeorsyncignore"}:
             continue
         for stored_path in sorted(child.iterdir()) if child.name.endswith("+") else [child]:
-            path = plain + open_name(key, above, stored_path.relative_to(directory).as_posix())
+            path = plain + decrypt_name(key, above, stored_path.relative_to(directory).as_posix())
             yield path, stored_path
             if stored_path.is_dir():
                 yield from walk(key, store, stored_path, f"{path}/")
 
 
-def open_name(key: Key, above: str, stored: str) -> str:
+def decrypt_name(key: Key, above: str, stored: str) -> str:
     """Decrypt the name `stored`, which has the form `NAME` or `NAME+/REST`."""
     try:
         sealed = urlsafe_b64decode(stored.replace("+/", "") + "==")
