@@ -12,7 +12,7 @@ from msgspec import msgpack
 from nacl.bindings import crypto_aead_xchacha20poly1305_ietf_encrypt as encrypt
 
 from tests.support import second_reader
-from tests.support.second_reader import RECORDS, File, Key, RefusedError, read_with_key, seal_name
+from tests.support.second_reader import RECORDS, File, Key, RefusedError, read_with_key, encrypt_name
 
 VECTORS = json.loads((Path(__file__).parents[2] / "docs/vectors/private.json").read_text())
 KEY = Key(bytes.fromhex(VECTORS["folder_key"]))
@@ -31,7 +31,7 @@ def store(tmp_path: Path) -> Path:
         f"{RECORDS}/keys/1.json": VECTORS["slot"].encode(),
         f"{RECORDS}/gone/1": bytes.fromhex(VECTORS["note"]["stored"]),
         MAY: SEAL + DATA,
-        seal_name(KEY, "", "now"): bytes.fromhex(VECTORS["symlink"]["stored"]),
+        encrypt_name(KEY, "", "now"): bytes.fromhex(VECTORS["symlink"]["stored"]),
     }.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_bytes(content)
@@ -112,9 +112,9 @@ FORGED = {
     "a plain name": ("plain.txt", b"", "no name of this folder"),
     "a name from another folder": (MAY.partition("/")[2], SEAL + DATA, "no name of this folder"),
     "another spelling": (VECTORS["names"]["2026"][:-1] + "t", b"", "would not have spelled"),
-    "two dots": (seal_name(KEY, "", ".."), b"", "no name for a file"),
-    "a slash": (seal_name(KEY, "", "a/b"), b"", "no name for a file"),
-    "moved": (seal_name(KEY, "", "june.txt"), SEAL + DATA, "lies at june.txt"),
+    "two dots": (encrypt_name(KEY, "", ".."), b"", "no name for a file"),
+    "a slash": (encrypt_name(KEY, "", "a/b"), b"", "no name for a file"),
+    "moved": (encrypt_name(KEY, "", "june.txt"), SEAL + DATA, "lies at june.txt"),
     "emptied": (MAY, b"", "not as long"),
     "cut in a piece": (MAY, SEAL + DATA[:-1], "not as long"),
     "cut after a piece": (MAY, SEAL, "not what its seal says"),

@@ -182,12 +182,12 @@ def decrypt_name(key: Key, above: str, stored: str) -> str:
         raise RefusedError(f"{stored} is no name of this folder") from None
     if name in {"", ".", ".."} or "/" in name or "\0" in name:
         raise RefusedError(f"{name!r} is no name for a file")
-    if seal_name(key, above, name) != stored:
+    if encrypt_name(key, above, name) != stored:
         raise RefusedError(f"a writer would not have spelled {stored}")
     return name
 
 
-def seal_name(key: Key, above: str, name: str) -> str:
+def encrypt_name(key: Key, above: str, name: str) -> str:
     """Encrypt and encode a name as a writer does."""
     padded = name.encode() + bytes(-len(name.encode()) % 16)
     sealed = AESSIV(key.derive_subkey("names", 64)).encrypt(padded, [above.encode()])
