@@ -78,7 +78,7 @@ def read_with_key(store: Path, key: "Key") -> Folder:
         if stored_path.is_dir():
             folder.folders.add(path)
             continue
-        file = folder.files[path] = open_file(key, path, stored_path.read_bytes())
+        file = folder.files[path] = decrypt_file(key, path, stored_path.read_bytes())
         deleted = folder.deleted_at(path)
         if deleted is not None and covers(deleted, file.history):
             raise RefusedError(f"{path} was deleted, and has been brought back")
@@ -206,7 +206,7 @@ def pieces_of(stored: bytes) -> Iterator[bytes]:
         at = end
 
 
-def open_file(key: Key, path: str, stored: bytes) -> File:
+def decrypt_file(key: Key, path: str, stored: bytes) -> File:
     """Decrypt a stored file, and verify it against its authenticated header."""
     first, *data = list(pieces_of(stored)) or [b""]
     seal = msgpack.decode(key.open("seal", first))
