@@ -17,7 +17,7 @@ from tests.support.second_reader import RECORDS, File, Key, RefusedError, read_w
 VECTORS = json.loads((Path(__file__).parents[2] / "docs/vectors/private.json").read_text())
 KEY = Key(bytes.fromhex(VECTORS["folder_key"]))
 MAY = VECTORS["names"]["2026/may.txt"]
-SEAL, DATA = second_reader.pieces_of(bytes.fromhex(VECTORS["file"]["stored"]))
+SEAL, DATA = second_reader.split_pieces(bytes.fromhex(VECTORS["file"]["stored"]))
 HISTORY = dict(VECTORS["note"]["history"])
 MTIME = 1_800_000_000_123_456_789
 

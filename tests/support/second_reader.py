@@ -198,7 +198,7 @@ def encrypt_name(key: Key, above: str, name: str) -> str:
 # Files
 
 
-def pieces_of(stored: bytes) -> Iterator[bytes]:
+def split_pieces(stored: bytes) -> Iterator[bytes]:
     at = 0
     while at < len(stored):
         end = at + 28 + int.from_bytes(stored[at : at + 4])
@@ -208,7 +208,7 @@ def pieces_of(stored: bytes) -> Iterator[bytes]:
 
 def decrypt_file(key: Key, path: str, stored: bytes) -> File:
     """Decrypt a stored file, and verify it against its authenticated header."""
-    first, *data = list(pieces_of(stored)) or [b""]
+    first, *data = list(split_pieces(stored)) or [b""]
     seal = msgpack.decode(key.open("seal", first))
     kind, sealed_path, history, size, content, pieces, mtime, mode, target = seal[:9]
     if sealed_path != path:
