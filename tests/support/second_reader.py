@@ -106,7 +106,7 @@ class Key:
         nonce, box = piece[4:28], piece[28:]
         if len(nonce) != 24 or int.from_bytes(piece[:4]) != len(box):
             raise RefusedError("a piece is not as long as it says")
-        body = unbox(box, None, nonce, self.derive_subkey(use))
+        body = decrypt_box(box, None, nonce, self.derive_subkey(use))
         length = int.from_bytes(body[1:4])
         if len(body) < 4 + length or length > MAX_PIECE_BYTES or body[0] > 1:
             raise RefusedError("a piece has an unknown codec or a wrong length")
@@ -118,7 +118,7 @@ class Key:
         return held
 
 
-def unbox(box: bytes, associated: bytes | None, nonce: bytes, key: bytes) -> bytes:
+def decrypt_box(box: bytes, associated: bytes | None, nonce: bytes, key: bytes) -> bytes:
     try:
         return decrypt(box, associated, nonce, key)
     except CryptoError:
@@ -142,7 +142,7 @@ def unlock(keys: Path, passphrase: str) -> Key:
         except (ValueError, KeyError, TypeError):
             continue
         if its_check == check:
-            key = Key(unbox(box, CONTEXT.encode(), nonce, wrap))
+            key = Key(decrypt_box(box, CONTEXT.encode(), nonce, wrap))
             if key.derive_subkey("id", 16).hex() != kdf["key"]:
                 raise RefusedError("the key of another folder")
             return key
