@@ -24,7 +24,7 @@ PHONE: Final[ViewportSize] = {"width": 360, "height": 780}
 TIMEOUT_MS: Final = 30_000
 """The timeout is long because other tests run concurrently."""
 
-_RULES: Final[dict[Any, dict[str, object]]] = {
+_AXE_OPTIONS: Final[dict[Any, dict[str, object]]] = {
     "dark": {"runOnly": ["color-contrast", "link-in-text-block"]},
     "light": {},
 }
@@ -239,7 +239,7 @@ def check_layout(page: Page, name: str) -> None:
         page.set_viewport_size(size)
         wide = page.evaluate("document.documentElement.scrollWidth")
         assert wide <= size["width"], f"{name} is {wide} wide at {size['width']}"
-        for scheme in _RULES if SCREENSHOTS_VARIABLE in os.environ else ():
+        for scheme in _AXE_OPTIONS if SCREENSHOTS_VARIABLE in os.environ else ():
             page.emulate_media(color_scheme=scheme)
             path = Path(os.environ[SCREENSHOTS_VARIABLE]) / f"{name}-{place}-{scheme}.png"
             page.screenshot(path=path, full_page=place == "phone", animations="disabled")
@@ -252,7 +252,7 @@ def audit(page: Page, name: str) -> None:
     if not page.evaluate("'axe' in window"):
         page.evaluate(f"() => {{ {Axe().axe_script}\n }}")
     found = {}
-    for scheme, rules in _RULES.items():
+    for scheme, rules in _AXE_OPTIONS.items():
         page.emulate_media(color_scheme=scheme)
         found[scheme] = page.evaluate(_FIND_VIOLATIONS, rules)
     assert found == {"dark": [], "light": []}, found
