@@ -132,7 +132,9 @@ def test_html_login_page_is_not_mistaken_for_a_file_or_folder() -> None:
         lambda client: anext(client.events()),
     ]
     for call in calls:
-        server = Server(make_response(200, b"<html>Log in</html>", **{"content-type": "text/html"}))
+        server = Server(
+            make_response(200, b"<html>Log in</html>", **{"content-type": "text/html"})
+        )
         with pytest.raises(UnavailableError, match="a server that is not a node"):
             run(call(client_to(server)))  # type: ignore[arg-type]
 

@@ -130,7 +130,9 @@ def test_large_file_is_pushed_in_bounded_rounds_and_edits_send_few_chunks(
     put_large(ours, "/big", data)
     assert (pushed(ours, peer).changed, get(theirs, "/big")) == (1, data)
     assert peer.count("/sync/offer") > 3
-    assert max(len(request.body) for request in peer.requests_to("/sync/offer/chunks")) < 1.25 * MIB
+    assert (
+        max(len(request.body) for request in peer.requests_to("/sync/offer/chunks")) < 1.25 * MIB
+    )
     put_large(ours, "/big", b"!" + data)
     assert pushed(ours, peer).chunks <= 6
     assert ours.head.root == theirs.head.root

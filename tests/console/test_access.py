@@ -14,7 +14,7 @@ from tests.console.conftest import (
 )
 from tests.support.browser import (
     PageErrors,
-    audit,
+    audit_accessibility,
     check_layout,
     go,
     patched_browser,
@@ -40,7 +40,7 @@ def test_new_key_dialog_shows_permissions_and_usage_instructions(
     page.get_by_role("textbox", name="Key name").fill("<b>Drone</b> pictures")
     choose_photos(page)
     expect_text(page, "Can read and add to Photos.")
-    audit(page, "access-new-key")
+    audit_accessibility(page, "access-new-key")
     press(page, "Create key")
     ready = page.get_by_role("dialog", name="The key “<b>Drone</b> pictures” is ready")
     key = ready.get_by_label("New API key").inner_text()
@@ -49,15 +49,15 @@ def test_new_key_dialog_shows_permissions_and_usage_instructions(
     ready.get_by_text("Files visible to this key").click()
     expect(ready.get_by_role("button", name="Photos")).to_be_visible()
     expect(ready.get_by_text("notes")).to_have_count(0)
-    audit(page, "access-key-ready")
+    audit_accessibility(page, "access-key-ready")
     ready.get_by_role("radio", name="Sync a folder").check()
     commands = ready.get_by_label("Sync commands")
     expect(commands).to_contain_text(f"aeorsync sync ~/Photos {node.url}/Photos --watch")
     expect_text(page, "Existing files in ~/Photos will be uploaded.")
-    audit(page, "access-key-folder")
+    audit_accessibility(page, "access-key-folder")
     press(ready, "I have saved the key")
     expect(page.get_by_role("row", name="Drone")).to_contain_text("Read and add to Photos")
-    audit(page, "access")
+    audit_accessibility(page, "access")
     with node.client(key) as owner:
         assert [one["name"] for one in owner.get("/files").json()["items"]] == ["Photos"]
 
@@ -128,7 +128,7 @@ def test_new_user_can_be_created_in_the_new_key_dialog(page: Page, signed_out: P
     page.get_by_role("combobox", name="User").select_option("New user")
     page.get_by_role("textbox", name="Username").fill("noor")
     choose_photos(page)
-    audit(page, "access-somebody-new")
+    audit_accessibility(page, "access-somebody-new")
     press(page, "Create key")
     ready = page.get_by_role("dialog", name="The key “Office computer” is ready")
     expect_text(ready, "works only on this machine")
@@ -166,11 +166,11 @@ def test_device_is_added_with_an_invitation_code(
     press(dialog, "Photos")
     expect(dialog.get_by_role("button", name="2026")).to_be_visible()
     dialog.get_by_label("Access level").select_option("read")
-    audit(page, "device-folder")
+    audit_accessibility(page, "device-folder")
     press(dialog, "Create code")
     command = dialog.get_by_label("Command to run").inner_text()
     expect(dialog.get_by_role("img", name="QR code for a phone")).to_be_visible()
-    audit(page, "device-code")
+    audit_accessibility(page, "device-code")
     found = re.fullmatch(r"aeorsync accept \S+ (\d+-\w+-\w+) ~/Photos", command)
     assert found
     signed_out.goto(f"{node.url}/console/#sign-in={found[1]}")

@@ -26,7 +26,7 @@ from tests.console.conftest import (
 from tests.support.browser import (
     PageErrors,
     Window,
-    audit,
+    audit_accessibility,
     check_layout,
     go,
 )
@@ -95,7 +95,7 @@ def terms(client: httpx.Client, peer: NodeProcess) -> dict[str, Any]:
 def test_peer_connection_is_paused_and_resumed(
     cluster: Page, second: NodeProcess, client: httpx.Client
 ) -> None:
-    audit(cluster, "cluster")
+    audit_accessibility(cluster, "cluster")
     press(cluster, "Pause Workshop")
     expect_text(cluster, "will not pull from or push to the peer until you resume")
     assert not terms(client, second)["enabled"]
@@ -115,7 +115,7 @@ def test_sync_filters_are_described_and_validated_before_saving(
     but.fill("*.tmp\n/Photos/Raw/**")
     meaning = "Only /Photos and /notes, except files ending in .tmp and files in /Photos/Raw."
     expect(dialog.get_by_role("status")).to_have_text(meaning)
-    audit(cluster, "cluster-terms")
+    audit_accessibility(cluster, "cluster-terms")
     but.fill("[a")
     expect(dialog.get_by_role("status")).to_contain_text("cannot match any path")
     press(dialog, "Save")
@@ -159,7 +159,7 @@ def test_join_command_adds_a_node_that_can_then_be_removed_permanently(
     check_layout(page, "join-address")
     press(dialog, "Show command")
     command = dialog.get_by_label("Command to run").inner_text()
-    audit(page, "join-command")
+    audit_accessibility(page, "join-command")
     # The page cannot know which ports other tests have.
     command, named = re.subn(r"--port (\d+)", f"--port {free_port()}", command)
     assert named == 1
@@ -223,7 +223,7 @@ def test_node_that_was_offline_asks_whether_to_keep_deleted_files(page: Page) ->
     press(page, "Review")
     dialog = page.get_by_role("dialog", name="Deleted while this node was offline")
     expect_text(dialog, "/<i>.txt")
-    audit(page, "absence")
+    audit_accessibility(page, "absence")
     sent: list[Any] = []
 
     def decide(route: Route) -> None:
@@ -280,7 +280,7 @@ def test_overview_heading_shows_sync_status_and_offers_to_resume_a_paused_peer(
     expect(title).to_have_text("Everything is in sync.")
     client.patch(peer, json={"enabled": False}).raise_for_status()
     expect(title).to_have_text("<i>Workshop</i> & Söhne is paused.")
-    audit(page, "overview-paused")
+    audit_accessibility(page, "overview-paused")
     press(page, "Resume")
     expect(title).to_have_text("Everything is in sync.")
 
@@ -343,7 +343,7 @@ def test_folder_policy_is_validated_created_and_removed(
     press(dialog, "Save")
     expect(dialog.get_by_role("alert")).to_have_text("Select at least one node.")
     dialog.get_by_role("group", name="Allowed nodes").get_by_role("checkbox").first.check()
-    audit(page, "cluster-rules")
+    audit_accessibility(page, "cluster-rules")
     press(dialog, "Save")
     expect(dialog).to_be_hidden()
     [made] = fetch_policies(client)
@@ -352,7 +352,7 @@ def test_folder_policy_is_validated_created_and_removed(
     assert made["writers"][0] in {node.node_id, second.node_id}
     table = page.get_by_role("region", name="Folder policies")
     expect(table).to_contain_text("Newest wins")
-    audit(page, "cluster-with-rules")
+    audit_accessibility(page, "cluster-with-rules")
     choose_row_action(page, "/Photos", "Remove")
     press(page.get_by_role("dialog"), "Remove")
     expect_text(page, "No policies. All folders are writable on every node")
@@ -434,7 +434,7 @@ def test_data_placement_shows_each_nodes_share_and_pending_transfers(
     page.route("**/sync/placement/nodes", answer)
     expect_text(shares, "12 files (60 MB) to download, about 2 min left.")
     expect_text(shares, "3 files (5.0 MB) left to transfer.")
-    audit(page, "cluster-placement")
+    audit_accessibility(page, "cluster-placement")
     page.unroute_all(behavior="ignoreErrors")
     client.delete("/sync/policies", params={"path": films}).raise_for_status()
     expect(shares).to_be_hidden()

@@ -18,7 +18,7 @@ from tests.console.conftest import (
     put,
     read,
 )
-from tests.support.browser import PHONE, PageErrors, audit, check_layout, go
+from tests.support.browser import PHONE, PageErrors, audit_accessibility, check_layout, go
 from tests.support.nodes import NodeProcess
 
 pytestmark = pytest.mark.usefixtures("no_conflicts")
@@ -42,7 +42,7 @@ def test_non_overlapping_changes_are_merged_with_one_click(
     open_conflicts(page)
     expect_text(page, "The changes do not overlap")
     expect(page.locator("mark", has_text="twice")).to_be_visible()
-    audit(page, "conflict-combine")
+    audit_accessibility(page, "conflict-combine")
     press(page, "Merge both")
     expect_no_conflicts(page)
     assert read(client, f"{folder}/combine.txt") == ADAS_VERSION.replace(b"water", b"water twice")
@@ -109,7 +109,7 @@ def test_overlapping_changes_can_be_resolved_by_keyboard(
     open_conflicts(page)
     combine = page.get_by_role("button", name="Merge both")
     expect(combine).to_be_disabled()
-    audit(page, "conflict-choose")
+    audit_accessibility(page, "conflict-choose")
     page.get_by_role("button", name="Keep both files").focus()
     for _ in range(20):
         page.keyboard.press("Tab")
@@ -132,7 +132,7 @@ def test_phone_layout_shows_one_conflict_at_a_time(
     open_conflicts(page)
     page.get_by_role("link", name="first.txt").click()
     expect(page.get_by_role("button", name="Merge both")).to_be_visible()
-    audit(page, "conflict-phone")
+    audit_accessibility(page, "conflict-phone")
     page.get_by_role("link", name="Back to conflicts").click()
     page.get_by_role("link", name="second.txt").click()
     press(page, "Merge both")
@@ -185,7 +185,7 @@ def test_images_are_compared_side_by_side_or_overlaid(
     line = page.get_by_role("slider", name="Visibility of")
     line.press("End")
     expect(line).to_have_value("100")
-    audit(page, "conflict-pictures")
+    audit_accessibility(page, "conflict-pictures")
     page.get_by_role("radio", name="Side by side").check()
 
 

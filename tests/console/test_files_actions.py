@@ -19,7 +19,7 @@ from tests.console.conftest import (
 )
 from tests.support.browser import (
     PageErrors,
-    audit,
+    audit_accessibility,
     check_layout,
     go,
     requests,
@@ -213,7 +213,7 @@ def test_connect_dialog_shows_webdav_addresses_and_commands(
     dialog = page.get_by_role("dialog", name="Connect with WebDAV")
     what = dialog.get_by_label("Address or command")
     expect(what).to_have_text(url)
-    audit(page, "files-connect")
+    audit_accessibility(page, "files-connect")
     dialog.get_by_role("radio", name="Linux").check()
     expect(what).to_have_text(url.replace("http", "dav"))
     dialog.get_by_role("radio", name="rclone").check()

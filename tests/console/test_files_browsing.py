@@ -8,7 +8,7 @@ from blake3 import blake3
 from playwright.sync_api import Page, Route, expect
 
 from tests.console.conftest import choose_row_action, delete, expect_text, file_sizes, press, put
-from tests.support.browser import PageErrors, audit, check_layout, go, requests
+from tests.support.browser import PageErrors, audit_accessibility, check_layout, go, requests
 from tests.support.nodes import NodeProcess
 
 ROW_HEIGHT = 44
@@ -111,7 +111,7 @@ def test_files_and_folders_are_found_by_a_part_of_their_names(large_folder: Page
     expect(large_folder.get_by_role("link", name="Photos")).to_be_visible()
     large_folder.get_by_label("Search names").fill("e")
     expect(large_folder.get_by_role("link", name="readme.txt")).to_be_visible()
-    audit(large_folder, "files-found")
+    audit_accessibility(large_folder, "files-found")
     large_folder.get_by_label("Search names").fill("no such name")
     expect(
         large_folder.get_by_role("heading", name="No results for “no such name”")
@@ -217,7 +217,7 @@ def test_files_are_found_by_content(page: Page, client: httpx.Client, folder: st
     expect(rows.nth(0)).to_contain_text("harbour map.txt")
     expect(page.get_by_role("mark")).to_have_count(2)
     expect_text(page, "the harbour <b>fees</b> of last summer")
-    audit(page, "files-texts")
+    audit_accessibility(page, "files-texts")
     page.get_by_label("Search names and contents").fill("harb")
     expect(page.get_by_text("3 found", exact=True)).to_be_visible()
     page.get_by_label("Search names and contents").fill('"fees stay"')

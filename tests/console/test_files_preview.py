@@ -15,7 +15,7 @@ from tests.console.conftest import (
     put,
 )
 from tests.support.browser import (
-    audit,
+    audit_accessibility,
     check_layout,
     go,
     requests,
@@ -207,7 +207,7 @@ def test_viewer_navigates_by_arrow_keys_and_swipes_and_escape_focuses_the_image(
 ) -> None:
     thumbnails(album).first.click()
     expect_image_in_viewer(album, "a.png")
-    audit(album, "files-viewer")
+    audit_accessibility(album, "files-viewer")
     for key in ("ArrowLeft", "ArrowRight", "ArrowRight"):
         album.keyboard.press(key)
     expect_image_in_viewer(album, "d.png")
@@ -265,7 +265,7 @@ def test_the_preview_and_the_viewer_ask_before_they_decode_too_many_pixels(
     page.keyboard.press("ArrowRight")
     expect(page.get_by_role("dialog")).to_contain_text("67 megapixels")
     expect(picture).to_have_count(0)
-    audit(page, "files-viewer-too-many-pixels")
+    audit_accessibility(page, "files-viewer-too-many-pixels")
     page.keyboard.press("Escape")
     page.get_by_role("row").filter(has_text="huge.png").press("Enter")
     expect(page.get_by_role("complementary", name="Preview")).to_contain_text("67 megapixels")

@@ -16,7 +16,7 @@ from tests.console.conftest import (
     put,
     read,
 )
-from tests.support.browser import audit, check_layout, go
+from tests.support.browser import audit_accessibility, check_layout, go
 from tests.support.nodes import wait_until
 from tests.support.pictures import blank_png
 
@@ -48,7 +48,7 @@ def test_previous_version_is_compared_restored_and_the_restore_undone(
     expect(lines).to_contain_text("Hedge, 14 m")
     expect(lines).to_contain_text("<b>Tulips</b>")
     expect(lines.get_by_role("radio")).to_have_count(0)
-    audit(page, "history-file")
+    audit_accessibility(page, "history-file")
     versions(page).last.get_by_role("link").click()
     expect(page).to_have_url(re.compile("version="))
     expect(versions(page).last.get_by_role("link")).to_be_focused()
@@ -116,7 +116,7 @@ def test_lost_file_is_found_by_partial_name_and_date(
     missing = page.get_by_role("listitem").filter(has_text=folder).filter(has_text="garden.md")
     expect(missing.first).to_contain_text("deleted")
     expect(page.get_by_role("link", name="Gardeners.txt", exact=True)).to_be_visible()
-    audit(page, "history-question")
+    audit_accessibility(page, "history-question")
     missing.get_by_role("button", name="Restore garden.md").first.click()
     expect_text(page, "Restored garden.md as it was")
     assert read(client, plan_path) == now
@@ -144,7 +144,7 @@ def test_folder_restore_is_previewed_applied_and_undone(
     expect(rows.filter(has_text="list.txt")).to_contain_text("will be restored")
     expect(rows.filter(has_text="rubbish.txt")).to_contain_text("will be deleted")
     assert read(client, plan_path) == b"spoiled"
-    audit(page, "history-folder")
+    audit_accessibility(page, "history-folder")
     press(page, "Restore this state")
     expect(page.get_by_role("heading", name="Nothing to restore")).to_be_visible()
     assert (read(client, plan_path), read(client, f"{folder}/list.txt")) == (now, b"spade")

@@ -4,7 +4,7 @@ import httpx
 from playwright.sync_api import Browser, Page, expect
 
 from tests.console.conftest import expect_text, open_and_wait_for_focus, press
-from tests.support.browser import audit, check_layout, sign_in
+from tests.support.browser import audit_accessibility, check_layout, sign_in
 from tests.support.nodes import NodeProcess
 
 
@@ -14,7 +14,7 @@ def test_page_shows_node_status_and_verifies_files(page: Page) -> None:
     expect(page.get_by_text("Free", exact=False).first).to_be_visible()
     press(page, "Verify: Verify all files")
     expect(page.get_by_role("cell", name="No damage found")).to_be_visible()
-    audit(page, "upkeep")
+    audit_accessibility(page, "upkeep")
 
 
 def test_freeing_space_shows_an_estimate_first(page: Page) -> None:

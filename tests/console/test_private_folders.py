@@ -18,7 +18,7 @@ from tests.console.conftest import (
     put,
 )
 from tests.console.test_files_uploading import choose_uploads
-from tests.support.browser import PageErrors, audit, check_layout, go
+from tests.support.browser import PageErrors, audit_accessibility, check_layout, go
 from tests.support.nodes import NodeProcess, wait_until
 
 HEADING = "Private folder: 2 files, 3.0 kB"
@@ -64,7 +64,7 @@ def test_marker_file_explains_the_private_folder_and_how_to_open_it(
     command = f"aeorsync sync ./diary {node.url}{folder}/diary --private"
     expect(folder_page.get_by_label("Command to run")).to_have_text(command)
     expect(folder_page.locator("input[type=password]:visible")).to_have_count(0)
-    audit(folder_page, "private-sign")
+    audit_accessibility(folder_page, "private-sign")
 
 
 def test_encrypted_store_offers_no_changes_and_no_search(page: Page, folder: str) -> None:
@@ -73,7 +73,7 @@ def test_encrypted_store_offers_no_changes_and_no_search(page: Page, folder: str
         expect(page.get_by_role("heading", name=HEADING)).to_be_visible()
         for name in "Upload", "New folder", "Trash and versions":
             expect(page.get_by_role("button", name=name)).to_have_count(0)
-    audit(page, "private-store")
+    audit_accessibility(page, "private-store")
     page.get_by_role("searchbox").fill("may")
     notice = page.get_by_role("status").filter(has_text="nodes cannot search it")
     expect(notice).to_have_text(f"{folder}/diary is private, so nodes cannot search it.")

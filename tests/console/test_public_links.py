@@ -11,7 +11,7 @@ import pytest
 from playwright.sync_api import Page, Route, expect
 
 from tests.console.conftest import expect_text, file_sizes, press, put
-from tests.support.browser import PageErrors, audit, go
+from tests.support.browser import PageErrors, audit_accessibility, go
 
 
 @pytest.fixture
@@ -32,12 +32,12 @@ def test_shared_folder_can_be_browsed_and_downloaded(
     signed_out.goto(share("/Photos", title="Summer <b>2026</b>"))
     expect(signed_out.get_by_role("heading", name="Summer <b>2026</b>")).to_be_visible()
     expect(signed_out.get_by_text("2 files")).to_have_count(2)
-    audit(signed_out, "public-link-folder")
+    audit_accessibility(signed_out, "public-link-folder")
     signed_out.get_by_role("link", name="2026").click()
     signed_out.get_by_role("link", name="<b>bold & co.txt").click()
     expect_text(signed_out, "a name that looks like markup")
     expect(signed_out.get_by_role("link", name="summer.svg")).to_be_visible()
-    audit(signed_out, "public-link-file")
+    audit_accessibility(signed_out, "public-link-file")
     with signed_out.expect_download() as begun:
         press(signed_out, "Download")
     assert Path(begun.value.path()).read_bytes() == b"a name that looks like markup\n"
@@ -91,7 +91,7 @@ def test_password_unlocks_the_page_and_is_remembered_after_a_reload(
     signed_out.get_by_label("Password").fill("no")
     press(signed_out, "Open")
     expect_text(signed_out, "Incorrect password.")
-    audit(signed_out, "public-link-password")
+    audit_accessibility(signed_out, "public-link-password")
     signed_out.get_by_label("Password").fill("süß")
     press(signed_out, "Open")
     expect(signed_out.get_by_role("link", name="shopping.txt")).to_be_visible()
@@ -108,7 +108,7 @@ def test_files_are_uploaded_through_an_upload_link(
     signed_out.get_by_label("Drop files or folders here").set_input_files(files)  # type: ignore[arg-type]
     expect(signed_out.get_by_text("Uploaded", exact=True)).to_have_count(2)
     expect_text(signed_out, "The folder’s owner decides who else can see them.")  # noqa: RUF001
-    audit(signed_out, "public-link-hand-in")
+    audit_accessibility(signed_out, "public-link-hand-in")
     assert set(file_sizes(client, folder)) == {"Noor/a.jpg", "Noor/a (2).jpg"}
 
 
@@ -122,10 +122,10 @@ def test_creator_of_an_upload_link_is_told_who_can_read_the_uploads(
     page.get_by_role("button", name="Share", exact=True).click()
     dialog = page.get_by_role("dialog", name="Share “inbox”")
     dialog.get_by_role("radio", name="Upload files").check()
-    audit(page, "share-upload")
+    audit_accessibility(page, "share-upload")
     press(dialog, "Create and copy link")
     expect_text(page, "Anyone with the download link to")
-    audit(page, "share-upload-made")
+    audit_accessibility(page, "share-upload-made")
 
 
 def test_link_is_created_copied_and_revoked(page: Page, client: httpx.Client) -> None:
@@ -134,7 +134,7 @@ def test_link_is_created_copied_and_revoked(page: Page, client: httpx.Client) ->
     page.get_by_role("button", name="Share", exact=True).click()
     dialog = page.get_by_role("dialog", name="Share “Photos”")
     expect(dialog.get_by_role("radio", name="View and download")).to_be_checked()
-    audit(page, "share")
+    audit_accessibility(page, "share")
     dialog.get_by_label("Page title").fill("For the grandparents")
     last = datetime.now(UTC).replace(hour=23, minute=59, second=0) + timedelta(days=3)
     dialog.get_by_label("Expires").select_option("on a date…")
@@ -143,7 +143,7 @@ def test_link_is_created_copied_and_revoked(page: Page, client: httpx.Client) ->
     ready = page.get_by_role("dialog", name=re.compile("^Link (copied|created)"))
     expect(ready.get_by_label("Public link", exact=True)).to_contain_text("/s/")
     expect(ready.get_by_text("until", exact=False).first).to_be_visible()
-    audit(page, "share-made")
+    audit_accessibility(page, "share-made")
     made = max(client.get("/auth/keys/admin").json()["items"], key=lambda key: key["created_at"])
     assert made["expires_at"] / 1000 == pytest.approx(last.timestamp(), abs=120)
     press(ready, "Revoke For the grandparents")

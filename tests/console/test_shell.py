@@ -9,7 +9,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.console.conftest import expect_text, press, put
-from tests.support.browser import PHONE, PageErrors, audit, go, sign_in
+from tests.support.browser import PHONE, PageErrors, audit_accessibility, go, sign_in
 from tests.support.nodes import NodeProcess, wait_until
 
 PAGES = [
@@ -42,7 +42,7 @@ def test_user_signs_in_with_a_key_and_signs_out(
     signed_out.goto(node.url)
     key = signed_out.get_by_label("Key")
     expect(key).to_be_focused()
-    audit(signed_out, "sign-in")
+    audit_accessibility(signed_out, "sign-in")
     key.fill("aeor_k_wrong")
     key.press("Enter")
     expect(signed_out.get_by_role("alert")).to_contain_text("key is invalid or has been revoked")

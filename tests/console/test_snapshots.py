@@ -14,7 +14,7 @@ from tests.console.conftest import (
     press,
     put,
 )
-from tests.support.browser import audit, go
+from tests.support.browser import audit_accessibility, go
 
 
 @pytest.fixture(autouse=True)
@@ -38,7 +38,7 @@ def test_a_snapshot_is_taken_named_renamed_and_deleted(page: Page) -> None:
     name.fill("Before the <i>move")
     press(page.get_by_role("dialog"), "Create")
     expect(page.get_by_role("cell", name="Before the <i>move", exact=True)).to_be_visible()
-    audit(page, "snapshots")
+    audit_accessibility(page, "snapshots")
     choose_row_action(page, "Before", "Rename")
     page.get_by_role("textbox", name="Name").fill("auto-repair day")
     press(page, "Rename")
@@ -57,7 +57,7 @@ def test_changes_since_a_snapshot_are_restored_per_file_or_folder_and_undone(
     go(page, "snapshots")
     page.get_by_role("link", name="Changes since Monday").click()
     expect_text(page, "1 modified, 1 deleted and 1 new")
-    audit(page, "snapshots-since")
+    audit_accessibility(page, "snapshots-since")
     press(page, "Restore: plan.txt")
     expect_text(page, "Restored plan.txt.")
     assert client.get("/files/trip/plan.txt").content == b"before"

@@ -4,7 +4,7 @@ import httpx
 from playwright.sync_api import Locator, Page, expect
 
 from tests.console.conftest import choose_row_action, delete, expect_text, press, put, read
-from tests.support.browser import audit, go
+from tests.support.browser import audit_accessibility, go
 
 
 def entries(page: Page) -> Locator:
@@ -28,7 +28,7 @@ def test_damage_is_marked_previewed_and_undone(
     expect(burst).to_contain_text("Ada")
     expect(upload).to_contain_text("12 added")
     expect(upload.get_by_role("link")).to_have_count(0)
-    audit(page, "history-timeline")
+    audit_accessibility(page, "history-timeline")
     burst.get_by_role("link", name="Restore to before this").click()
     expect(page.get_by_role("listitem").filter(has_text="will be restored")).to_have_count(12)
     assert read(client, paths[0]) is None

@@ -370,12 +370,16 @@ def test_a_deleted_branch_stays_deleted_and_its_objects_stay(a: Person, b: Perso
 
 
 @pytest.fixture
-def diary(node: NodeProcess, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> PrivateFolderSetup:
+def diary(
+    node: NodeProcess, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> PrivateFolderSetup:
     monkeypatch.setattr(forgeries, "RECHECK_DELAY_S", 0)
     return PrivateFolderSetup(node, f"/{tmp_path.name}", tmp_path)
 
 
-def test_a_lost_ledger_does_not_undo_deletions_in_a_private_folder(diary: PrivateFolderSetup) -> None:
+def test_a_lost_ledger_does_not_undo_deletions_in_a_private_folder(
+    diary: PrivateFolderSetup,
+) -> None:
     a, b = diary.home(), diary.home()
     delete_and_rename(a, b)
     delete_ledger(b)

@@ -85,7 +85,11 @@ def test_service_accepts_every_setting(tmp_path: Path) -> None:
         '{"access_key_id": "test", "secret_access_key": "secret"}'
     )
     (tmp_path / "aeorsync.toml").write_text('[server]\nname = "nas"\n')
-    with NameServer() as names, running_postgres() as database, S3Server(tmp_path / "s3") as bucket:
+    with (
+        NameServer() as names,
+        running_postgres() as database,
+        S3Server(tmp_path / "s3") as bucket,
+    ):
         alone = {
             "tls": "auto", "cluster_port": str(free_port()), "cluster_token": "t" * 20,
             "admin_token": "a" * 20, "name": "attic", "zone": "home", "topology": "explicit",

@@ -127,7 +127,9 @@ def test_paging_back_finds_a_bad_edit_of_nine_days_ago_in_any_time_zone(
     assert b"is a file" in run("history", "/notes/plan.txt", "--commands", code=Exit.USAGE).stderr
 
 
-def test_a_deleted_directory_has_a_timeline_and_its_exit_code(run: Run, home: SyncedFolder) -> None:
+def test_a_deleted_directory_has_a_timeline_and_its_exit_code(
+    run: Run, home: SyncedFolder
+) -> None:
     run("rm", "-r", "--yes", home.remote)
     done = run("history", home.remote, code=Exit.NOT_FOUND)
     assert b"12 deleted" in done.stdout

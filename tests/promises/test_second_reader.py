@@ -12,7 +12,14 @@ from msgspec import msgpack
 from nacl.bindings import crypto_aead_xchacha20poly1305_ietf_encrypt as encrypt
 
 from tests.support import second_reader
-from tests.support.second_reader import RECORDS, File, Key, RefusedError, read_with_key, encrypt_name
+from tests.support.second_reader import (
+    RECORDS,
+    File,
+    Key,
+    RefusedError,
+    encrypt_name,
+    read_with_key,
+)
 
 VECTORS = json.loads((Path(__file__).parents[2] / "docs/vectors/private.json").read_text())
 KEY = Key(bytes.fromhex(VECTORS["folder_key"]))
@@ -107,7 +114,9 @@ def test_reader_rejects_wrong_keys_and_key_derivation_parameters(
         second_reader.read(store, passphrase)
 
 
-NOTE_OF_MAY = [[blake3(b"2026/may.txt", key=KEY.derive_subkey("paths")).digest(16), list(HISTORY.items())]]
+NOTE_OF_MAY = [
+    [blake3(b"2026/may.txt", key=KEY.derive_subkey("paths")).digest(16), list(HISTORY.items())]
+]
 FORGED = {
     "a plain name": ("plain.txt", b"", "no name of this folder"),
     "a name from another folder": (MAY.partition("/")[2], SEAL + DATA, "no name of this folder"),

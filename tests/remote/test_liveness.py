@@ -128,7 +128,9 @@ async def test_a_slow_upload_that_flows_is_never_cut_off() -> None:
         writer.write(OK)
 
     pieces, fields = [bytes(KIB)] * (SIZE // KIB), {"Content-Length": str(SIZE)}
-    asked = Request("PUT", "/", lambda: stream_pieces(pieces), fields, may_repeat=False, idle_s=600)
+    asked = Request(
+        "PUT", "/", lambda: stream_pieces(pieces), fields, may_repeat=False, idle_s=600
+    )
     async with (
         checked_connection(sip, LivenessTimeouts(first_s=0.5, probe_s=0.7)) as way,
         way.exchange(asked) as answer,

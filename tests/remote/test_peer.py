@@ -24,7 +24,7 @@ from aeorsync.wire.framing import Chunk, Codec, Kind, encode, encode_chunk
 from aeorsync.wire.peers import ClockReadings, Heartbeat, HelloEvent, JoinRequest, RootChangedEvent
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE, DiffEnd, DiffHeader, pack
 from tests.support.loops import run
-from tests.support.peer import Body, stream_pieces, encode_event
+from tests.support.peer import Body, encode_event, stream_pieces
 
 HEADER = encode(Kind.HEADER, pack(DiffHeader(5, 6, "00", "1")))
 ENTRIES = encode(Kind.ENTRIES, pack([(b"a", b"b")]))
@@ -165,7 +165,10 @@ def test_chunks_that_break_the_protocol_are_refused(frames: tuple[bytes, ...]) -
 async def test_events_are_yielded_in_order_and_unknown_events_are_skipped() -> None:
     told = {"hello": HelloEvent(5, 6, "00", 7, "1"), "root": RootChangedEvent("01", 8)}
     told["heartbeat"] = Heartbeat(ClockReadings(1, 2, 5))
-    peer, due = Peer(encode_event("weather", {"sun": True}), *map(encode_event, told, told.values())), []
+    peer, due = (
+        Peer(encode_event("weather", {"sun": True}), *map(encode_event, told, told.values())),
+        [],
+    )
     events = peer.remote.stream_events(9, 1, due.append)
     assert [await anext(events) for _ in told] == list(told.values())
     with pytest.raises(UnavailableError, match="ended its event stream"):

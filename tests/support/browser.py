@@ -246,7 +246,7 @@ def check_layout(page: Page, name: str) -> None:
     page.set_viewport_size(before)
 
 
-def audit(page: Page, name: str) -> None:
+def audit_accessibility(page: Page, name: str) -> None:
     """Run `check_layout`, then check WCAG 2.2 AA and best practices with axe-core."""
     check_layout(page, name)
     if not page.evaluate("'axe' in window"):

@@ -103,11 +103,15 @@ class HostileServer:
         for request in self.commits:
             for one in request.files:
                 size = one.size or 0
-                plain = file_entry(one.path, b"", **version_fields, size=size, mtime_ns=one.mtime_ns)
+                plain = file_entry(
+                    one.path, b"", **version_fields, size=size, mtime_ns=one.mtime_ns
+                )
                 hashes = {"chunk_hashes": one.chunks, "content_hash": one.content_hash}
                 found["files_added"].append({**plain, **hashes})
             for link in request.links:
-                stated = link_entry(link.path, link.target, **version_fields, mtime_ns=link.mtime_ns)
+                stated = link_entry(
+                    link.path, link.target, **version_fields, mtime_ns=link.mtime_ns
+                )
                 found["symlinks_added"].append(stated)
             found["directories_added"] += [{"path": one.path} for one in request.folders]
         return found

@@ -256,7 +256,9 @@ class MemoryStore:
         }
         notes.pop(EPOCHS.key, None)
         conflicts, responses = sorted(self._conflicts), dict(self._responses)
-        return StoreMetadata(self._head, known_epochs(self), self._kept, conflicts, notes, responses)
+        return StoreMetadata(
+            self._head, known_epochs(self), self._kept, conflicts, notes, responses
+        )
 
     def replace_metadata(self, metadata: StoreMetadata) -> None:
         with self._lock:

@@ -149,7 +149,9 @@ class FakePeer(httpx.AsyncBaseTransport):
     def _routes(self) -> dict[str, Callable[[bytes], httpx.Response]]:
         return {
             "/sync/clock": lambda body: self._clock(msgspec.json.decode(body)["t0"]),
-            "/sync/diff": lambda body: self._frames_response("diff", self._diff(msgspec.json.decode(body))),
+            "/sync/diff": lambda body: self._frames_response(
+                "diff", self._diff(msgspec.json.decode(body))
+            ),
             "/sync/chunks": lambda body: self._frames_response("chunks", self._chunks(body)),
             "/sync/nodes": lambda body: self._frames_response("nodes", self._nodes(body)),
             "/sync/events": lambda _: httpx.Response(200, stream=Body(self._events())),

@@ -110,7 +110,10 @@ def _walk(folder: Path, head: str) -> Iterator[tuple[str, tuple[str, object]]]:
 
 def _comparable_tree(some: Tree) -> list[tuple[str, object]]:
     """Summarize a tree without the timestamps in conflict copy names, which edited copies keep."""
-    shape = [(_CONFLICT_SUFFIX.sub(" (conflict)", path), _summarize_state(state)) for path, state in some.items()]
+    shape = [
+        (_CONFLICT_SUFFIX.sub(" (conflict)", path), _summarize_state(state))
+        for path, state in some.items()
+    ]
     return sorted(shape, key=repr)
 
 

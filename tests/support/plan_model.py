@@ -113,7 +113,11 @@ class Client:
         paths = [*(self.tree.keys() | self.synced.keys() | self.server.tree.keys())]
         self.chance.shuffle(paths)
         for path in paths:
-            synced, local, remote = self.synced.get(path), self.tree.get(path), self.server.told(path)
+            synced, local, remote = (
+                self.synced.get(path),
+                self.tree.get(path),
+                self.server.told(path),
+            )
             found = self._local_change(path, synced, local)
             is_known = self._is_remote_unchanged(synced, remote)
             if found is not None or not is_known:
@@ -149,7 +153,9 @@ class Client:
         self.clashes.update((path, *ancestors(path)))
 
     @staticmethod
-    def _local_change(path: str, synced: SyncedState | None, local: State | None) -> LocalChange | None:
+    def _local_change(
+        path: str, synced: SyncedState | None, local: State | None
+    ) -> LocalChange | None:
         if local is None:
             return None if synced is None else LocalChange(path, None, synced, was_looked_up=True)
         fingerprint = fingerprint_of(local)
@@ -175,7 +181,9 @@ class Client:
         early: list[Download] = []
         late: list[Download] = []
         for download in plan.downloads:
-            was_folder = download.fingerprint is not None and download.fingerprint.kind is Kind.DIRECTORY
+            was_folder = (
+                download.fingerprint is not None and download.fingerprint.kind is Kind.DIRECTORY
+            )
             is_late = was_folder and download.remote.kind != Kind.DIRECTORY
             (late if is_late else early).append(download)
         for download in early:
@@ -206,7 +214,10 @@ class Client:
         self.tree[path] = state
         version = download.remote.version
         self._record_synced(
-            path, SyncedState(fingerprint_of(state), state.mtime_ns, state.content, b"", version, version)
+            path,
+            SyncedState(
+                fingerprint_of(state), state.mtime_ns, state.content, b"", version, version
+            ),
         )
 
     def _delete_local(self, removes: list[DeleteLocal]) -> None:
@@ -227,7 +238,9 @@ class Client:
     def _push(self, plan: Plan) -> None:
         self._delete_remote(plan.remote_deletes)
         folders = [upload for upload in plan.uploads if upload.fingerprint.kind is Kind.DIRECTORY]
-        leaves = [upload for upload in plan.uploads if upload.fingerprint.kind is not Kind.DIRECTORY]
+        leaves = [
+            upload for upload in plan.uploads if upload.fingerprint.kind is not Kind.DIRECTORY
+        ]
         self.chance.shuffle(leaves)
         for upload in (*folders, *leaves):
             self._upload(upload)

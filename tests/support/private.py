@@ -48,11 +48,15 @@ class PrivateFolderSetup:
         self.call(lambda client: client.put(f"{self.store}/{layout.KDF_FILE}", kdf))
         self.call(lambda client: vault.repair_marker(client, root))
 
-    def home(self, node: NodeProcess | None = None, clock: SystemClock | None = None) -> SyncedFolder:
+    def home(
+        self, node: NodeProcess | None = None, clock: SystemClock | None = None
+    ) -> SyncedFolder:
         """Add a trusted device, and return its synced folder."""
         self.device_count += 1
         writer = MAX_INITIAL_WRITER + self.device_count
-        home = SyncedFolder(self.base / f"home{self.device_count}", node or self.node, self.root, OPTIONS)
+        home = SyncedFolder(
+            self.base / f"home{self.device_count}", node or self.node, self.root, OPTIONS
+        )
         home.private = lambda client: PrivateServer(
             client, self.root, self.key, writer=writer, clock=clock
         )

@@ -59,7 +59,9 @@ class Folder:
 
     def deleted_at(self, path: str) -> History | None:
         """Return the history of a deleted path. Deletion records contain only hashes of paths."""
-        return self.notes.get(blake3(path.encode(), key=self.key.derive_subkey("paths")).digest(16))
+        return self.notes.get(
+            blake3(path.encode(), key=self.key.derive_subkey("paths")).digest(16)
+        )
 
 
 def read(store: Path, passphrase: str) -> Folder:

@@ -78,7 +78,10 @@ async def test_peer_that_pulls_is_polled_periodically_and_sent_nothing(
             await asyncio.sleep(0.005)
         await until(lambda: peer.requests_to("/sync/offer"))
         assert peer.count("/sync/offer") <= 3 + (time.monotonic() - began) / 0.05
-        assert (link.peer_state().last_push_at, peer.requests_to("/sync/offer/chunks")) == (None, [])
+        assert (link.peer_state().last_push_at, peer.requests_to("/sync/offer/chunks")) == (
+            None,
+            [],
+        )
         assert files(theirs) == {}
         # The peer can no longer pull, so the next offer pushes everything.
         peer.stance = PushPolicy()

@@ -263,7 +263,9 @@ async def test_cycle_reports_are_batched_and_empty_cycles_are_not_reported(
             await link.wait_for_pull()
         is_burst = time.monotonic() - began < 0.5  # unless the machine is very busy
         await until(lambda: peer.requests_to("/sync/cycles"))
-    told = [(one["direction"], one["files"]) for one in peer.json_bodies("/sync/cycles")[0]["cycles"]]
+    told = [
+        (one["direction"], one["files"]) for one in peer.json_bodies("/sync/cycles")[0]["cycles"]
+    ]
     assert told == [("pull", 1)] * 2 or not is_burst
 
 

@@ -73,7 +73,12 @@ def test_secret_that_is_not_a_valid_api_key_is_not_sent(secret: str) -> None:
 @pytest.mark.parametrize(
     ("step", "reply", "code", "text"),
     [
-        ("token", make_response(401, b'{"error":"Invalid API key"}'), EXIT_REFUSED, "Invalid API key"),
+        (
+            "token",
+            make_response(401, b'{"error":"Invalid API key"}'),
+            EXIT_REFUSED,
+            "Invalid API key",
+        ),
         ("token", make_response(429), EXIT_REFUSED, "429"),
         ("token", httpx.ConnectError("refused"), EXIT_UNREACHABLE, "refused"),
         ("token", httpx.ReadTimeout("slow"), EXIT_UNREACHABLE, "in time"),

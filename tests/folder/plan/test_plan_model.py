@@ -14,7 +14,14 @@ import pytest
 
 from aeorsync.core.reconcile import FOLDER, State
 from aeorsync.core.versions import Kind
-from tests.support.plan_model import Client, Server, Tree, ancestors, descendants, has_valid_ancestors
+from tests.support.plan_model import (
+    Client,
+    Server,
+    Tree,
+    ancestors,
+    descendants,
+    has_valid_ancestors,
+)
 
 NAMES: Final = ("a", "A", "b", "c")
 ROUNDS: Final = 12
@@ -97,7 +104,9 @@ class World:
         if path == other or is_inside or path not in tree or other not in tree:
             return
         first = {one[len(path) :]: tree.pop(one) for one in (path, *descendants([*tree], path))}
-        second = {one[len(other) :]: tree.pop(one) for one in (other, *descendants([*tree], other))}
+        second = {
+            one[len(other) :]: tree.pop(one) for one in (other, *descendants([*tree], other))
+        }
         tree.update({other + tail: state for tail, state in first.items()})
         tree.update({path + tail: state for tail, state in second.items()})
 

@@ -274,7 +274,9 @@ class FolderStory:
         """
         folder, expected = base / "folder", self.expected
         self._settle(server, base)
-        _require_same(dict(_comparable_tree(tree(folder))), dict(_comparable_tree(expected.folder)))
+        _require_same(
+            dict(_comparable_tree(tree(folder))), dict(_comparable_tree(expected.folder))
+        )
         _require_same(server.tree(), expected.server)
         dots = server.dots()
         _require_same({path: dots.get(path) for path in expected.dots}, expected.dots)
