@@ -22,7 +22,7 @@ from aeorsync.folder.session import FolderSync
 from tests.support.clock import FastForwardClock
 from tests.support.hosts import Hook, HookedTransport, Host
 from tests.support.loops import until
-from tests.support.people import SyncedFolder, tree
+from tests.support.synced_folders import SyncedFolder, tree
 
 NO_DELETE_LIMIT = Options(max_delete=DeleteLimit.parse("100%"))
 PULL = Options(direction=Direction.PULL)

@@ -32,8 +32,8 @@ from tests.folder.scenarios import (
 )
 from tests.support.loops import until
 from tests.support.nodes import NodeProcess
-from tests.support.people import SyncedFolder
 from tests.support.private import PrivateFolderSetup
+from tests.support.synced_folders import SyncedFolder
 
 PHOTOS = [f"photos/{number}" for number in range(30)]
 NOTES = [f"notes/{number}" for number in range(5)]

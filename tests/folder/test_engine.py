@@ -33,7 +33,7 @@ from tests.folder.scenarios import (
     sync,
 )
 from tests.support.cycles import noise
-from tests.support.people import RandomEditModel
+from tests.support.synced_folders import RandomEditModel
 
 
 def test_files_folders_links_modes_and_times_are_synced(a: Person, b: Person) -> None:

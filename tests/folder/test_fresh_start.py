@@ -31,8 +31,8 @@ from tests.folder.scenarios import (
 from tests.folder.test_git import commit, git, subjects
 from tests.support.hosts import Host
 from tests.support.nodes import NodeProcess
-from tests.support.people import SyncedFolder
 from tests.support.private import PrivateFolderSetup
+from tests.support.synced_folders import SyncedFolder
 
 DEFAULT = Options()
 NO_LOCAL_DELETES = Options(delete_local=False)

@@ -10,7 +10,7 @@ import pytest
 from aeorsync.folder.model.events import Noted
 from aeorsync.folder.model.options import Options
 from tests.folder.scenarios import PULL, Person, PersonFactory, create_and_sync, sync
-from tests.support.people import tree
+from tests.support.synced_folders import tree
 
 GIT_IDENTITY = {"GIT_AUTHOR_NAME": "a", "GIT_AUTHOR_EMAIL": "a@example.org"}
 GIT_IDENTITY |= {"GIT_COMMITTER_NAME": "a", "GIT_COMMITTER_EMAIL": "a@example.org"}

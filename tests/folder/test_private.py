@@ -23,8 +23,8 @@ from aeorsync.runtime import randomness
 from aeorsync.wire.blobs import CommitFile, CommitRequest
 from tests.folder.scenarios import are_equal, paths_and_reasons, sync, sync_with_lost_response
 from tests.support.nodes import NodeProcess, pair, root_of, wait_until
-from tests.support.people import SyncedFolder, tree
 from tests.support.private import OPTIONS, YEAR_MS, PrivateFolderSetup, SkewedClock, forged_paths
+from tests.support.synced_folders import SyncedFolder, tree
 
 LONG = "é" * 127
 

@@ -32,8 +32,8 @@ from tests.folder.scenarios import (
     sync,
 )
 from tests.support.hosts import Host, KilledError, pull
-from tests.support.people import tree
 from tests.support.repositories import get
+from tests.support.synced_folders import tree
 
 
 @pytest.fixture

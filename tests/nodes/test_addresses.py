@@ -11,8 +11,8 @@ import pytest
 from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.folder.model.options import Options
 from tests.support.nodes import Pair, await_same_tree, pair, wait_until
-from tests.support.people import SyncedFolder
 from tests.support.ports import free_port
+from tests.support.synced_folders import SyncedFolder
 from tests.tools.folders.clients import FolderProcess
 from tests.tools.folders.trees import look
 

@@ -17,8 +17,8 @@ from aeorsync.config.settings import Exit
 from tests.nodes.conftest import Done, Run, aeorsync, told
 from tests.support.clock import skewed
 from tests.support.nodes import NodeProcess
-from tests.support.people import SyncedFolder
 from tests.support.private import OPTIONS, PrivateFolderSetup
+from tests.support.synced_folders import SyncedFolder
 
 NAMES = [f"{'sub/' * (n % 2)}f{n:02d}.txt" for n in range(12)]
 _NUMBERS = itertools.count()

@@ -14,8 +14,8 @@ from aeorsync.folder.plan.holds import release_forged
 from aeorsync.runtime import randomness
 from aeorsync.wire.sync import VersionStatusReply
 from tests.support.nodes import NodeProcess, pair, root_of, wait_until
-from tests.support.people import RandomEditModel, tree
 from tests.support.private import YEAR_MS, PrivateFolderSetup, SkewedClock, forged_paths
+from tests.support.synced_folders import RandomEditModel, tree
 from tests.tools.crashes.stories import scratch
 from tests.tools.length import TIMES
 

@@ -12,7 +12,7 @@ from tests.samples.conftest import Sample, of_kind
 from tests.samples.opening import FILES, differences, run, seen_on, settle_in
 from tests.support import second_reader
 from tests.support.nodes import NodeProcess
-from tests.support.people import tree
+from tests.support.synced_folders import tree
 from tests.tools.folders.clients import FolderProcess
 
 pytestmark = of_kind("private")

@@ -21,7 +21,7 @@ from tests.samples.opening import (
 )
 from tests.support.aeordb import serving
 from tests.support.nodes import NodeFailedError, NodeProcess, wait_until
-from tests.support.people import tree
+from tests.support.synced_folders import tree
 
 
 def test_node_returns_the_recorded_responses(sample: Sample) -> None:

@@ -20,7 +20,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitRequest
 from tests.support.loops import run
 from tests.support.nodes import NodeProcess
-from tests.support.people import SyncedFolder
+from tests.support.synced_folders import SyncedFolder
 
 OPTIONS = Options(max_delete=DeleteLimit.parse("100%"))
 YEAR_MS = 365 * 86_400_000

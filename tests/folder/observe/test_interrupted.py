@@ -38,7 +38,7 @@ from tests.folder.scenarios import (
 )
 from tests.support.name_folding import fold_case
 from tests.support.nodes import NodeProcess, pair, pause, root_of, wait_until
-from tests.support.people import tree
+from tests.support.synced_folders import tree
 
 REFUSED = UnavailableError("the disk refused the ledger")
 

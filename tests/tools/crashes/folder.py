@@ -45,7 +45,7 @@ from tests.support.cycles import noise
 from tests.support.folders import AheadClock
 from tests.support.loops import run
 from tests.support.memory_store import MemoryStore
-from tests.support.people import Tree, _comparable_tree, tree
+from tests.support.synced_folders import Tree, _comparable_tree, tree
 from tests.tools.crashes.stories import Looks, Moment
 from tests.tools.disk.disk import RecordedDisk
 

@@ -17,8 +17,8 @@ from typing import Final, TypeAlias
 
 from aeorsync.storage.data_folder import DataFolder
 from tests.support.locales import locale
-from tests.support.people import tree
 from tests.support.repositories import open_repository
+from tests.support.synced_folders import tree
 from tests.tools.worlds import disks
 from tests.tools.worlds.disks import copy_into
 from tests.tools.worlds.people import TOP, Person
