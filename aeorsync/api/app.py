@@ -203,7 +203,8 @@ class App:
             response = forward_for_repair(node, scope)
             if response is None and node.repository.placement.is_limited:
                 text = (
-                    "no node that can be reached has all of this; try again when others are back"
+                    "no reachable node has all of the requested content; try again when the "
+                    "other nodes are back online"
                 )
                 raise UnavailableError(text) from error
             if response is None:

@@ -199,7 +199,7 @@ async def _read_chunk_body(call: Call) -> bytes:
         return await call.bytes(limits.MAX_CHUNK)
     except TooLargeError as error:
         text = call.request.headers.get("content-length", "")
-        too_large = BadRequestError(f"a chunk has at most {limits.MAX_CHUNK} bytes")
+        too_large = BadRequestError(f"a chunk may have at most {limits.MAX_CHUNK} bytes")
         too_large.details["max"] = limits.MAX_CHUNK
         too_large.details["got"] = int(text) if text.isdecimal() else limits.MAX_CHUNK + 1
         raise too_large from error
@@ -247,7 +247,7 @@ async def put_chunks(call: Call) -> Json[BatchReply]:
             is_first = True
             async for frames in read_frames(call, memory, MAX_CHUNK_FRAME):
                 if is_first and frames[0].kind is not Kind.HEADER:
-                    raise BadRequestError("the chunks have no header")
+                    raise BadRequestError("the chunk upload does not begin with a header frame")
                 await receiver.add_frames(frames[1:] if is_first else frames)
                 is_first = False
         return json_response(BatchReply(receiver.created, receiver.exists))
@@ -278,7 +278,7 @@ async def download_by_hash(call: Call) -> Response:
             return Response(bytes(data), headers=headers, media_type=media_types.UNKNOWN)
     found = await node.files.chunk_access.find_file(access, name)
     if found is None:
-        raise NotFoundError(f"there is no chunk and no file {name.hex()}")
+        raise NotFoundError(f"there is no chunk or file with hash {name.hex()}")
     path, version = found
     response = await get_version(call, path, version.id)
     response.raw_headers[:] = [
@@ -385,9 +385,9 @@ def _read_recipes(body: bytes) -> list[Delta]:
     frames = decoder.feed(body)
     decoder.finish()
     if frames[0].kind is not Kind.HEADER:
-        raise BadRequestError("the recipes have no header")
+        raise BadRequestError("the recipe upload does not begin with a header frame")
     if any(frame.kind is not Kind.RECIPE for frame in frames[1:-1]):
-        raise BadRequestError("a frame does not belong among recipes")
+        raise BadRequestError("the body contains a frame that is not a recipe")
     return [parse_recipe(frame.payload) for frame in frames[1:-1]]
 
 
@@ -428,7 +428,9 @@ class StretchReply(msgspec.Struct, frozen=True):
     "/blobs/stretches",
     access=Access.USER,
     errors=(OverloadedError, TooLargeError, MediaTypeError),
-    parameters=(Parameter("last", {"type": "boolean"}, "The file ends with these bytes."),),
+    parameters=(
+        Parameter("last", {"type": "boolean"}, "Whether this is the last part of the file."),
+    ),
     takes_bytes=True,
 )
 async def put_stretch(call: Call) -> Json[StretchReply]:
@@ -457,7 +459,9 @@ async def put_stretch(call: Call) -> Json[StretchReply]:
 
 def _check_stretch_size(size: int) -> None:
     if size > MAX_STRETCH_BYTES:
-        raise TooLargeError(f"a stretch has at most {MAX_STRETCH_BYTES} bytes; send shorter ones")
+        raise TooLargeError(
+            f"a stretch may have at most {MAX_STRETCH_BYTES} bytes; send the file in smaller parts"
+        )
 
 
 def _cut_chunks(chunker: Chunker, piece: bytes, is_end: bool) -> list[StoredChunk]:  # noqa: FBT001

@@ -159,7 +159,7 @@ async def get_commit_response(call: Call) -> Json[CommitReply] | Response:
     if stored is None:
         stored, _ = await query_peers_for_response(node.member.dial_active_peers(), owner, name)
     if stored is None:
-        raise NotFoundError("no commit of that name is remembered")
+        raise NotFoundError("there is no stored response for a commit with that id")
     return to_http_response(stored)
 
 
@@ -180,7 +180,7 @@ async def get_commit_response_for_peer(call: Call) -> Json[CommitReply] | Respon
     with suppress(ValueError):
         stored = await _await_stored_response(call.node, bytes.fromhex(owner), name)
     if stored is None:
-        raise NotFoundError("no commit of that name is remembered here")
+        raise NotFoundError("this node has no stored response for a commit with that id")
     response = to_http_response(stored)
     response.headers[REQUEST_DIGEST_HEADER] = stored.request_digest.hex()
     return response
@@ -323,7 +323,7 @@ def _unpack_header(payload: bytes) -> object:
     try:
         return msgspec.msgpack.decode(payload)
     except DECODE_ERRORS as error:
-        raise BadRequestError(f"the header is broken: {error}") from error
+        raise BadRequestError(f"the header is malformed: {error}") from error
 
 
 # Validating the request
@@ -397,7 +397,7 @@ def _validate_origins(node: Node, request: CommitRequest) -> list[PathOrigin]:
 
 def _check_change_count(count: int) -> None:
     if count > limits.MAX_COMMIT:
-        raise TooLargeError(f"one commit makes at most {limits.MAX_COMMIT} changes")
+        raise TooLargeError(f"a commit may contain at most {limits.MAX_COMMIT} changes")
 
 
 def _path_and_base(
@@ -420,7 +420,7 @@ def _path_and_base(
 def _non_root_path(text: str) -> TreePath:
     path = paths.parse(text)
     if path == ROOT:
-        raise BadRequestError("the root is always there, and cannot be replaced")
+        raise BadRequestError("the root folder cannot be created, replaced or deleted")
     return path
 
 
@@ -494,7 +494,7 @@ def _listed_chunk_ids(file: CommitFile) -> list[bytes]:
     if listed and file.chunk_ids:
         raise BadRequestError("the chunks of a file are listed twice, in hex and as raw ids")
     if max(len(listed), len(file.chunk_ids) // HASH_SIZE) > limits.MAX_FILE_CHUNKS:
-        raise TooLargeError(f"a file has at most {limits.MAX_FILE_CHUNKS} chunks")
+        raise TooLargeError(f"a file may have at most {limits.MAX_FILE_CHUNKS} chunks")
     return [parse_hash(text) for text in listed] if listed else parse_ids(file.chunk_ids)
 
 

@@ -453,7 +453,7 @@ async def _commit_decision(
     def operation(draft: Draft) -> DecisionResult:
         entry = draft.entry(to_key(path))
         if isinstance(tags, tuple) and (entry is None or entry.context not in tags):
-            raise PreconditionError(f"{path} is not what If-Match names; nothing was changed")
+            raise PreconditionError(f"{path} does not match If-Match; nothing was changed")
         return decision(draft)
 
     return await call.commit(
@@ -493,7 +493,7 @@ async def resolve_many(call: Call) -> Json[BulkResolveReply]:
         ]
     else:
         if any((request.pick, request.paths, request.prefix)):
-            raise BadRequestError("undo names its own paths: omit pick, paths and prefix")
+            raise BadRequestError("undo already specifies the paths: omit pick, paths and prefix")
         submitted = await _submit_undos(call, steps, request.undo)
     items = [await _await_decision(path, future) for path, future in submitted]
     return json_response(BulkResolveReply(items, more))

@@ -213,7 +213,7 @@ def _validate_event_type(text: str) -> str:
         and not kind.startswith(AEORDB_ONLY_PREFIXES)
     ):
         known = ", ".join(EVENT_KINDS)
-        raise BadRequestError(f"there are no events {kind[:40]!r}, only {known}")
+        raise BadRequestError(f"unknown event type {kind[:40]!r}; the valid types are {known}")
     return kind
 
 
@@ -223,7 +223,8 @@ def _require_folder(call: Call, folder: TreePath) -> None:
         exists = view.live_data(to_key(folder)) is not None or view.has_inside(to_key(folder))
     if not (exists and call.caller.access.may_know_exists(folder)):
         raise BadRequestError(
-            f"path_prefix is a folder, not a pattern like {folder[:80]!r}; POST /query takes one"
+            f"path_prefix must be a folder, not a pattern like {folder[:80]!r}; POST /query "
+            "accepts patterns"
         )
 
 

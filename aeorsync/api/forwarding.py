@@ -93,7 +93,7 @@ async def _leader_address(node: Node, endpoint: Endpoint, scope: Scope) -> str |
     if address is None or not _needs_leader(node, endpoint, scope):
         return None
     if is_forwarded(scope):
-        raise UnavailableError("another process begins to look after this node; try again")
+        raise UnavailableError("another process is becoming the leader of this node; try again")
     return address
 
 

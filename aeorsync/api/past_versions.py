@@ -116,7 +116,7 @@ def missing_chunks(node: Node, content: Content) -> list[bytes]:
 def content_unavailable_error() -> UnavailableError:
     """Return the error for a restore whose content no reachable node has."""
     return UnavailableError(
-        "no node that can be reached has the content to restore. If a node is away, try again"
-        " when it is back. Old versions are removed when disk space is short; then use another"
-        " version, or a backup"
+        "no reachable node has the content to restore. If a node is offline, try again when "
+        "it is back. Old versions are removed when disk space is low; in that case, use "
+        "another version, or a backup"
     )

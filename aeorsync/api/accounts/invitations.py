@@ -128,12 +128,14 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
     node, caller = call.node, call.caller
     request = await call.body(InvitationRequest)
     if node.is_auth_disabled:
-        raise ConflictError("auth is disabled here, so nobody needs a key")
+        raise ConflictError("authentication is disabled on this node, so no API key is needed")
     path, user_id = paths.parse(request.path), new_key_owner(caller, request.user_id)
     if request.is_for_node:
         permissions.reject_peer(call, "cannot invite a node")
         if not caller.is_root:
-            raise DeniedError("only root without rules invites a node, which gets all keys")
+            raise DeniedError(
+                "only a root key without rules can invite a node, because a node receives all keys"
+            )
     else:
         permissions.require_folder_access(call, path)
     terms = InvitationTerms(
@@ -160,7 +162,7 @@ async def show_invitation(call: Call) -> Json[InvitationState]:
     """Get the status of an invitation that the caller created."""
     found = _find_invitation(call)
     if found.terms.inviter_key_id != call.caller.key_id and not call.caller.is_root:
-        raise NotFoundError("there is no such code")
+        raise NotFoundError("there is no such invitation code")
     guest = found.guest
     reply = InvitationState(
         state=found.state(call.node.wall.monotonic()),
@@ -236,7 +238,9 @@ async def redeem_code(call: Call, text: str, name: str) -> KeyRecord:
         found.verify_code(code, node.wall.monotonic())
     except (NotFoundError, UnauthorizedError) as error:
         node.count_failed_login(call.request.scope)
-        raise UnauthorizedError(f"{error.message}; for another one: aeorsync invite") from error
+        raise UnauthorizedError(
+            f"{error.message}; to create a new code: aeorsync invite"
+        ) from error
     admission = await admit_guest(node, found, Invitee(name), by=randomness.token_hex(16))
     if admission.record is None:  # `admit_guest` rejects this case
         raise UnauthorizedError("this code is for a node")
@@ -254,7 +258,7 @@ async def admit_guest(node: Node, found: Invitation, guest: Invitee, by: str) ->
     """
     terms = found.terms
     if guest.is_node and not terms.is_for_node:
-        text = "this code opens a folder, and lets no node join; on the first machine:"
+        text = "this code is for a folder and cannot be used to join a node; on the first machine:"
         raise ConflictError(f"{text} aeorsync invite --node")
     if terms.is_for_node and not guest.is_node:
         command = "aeorsync start --join ADDRESS --join-token CODE"
@@ -304,7 +308,9 @@ def _keys_visible_to_inviter(node: Node, terms: InvitationTerms) -> list[KeyReco
     if terms.inviter_key_id is not None:
         inviter = node.accounts.by_id(terms.inviter_key_id)
         if inviter is None or not inviter.is_usable(now):
-            raise UnauthorizedError("the key that this code was made with has ended")
+            raise UnauthorizedError(
+                "the API key that created this code has expired or was revoked"
+            )
         if inviter.user_id != ROOT or inviter.is_limited:
             known = visible_keys(node, Caller(inviter.user_id, key_id=inviter.key_id)).records
     return [one for one in known if one.is_usable(now)]
@@ -356,7 +362,7 @@ def _find_invitation(call: Call) -> Invitation:
     """Return the invitation that the URL names."""
     text = call.request.scope["path_params"]["number"]
     if not (text.isascii() and text.isdigit()) or len(text) > 6:  # noqa: PLR2004  # digits
-        raise NotFoundError("there is no such code")
+        raise NotFoundError("there is no such invitation code")
     return call.node.invitations.get(int(text))
 
 

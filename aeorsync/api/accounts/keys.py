@@ -278,7 +278,9 @@ async def issue_key(
     days, minutes = request.expires_in_days, request.expires_in_minutes
     if link is not None:
         if request.rules:
-            raise BadRequestError("the rules of a public link follow from its path")
+            raise BadRequestError(
+                "the rules of a public link are derived from its path and cannot be set"
+            )
         days = DEFAULT_DAYS if days is None and minutes is None else days
     text, record = new_key(
         KeyRecord(
@@ -304,7 +306,7 @@ def new_key_owner(caller: Caller, wanted: UUID | None) -> UUID:
     """Return the user that a new key will belong to, after checking the caller's rights."""
     user_id = caller.user if wanted is None else wanted
     if user_id != caller.user and not caller.is_root:
-        raise DeniedError("only root makes keys for others")
+        raise DeniedError("only root can create keys for other users")
     if caller.access.is_nobody or (caller.key_id is None and not caller.is_root):
         raise DeniedError("this key has no permissions, so it cannot grant any")
     return user_id
@@ -352,10 +354,12 @@ async def update_key(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdat
 
     def apply_changes(old: KeyRecord) -> KeyRecord:
         if old.public_link is not None and "rules" in changes:
-            raise BadRequestError("the rules of a public link follow from its path")
+            raise BadRequestError(
+                "the rules of a public link are derived from its path and cannot be set"
+            )
         if old.public_link is None and "user_id" in changes:
             # The key's holder would gain another user's permissions.
-            raise BadRequestError("only a public link can be taken over")
+            raise BadRequestError("only a public link can be transferred to another user")
         if "user_id" in changes:
             # Paths that were hidden from the link's creator stay hidden.
             user = call.node.accounts.users.get(old.user_id)

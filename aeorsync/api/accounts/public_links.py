@@ -123,7 +123,7 @@ async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkReque
     """Convert the record of a new key into that of a public link."""
     node, path = call.node, paths.parse(request.path)
     if not node.sharing.is_enabled:
-        raise DeniedError("public links are turned off at this node")
+        raise DeniedError("public links are turned off on this node")
     _validate_link_request(request)
     created = await blocking.run(
         _check_shared_entry, node, call.caller.access, path, hand_in=request.hand_in
@@ -171,7 +171,7 @@ def _validate_link_request(request: PublicLinkRequest) -> None:
     if request.space is not None and (not request.hand_in or request.space < 1):
         raise BadRequestError("space must be at least 1, and is only valid for an upload link")
     if request.password is not None and not 1 <= len(request.password) <= MAX_PASSWORD_LENGTH:
-        raise BadRequestError(f"a password has 1 to {MAX_PASSWORD_LENGTH} characters")
+        raise BadRequestError(f"a password must have 1 to {MAX_PASSWORD_LENGTH} characters")
 
 
 def _check_shared_entry(node: Node, access: Access, path: TreePath, *, hand_in: bool) -> int:
@@ -192,11 +192,11 @@ def _check_shared_entry(node: Node, access: Access, path: TreePath, *, hand_in: 
     elif not (access.may_list(path) if is_folder else visible and access.may(path, Op.READ)):
         raise not_found_error(path)
     if visible is not None and visible.winner.kind == Kind.SYMLINK:
-        raise BadRequestError(f"{path} is a symlink; share what it leads to")
+        raise BadRequestError(f"{path} is a symlink; share its target instead")
     if is_private:
         raise BadRequestError(
-            f"{path} belongs to a private folder, which a public link cannot show; no link was"
-            " made. To share that folder: aeorsync private invite"
+            f"{path} belongs to a private folder, which a public link cannot show; no link "
+            "was created. To share that folder: aeorsync private invite"
         )
     return 0 if visible is None else visible.winner.created
 

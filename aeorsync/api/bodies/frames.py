@@ -112,7 +112,7 @@ class ChunkReceiver:
             if kind is Kind.CHUNK:
                 self._buffered.append(StoredChunk(*parse_chunk(payload)))
             elif kind is not Kind.END:
-                raise BadRequestError("a frame does not belong among chunks")
+                raise BadRequestError("the body contains a frame that is not a chunk")
         if self._size >= _MIN_GROUP_BYTES:
             await self._start_storing()
 

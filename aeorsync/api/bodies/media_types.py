@@ -93,7 +93,7 @@ def declared_type(declared: bytes | None, name: str) -> str | None:
     if named is not None and _UTF8_PLAIN_TEXT.match(text) and _TEXTUAL_TYPE.match(named):
         return f"{named};charset=UTF-8" if named.startswith("text/") else named
     if not _HEADER_SAFE.match(text):
-        raise BadRequestError(f"Content-Type must be ASCII of at most {MAX_CONTENT_TYPE}")
+        raise BadRequestError(f"Content-Type must be at most {MAX_CONTENT_TYPE} ASCII characters")
     return text
 
 

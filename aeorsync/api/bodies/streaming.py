@@ -310,7 +310,7 @@ async def with_async_recovery(node: Node, read: Callable[[], Awaitable[T]]) -> T
             if _is_refetch_futile(node, tried, error) or not await fetch(
                 error.chunks, error.ahead
             ):
-                text = f"{error.message}, and no peer that can be reached could give it"
+                text = f"{error.message}, and no reachable peer could supply it"
                 raise LostChunkError(text, error.chunks) from error
             tried.update(error.chunks)
 

@@ -41,7 +41,9 @@ class AbsenceReply(msgspec.Struct, frozen=True):
 )
 async def resolve_absence(call: Call) -> Json[AbsenceReply]:
     """Delete or keep the files that other nodes deleted while this node was offline."""
-    permissions.reject_peer(call, "cannot decide this")
+    permissions.reject_peer(
+        call, "cannot decide about files that were deleted while this node was offline"
+    )
     request = await call.body(AbsenceRequest)
     member = call.node.member
     deletes = request.files == "delete"

@@ -90,7 +90,7 @@ async def revoke_certificate(call: Call) -> Json[CertificateState]:
     if node_id == node.member.node_id:
         raise ConflictError("a node cannot revoke its own certificate; use another node")
     if node_id not in await node.member.roster.members():
-        raise NotFoundError(f"node {node_id} is no member of this cluster")
+        raise NotFoundError(f"node {node_id} is not a member of this cluster")
     revocations, now = node.member.roster.revocations, node.wall.now_ms() // 1000
     serial = revocations.last_presented_serial(node_id)
     # A key created after a revocation may have a creation time in the future.

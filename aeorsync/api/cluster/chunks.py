@@ -494,7 +494,7 @@ class StoredFrames:
         found = self._repository.stored_chunks(names)
         if len(found) < len(names):
             lost = set(names).difference(chunk.id for chunk in found)
-            raise LostChunkError("a chunk was lost while it was sent", lost)
+            raise LostChunkError("a chunk was lost while it was being sent", lost)
         for chunk in found:
             at = self._ranges[chunk.id]
             if (chunk.codec, chunk.size, len(chunk.data)) != (at.codec, at.size, at.stored):

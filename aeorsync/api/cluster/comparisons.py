@@ -81,7 +81,8 @@ async def download_tree_nodes(call: Call) -> Json[NodesReply] | Response:
     await register_calling_node(call)
     if not scope_of_caller(call).is_everything:
         raise NotFoundError(
-            "this node gives you only a part of its tree, so trees cannot be compared; list it"
+            "this node shares only part of its tree with the caller, so the trees cannot be "
+            "compared; request a full listing instead"
         )
     body = await call.bytes(limits.MAX_JSON)
     names, includes_system = _read_ids(call, body)
@@ -178,7 +179,7 @@ async def fetch_past_versions(call: Call) -> Json[FetchPastReply]:
     """Fetch the data of deleted files and old versions from other nodes."""
     request = await call.body(FetchPastRequest, limits.MAX_BLOBS_JSON)
     if len(request.files) > MAX_PER_REQUEST:
-        raise TooLargeError(f"one request names at most {MAX_PER_REQUEST} files")
+        raise TooLargeError(f"a request may list at most {MAX_PER_REQUEST} files")
     return json_response(
         await fetch_requested_versions(
             call.node.repository, call.node.member.content_fetcher, request.files

@@ -35,7 +35,8 @@ class StopReply(msgspec.Struct, frozen=True):
         Parameter(
             "direction",
             {"type": "string", "enum": list(_DIRECTIONS)},
-            "`pull` (the default) what this node lacks, or `push` what the peer lacks.",
+            "`pull` (the default) fetches the changes that this node is missing. `push` "
+            "sends the changes that the peer is missing.",
         ),
         Parameter(
             "force_activate",

@@ -35,7 +35,7 @@ async def show_orphans(call: Call) -> Json[OrphansReply]:
     node, node_id = call.node, parse_id(call.request.path_params["node_id"])
     member = node.member
     if node_id not in {member.node_id, *await member.roster.current_ids()}:
-        raise NotFoundError(f"node {node_id} is no member of this cluster")
+        raise NotFoundError(f"node {node_id} is not a member of this cluster")
     found = await blocking.run(find_orphans, node.repository, node_id)
     names = await blocking.run(member.node_names)
     name = names.get(node_id) or f"node {node_id}"
@@ -45,7 +45,7 @@ async def show_orphans(call: Call) -> Json[OrphansReply]:
     lines = describe_orphans(found, name)
     if lacking:
         lines.append(
-            f"Other nodes still have to fetch {lacking:,} files, which may be on {name} alone:"
-            " see aeorsync cluster status"
+            f"Other nodes still have to fetch {lacking:,} files, which may exist only on "
+            f"{name}: see aeorsync cluster status"
         )
     return json_response(OrphansReply(found, lacking, lines))

@@ -218,7 +218,7 @@ async def _reject_duplicate_name(node: Node, name: str, joining: int | None) -> 
     active = {peer.node_id for peer in node.member.peers() if peer.state == "active"}
     for node_id in (active | {node.member.node_id}) & facts.keys() - {joining}:
         if facts[node_id].name == name:
-            text = f"node {node_id} of this cluster is called {name} already"
+            text = f"node {node_id} of this cluster is already named {name}"
             raise ConflictError(f"{text}; choose another --name. Nothing was changed")
 
 
@@ -308,5 +308,5 @@ def _peer_id(call: Call) -> int:
 def parse_node_id(text: str) -> int:
     """Return the node id that a request names."""
     if not _NODE_ID.match(text):
-        raise BadRequestError("a node id is a number")
+        raise BadRequestError("a node id must be a number")
     return int(text)

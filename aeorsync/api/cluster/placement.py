@@ -53,7 +53,7 @@ async def start_leaving(call: Call) -> Json[LeavingState]:
 @routes.add("DELETE", "/sync/leaving", parameters=(IDEMPOTENCY_KEY,))
 async def cancel_leaving(call: Call) -> Json[LeavingState]:
     """Cancel leaving the cluster."""
-    permissions.reject_peer(call, "cannot make a node stay")
+    permissions.reject_peer(call, "cannot cancel a node's departure")
     await call.node.member.departure.cancel(call.intent)
     return json_response(call.node.member.departure.state)
 

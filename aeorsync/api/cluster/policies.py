@@ -30,7 +30,8 @@ from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime import blocking
 
 _ONE_COPY_WARNING: Final = (
-    "each file there is on one node only: if its disk breaks, the file is lost"
+    "each file in this folder is stored on one node only: if that node's disk fails, the "
+    "file is lost"
 )
 
 routes = Routes()
@@ -205,8 +206,8 @@ def _retention_seconds(text: str | None) -> int | None:
     seconds = None if text is None else parse_duration(text)
     if text is not None and (seconds is None or seconds > MAX_KEEP_S):
         raise BadRequestError(
-            f"keep_versions must be a time like 90d or 12h, at most {duration_text(MAX_KEEP_S)},"
-            " or 0; nothing was changed"
+            "keep_versions must be a duration such as 90d or 12h, at most "
+            f"{duration_text(MAX_KEEP_S)}, or 0; nothing was changed"
         )
     return seconds
 
@@ -223,7 +224,7 @@ def _resolve_writer_ids(
         if len(matches) != 1:
             what = "no node of the cluster is" if not matches else f"{len(matches)} nodes are"
             nodes = ", ".join(str(name or node) for node, name in known.items())
-            text = f"{what} called {one!r:.100}; there are {nodes:.500}; nothing was changed"
+            text = f"{what} called {one!r:.100}; the nodes are {nodes:.500}; nothing was changed"
             raise BadRequestError(text)
         found += matches
     return tuple(sorted(set(found)))
@@ -238,7 +239,7 @@ def _policy_warnings(
         yield _ONE_COPY_WARNING
     for zone in policy.zones or ():
         if zone not in nodes.zones:
-            yield f"no node is in the zone {zone}; a node says where it is by --zone"
+            yield f"no node is in the zone {zone}; set a node's zone with --zone"
 
 
 def _policy_state(policy: Policy, nodes: _NodeNamesAndZones, table: PolicyTable) -> PolicyState:

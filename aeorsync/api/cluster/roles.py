@@ -59,7 +59,7 @@ async def change_role(call: Call) -> Json[RoleState]:
     member = call.node.member
     known = (await member.roster.members()).get(node_id)
     if node_id != member.node_id and (known is None or known.is_removed):
-        raise NotFoundError(f"node {node_id} is no member of this cluster")
+        raise NotFoundError(f"node {node_id} is not a member of this cluster")
     await blocking.await_result(member.roles.update(node_id, settings, call.intent))
     role = await blocking.run(member.roles.get_role, node_id)
     state = RoleState(node_id, role.replica_only, role.reject_local_writes, given=list(role.given))

@@ -102,7 +102,7 @@ async def get_version_statuses(call: Call) -> Json[VersionStatusReply]:
     await require_not_away(call)
     request = await call.body(VersionStatusRequest, limits.MAX_BLOBS_JSON)
     if len(request.versions) + len(request.contents) > limits.MAX_PAGE:
-        raise TooLargeError(f"one request asks about at most {limits.MAX_PAGE} versions")
+        raise TooLargeError(f"a request may list at most {limits.MAX_PAGE} versions")
     access = call.caller.access
     node = call.node
     statuses = await blocking.run(_version_statuses, node, request.versions, access)
@@ -143,7 +143,7 @@ async def query_deletions(call: Call) -> Json[DeletionsReply]:
     permissions.require_login(call)
     request = await call.body(DeletionsRequest, limits.MAX_BLOBS_JSON)
     if len(request.versions) > limits.MAX_PAGE:
-        raise TooLargeError(f"one request asks about at most {limits.MAX_PAGE} versions")
+        raise TooLargeError(f"a request may list at most {limits.MAX_PAGE} versions")
     node, access = call.node, call.caller.access
 
     def find() -> tuple[DeletionsReply, dict[bytes, Entry | None]]:

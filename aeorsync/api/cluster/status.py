@@ -113,5 +113,5 @@ def _not_ready_message(moves: Moves) -> str:
     if moves.paths:
         text += f" ({', '.join(moves.paths)})"
     if moves.problem:
-        text += ". Put the packs back; or send these files again, or delete them"
+        text += ". Put the packs back, upload these files again, or delete them"
     return text

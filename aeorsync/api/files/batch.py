@@ -124,7 +124,9 @@ def _change_extent(change: BatchChange) -> ChangeExtent:
 
 def _validate_batch(requested: list[BatchChange]) -> None:
     if len(requested) > limits.MAX_BATCH:
-        raise TooLargeError(f"a batch has at most {limits.MAX_BATCH} changes; nothing was changed")
+        raise TooLargeError(
+            f"a batch may have at most {limits.MAX_BATCH} changes; nothing was changed"
+        )
     for one in requested:
         if bool(one.to) != (one.op == "move") or (one.recursive and one.op != "delete"):
             text = (

@@ -176,7 +176,7 @@ async def move_or_patch(call: Call) -> Json[RenamedReply] | Json[FileReply]:
     conditions = etag_headers.write_conditions(call.node, path, headers)
     request = await call.body(RenameRequest, limits.MAX_RENAME_JSON)
     if not request.to:
-        raise BadRequestError("to must name the new path")
+        raise BadRequestError("`to` must specify the new path")
     to = paths.parse(request.to)
     ready = await prepare_move(
         call, path, to, conditions, replaces=request.replace, is_folder=is_folder

@@ -239,9 +239,9 @@ async def _read_with_recovery(node: Node, request: ReadRequest) -> Response:
         ):
             raise
         raise NotFoundError(
-            f"this node no longer has the content of version {request.version} of"
-            f" {request.path}, and no node that can be reached has it. Old versions give way"
-            " when disk space is short; try another version, or a backup"
+            f"this node no longer has the content of version {request.version} of "
+            f"{request.path}, and no reachable node has it. Old versions are removed when "
+            "disk space is low; try another version, or a backup"
         ) from error
     return response
 
@@ -257,7 +257,7 @@ async def _require_content(node: Node, request: ReadRequest, version_id: str) ->
 
     sample = (await blocking.run(evicted_chunks))[:1]
     if sample and not await node.member.content_fetcher.fetch_chunks(sample):
-        raise LostChunkError(f"version {version_id} lacks a chunk", sample)
+        raise LostChunkError(f"version {version_id} is missing a chunk", sample)
 
 
 def _may_be_evicted(node: Node, path: TreePath, version_id: str) -> bool:
@@ -339,7 +339,7 @@ def _find_requested_version(
 ) -> tuple[Node, ResolvedEntry, Version]:
     """Find a version of a path, visible or not, and the node at the revision that has it."""
     path = request.path
-    not_found = NotFoundError(f"{path} has no version {version_id} that could be read")
+    not_found = NotFoundError(f"{path} has no readable version {version_id}")
     if not request.access.may(path, Op.READ):
         raise not_found
     entry = view.live_entry(path)

@@ -235,7 +235,10 @@ class _ScanBudget:
     def charge(self, path: TreePath, size: int) -> None:
         """Charge scanned bytes of a file to the budget."""
         if size > self.left:
-            text = f"over {limits.MAX_FETCH} bytes would be looked through; fetch fewer at a time"
+            text = (
+                f"over {limits.MAX_FETCH} bytes would have to be scanned; fetch fewer items "
+                "at a time"
+            )
             raise TooLargeError(f"{path}: {text}")
         self.left -= size
 
@@ -380,7 +383,8 @@ def _span_offsets(
     end = size if span.end is None else span.end
     if not 0 <= span.start <= end:
         raise BadRangeError(
-            f"the range of {path} must begin at 0 or later, and not end before", size
+            f"the range of {path} must begin at 0 or later, and must not end before it begins",
+            size,
         )
     if span.mode == "lines":
         return _line_offsets(tree, path, version, span, scan_budget)

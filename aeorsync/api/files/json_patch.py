@@ -88,7 +88,9 @@ async def apply_merge_patch(call: Call) -> Json[FileReply]:
                     )
                 except StaleError:
                     continue
-    raise StaleError(f"{upload.path} keeps changing; nothing was changed, try again")
+    raise StaleError(
+        f"{upload.path} keeps being modified by other requests; nothing was changed, try again"
+    )
 
 
 async def _try_merge(
@@ -152,8 +154,8 @@ def _find_original(tree: Revision, upload: UploadRequest, access: Access) -> _Or
     known = [version for version in entry.versions if covers(base, version.dot)]
     if not known:
         raise PreconditionError(
-            f"the version of {upload.path} that was edited is not kept any more;"
-            " nothing was changed, read it again"
+            f"the version of {upload.path} that was edited is no longer retained; nothing was "
+            "changed, read it again"
         )
     edited = visible_versions(Entry(tuple(known))).winner
     return _OriginalDocument(entry, None if edited.deleted else edited)
@@ -203,7 +205,7 @@ def _write_operation(
     def operation(draft: Draft) -> tuple[Version, Entry]:
         require_put(draft, upload.path, access)
         if draft.entry(to_key(upload.path)) != old.entry:
-            raise StaleError(f"{upload.path} was written meanwhile")
+            raise StaleError(f"{upload.path} was modified by another request")
         file = FileState(content, kind or _JSON, upload.executable, upload.mtime)
         version = put_file(draft, upload.path, file, upload.conditions)
         return version, draft.entry(to_key(upload.path)) or Entry((version,))

@@ -58,12 +58,12 @@ def resolve_entry(
             return found
         target = resolve_link(path, found.visible.winner.target)
         if target is None:
-            raise NotFoundError(f"{path} is a symlink that leads nowhere")
+            raise NotFoundError(f"{path} is a symlink with an invalid target")
         if target in visited:
-            raise BadRequestError(f"{requested_path} is a symlink that leads back to itself")
+            raise BadRequestError(f"{requested_path} is part of a symlink loop")
         visited.add(target)
         path = target
-    raise BadRequestError(f"{requested_path} leads through more than {MAX_LINK_HOPS} symlinks")
+    raise BadRequestError(f"{requested_path} resolves through more than {MAX_LINK_HOPS} symlinks")
 
 
 def _entry_at(

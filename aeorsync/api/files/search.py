@@ -167,7 +167,7 @@ async def search_for_peer(call: Call) -> Json[SearchReply]:
 
 def _require_search_index(node: Node) -> SearchService:
     if node.search is None:
-        raise NotFoundError("this node does not search: its setting search is off")
+        raise NotFoundError("search is disabled on this node: its search setting is off")
     return node.search
 
 
@@ -239,7 +239,7 @@ async def _search_peer(remote: PeerClient, body: NodeSearch) -> SearchReply | st
         )
         return msgspec.json.decode(found, type=SearchReply)
     except NotFoundError:
-        return "it does not search: it is older, or its setting search is off"
+        return "search is unavailable: it runs an older version, or its search setting is off"
     except AeorError as error:
         return error.message
     except msgspec.MsgspecError:

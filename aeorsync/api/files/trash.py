@@ -149,7 +149,7 @@ async def prepare_restore(call: Call, path: TreePath) -> Callable[[Draft], Versi
             reject_private_restore(draft.view, path)  # a marker file may follow its store
         if version.content != held:
             # A peer sent another deletion in the meantime, whose data may not be on this node.
-            raise StaleError(f"{path} was deleted once more meanwhile; nothing was changed")
+            raise StaleError(f"{path} was deleted again during the restore; nothing was changed")
         return version
 
     return operation
@@ -248,7 +248,7 @@ def _verify_restorable(node: Node, path: TreePath) -> Content | None:
     if last is None:
         return None
     if node.repository.touch_file_chunks([last.content])[0]:
-        raise NotFoundError(f"the bytes of {path} are no longer on any node that can be reached")
+        raise NotFoundError(f"the content of {path} is no longer on any reachable node")
     if last.kind == Kind.FILE:
         # If the deletion came from a peer, this node has not checked the deleted file yet.
         node.repository.check_content(last.content)

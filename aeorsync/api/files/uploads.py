@@ -153,15 +153,15 @@ def reject_unsupported_body(headers: etag_headers.Headers) -> None:
         raise BadRequestError("partial uploads are not supported; send the whole file")
     if headers.get(b"content-type", b"").lstrip().lower().startswith(b"multipart/form-data"):
         raise MediaTypeError(
-            "this is a form, and its wrapping would become part of the file; nothing was stored."
-            " Send the file itself: by curl -T FILE, in a page by"
-            " fetch(url, {method: 'PUT', body: file})"
+            "the body is a multipart form, whose encoding would become part of the file; "
+            "nothing was stored. Send the file itself: with curl -T FILE, or from a web page "
+            "with fetch(url, {method: 'PUT', body: file})"
         )
     encoding = headers.get(b"content-encoding", b"").strip().lower()
     if encoding not in {b"", b"identity"}:
         raise MediaTypeError(
-            "a body with a Content-Encoding is not unpacked; nothing was stored."
-            " Send the file as it is, without that field"
+            "a body with a Content-Encoding is not decompressed; nothing was stored. Send "
+            "the file as it is, without that header"
         )
 
 
@@ -199,7 +199,7 @@ class UploadBody:
         if not message.get("more_body", False):
             self.is_ended = True
             if self._announced not in (None, self._size):
-                raise BadRequestError("the body is not as long as Content-Length says")
+                raise BadRequestError("the length of the body does not match Content-Length")
             self._checksums.verify()
         return data
 
@@ -217,7 +217,7 @@ class UploadBody:
 
     def _check_max_size(self) -> None:
         if self._size > limits.MAX_BODY:
-            raise TooLargeError(f"a file is at most {limits.MAX_BODY} bytes")
+            raise TooLargeError(f"a file may have at most {limits.MAX_BODY} bytes")
 
 
 @routes.add(
@@ -449,6 +449,6 @@ class Checksums:
         for field, running, expected in self._expected:
             if running.digest() != expected:
                 raise BadRequestError(
-                    f"the body does not have the checksum in {field}; nothing was stored. Send it"
-                    " again"
+                    f"the body does not match the checksum in {field}; nothing was stored. "
+                    "Send it again"
                 )

@@ -173,7 +173,9 @@ class _ArchivePlan:
         self.memory.reserve(_MEMBER_COST + 2 * len(name) + len(data or b"") + len(target or ""))
         self.members.append(_ArchiveMember(name, data, target))
         if len(self.members) > limits.MAX_DOWNLOAD_ENTRIES:
-            text = f"an archive has at most {limits.MAX_DOWNLOAD_ENTRIES} entries; select fewer"
+            text = (
+                f"an archive may have at most {limits.MAX_DOWNLOAD_ENTRIES} entries; select fewer"
+            )
             raise TooLargeError(text)
 
 

@@ -34,7 +34,7 @@ async def check_readiness(call: Call) -> Json[ReadyReply]:
         raise UnavailableError(f"not ready: {reason}")
     folder = None if call.node.repository.store.is_shared else call.node.folder
     if folder is not None and not await blocking.run(is_accessible, folder):
-        raise UnavailableError("not ready: its data folder is gone, or the disk fails")
+        raise UnavailableError("not ready: the data folder is gone, or its disk is failing")
     if call.node.repository.placement.has_lost_packs:
         raise UnavailableError(f"not ready: {call.node.member.rebalancer.moves.recovery_message}")
     return json_response(ReadyReply())

@@ -195,7 +195,9 @@ def _cycle_families(values: ScrapeValues) -> Iterator[Metric]:
         "aeorsync_cycles", "Cycles that ended, by result.", labels=(*labels, "result")
     )
     size = CounterMetricFamily(
-        "aeorsync_transferred_bytes", "Bytes of chunks, as they were sent.", labels=labels
+        "aeorsync_transferred_bytes",
+        "Bytes of chunks transferred, in the form in which they were sent.",
+        labels=labels,
     )
     files = CounterMetricFamily(
         "aeorsync_transferred_files", "Files changed by cycles.", labels=labels

@@ -110,7 +110,7 @@ async def read_consistency(call: Call) -> AsyncIterator[None]:
         return
     if read_level != "quorum":
         raise BadRequestError(
-            f"{READ_CONSISTENCY_HEADER} is local or quorum, not {read_level[:40]!r}"
+            f"{READ_CONSISTENCY_HEADER} must be local or quorum, not {read_level[:40]!r}"
         )
     guarantees = call.node.member.guarantees
     path = None
@@ -142,4 +142,6 @@ def _ack_timeout(call: Call, guarantees: ConsistencyGuarantees) -> float:
     with suppress(ValueError):
         if 0 < (seconds := float(text)) <= MAX_ACK_TIMEOUT_S:
             return seconds
-    raise BadRequestError(f"{ACK_TIMEOUT} is in seconds, over 0 and up to {MAX_ACK_TIMEOUT_S}")
+    raise BadRequestError(
+        f"{ACK_TIMEOUT} must be a number of seconds greater than 0 and at most {MAX_ACK_TIMEOUT_S}"
+    )

@@ -115,8 +115,8 @@ def _session_not_valid_error() -> UnauthorizedError:
 
 def _cross_origin_error() -> DeniedError:
     return DeniedError(
-        "this request did not come from the console of this node; a proxy between them has to pass"
-        " on the Host field"
+        "this request did not come from the console of this node; a reverse proxy must "
+        "forward the Host header"
     )
 
 
@@ -181,7 +181,10 @@ def read_password(credentials: bytes) -> str:
         text = b""
     password = text.partition(b":")[2]
     if not password:
-        raise UnauthorizedError("HTTP Basic needs an API key as password; the user name is free")
+        raise UnauthorizedError(
+            "HTTP Basic authentication requires an API key as the password; the user name is "
+            "ignored"
+        )
     return password.decode("latin-1")
 
 
@@ -213,7 +216,7 @@ def caller_run_id(scope: Scope) -> int | None:
         if name == _RUN_HEADER_NAME:
             text = value.decode("latin-1")
             if not _RUN_ID_PATTERN.match(text):
-                raise BadRequestError("a run is 1 to 16 hex digits")
+                raise BadRequestError("a run id must be 1 to 16 hex digits")
             return int(text, 16)
     return None
 
@@ -241,5 +244,5 @@ def parse_id(text: str) -> int:
         or len(text) > _MAX_NODE_ID_DIGITS
         or not 0 < int(text) < 1 << 63
     ):
-        raise BadRequestError("a node id is a number")
+        raise BadRequestError("a node id must be a number")
     return int(text)

@@ -70,7 +70,7 @@ class Query:
         """Reject unknown parameters, which may be typos, except those in `IGNORED_PARAMETERS`."""
         for name, values in self._values.items():
             if name not in known and not IGNORED_PARAMETERS.fullmatch(name):
-                hint = "" if any(values) else "; where it belongs to a path, write its ? as %3F"
+                hint = "" if any(values) else "; if it is part of the path, encode the ? as %3F"
                 raise BadRequestError(
                     unknown_name_message("parameter", name, sorted(known)) + hint
                 )

@@ -52,7 +52,7 @@ def reject_peer(call: Call, cannot: str) -> None:
     ``cannot`` is part of the error message, such as "cannot change roles".
     """
     if call.caller.is_peer and not call.node.is_auth_disabled:
-        raise DeniedError(f"a token of scope sync {cannot}; use one of root")
+        raise DeniedError(f"a token with scope sync {cannot}; use a root key")
 
 
 def require_folder_access(call: Call, folder: TreePath) -> None:

@@ -65,11 +65,13 @@ def _check_revision_supported(served: Revisions, query: Query, root: str | None)
     """Reject a revision that the endpoint does not serve, rather than ignoring it."""
     is_fork, is_past = bool(query.text("fork")), bool(query.text("snapshot") or root)
     if is_fork and served is Revisions.CURRENT:
-        raise BadRequestError("this cannot be done in a fork; nothing was changed")
+        raise BadRequestError("this operation is not supported in a fork; nothing was changed")
     if served is not Revisions.ALL and (
         is_past or (served is Revisions.FORKS and query.text("version"))
     ):
-        raise BadRequestError("this cannot be done in the past; nothing was changed")
+        raise BadRequestError(
+            "this operation is not supported in a past revision; nothing was changed"
+        )
     if is_fork and is_past:
         raise BadRequestError("request a fork or a past revision, not both")
     if root and query.text("snapshot"):

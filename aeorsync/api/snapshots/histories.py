@@ -138,7 +138,7 @@ async def show_history(call: Call) -> Json[HistoryReply]:
 
 
 def _no_history_error(path: TreePath) -> NotFoundError:
-    return NotFoundError(f"nothing is known of {path}")
+    return NotFoundError(f"no history was found for {path}")
 
 
 def _history_reply(call: Call, paging: Paging, positions: FeedPositions) -> HistoryReply:

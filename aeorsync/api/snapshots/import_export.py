@@ -184,8 +184,8 @@ def _require_holders_reachable(node: Node) -> None:
                 names = node.member.node_names()
                 away = ", ".join(names.get(one) or f"node {one}" for one in holders)
                 raise UnavailableError(
-                    f"{from_key(key)} is kept by {away}, which cannot be reached; nothing was"
-                    " sent. Try again when it is back"
+                    f"{from_key(key)} is stored on {away}, which cannot be reached; nothing "
+                    "was sent. Try again when it is back"
                 )
 
 
@@ -217,8 +217,8 @@ async def import_(call: Call) -> Json[ImportReply]:
     query.flag("promote")
     if query.choice("mode", ("merge", "restore"), "merge") == "restore":
         raise BadRequestError(
-            "an import is always merged, so that nothing is lost; import it, then restore the"
-            " snapshot you want by POST /versions/restore; nothing was changed"
+            "an import is always merged, so that nothing is lost; import it, then restore "
+            "the snapshot you want with POST /versions/restore; nothing was changed"
         )
     if call.node.folder is None:
         raise UnavailableError("this node has no data folder to store the import in")
@@ -263,7 +263,7 @@ async def _save_body_to_file(call: Call, path: Path) -> None:
         async for piece in call.request.stream():
             size += len(piece)
             if size > limits.MAX_BODY:
-                raise TooLargeError(f"a file is at most {limits.MAX_BODY} bytes")
+                raise TooLargeError(f"a file may have at most {limits.MAX_BODY} bytes")
             buffer += piece
             if len(buffer) >= _WRITE_SIZE:
                 await blocking.run(write, bytes(buffer))
@@ -299,7 +299,7 @@ async def restore_by_root_hash(call: Call) -> Json[HeadReply]:
     """Restore the whole tree to a snapshot, identified by its root hash."""
     root = (Query.from_call(call).text("hash") or "").lower()
     if not root or not revision.is_root_hash(root):
-        raise BadRequestError("hash must be the root of a snapshot")
+        raise BadRequestError("hash must be the root hash of a snapshot")
     if root == call.node.repository.head.root.hex():
         return json_response(HeadReply("promoted", root, None, 0))
     snapshot = await fetch_snapshot(call.node, root)

@@ -192,7 +192,9 @@ async def restore_subtree_at_time(
     node, access = call.node, call.caller.access
     # Version timestamps can be ahead of this clock while a peer's clock is ahead.
     if when_ms >= max(node.wall.now_ms(), hlc.wall_ms(node.repository.head.stamp)):
-        raise BadRequestError("at must be a moment in the past, in ms; nothing was changed")
+        raise BadRequestError(
+            "`at` must be a time in the past, in milliseconds; nothing was changed"
+        )
     if not access.may_list(path):
         permissions.require(call, path, Op.READ)
 

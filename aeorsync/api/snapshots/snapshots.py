@@ -326,7 +326,7 @@ async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply
     if not call.caller.is_root:
         raise DeniedError("Root access required")
     if path == ROOT:
-        raise BadRequestError("name a path, or restore everything by POST /versions/restore")
+        raise BadRequestError("specify a path, or restore everything with POST /versions/restore")
     if field != "version":
         snapshot = await blocking.run(revision.find_snapshot, call.node, text)
         return await _restore_from_tree(call, path, snapshot.trees, from_snapshot=snapshot.name)
@@ -345,7 +345,7 @@ def _single_source_field(**fields: str | None) -> tuple[str, str]:
         words = " or ".join((", ".join([*fields][:-1]), [*fields][-1]))
         many = f"; {' and '.join(field for field, _ in given)} were sent" if given else ""
         raise BadRequestError(
-            f"say what to bring back by {words}, by one of them{many}; nothing was changed"
+            f"specify what to restore with exactly one of {words}{many}; nothing was changed"
         )
     return given[0]
 
@@ -364,7 +364,7 @@ async def _restore_from_tree(
 async def _restore_version(call: Call, path: TreePath, version_id: str) -> Json[RestoredPathReply]:
     found = await blocking.run(snapshots.find_version, call.node.repository, path, version_id)
     if found is None or found[0].deleted:
-        raise NotFoundError(f"{path} has no version {version_id} that could be brought back")
+        raise NotFoundError(f"{path} has no restorable version {version_id}")
     version, snapshot = found
     await require_contents(call.node, lambda: [version.content])
     restoring = partial(restore.restore_version, path=path, version=version)

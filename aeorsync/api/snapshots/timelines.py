@@ -37,12 +37,12 @@ routes = Routes()
         Parameter(
             "before",
             {"type": "integer", "minimum": 0},
-            "Only changes before this time, in milliseconds since the Unix epoch.",
+            "List only changes before this time, in milliseconds since the Unix epoch.",
         ),
         Parameter(
             "limit",
             {"type": "integer", "minimum": 1, "maximum": _MAX_LIMIT},
-            f"Maximum number of entries; {_DEFAULT_LIMIT} when absent.",
+            f"Maximum number of entries. Defaults to {_DEFAULT_LIMIT}.",
         ),
     ),
     sees=Revisions.CURRENT,
@@ -60,7 +60,7 @@ def _build_timeline(call: Call, limit: int, before: int | None) -> Timeline:
     with call.node.repository.view() as view:
         page = timeline_page(view, path, access, limit, before, check=raise_if_cancelled)
     if page is None:
-        raise NotFoundError(f"no directory is known at {path}")
+        raise NotFoundError(f"no directory was found at {path}")
     oldest = None if page.has_more or not page.groups else page.groups[-1]
     entries = [_timeline_entry(call, group, is_oldest=group is oldest) for group in page.groups]
     cursor = entries[-1].began_at if page.has_more else None

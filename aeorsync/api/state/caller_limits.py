@@ -153,7 +153,8 @@ class MemoryReservation:
         """Reserve bytes from the budget. Raises `OverloadedError` if too few are available."""
         if not self.try_reserve(size):
             raise OverloadedError(
-                "this node has too much to hold at once; nothing was changed; send it again"
+                "this node has too little memory for more requests right now; nothing was "
+                "changed; retry the request"
             )
 
     def reserve_for_json(self, text: bytes) -> None:

@@ -53,7 +53,10 @@ class DavReads:
             await blocking.await_result(self._repository.commit(partial(save_batch, batch)))
         except AeorError as error:  # a node that cannot write still serves its files
             if not self._is_failing:
-                _log.warning("could not store what WebDAV clients read", reason=error.message)
+                _log.warning(
+                    "could not record which versions WebDAV clients have read",
+                    reason=error.message,
+                )
             self._is_failing = True
         else:
             self._is_failing = False

@@ -36,7 +36,9 @@ class DownloadSelections:
             if free_bytes < 0:
                 del self._selections[key], sizes[key]
         if sum(sizes.values()) + len(joined) > MAX_TOTAL_BYTES:
-            raise OverloadedError("too many large downloads begin just now; try again in a moment")
+            raise OverloadedError(
+                "too many large downloads are starting right now; try again in a moment"
+            )
         name = randomness.token_hex(_NAME_BYTES)
         self._selections[owner, name] = joined, now + LIFETIME_S
         return name

@@ -109,7 +109,7 @@ class Invitation:
             raise _code_rejected_error(self._failed_exchanges[exchange])
         secret = self._secrets.get(exchange)
         if secret is None:
-            raise StaleError("this exchange is over; begin another one")
+            raise StaleError("this key exchange is no longer valid; start a new one")
         plain = secret.decrypt(sealed)
         if plain is None:
             del self._secrets[exchange]
@@ -187,7 +187,7 @@ class Invitations:
         """
         found = self._by_number.get(number)
         if found is None:
-            text = f"this node has no code {number}: it has ended, or another node made it"
+            text = f"this node has no code {number}: it has expired, or another node created it"
             raise NotFoundError(text)
         return found
 
@@ -198,7 +198,10 @@ def _code_ended_error() -> UnauthorizedError:
 
 def _code_rejected_error(tries: int) -> UnauthorizedError:
     """Return the error for a wrong code or a code that has ended."""
-    ended = "this code has ended: it was used, is too old, or was given wrongly too often"
+    ended = (
+        "this code is no longer valid: it was already used, has expired, or was entered "
+        "incorrectly too often"
+    )
     error = UnauthorizedError("the code is wrong" if tries else ended)
     error.details["tries_left"] = tries
     return error

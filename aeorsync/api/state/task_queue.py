@@ -23,7 +23,7 @@ from aeorsync.storage.records.tasks import ScheduleStore, Task, TaskStore
 
 T = TypeVar("T")
 
-_INTERNAL_ERROR_MESSAGE: Final = "something went wrong on this node; its log says what"
+_INTERNAL_ERROR_MESSAGE: Final = "something went wrong on this node; see its log for details"
 _log = get_logger(__name__)
 
 
@@ -106,14 +106,16 @@ class TaskQueue:
     @property
     def _store_and_clock(self) -> tuple[TaskStore, WallClock]:
         if self._task_store is None or self._wall is None:
-            raise UnavailableError("this node runs no tasks now; try again later")
+            raise UnavailableError("this node is not accepting tasks right now; try again later")
         return self._task_store, self._wall
 
     @property
     def schedule(self) -> ScheduleStore:
         """The schedule of automatic tasks. Modify it only through `update_schedule`."""
         if self._schedule_store is None:
-            raise UnavailableError("this node has no schedule now; try again later")
+            raise UnavailableError(
+                "the schedule of this node is not available right now; try again later"
+            )
         return self._schedule_store
 
     async def update_schedule(self, change: Callable[[ScheduleStore], T]) -> T:
@@ -152,7 +154,7 @@ class TaskQueue:
         """Cancel a pending or running task."""
         task = self.get(task_id)
         if not task.is_open:
-            raise ConflictError(f"the task has ended already: it is {task.status}")
+            raise ConflictError(f"the task has already ended: its status is {task.status}")
         changed = await self._update_task(
             task_id, status="cancelled", completed_at=self._store_and_clock[1].now_ms()
         )

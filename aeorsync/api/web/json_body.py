@@ -86,7 +86,7 @@ def _handle_validation_error(
         raise InvalidFieldError(unknown_name_message("field", name, known)) from error
     if not isinstance(value, dict):
         raise InvalidFieldError("the body must be one JSON object, in braces") from error
-    raise InvalidFieldError(f"the body does not fit: {error}") from error
+    raise InvalidFieldError(f"the body does not match the expected schema: {error}") from error
 
 
 def _find_unknown_fields(

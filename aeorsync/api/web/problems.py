@@ -27,7 +27,9 @@ from aeorsync.wire.headers import format_unsatisfied_range
 BODY_TIMED_OUT = "is_silent"
 """Key in the ASGI scope that is true if the server timed out waiting for the body."""
 _TOO_MANY_OPEN_FILES = {errno.EMFILE, errno.ENFILE}
-_INTERNAL_ERROR = Problem("Something went wrong on this node; its log says what.", AeorError.code)
+_INTERNAL_ERROR = Problem(
+    "Something went wrong on this node; see its log for details.", AeorError.code
+)
 
 
 class MethodError(BadRequestError):
@@ -38,7 +40,9 @@ class MethodError(BadRequestError):
 
     def __init__(self, method: str, allowed: Iterable[str]) -> None:
         self.allowed = ", ".join(sorted(allowed))
-        super().__init__(f"{method:.20} is not allowed here; allowed are {self.allowed}")
+        super().__init__(
+            f"{method:.20} is not allowed here; the allowed methods are {self.allowed}"
+        )
 
 
 class MediaTypeError(BadRequestError):
@@ -67,8 +71,8 @@ def translate_error(error: Exception, *, lacks_packs: bool = False) -> Exception
     """
     if isinstance(error, CorruptError) and lacks_packs:
         return UnavailableError(
-            "this node was started without some of its packs, and has to fetch this first; put the"
-            " packs back, or let it reach another node"
+            "this node was started without some of its packs, and must first fetch this "
+            "content from another node; put the packs back, or let it reach another node"
         )
     if isinstance(error, OSError) and error.errno in _TOO_MANY_OPEN_FILES:
         return UnavailableError(
