@@ -92,7 +92,7 @@ def test_each_side_is_held_reported_and_released_separately(a: Person) -> None:
     delete_on_server(a, "notes")
     with pytest.raises(MassDeletionError) as stopped:
         a.sync()
-    assert "30 of 35 files were deleted here" in stopped.value.message
+    assert "30 of 35 files were deleted locally" in stopped.value.message
     assert "5 of 35 files were deleted on the server" in stopped.value.message
     assert (stopped.value.paths, "30 of" in stopped.value.question) == (set(NOTES), False)
     release(a, Side.LOCAL)

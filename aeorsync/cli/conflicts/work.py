@@ -167,7 +167,7 @@ def resolve(
                 Text("To undo it:"), Text(f"  {undo_resolving_command(node, undoable)}", "cyan")
             )
         if not done and not failed:
-            print_lines(Text("no conflicts there", "green"))
+            print_lines(Text("no matching conflicts", "green"))
     _report_failures(failed)
 
 
@@ -201,7 +201,7 @@ def keep_both(
             undo = undo_resolving_command(wanted[0].node, [one.path for one in done])
             print_lines(Text("To undo it:"), Text(f"  {undo}", "cyan"))
         elif not (done or failed):
-            print_lines(Text("no conflicts there", "green"))
+            print_lines(Text("no matching conflicts", "green"))
     _report_failures(failed)
 
 
@@ -245,7 +245,7 @@ def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) ->
         print_json({"undone": to_json(done), "errors": failed})
     else:
         for one in done:
-            print_lines(Text(f"{escape_unprintable(one.path)} is in conflict again, as it was"))
+            print_lines(Text(f"{escape_unprintable(one.path)} is in conflict again"))
             for copy in one.copies:
                 print_lines(
                     Text(

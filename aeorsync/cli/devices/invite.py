@@ -173,7 +173,7 @@ def _resolve_invited_folder(
             return remote.node, remote.path
         if local is not None and local.exists():
             raise CommandError(
-                f"{local} is a file; invite to the folder that it is in", Exit.USAGE
+                f"{local} is a file; specify the folder that contains it", Exit.USAGE
             )
         where = "" if is_url else " here, nor on the node"
         raise CommandError(f"there is no folder {escape_unprintable(text)}{where}", Exit.NOT_FOUND)

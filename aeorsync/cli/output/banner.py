@@ -135,7 +135,8 @@ def _banner_lines(ready: ReadyInfo, key_file: Path | None) -> Iterator[Text]:
     if ready.is_open:
         yield Text("  auth is disabled: anyone who can reach this address is root", "yellow")
     if ready.joined:
-        are = "are valid here too" if ready.shares_keys else "are not valid here, nor ours there"
+        separate = "are not valid here, and local keys are not valid there"
+        are = "are valid here too" if ready.shares_keys else separate
         yield Text(f"  joined {ready.joined}; its keys {are}")
     yield from _sign_in_lines(ready, key_file)
     if ready.root_key or ready.is_open or _has_sign_in_link(ready):

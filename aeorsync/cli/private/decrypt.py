@@ -33,7 +33,7 @@ from aeorsync.wire.limits import MIB
 
 _FOLDER: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 _READ: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
-_THERE: Final = "another file exists at this path; it was left alone"
+_THERE: Final = "another file exists at this path; it was not overwritten"
 
 
 def decrypt_folder(folder: Path, output: Path, *, as_json: bool) -> None:

@@ -120,8 +120,8 @@ def _derive_folder_status(note: StatusRecord, client: ClientState) -> FolderStat
     if client is ClientState.STARTING:
         return FolderStatus(_mark_waiting(note), client)
     if client is ClientState.NOT_RESPONDING:
-        reason = "the watching client is suspended, or it or the folder's disk hangs"
-        advice = f"If that lasts, end it with kill -9 {note.pid}. Then {restart}"
+        reason = "the watching client is suspended or hung, or the folder's disk is not responding"
+        advice = f"If this continues, end it with kill -9 {note.pid}. Then {restart}"
         return FolderStatus(_mark_stopped(note, reason), client, advice if note.pid else "")
     if client is ClientState.NONE and note.started_at:
         reason = "the watching client has exited"

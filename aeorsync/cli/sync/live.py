@@ -35,7 +35,7 @@ MAX_LINES: Final = 40
 _WINDOW_S: Final = 3.0
 _BAR: Final = 24
 _PHASES: Final = {
-    Phase.SCAN: "looking",
+    Phase.SCAN: "scanning",
     Phase.LISTING: "listing",
     Phase.PULL: "downloading",
     Phase.PUSH: "uploading",
@@ -150,7 +150,7 @@ class Row:
         """Update the progress by an event at the time ``now``."""
         match event:
             case events.PassStarted():
-                self._what, self._progress, self.lines = "looking", None, 0
+                self._what, self._progress, self.lines = "scanning", None, 0
             case events.Progress():
                 if self._progress is None or self._progress.phase is not event.phase:
                     self._past.clear()

@@ -21,11 +21,11 @@ StyledLine: TypeAlias = list[tuple[str, str]]
 _PLANS: Final = {
     events.PlannedAction.UPLOAD: "would upload",
     events.PlannedAction.DOWNLOAD: "would download",
-    events.PlannedAction.DELETE_LOCAL: "would delete here",
-    events.PlannedAction.DELETE_REMOTE: "would delete there",
+    events.PlannedAction.DELETE_LOCAL: "would delete locally",
+    events.PlannedAction.DELETE_REMOTE: "would delete on the server",
     events.PlannedAction.CONFLICT: "would be a conflict",
 }
-_HERE: Final = {Side.LOCAL: "here", Side.REMOTE: "there"}
+_HERE: Final = {Side.LOCAL: "locally", Side.REMOTE: "on the server"}
 _WORD_START: Final = re.compile(r"(?<!^)(?=[A-Z])")
 
 
@@ -41,7 +41,7 @@ def line(event: Event) -> StyledLine | None:  # noqa: PLR0911  # one case an eve
         case events.Planned(path, act, size):
             return _format_done_line(_PLANS[act], path, size)
         case events.Settled(path):
-            return _format_done_line("settled", path)
+            return _format_done_line("resolved", path)
         case events.Noted(path, message):
             about = f" {redact(path)}:" if path else ":"
             return [("note", "dim"), (f"{about} {redact(message)}", "")]
@@ -61,7 +61,7 @@ def important_line(event: Event) -> StyledLine | None:
             return [("conflict", "yellow"), (f" {redact(path)}{where}", "")]
         case events.Problem(path, why, message):
             style = "dim" if why in events.EXPECTED_REASONS else "red"
-            word = "left alone" if why in events.EXPECTED_REASONS else "problem"
+            word = "skipped" if why in events.EXPECTED_REASONS else "problem"
             is_sentence = why in events.EXPECTED_REASONS and message.startswith(f"{path} ")
             return [(word, style), (f"{':' * is_sentence} {prefix_with_path(path, message)}", "")]
         case events.Offline(reason) | events.Blocked(reason):
@@ -87,8 +87,8 @@ def summary(outcome: Outcome, conflicts: int) -> StyledLine:
         for count, word in (
             (outcome.uploaded, "uploaded"),
             (outcome.downloaded, "downloaded"),
-            (outcome.deleted_local, "deleted here"),
-            (outcome.deleted_remote, "deleted there"),
+            (outcome.deleted_local, "deleted locally"),
+            (outcome.deleted_remote, "deleted on the server"),
         )
         if count
     ] or ["nothing to do"]

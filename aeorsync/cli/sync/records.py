@@ -48,11 +48,10 @@ def forget(text: str | None, *, as_json: bool) -> int:
         print(json.dumps({"forgotten": facts}))  # noqa: T201 - this line is the product
         return Exit.OK
     print(  # noqa: T201 - these lines are the product
-        f"forgot {_format_sync_pair(note)}\nAll local and remote files are "
-        "unchanged. If the two are "
-        "synced again, they are\ncompared from scratch. A file that differs becomes a "
-        "conflict, unless the server\nkeeps it as an older version. An unchanged file that "
-        "was deleted on the server\nis deleted here too, if the server can restore it."
+        f"forgot {_format_sync_pair(note)}\nAll local and remote files are unchanged. If the two "
+        "are synced again, they are\ncompared from scratch. A file that differs becomes a "
+        "conflict, unless the server\nkeeps it as an older version. An unchanged file that was "
+        "deleted on the server\nis deleted locally too, if the server can restore it."
     )
     if is_watched:
         print(  # noqa: T201
@@ -152,7 +151,8 @@ def _find_synced_folder(text: str | None, verb: str) -> tuple[FolderRecord, Stat
     if len(found) > 1:
         pairs = "".join(f"\n  {_format_sync_pair(note)}" for _, note in found)
         raise StartupError(
-            f"several synced folders match. Specify one by its other side:{pairs}", Exit.USAGE
+            f"several synced folders match. Specify one by its local path or its URL:{pairs}",
+            Exit.USAGE,
         )
     return found[0]
 

@@ -340,13 +340,13 @@ class LocalFolder:
         return self._scope.relative(path.rstrip("/")) or ""
 
 
-_CHANGED_HERE: Final = "it was changed here, and the server does not have that change"
+_CHANGED_HERE: Final = "it was changed locally, and the server does not have that change"
 _REASONS: Final = {
     PlannedAction.UPLOAD: _CHANGED_HERE,
     PlannedAction.CONFLICT: _CHANGED_HERE,
     PlannedAction.DOWNLOAD: "it was not downloaded",
-    PlannedAction.DELETE_LOCAL: "it was not deleted here",
-    PlannedAction.DELETE_REMOTE: "it is missing here",
+    PlannedAction.DELETE_LOCAL: "it was not deleted locally",
+    PlannedAction.DELETE_REMOTE: "it is missing locally",
 }
 
 

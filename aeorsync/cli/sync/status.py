@@ -168,7 +168,7 @@ def _describe_state(note: StatusRecord, client: ClientState) -> str:
     is_current = client is not ClientState.NONE
     match note.state:
         case FolderState.SYNCED:
-            text = "in sync" if is_current else "nothing was left to sync"
+            text = "in sync" if is_current else "in sync at the last pass"
         case FolderState.WAITING:
             count = max(note.waiting, note.problem_count)
             left = f", {decimal(note.bytes_left)} to go" if note.bytes_left else ""

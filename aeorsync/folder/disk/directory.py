@@ -577,7 +577,7 @@ class Directory:
         """Raise if the directory was moved, because it may now be outside the root."""
         if not self.settings.path_resolves_to(self.path, self._stat_self):
             shown = local.printable(self.path)
-            raise EntryChangedError(f"{shown} was moved away meanwhile; it will be checked again")
+            raise EntryChangedError(f"{shown} was moved during the sync; it will be checked again")
 
     def require_exact_name(self, name: str, *, in_any_form: bool = False) -> None:
         """Raise `NameCollisionError` if the file system resolves a name to another entry."""
@@ -604,7 +604,7 @@ class Directory:
         self, name: str, kind: type[EntryChangedError] = EntryChangedError
     ) -> Never:
         path = local.printable(local.join(self.path, name))
-        raise kind(f"{path} changed or is in use by another program; it is kept as it is")
+        raise kind(f"{path} changed or is in use by another program; it was left unchanged")
 
 
 def with_executable(mode: int, *, executable: bool) -> int:

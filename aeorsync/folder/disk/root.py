@@ -333,18 +333,21 @@ class translate_disk_errors:  # noqa: N801 - used like a function, several times
         shown = local.printable(self._path) or "the folder"
         reason = error.strerror or str(error)
         if error.errno in _PARENT_GONE_ERRNOS:
-            text = f"{shown} changed meanwhile ({reason}); it will be checked again"
+            text = f"{shown} changed during the sync ({reason}); it will be checked again"
             raise ParentGoneError(text) from error
         if error.errno in _BAD_NAME_ERRNOS:
             raise BadNameError(f"this disk cannot hold the name {shown} ({reason})") from error
-        raise DiskError(f"the disk refused {shown}: {reason}; what was there is kept") from error
+        raise DiskError(
+            f"disk error at {shown}: {reason}; the existing content is kept"
+        ) from error
 
 
 def _replaced_error(path: Path, outcome: str) -> RootGoneError:
     forget = forget_command(path)
     return RootGoneError(
-        f"{path} is not the folder it was: is its disk mounted? {outcome}. If it was replaced on"
-        f" purpose, also by a copy or a backup of itself, run `{forget}`. Then sync it again"
+        f"{path} is not the folder that was synced: is its disk mounted? {outcome}. If it was "
+        f"replaced on purpose, also by a copy or a backup of itself, run `{forget}`. Then sync "
+        "it again"
     )
 
 

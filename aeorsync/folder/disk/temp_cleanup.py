@@ -98,7 +98,7 @@ def _delete_or_restore(
     if was is not None and restored_name == wanted:
         return None
     shown = local.printable(local.join(folder.path, restored_name))
-    text = f"{shown} was set aside when an earlier run was interrupted; see whether you need it"
+    text = f"{shown} was set aside when an earlier run was interrupted; check whether you need it"
     return Problem(shown, ProblemReason.CHANGING, text)
 
 

@@ -86,7 +86,7 @@ class _PartialFile:
         before = self.file.size
         for name, plain in found:
             if plain is None:
-                raise CorruptError("the server does not have all of it (any more)")
+                raise CorruptError("some of its content is missing on the server")
             if self.file.size + len(plain) > limit:
                 raise CorruptError("the server lists more chunk data than the size of the file")
             self.file_hasher.update(plain)

@@ -375,8 +375,8 @@ class LocalWriter:
             return download.fingerprint
         if not folder.remove_folder(local.name(download.path)):
             raise NotADirectoryConflictError(
-                "it is a file on the server now, and here a folder that still has files in it;"
-                " both stay. Rename or delete your folder"
+                "it is now a file on the server, but locally a folder that is not empty; both "
+                "were kept. Rename or delete your folder"
             )
         return None
 
@@ -415,7 +415,9 @@ class LocalWriter:
             return
         if file_content.read_hash_or_target(folder, local.name(path), Kind.FILE) != content.hash:
             self._context.ledger.mark_racy([path])
-            raise EntryChangedError(f"{local.printable(path)} was edited meanwhile; it is kept")
+            raise EntryChangedError(
+                f"{local.printable(path)} was edited during the sync; it is kept"
+            )
 
     def _installed_state(
         self, fingerprint: Fingerprint, download: Download, chunks: bytes
@@ -536,7 +538,7 @@ def _assemble_file(download: Download, sources: ChunkReader) -> tuple[bytes, byt
     for wanted in split_chunk_ids(download.remote.chunks):
         plain = sources.get(wanted)
         if plain is None:
-            raise DamagedChunkError("the server does not have all of it (any more)")
+            raise DamagedChunkError("some of its content is missing on the server")
         size += len(plain)
         if size > download.remote.size:
             raise CorruptError("the server lists more chunk data than the size of the file")

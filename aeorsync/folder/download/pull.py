@@ -279,7 +279,7 @@ class _Pull:
         if staged_batch.incomplete and not is_retry:
             await self._download_batch(staged_batch.incomplete, is_retry=True)
             return
-        text = "the server does not have all of it (any more); it will be retried"
+        text = "some of its content is missing on the server; it will be retried"
         for step in staged_batch.incomplete:
             self._context.report_problem(step.path, ProblemReason.MISSING_CONTENT, text)
 

@@ -103,8 +103,8 @@ class LedgerWriteError(UnavailableError):
 
     def __init__(self, path: Path, error: sqlite3.Error) -> None:
         super().__init__(
-            f"the disk refused aeorsync's own records, {path}: {error}. Nothing is lost; "
-            "syncing resumes when there is free space"
+            f"cannot write aeorsync's state database, {path}: {error}. Nothing is lost; syncing "
+            "resumes when there is free space"
         )
 
 

@@ -42,7 +42,7 @@ _DROPPED_MESSAGE: Final = "it is gone on the node, and nobody with the key delet
 _ROLLED_BACK_MESSAGE: Final = (
     "the node has dropped a version of it that nobody with the key replaced"
 )
-_ADVICE: Final = "Nothing was changed here. To put back what is here: {}"
+_ADVICE: Final = "Nothing was changed here. To restore the local version on the node: {}"
 
 
 async def defer_forged_paths(
@@ -83,7 +83,7 @@ async def defer_forged_paths(
     for path in sorted(forged.keys() - newly_forged - released):
         if forged[path] == HEADER_UNAVAILABLE:
             context.report_problem(
-                path, ProblemReason.MISSING_CONTENT, f"{HEADER_UNAVAILABLE}; it is tried again"
+                path, ProblemReason.MISSING_CONTENT, f"{HEADER_UNAVAILABLE}; it will be retried"
             )
         else:
             context.report_problem(path, ProblemReason.FORGED, f"{forged[path]}. {advice}")

@@ -53,7 +53,7 @@ _LAGGING_MESSAGE: Final = (
     "as they are, and it will be checked again"
 )
 _HIDDEN_MESSAGE: Final = (
-    "you may not see this on the server any more; it stays here as it is, and is not uploaded"
+    "you no longer have access to this on the server; the local copy is kept, and is not uploaded"
 )
 
 

@@ -511,11 +511,11 @@ class DeletionGuard:
             return False
         root = self._context.root.path
         message = (
-            f"{local.printable(self._context.scope.absolute(''))} was renamed, moved or deleted on"
-            " the server. Syncing has stopped and your files are kept. If it has a new path, run"
-            f" `{forget_command(root)}` and sync with that path; a guest needs a"
-            " new invitation. To delete the files here too, run"
-            f" `{holds.release_command(root, Side.LOCAL)}`"
+            f"{local.printable(self._context.scope.absolute(''))} was renamed, moved or deleted "
+            "on the server. Syncing has stopped and your files are kept. If it has a new path, "
+            f"run `{forget_command(root)}` and sync with that path; a guest needs a new "
+            "invitation. To delete the local files too, run "
+            f"`{holds.release_command(root, Side.LOCAL)}`"
         )
         if not options.dry_run:
             self._hold_paths(files - held_flags.keys())
@@ -548,11 +548,11 @@ class DeletionGuard:
                 if not options.dry_run:
                     self._hold_paths([""])
                 self._raise_or_report(
-                    f"{len(gone)} files would be deleted here and {len(replaced)} replaced by"
-                    " other versions, because the server has never seen what is here. It may be"
-                    " another server or an older backup, or the key may see less than before."
-                    " These files were kept. To accept the server's state, run"
-                    f" `{holds.release_command(self._context.root.path, Side.LOCAL)}`"
+                    f"{len(gone)} files would be deleted locally and {len(replaced)} replaced by "
+                    "other versions, because the server has never seen the local versions. It "
+                    "may be another server or an older backup, or the key may see less than "
+                    "before. These files were kept. To accept the server's state, run "
+                    f"`{holds.release_command(self._context.root.path, Side.LOCAL)}`"
                     + ("" if self._is_watching else ". Then sync again"),
                     paths,
                 )

@@ -91,7 +91,10 @@ async def merge_repositories(
                 if isinstance(error, DamagedChunkError)
                 else ProblemReason.DISK
             )
-            text = f"its branches cannot be compared with the server's, so it waits: {error}"
+            text = (
+                "its branches cannot be compared with the server's, so syncing it is "
+                f"postponed: {error}"
+            )
             context.report_problem(prefix.rstrip("/"), reason, text)
             for some in (remaining, rows):
                 for path in [path for path in some if path.startswith(prefix)]:
@@ -200,7 +203,10 @@ class _RepositoryMerge:
                 self._write_ref_files, tips | {new: ours[old] for old, new in rescued.items()}
             )
             for name, new in sorted(rescued.items()):
-                text = f"the server has other commits in it; those from here are in {new}"
+                text = (
+                    "the server has different commits on this branch; the local commits are "
+                    f"in {new}"
+                )
                 self._context.report(Noted(self._prefix + name, text))
         older = behind | (files.keys() & {_PACKED_REFS})
         if _has_newer_work(local_logs, remote_logs.get("logs/HEAD", ""), ahead):
@@ -284,7 +290,7 @@ class _RepositoryMerge:
         wanted = {one for ids in lists.values() for one in ids}
         chunks = {one.id: one for one in await fetch_chunks(self._context, wanted, checked=True)}
         if wanted - chunks.keys():
-            raise DamagedChunkError("the server does not have all of it yet")
+            raise DamagedChunkError("some of its content has not reached the server yet")
         return await blocking.run(
             lambda: {
                 name: _bytes_to_text(

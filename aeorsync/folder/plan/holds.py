@@ -23,7 +23,7 @@ from aeorsync.runtime.clock import format_exact_time
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.wire.sync import ClientVersion
 
-SIDE_PHRASES: Final = {Side.LOCAL: "here", Side.REMOTE: "on the server"}
+SIDE_PHRASES: Final = {Side.LOCAL: "locally", Side.REMOTE: "on the server"}
 _OPPOSITE_SIDE: Final = {Side.LOCAL: Side.REMOTE, Side.REMOTE: Side.LOCAL}
 
 

@@ -94,7 +94,7 @@ def protect_never_seen_files(context: PassContext, plan: Plan, unseen: Container
     }
     for path in sorted(kept):
         context.report_problem(
-            path, ProblemReason.LOCAL_CHANGE, "the server has never seen the version that is here"
+            path, ProblemReason.LOCAL_CHANGE, "the server has never seen the local version"
         )
     above = local.ancestor_folders(kept)
     plan.local_deletes = [

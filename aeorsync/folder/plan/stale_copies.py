@@ -57,16 +57,16 @@ TrashedVersion = tuple[str, str]
 _NO_VERSION: Final[TrashedVersion] = "", ""
 """Used for directories, and for git's bookkeeping files in a deleted repository."""
 _TOO_MANY_MESSAGE: Final = (
-    "{count} of {known} files in this folder were deleted or moved on the server. Nothing was"
-    " changed. To upload them again, as from a backup, sync once with --direction push. To delete"
-    " them here too, sync again after `{release}`"
+    "{count} of {known} files in this folder were deleted or moved on the server. Nothing was "
+    "changed. To upload them again, as from a backup, sync once with --direction push. To "
+    "delete them locally too, sync again after `{release}`"
 )
 _REFILLING_MESSAGE: Final = (
     "uploading {count} of {known} files again that were deleted on the server"
 )
 _REMOVED_MESSAGE: Final = (
-    "{what} deleted or renamed on the server earlier, and now here too. The server keeps the"
-    " content. To get {which} back: {command}"
+    "{what} deleted or renamed on the server earlier, and now locally too. The server keeps the "
+    "content. To get {which} back: {command}"
 )
 _PURGED_MESSAGE: Final = (
     "{what} purged on the server, or old versions were, and this folder uploads its copy again. To"

@@ -313,7 +313,7 @@ class Ignore(msgspec.Struct, frozen=True):
     def _compile_patterns(self, folder: str, data: bytes) -> Patterns:
         def pass_over(number: int, line: str) -> None:
             message = (
-                f", line {number}: {line!r:.80} can match nothing; the other lines still apply"
+                f", line {number}: {line!r:.80} cannot match any path; the other lines still apply"
             )
             self._report_problem(folder, ProblemReason.UNREADABLE, message)
 
@@ -424,7 +424,7 @@ def _read_ignore_file(folder: Directory, name: str) -> bytes | None:
         message = "it is not a regular file; replace it with a file that contains the patterns"
         raise _UnreadableRulesError(ProblemReason.UNREADABLE, message) from error
     except PermissionError as error:
-        message = "it may not be read; change its permissions"
+        message = "permission to read it was denied; change its permissions"
         raise _UnreadableRulesError(ProblemReason.UNREADABLE, message) from error
     except OSError as error:
         message = f"it cannot be read ({error.strerror or error}); check the disk"

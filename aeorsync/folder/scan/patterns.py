@@ -91,8 +91,8 @@ def parse(lines: Iterable[str], on_invalid: Callable[[int, str], None]) -> Patte
         stars += text.count("*")
         if len(found) >= MAX_PATTERNS or stars > MAX_STARS or len(text) > MAX_PATH:
             raise BadRequestError(
-                f"line {number} is too much: a list has at most {MAX_PATTERNS} patterns, with"
-                f" {MAX_STARS} stars and {MAX_PATH} characters a line; make it shorter"
+                f"line {number} exceeds a limit: a list has at most {MAX_PATTERNS} patterns, "
+                f"with {MAX_STARS} stars and {MAX_PATH} characters a line; make it shorter"
             )
         pattern = _pattern_to_rule(text)
         if pattern is None:

@@ -385,9 +385,7 @@ class DirectoryComparison:
         """Yield the changes in the directory, sorted by name, slice by slice."""
         for name in found.non_utf8_names:
             if not self._rules.ignores(name, is_folder=False):
-                self._report_skipped(
-                    name, ProblemReason.NAME, "is left out: the name is not UTF-8"
-                )
+                self._report_skipped(name, ProblemReason.NAME, "is skipped: the name is not UTF-8")
         start, first, left = 0, "", len(found.non_folders)
         for some, stats in found.stat_batches(self._folder.handle):
             left -= len(some)
@@ -451,10 +449,10 @@ class DirectoryComparison:
         name_error = names.path_error(path) if row is None else None
         if fingerprint is None:
             self._report_skipped(
-                name, ProblemReason.SPECIAL, "is left out: it is not a file, folder or link"
+                name, ProblemReason.SPECIAL, "is skipped: it is not a file, folder or link"
             )
         elif name_error is not None:
-            self._report_skipped(name, ProblemReason.NAME, f"is left out: {name_error}")
+            self._report_skipped(name, ProblemReason.NAME, f"is skipped: {name_error}")
         elif copy is None or fingerprint != copy.fingerprint:
             is_known = row is not None and copy is None
             synced = self._ledger.synced_state(path) if is_known else None
@@ -494,7 +492,7 @@ class DirectoryComparison:
             if self._folder.fingerprint(name) != fingerprint:
                 raise StaleError("it was replaced")
             if (name_error := names.link_target_error(target)) is not None:
-                self._report_skipped(name, ProblemReason.NAME, f"is left out: {name_error}")
+                self._report_skipped(name, ProblemReason.NAME, f"is skipped: {name_error}")
                 return None
             found = LocalChange(
                 path, fingerprint, synced, None, target, copy, fingerprint.is_racy(now)
@@ -551,7 +549,7 @@ class DirectoryComparison:
         if name_error is not None:
             self.skipped_folders.add(name)
             self._report_skipped(
-                name, ProblemReason.NAME, f"is left out with all that is in it: {name_error}"
+                name, ProblemReason.NAME, f"is skipped with all its contents: {name_error}"
             )
             return
         yield self._mark_dirty(
@@ -584,7 +582,7 @@ class DirectoryComparison:
         except OSError as error:
             self._report_os_error(name, error)
             return False
-        text = "is there, though its folder does not list it; nothing is deleted"
+        text = "exists, but is missing from its folder's listing; nothing is deleted"
         self._report_skipped(name, ProblemReason.DISK, text)
         return False
 

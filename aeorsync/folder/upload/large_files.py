@@ -354,7 +354,7 @@ def report_rejected(context: PassContext, path: str, error: AeorError) -> None:
     )
     reason = "this key may not write there" if is_hidden else error.remote_message or error.message
     reason = reason.removesuffix("; nothing was changed")
-    text = f"the server refused it: {reason}; it is kept as it is here"
+    text = f"the server refused it: {reason}; the local file is unchanged"
     context.report_problem(
         path,
         ProblemReason.NAME if isinstance(error, PathTooLongError) else ProblemReason.REFUSED,

@@ -96,7 +96,8 @@ _NOT_EMPTY_REMOTELY_MESSAGE: Final = (
     "it contains unsynced files on the server, so it will be created again, empty"
 )
 _DATE_CLAMPED_MESSAGE: Final = (
-    "servers store dates from 1823 to 2116, so it got the nearest such date there"
+    "servers store dates from 1823 to 2116, so the server's copy has the nearest date in that "
+    "range"
 )
 
 

@@ -56,9 +56,9 @@ _MAX_BURST_QUIET_PERIODS: Final = 10
 _RESCAN_TO_LISTING_RATIO: Final = 20
 """On shared disks, the scan interval is at least this many times the listing time."""
 NOT_ALL_WATCHED: Final = "not every folder can be watched"
-_LIMITED_MESSAGE: Final = (
-    NOT_ALL_WATCHED + "; all are looked at every {poll:g} s instead, which is slower."
-    " Nothing is missed. To watch all, allow more: sysctl fs.inotify.{limit}"
+_LIMITED_MESSAGE: Final = NOT_ALL_WATCHED + (
+    "; all folders are scanned every {poll:g} s instead, which is slower. Nothing is "
+    "missed. To watch all folders, raise the limit: sysctl fs.inotify.{limit}"
 )
 _MASK: Final = (
     Mask.MODIFY

@@ -47,7 +47,7 @@ def test_the_banner_says_whether_keys_are_shared_after_joining(
     joined = "http://localhost:6830"
     assert "its keys are valid here too" in shown(capsys, *where, joined=joined)
     text = shown(capsys, *where, joined=joined, shares_keys=False)
-    assert "its keys are not valid here, nor ours there" in text
+    assert "its keys are not valid here, and local keys are not valid there" in text
 
 
 def test_a_second_node_is_recommended_only_in_a_way_that_can_start(

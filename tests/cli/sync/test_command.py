@@ -249,7 +249,7 @@ def test_a_dry_run_changes_nothing_at_all(sync: Call, home: Path) -> None:
     Session.play = plays(Outcome(uploaded=1, is_dry=True), *planned)
     out = sync("docs", URL, "--dry-run", "--watch").out
     assert "would upload upload.txt" in out
-    assert "would delete here delete-local.txt" in out
+    assert "would delete locally delete-local.txt" in out
     assert "1 would be uploaded" in out
     assert not (home / "docs").exists()
     assert not (home / "state").exists()
@@ -443,7 +443,7 @@ def test_a_file_or_an_unknown_profile_ends_a_watching_client(sync: Call, home: P
 def test_status_after_a_single_run_does_not_claim_to_know_the_present(sync: Call) -> None:
     sync("docs", URL)
     out = sync("status").out
-    assert "nothing was left to sync; no client is running" in out
+    assert "in sync at the last pass; no client is running" in out
 
 
 def test_status_says_that_the_state_directory_is_read_only(

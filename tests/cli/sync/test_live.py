@@ -69,14 +69,14 @@ def test_only_the_first_problems_are_printed_with_a_count_of_the_rest(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     screen = LineScreen(is_named=False)
-    screen.event("x", events.Problem("sub/a", events.ProblemReason.NAME, "sub/a is left out: why"))
+    screen.event("x", events.Problem("sub/a", events.ProblemReason.NAME, "sub/a is skipped: why"))
     for number in range(MAX_PROBLEMS + 1233):
         screen.event(
             "x", events.Problem(f"{number}", events.ProblemReason.REFUSED, "the server said no")
         )
     screen.event("x", events.PassEnded(Outcome()))
     lines = capsys.readouterr().out.splitlines()
-    assert lines[0] == "problem sub/a is left out: why"
+    assert lines[0] == "problem sub/a is skipped: why"
     assert lines[1] == "problem 0: the server said no"
     assert len(lines) == MAX_PROBLEMS + 1
     assert lines[-1].startswith("... and 1,234 more; all of them: aeorsync sync status --json")
@@ -109,8 +109,8 @@ def test_no_json_line_is_lost_when_threads_write_to_a_slow_reader(
 @pytest.mark.parametrize(
     ("message", "line"),
     [
-        ("it is gone", "left alone diary: it is gone"),
-        ("diary is private", "left alone: diary is private"),
+        ("it is gone", "skipped diary: it is gone"),
+        ("diary is private", "skipped: diary is private"),
     ],
 )
 def test_a_left_alone_line_separates_the_label_from_the_sentence(message: str, line: str) -> None:

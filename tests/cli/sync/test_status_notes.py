@@ -64,7 +64,7 @@ async def test_a_disk_problem_of_the_whole_folder_is_not_listed_after_it_has_pas
     place: FolderRecord,
 ) -> None:
     unreadable = Problem("", ProblemReason.DISK, "the folder cannot be read (Too many open files)")
-    limited = Problem("", ProblemReason.DISK, f"{NOT_ALL_WATCHED}; all are looked at every 10 s")
+    limited = Problem("", ProblemReason.DISK, f"{NOT_ALL_WATCHED}; scanning every 10 s")
     keeping = noter(place)
     async with keeping.writing(Status):
         for event in (limited, unreadable, PassEnded(Outcome(problems=(unreadable,)))):

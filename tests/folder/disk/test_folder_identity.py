@@ -80,7 +80,7 @@ def test_an_open_folder_may_lose_its_id_attribute_but_not_get_another_id(folder:
         os.removexattr(folder, identity.ID_ATTRIBUTE)
         root.require_present()
         os.setxattr(folder, identity.ID_ATTRIBUTE, b"0" * 32)
-        with pytest.raises(RootGoneError, match=r"not the folder it was.*sync forget"):
+        with pytest.raises(RootGoneError, match=r"not the folder that was synced.*sync forget"):
             root.require_present()
 
 
@@ -91,10 +91,10 @@ def test_an_open_stick_is_refused_once_its_id_file_is_replaced_or_deleted(folder
         with patch.object(os, "open", side_effect=OSError(errno.EMFILE, "too many open files")):
             root.require_present()
         (folder / ID_FILE).write_text("0" * 32)
-        with pytest.raises(RootGoneError, match="not the folder it was"):
+        with pytest.raises(RootGoneError, match="not the folder that was synced"):
             root.require_present()
         (folder / ID_FILE).unlink()
-        with pytest.raises(RootGoneError, match="not the folder it was"):
+        with pytest.raises(RootGoneError, match="not the folder that was synced"):
             root.require_present()
 
 
@@ -111,7 +111,7 @@ def test_a_copy_of_the_folder_is_refused_although_it_has_the_same_id(
     folder.rename(folder.with_name("original"))
     shutil.copytree(folder.with_name("original"), folder)
     assert os.getxattr(folder, identity.ID_ATTRIBUTE).decode() == first.folder_id
-    with pytest.raises(RootGoneError, match=r"not the folder it was.*backup"):
+    with pytest.raises(RootGoneError, match=r"not the folder that was synced.*backup"):
         sync(ledger, folder)
 
 
