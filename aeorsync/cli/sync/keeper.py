@@ -94,13 +94,13 @@ def run(folders: Sequence[SyncFolder], sync_options: SyncOptions) -> int:
     Returns the exit code of the folder with the worst status.
     """
     screen = _screen_for(
-        as_json=sync_options.as_json, quiet=sync_options.quiet, names=len(folders)
+        as_json=sync_options.as_json, quiet=sync_options.quiet, folder_count=len(folders)
     )
-    places = FolderRegistry(app_directory("XDG_STATE_HOME"))
+    registry = FolderRegistry(app_directory("XDG_STATE_HOME"))
     if (
         sync_options.watch
         and not sync_options.dry_run
-        and all(_is_watched(places, one) for one in folders)
+        and all(_is_watched(registry, one) for one in folders)
     ):
         # So a line in a crontab that keeps a client running does not pile up processes.
         text = "another aeorsync process is already watching this folder; see aeorsync sync status"
@@ -108,25 +108,25 @@ def run(folders: Sequence[SyncFolder], sync_options: SyncOptions) -> int:
             for folder in folders:
                 screen.ended(str(folder.local), "stopped", Exit.DATA_LOCKED, text)
         return Exit.DATA_LOCKED
-    keepers = []
+    runners = []
     for folder in folders:
         inner = [one.local for one in folders if one.is_private_in(folder)]
-        keepers.append(FolderRunner(folder, sync_options, places, screen, inner))
+        runners.append(FolderRunner(folder, sync_options, registry, screen, inner))
     if not sync_options.dry_run:
         PrivateFolders(app_directory("XDG_STATE_HOME")).write_missing_markers()
     with screen:
         limit_malloc_arenas()
         retain_freed_memory()
         reduce_gc_frequency()
-        return uvloop.run(_run(keepers, sync_options))
+        return uvloop.run(_run(runners, sync_options))
 
 
-def _screen_for(*, as_json: bool, quiet: bool, names: int) -> Screen:
+def _screen_for(*, as_json: bool, quiet: bool, folder_count: int) -> Screen:
     """Return the screen for this process.
 
-    With a single folder (``names``), lines do not repeat its name.
+    With a single folder (``folder_count``), lines do not repeat its name.
     """
-    is_named = names > 1
+    is_named = folder_count > 1
     if as_json:
         return JsonScreen()
     if not sys.stdout.isatty() and not may_force_color():
@@ -137,14 +137,14 @@ def _screen_for(*, as_json: bool, quiet: bool, names: int) -> Screen:
     return terminal_screen(is_named=is_named, quiet=quiet)
 
 
-def _is_watched(places: FolderRegistry, folder: SyncFolder) -> bool:
-    record = places.find_or_new(folder.local, folder.remote.url, folder.remote.path)
+def _is_watched(registry: FolderRegistry, folder: SyncFolder) -> bool:
+    record = registry.find_or_new(folder.local, folder.remote.url, folder.remote.path)
     return heartbeat.read_liveness(record.folder) is not heartbeat.Liveness.ABSENT
 
 
-async def _run(keepers: "Sequence[FolderRunner]", sync_options: SyncOptions) -> int:
+async def _run(runners: "Sequence[FolderRunner]", sync_options: SyncOptions) -> int:
     stopped: list[signal.Signals] = []
-    tasks = [asyncio.create_task(keeper.run()) for keeper in keepers]
+    tasks = [asyncio.create_task(runner.run()) for runner in runners]
     loop = asyncio.get_running_loop()
 
     def stop(number: signal.Signals) -> None:
@@ -165,8 +165,8 @@ async def _run(keepers: "Sequence[FolderRunner]", sync_options: SyncOptions) -> 
         raise bugs[0]
     if stopped:
         if stopped[0] is signal.SIGINT:
-            for keeper in keepers:
-                await blocking.run(keeper.interrupted)
+            for runner in runners:
+                await blocking.run(runner.interrupted)
         # For a service manager, stopping a watching process is a success.
         is_service = sync_options.watch and stopped[0] is signal.SIGTERM
         return Exit.OK if is_service else Exit.INTERRUPTED
@@ -180,7 +180,7 @@ class FolderRunner:
         self,
         folder: SyncFolder,
         sync_options: SyncOptions,
-        places: FolderRegistry,
+        registry: FolderRegistry,
         screen: Screen,
         inner_private: Sequence[Path] = (),
     ) -> None:
@@ -190,17 +190,17 @@ class FolderRunner:
         self._how = sync_options
         self._screen = screen
         self._name = str(folder.local)
-        self._places = places
+        self._places = registry
         self._private_folders = PrivateFolders(app_directory("XDG_STATE_HOME"), inner_private)
         self._done = 0
         self._pass_ended = asyncio.Event()
         self._reported_problems: dict[str, events.Problem] = {}
-        record = places.find_or_new(folder.local, folder.remote.url, folder.remote.path)
+        record = registry.find_or_new(folder.local, folder.remote.url, folder.remote.path)
         self._status = StatusWriter(record, folder, is_real=not sync_options.dry_run)
         self._node: TargetNode | None = None
         self._watcher: Watcher | None = None
         if sync_options.watch and not sync_options.dry_run:
-            self._watcher = Watcher(folder, places, self._status, self._find_node, self._report)
+            self._watcher = Watcher(folder, registry, self._status, self._find_node, self._report)
 
     async def run(self) -> int:
         """Sync the folder until that is done, and return the exit code."""
@@ -251,12 +251,12 @@ class FolderRunner:
         """Open the server, the folder and the ledger, and make passes."""
         self._node = node
         async with AsyncExitStack() as stack:
-            patience_s = _WATCH_RETRY_TIMEOUT_S if self._how.watch else RETRY_TIMEOUT_S
+            retry_timeout_s = _WATCH_RETRY_TIMEOUT_S if self._how.watch else RETRY_TIMEOUT_S
             client = FolderClient(
                 node.url,
                 node.key,
                 authorities=node.cluster_ca,
-                patience_s=patience_s,
+                patience_s=retry_timeout_s,
                 consistency=self._folder.consistency,
             )
             await stack.enter_async_context(client)
@@ -317,19 +317,19 @@ class FolderRunner:
 
     async def _open_private(self, client: FolderClient) -> "PrivateServer | None":
         """Return the private folder that is synced; None for a plain one."""
-        folder, place = self._folder, self._record
+        folder, record = self._folder, self._record
         notes = [note for _, note in self._places.records_for(folder.local, folder.remote.path)]
         was_private = any(note.is_private for note in (self._status.note, *notes))
         enclosing = await blocking.run(self._private_folders.find_enclosing, folder.local)
-        is_plain = not (folder.private or was_private or enclosing or read_key(place.folder))
+        is_plain = not (folder.private or was_private or enclosing or read_key(record.folder))
         if is_plain and (
-            place.ledger.exists() or await find_root(client, folder.remote.path) is None
+            record.ledger.exists() or await find_root(client, folder.remote.path) is None
         ):
             return None
         from aeorsync.cli.sync.private import open_private  # noqa: PLC0415  # loads the ciphers
 
         private = await open_private(
-            folder, place, client, self._screen, was_private=was_private, dry_run=self._how.dry_run
+            folder, record, client, self._screen, was_private=was_private, dry_run=self._how.dry_run
         )
         if private is None and enclosing is not None:
             raise PrivateFolderError(folder.local, enclosing)
@@ -383,9 +383,9 @@ class FolderRunner:
                 self._folder.local.mkdir(parents=True, exist_ok=True)
         except FileExistsError as error:
             if self._folder.local.is_symlink() and not self._folder.local.exists():
-                place = self._folder.local.readlink()
+                target = self._folder.local.readlink()
                 text = (
-                    f"{self._folder.local} points to {place}, which does not exist: is its "
+                    f"{self._folder.local} points to {target}, which does not exist: is its "
                     "disk mounted? Nothing was changed"
                 )
                 raise RootGoneError(text) from error
