@@ -176,34 +176,34 @@ def sync(  # noqa: PLR0913  # one parameter a flag
         profile=profile,
         private=private,
     )
-    is_word = local in {_STATUS, _FORGET, _RELEASE} and not all_
+    is_subcommand = local in {_STATUS, _FORGET, _RELEASE} and not all_
     sides = FolderFlags(delete_local=delete_local or None, delete_remote=delete_remote or None)
-    if is_word and flags != (sides if local == _RELEASE and not withheld else FolderFlags()):
+    if is_subcommand and flags != (sides if local == _RELEASE and not withheld else FolderFlags()):
         if not Path(str(local)).is_dir():
             text = f"aeorsync sync {local} takes no folder options; nothing was done"
             raise StartupError(f"{text}. To sync a folder of that name: ./{local}", Exit.USAGE)
-        is_word = False
-    if is_word:
+        is_subcommand = False
+    if is_subcommand:
         others = {"--watch": watch, "--dry-run": dry_run, "--quiet": quiet}
         reject_incompatible_flags(
             f"aeorsync sync {local}", {**others, "--config": config, "--key": key}
         )
     if withheld:
-        if not (is_word and local == _RELEASE):
+        if not (is_subcommand and local == _RELEASE):
             text = "--withheld is only for aeorsync sync release; nothing was done"
             raise StartupError(text, Exit.USAGE)
         from aeorsync.cli.sync.release_withheld import release_withheld  # noqa: PLC0415  # ledger
 
         raise typer.Exit(release_withheld(remote, as_json=as_json))
-    if is_word and local == _STATUS:
+    if is_subcommand and local == _STATUS:
         from aeorsync.cli.sync.status import show_status  # noqa: PLC0415  # draws tables
 
         raise typer.Exit(show_status(remote, as_json=as_json))
-    if is_word and local == _FORGET:
+    if is_subcommand and local == _FORGET:
         from aeorsync.cli.sync.records import forget  # noqa: PLC0415  # loads the registry
 
         raise typer.Exit(forget(remote, as_json=as_json))
-    if is_word:
+    if is_subcommand:
         from aeorsync.cli.sync.records import release  # noqa: PLC0415  # opens a ledger
 
         chosen = {Side.LOCAL: delete_local, Side.REMOTE: delete_remote}
@@ -211,8 +211,8 @@ def sync(  # noqa: PLR0913  # one parameter a flag
     from aeorsync.cli.sync.keeper import SyncOptions, run  # noqa: PLC0415  # loads HTTP
 
     folders = _select_folders(local, remote, flags, config=config, is_all=all_)
-    how = SyncOptions(key=key, watch=watch, dry_run=dry_run, as_json=as_json, quiet=quiet)
-    raise typer.Exit(run(folders, how))
+    sync_options = SyncOptions(key=key, watch=watch, dry_run=dry_run, as_json=as_json, quiet=quiet)
+    raise typer.Exit(run(folders, sync_options))
 
 
 class FolderFlags(msgspec.Struct, frozen=True, kw_only=True):
