@@ -42,12 +42,12 @@ _BYTES: Final = 8
 
 
 def refuse_overlaps(
-    registry: FolderRegistry, folder: SyncFolder, place: FolderRecord, note: StatusRecord
+    registry: FolderRegistry, folder: SyncFolder, own_record: FolderRecord, note: StatusRecord
 ) -> None:
     """Refuse a folder that overlaps with one that is or was synced. Blocking."""
     here = mounts.physical_location(note.local)
     for record, other in registry.all() if here else ():
-        if record.folder == place.folder or not _meet_on_server(note, other):
+        if record.folder == own_record.folder or not _meet_on_server(note, other):
             continue
         there = mounts.physical_location(other.local)
         if here is None or there is None or here[0] != there[0]:
@@ -61,7 +61,7 @@ def refuse_overlaps(
         inner, outer = PurePosixPath(there[1]), PurePosixPath(here[1])
         if inner.is_relative_to(outer):
             is_skipped = other.is_private and inner != outer
-            is_apart = is_skipped or _ignores(folder, place, str(inner.relative_to(outer)))
+            is_apart = is_skipped or _ignores(folder, own_record, str(inner.relative_to(outer)))
         elif outer.is_relative_to(inner):
             below = str(outer.relative_to(inner))
             is_apart = note.is_private or _excludes(record, other, below)
@@ -83,13 +83,13 @@ def _meet_on_server(one: StatusRecord, other: StatusRecord) -> bool:
     return is_same and is_inside and not is_one_way
 
 
-def _ignores(folder: SyncFolder, place: FolderRecord, inner: str) -> bool:
+def _ignores(folder: SyncFolder, own_record: FolderRecord, inner: str) -> bool:
     """Whether the folder to be synced ignores an inner folder."""
     if inner == ".":
         return False
     apart = dict[str, str]()
-    if place.ledger.exists():
-        with suppress(AeorError), Ledger(place.ledger) as ledger:
+    if own_record.ledger.exists():
+        with suppress(AeorError), Ledger(own_record.ledger) as ledger:
             apart = ledger.journal.exclusions.all()
     rules = Ignore.parse(folder.include, folder.exclude).with_exclusions(apart)
     with SafeRoot(folder.local, "0" * 8) as root:
@@ -141,18 +141,18 @@ class SyncMarker(msgspec.Struct, frozen=True):
         return is_inside and not self.direction == other.direction != "both"
 
 
-def write_sync_marker(folder: SyncFolder, place: FolderRecord, note: StatusRecord) -> None:
+def write_sync_marker(folder: SyncFolder, own_record: FolderRecord, note: StatusRecord) -> None:
     """Mark a folder as synced, for other users. Blocking."""
     with suppress(OSError, AttributeError):
         data = msgspec.json.encode(_make_sync_marker(folder, note))
-        if _read(folder.local, place.folder.name) != data:
-            os.setxattr(folder.local, _NAME + place.folder.name, data)
+        if _read(folder.local, own_record.folder.name) != data:
+            os.setxattr(folder.local, _NAME + own_record.folder.name, data)
 
 
-def remove_sync_marker(place: FolderRecord, note: StatusRecord) -> None:
+def remove_sync_marker(own_record: FolderRecord, note: StatusRecord) -> None:
     """Remove the marker of a folder that is no longer synced. Blocking."""
     with suppress(OSError, AttributeError):
-        os.removexattr(note.local, _NAME + place.folder.name)
+        os.removexattr(note.local, _NAME + own_record.folder.name)
 
 
 def refuse_others(folder: SyncFolder, note: StatusRecord, own: Collection[str]) -> None:
@@ -162,16 +162,16 @@ def refuse_others(folder: SyncFolder, note: StatusRecord, own: Collection[str]) 
     """
     ours, here = _make_sync_marker(folder, note), Path(os.path.realpath(folder.local))
     for top in _folder_and_ancestors(here):
-        for sign in _read_other_markers(top, own):
+        for marker in _read_other_markers(top, own):
             inner = str(here.relative_to(top))
-            is_same = inner == "." and sign.places == ours.places
+            is_same = inner == "." and marker.places == ours.places
             is_skipped = inner != "." and note.is_private
             if (
                 not (is_same or is_skipped)
-                and ours.overlaps_with(sign)
-                and _includes(top, sign, inner)
+                and ours.overlaps_with(marker)
+                and _includes(top, marker, inner)
             ):
-                raise StartupError(_text_of_sign(here, top, sign), Exit.CONFIG)
+                raise StartupError(_text_of_sign(here, top, marker), Exit.CONFIG)
 
 
 def _make_sync_marker(folder: SyncFolder, note: StatusRecord) -> SyncMarker:
@@ -185,7 +185,7 @@ def _make_sync_marker(folder: SyncFolder, note: StatusRecord) -> SyncMarker:
     return SyncMarker(
         os.geteuid(),
         inode,
-        tuple(place[:_BYTES].hex() for place in places),
+        tuple(own_record[:_BYTES].hex() for own_record in places),
         note.direction,
         folder.include,
         folder.exclude,
@@ -216,20 +216,20 @@ def _read_other_markers(top: Path, own: Collection[str]) -> Iterator[SyncMarker]
     for name in names:
         if name.startswith(_NAME) and name.removeprefix(_NAME) not in own:
             with suppress(OSError, BadRequestError):
-                sign = parse_sync_marker(_read(top, name.removeprefix(_NAME)))
-                if sign.inode == top.stat().st_ino:
-                    yield sign
+                marker = parse_sync_marker(_read(top, name.removeprefix(_NAME)))
+                if marker.inode == top.stat().st_ino:
+                    yield marker
 
 
 def parse_sync_marker(data: bytes) -> SyncMarker:
     """Parse a marker, which any user may have written."""
     try:
-        sign = msgspec.json.decode(data, type=SyncMarker)
+        marker = msgspec.json.decode(data, type=SyncMarker)
     except DECODE_ERRORS as error:
         raise BadRequestError("another user's sync marker cannot be read") from error
-    if not sign.places:
+    if not marker.places:
         raise BadRequestError("another user's sync marker contains no path")
-    return sign
+    return marker
 
 
 def _read(folder: Path, name: str) -> bytes:
@@ -238,20 +238,20 @@ def _read(folder: Path, name: str) -> bytes:
     return b""
 
 
-def _includes(top: Path, sign: SyncMarker, inner: str) -> bool:
+def _includes(top: Path, marker: SyncMarker, inner: str) -> bool:
     """Whether another user's synced folder includes an inner folder."""
     if inner != ".":
         with suppress(AeorError), SafeRoot(top, "0" * 8) as root:
-            return PathFilter(root, Ignore.parse(sign.include, sign.exclude)).may_sync_inside(
+            return PathFilter(root, Ignore.parse(marker.include, marker.exclude)).may_sync_inside(
                 inner
             )
     return True
 
 
-def _text_of_sign(here: Path, top: Path, sign: SyncMarker) -> str:
-    who = f"user {sign.user}"
+def _text_of_sign(here: Path, top: Path, marker: SyncMarker) -> str:
+    who = f"user {marker.user}"
     with suppress(KeyError):
-        who = pwd.getpwuid(sign.user).pw_name
+        who = pwd.getpwuid(marker.user).pw_name
     return redact(
         f"{here} is inside {top}, which {who} syncs, and their paths on the server are also "
         "nested, so each would copy the other endlessly. Nothing was changed. Choose a "
