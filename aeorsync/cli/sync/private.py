@@ -45,7 +45,7 @@ _MADE: Final = (
 
 async def open_private(
     folder: SyncFolder,
-    place: FolderRecord,
+    record: FolderRecord,
     client: FolderClient,
     screen: Screen,
     *,
@@ -56,8 +56,8 @@ async def open_private(
 
     ``was_private`` says whether any record of this folder and path is that of a private one.
     """
-    kept = await blocking.run(read_key, place.folder)
-    if kept is None:
+    stored_key = await blocking.run(read_key, record.folder)
+    if stored_key is None:
         root = await find_root(client, folder.remote.path)
         if root is None and not folder.private:
             if was_private:
@@ -67,11 +67,11 @@ async def open_private(
                 )
             return None
         key = await _key(client, screen, root, folder.remote.path, dry_run=dry_run)
-        kept = PrivateKey(root or folder.remote.path, key.secret, randomness.nonzero(63))
+        stored_key = PrivateKey(root or folder.remote.path, key.secret, randomness.nonzero(63))
         if not dry_run:
-            await blocking.run(store_key, place, kept)
-    key = FolderKey(kept.secret)
-    return PrivateServer(client, kept.root, key, writer=kept.writer, part=folder.remote.path)
+            await blocking.run(store_key, record, stored_key)
+    key = FolderKey(stored_key.secret)
+    return PrivateServer(client, stored_key.root, key, writer=stored_key.writer, part=folder.remote.path)
 
 
 async def _key(
@@ -108,13 +108,13 @@ def show_recovery(root: str, recovery: str, *, state: str) -> None:
     print(*paragraphs, f"    {recovery}\n", sep="\n\n", file=sys.stderr, flush=True)  # noqa: T201
 
 
-def store_key(place: FolderRecord, key: PrivateKey) -> None:
+def store_key(record: FolderRecord, key: PrivateKey) -> None:
     """Store a key in an empty record, discarding any earlier synced state."""
     try:
-        if place.ledger.exists():
-            place.forget()
-        place.create_directory()
-        write_key(place.folder, key)
+        if record.ledger.exists():
+            record.forget()
+        record.create_directory()
+        write_key(record.folder, key)
     except OSError as error:
-        text = f"cannot store the key in {place.folder}: {error.strerror}"
+        text = f"cannot store the key in {record.folder}: {error.strerror}"
         raise StartupError(text, Exit.DATA_UNUSABLE) from error
