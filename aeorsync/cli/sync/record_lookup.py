@@ -19,13 +19,13 @@ from aeorsync.runtime import blocking
 
 
 async def look_up_cluster(
-    places: FolderRegistry, folder: SyncFolder, client: FolderClient
+    registry: FolderRegistry, folder: SyncFolder, client: FolderClient
 ) -> tuple[FolderRecord, str]:
     """Return the record of a folder and the name of its cluster, which old servers leave empty."""
     url, path = folder.remote.url, folder.remote.path
-    known = await blocking.run(places.records_for, folder.local, path)
-    if not any(note.has_address(url) and place.ledger.exists() for place, note in known):
-        known = await blocking.run(_under_other_names, places, folder, known)
+    known = await blocking.run(registry.records_for, folder.local, path)
+    if not any(note.has_address(url) and record.ledger.exists() for record, note in known):
+        known = await blocking.run(_under_other_names, registry, folder, known)
     latest = next((one for one in known if one[1].has_address(url)), None)
     # A record without a cluster was last written by an older version. It must not be ignored, so
     # the server is asked whether the record is its own.
@@ -33,30 +33,30 @@ async def look_up_cluster(
         return latest[0], latest[1].cluster
     server = await client.blob_config()
     names = server.cluster, *server.formerly
-    for place, note in known:
+    for record, note in known:
         if note.cluster and server.cluster:
-            is_it = note.cluster in names
+            is_match = note.cluster in names
         else:
-            is_it = note.has_address(url)
-            if server.cluster and place.ledger.exists() and not note.is_private:
-                is_it |= await server_recognizes_ledger(
-                    client, RemoteScope.from_path(path), place.ledger, server.cluster
+            is_match = note.has_address(url)
+            if server.cluster and record.ledger.exists() and not note.is_private:
+                is_match |= await server_recognizes_ledger(
+                    client, RemoteScope.from_path(path), record.ledger, server.cluster
                 )
-        if is_it:
-            return place, server.cluster
-    return places.new_record(folder.local, server.cluster or url, path), server.cluster
+        if is_match:
+            return record, server.cluster
+    return registry.new_record(folder.local, server.cluster or url, path), server.cluster
 
 
 def _under_other_names(
-    places: FolderRegistry, folder: SyncFolder, known: list[tuple[FolderRecord, StatusRecord]]
+    registry: FolderRegistry, folder: SyncFolder, known: list[tuple[FolderRecord, StatusRecord]]
 ) -> list[tuple[FolderRecord, StatusRecord]]:
     """Return also the records that this folder has under other paths; these first."""
     found = [
-        (place, note)
-        for place, note in places.all()
+        (record, note)
+        for record, note in registry.all()
         if note.path == folder.remote.path
         and note.local != str(folder.local)
-        and place.ledger.exists()
-        and identity.is_same_folder_at_new_path(place.ledger, Path(note.local), folder.local)
+        and record.ledger.exists()
+        and identity.is_same_folder_at_new_path(record.ledger, Path(note.local), folder.local)
     ]
     return [*found, *known]
