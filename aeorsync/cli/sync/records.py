@@ -30,22 +30,22 @@ def forget(text: str | None, *, as_json: bool) -> int:
 
     ``text`` is the folder; or the URL it was synced with, if one folder has several.
     """
-    place, note = _find_synced_folder(text, "forget")
+    record, note = _find_synced_folder(text, "forget")
     # Afterwards only the marker says that the folder is private.
     PrivateFolders(app_directory("XDG_STATE_HOME")).write_missing_markers()
-    is_watched = heartbeat.read_liveness(place.folder) is not heartbeat.Liveness.ABSENT
+    is_watched = heartbeat.read_liveness(record.folder) is not heartbeat.Liveness.ABSENT
     try:
-        place.forget(dismiss_watchers=True)
-        remove_sync_marker(place, note)
+        record.forget(dismiss_watchers=True)
+        remove_sync_marker(record, note)
     except BusyError as error:
         reason = f"a process is syncing {redact(note.local)}: stop it first"
         raise StartupError(f"{reason}. Nothing was forgotten", Exit.DATA_LOCKED) from error
     except OSError as error:
-        reason = f"{error.filename or place.folder} cannot be removed: {error.strerror}"
+        reason = f"{error.filename or record.folder} cannot be removed: {error.strerror}"
         raise StartupError(reason, Exit.DATA_UNUSABLE) from error
     if as_json:
-        facts = {"local": note.local, "url": note.url, "path": note.path}
-        print(json.dumps({"forgotten": facts}))  # noqa: T201 - this line is the product
+        fields = {"local": note.local, "url": note.url, "path": note.path}
+        print(json.dumps({"forgotten": fields}))  # noqa: T201 - this line is the product
         return Exit.OK
     print(  # noqa: T201 - these lines are the product
         f"forgot {_format_sync_pair(note)}\nAll local and remote files are unchanged. If the two "
@@ -74,12 +74,12 @@ def release(text: str | None, sides: Sequence[Side] = (), *, as_json: bool) -> i
     ``text`` is the folder; or the URL it was synced with, if one folder has several. Without
     ``sides``, there must be no doubt which deletions the user means.
     """
-    place, note = _find_synced_folder(text, "release")
+    record, note = _find_synced_folder(text, "release")
     name = redact(note.local)
-    if not place.ledger.exists():
+    if not record.ledger.exists():
         raise StartupError(f"{name} has never completed a sync; nothing is held", Exit.USAGE)
     # A process that syncs the folder checks the ledger for this every second.
-    with Ledger(place.ledger) as ledger, ledger.transaction():
+    with Ledger(record.ledger) as ledger, ledger.transaction():
         ledger.detect_external_writes()
         # Release one kind at a time: replacing forged files must not confirm a mass deletion.
         forged = 0 if sides else holds.release_forged(ledger)
@@ -94,11 +94,11 @@ def release(text: str | None, sides: Sequence[Side] = (), *, as_json: bool) -> i
             reason += ". To upload withheld files: aeorsync sync release --withheld PATH"
         raise StartupError(reason, Exit.USAGE)
     if as_json:
-        facts = {"local": note.local, "count": forged or sum(counts.values())}
+        fields = {"local": note.local, "count": forged or sum(counts.values())}
         by_side = {"sides": {side.value: count for side, count in counts.items()}}
-        print(json.dumps({"released": facts | by_side}))  # noqa: T201
+        print(json.dumps({"released": fields | by_side}))  # noqa: T201
         return Exit.OK
-    when = "now" if place.is_running else "with the next aeorsync sync"
+    when = "now" if record.is_running else "with the next aeorsync sync"
     if forged:
         print(f"{name}: the local files replace the forged ones {when}")  # noqa: T201
     for side in counts:
