@@ -22,19 +22,19 @@ def release_withheld(text: str | None, *, as_json: bool) -> int:
         raise StartupError(f"specify the path to release; {advice}", Exit.USAGE)
     path = parse_local(RawValue(text, "PATH"))
     released: dict[Path, bool] = {}
-    for place, note in FolderRegistry(app_directory("XDG_STATE_HOME")).containing(path):
-        if place.ledger.exists():
+    for record, note in FolderRegistry(app_directory("XDG_STATE_HOME")).containing(path):
+        if record.ledger.exists():
             inner = "/".join(path.relative_to(note.local).parts)
-            with Ledger(place.ledger) as ledger:
+            with Ledger(record.ledger) as ledger:
                 _refuse_part_of_directory(ledger, inner)
                 for one in withheld.release_withheld(ledger, inner):
-                    released[Path(note.local, one)] = place.is_running
+                    released[Path(note.local, one)] = record.is_running
     if not released:
         reason = f"nothing is withheld at or below {redact(str(path))}, so nothing was changed"
         raise StartupError(f"{reason}; {advice}", Exit.USAGE)
     if as_json:
-        facts = {"local": str(path), "count": len(released), "paths": list(map(str, released))}
-        print(json.dumps({"released": facts}))  # noqa: T201 - this line is the product
+        fields = {"local": str(path), "count": len(released), "paths": list(map(str, released))}
+        print(json.dumps({"released": fields}))  # noqa: T201 - this line is the product
         return Exit.OK
     for target, is_running in released.items():
         when = "now" if is_running else "with the next aeorsync sync"
