@@ -113,25 +113,25 @@ class JsonScreen(Screen):
                 _flush()
                 return
             self._told_at = now
-        facts = {**messages.event_json(event), "folder": folder}
-        self._print(facts, is_last=not isinstance(event, _MANY))
+        fields = {**messages.event_json(event), "folder": folder}
+        self._print(fields, flush=not isinstance(event, _MANY))
 
     def summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
         """Print nothing: the event `PassEnded` has the same facts."""
 
     def ended(self, folder: str, state: str, exit_code: int, reason: str) -> None:
         """Print why a folder is no longer being synced."""
-        facts = {"event": "ended", "state": state, "exit_code": exit_code, "reason": reason}
-        self._print({**facts, "folder": folder})
+        fields = {"event": "ended", "state": state, "exit_code": exit_code, "reason": reason}
+        self._print({**fields, "folder": folder})
 
     @staticmethod
-    def _print(facts: dict[str, object], *, is_last: bool = True) -> None:
-        text = msgspec.json.format(msgspec.json.encode(facts), indent=0)
+    def _print(fields: dict[str, object], *, flush: bool = True) -> None:
+        text = msgspec.json.format(msgspec.json.encode(fields), indent=0)
         # ASCII is the same in every encoding that the reader may expect.
-        line = text.decode() if text.isascii() else json.dumps(facts)
+        line = text.decode() if text.isascii() else json.dumps(fields)
         with _output_guard:
             sys.stdout.write(f"{line}\n")
-            if is_last:
+            if flush:
                 sys.stdout.flush()
 
 
@@ -158,10 +158,10 @@ class LineScreen(Screen):
                 more = f"... and {rest:,} more; all of them: aeorsync sync status --json"
                 self._print(folder, [(more, "")])
         words = messages.important_line if self._quiet else messages.line
-        is_last = not isinstance(event, _MANY)
+        flush = not isinstance(event, _MANY)
         if (text := words(event)) is not None:
-            self._print(folder, text, is_last=is_last)
-        elif is_last:
+            self._print(folder, text, flush=flush)
+        elif flush:
             _flush()
 
     def summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
@@ -184,17 +184,17 @@ class LineScreen(Screen):
         if not isinstance(event, events.Conflicted | events.Problem):
             return True
         known = self._known.setdefault((folder, type(event), event.path), set())
-        is_news = event not in known
+        is_new = event not in known
         known.add(event)
-        return is_news
+        return is_new
 
     def _print(
-        self, folder: str, words: StyledLine, *, is_last: bool = True, is_prose: bool = False
+        self, folder: str, words: StyledLine, *, flush: bool = True, is_prose: bool = False
     ) -> None:
         line = [(f"{redact(folder)}: ", ""), *words] if self._is_named else words
         with _output_guard:
             self._show(line, is_prose=is_prose)
-            if is_last:
+            if flush:
                 sys.stdout.flush()
 
     def _show(self, line: StyledLine, *, is_prose: bool) -> None:  # noqa: ARG002  # others wrap it
