@@ -187,7 +187,7 @@ class FolderRunner:
         """``inner_private`` are private folders inside this one that start at the same time."""
         self._inner_private = inner_private
         self._folder = folder
-        self._how = sync_options
+        self._sync_options = sync_options
         self._screen = screen
         self._name = str(folder.local)
         self._places = registry
@@ -211,7 +211,7 @@ class FolderRunner:
             else:
                 await self._watcher.run(self._sync)
         except asyncio.CancelledError:
-            if not self._how.watch:
+            if not self._sync_options.watch:
                 text = f"after {self._done} changes; the next run resumes from there"
                 self._screen.ended(self._name, "stopped", Exit.INTERRUPTED, text)
             raise
@@ -238,7 +238,7 @@ class FolderRunner:
         return self._status.record
 
     def _find_node(self) -> TargetNode:
-        return resolve_target(self._folder.remote.url, self._how.key, profile=self._folder.profile)
+        return resolve_target(self._folder.remote.url, self._sync_options.key, profile=self._folder.profile)
 
     async def _run_once(self) -> int:
         while True:
@@ -251,7 +251,7 @@ class FolderRunner:
         """Open the server, the folder and the ledger, and make passes."""
         self._node = node
         async with AsyncExitStack() as stack:
-            retry_timeout_s = _WATCH_RETRY_TIMEOUT_S if self._how.watch else RETRY_TIMEOUT_S
+            retry_timeout_s = _WATCH_RETRY_TIMEOUT_S if self._sync_options.watch else RETRY_TIMEOUT_S
             client = FolderClient(
                 node.url,
                 node.key,
@@ -265,7 +265,7 @@ class FolderRunner:
             self._status.use(*await look_up_cluster(self._places, self._folder, client))
             private = await self._open_private(client)
             root, ledger = self._folder.local, self._record.ledger
-            if self._how.dry_run:
+            if self._sync_options.dry_run:
                 await blocking.run(self._refuse_overlaps)
                 scratch = stack.enter_context(TemporaryDirectory(prefix="aeorsync-plan-"))
                 root, ledger = await blocking.run(prepare_dry_run, root, ledger, Path(scratch))
@@ -292,7 +292,7 @@ class FolderRunner:
                 await blocking.run(self._places.remove_obsolete, self._record, self._status.note)
 
             outputs = [] if self._watcher is None else await blocking.run(_own_output, root)
-            options = self._folder.options(self._folder.max_delete, dry_run=self._how.dry_run)
+            options = self._folder.options(self._folder.max_delete, dry_run=self._sync_options.dry_run)
             options = replace(options, exclude=(*options.exclude, *outputs))
             self._status.set(options=StoredOptions.from_options(options))
             path = self._folder.remote.path
@@ -329,7 +329,7 @@ class FolderRunner:
         from aeorsync.cli.sync.private import open_private  # noqa: PLC0415  # loads the ciphers
 
         private = await open_private(
-            folder, record, client, self._screen, was_private=was_private, dry_run=self._how.dry_run
+            folder, record, client, self._screen, was_private=was_private, dry_run=self._sync_options.dry_run
         )
         if private is None and enclosing is not None:
             raise PrivateFolderError(folder.local, enclosing)
@@ -411,7 +411,7 @@ class FolderRunner:
                     outcome.changes or not problems.items() <= self._reported_problems.items()
                 )
                 self._reported_problems |= problems
-                if has_news or not self._how.watch:
+                if has_news or not self._sync_options.watch:
                     count = self._status.note.conflict_count
                     self._screen.summary(self._name, outcome, count)
             case _:
@@ -419,7 +419,7 @@ class FolderRunner:
 
     async def _confirm_mass_deletion(self, error: MassDeletionError) -> bool:
         """Ask at the terminal whether a mass deletion may happen; False without a terminal."""
-        if self._how.as_json or not is_interactive():
+        if self._sync_options.as_json or not is_interactive():
             return False
         question = f"{self._name}: {error.question}"
         with self._screen.paused():
@@ -427,7 +427,7 @@ class FolderRunner:
 
     async def _stopped(self, reason: str, code: int) -> None:
         self._status.stop(reason, code, is_offline=code == Exit.NODE_UNREACHABLE)
-        if not self._how.dry_run:
+        if not self._sync_options.dry_run:
             with suppress(OSError):
                 await blocking.run(self._record.create_directory)
         await self._status.write()
