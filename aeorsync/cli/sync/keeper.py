@@ -190,7 +190,7 @@ class FolderRunner:
         self._sync_options = sync_options
         self._screen = screen
         self._name = str(folder.local)
-        self._places = registry
+        self._registry = registry
         self._private_folders = PrivateFolders(app_directory("XDG_STATE_HOME"), inner_private)
         self._done = 0
         self._pass_ended = asyncio.Event()
@@ -262,7 +262,7 @@ class FolderRunner:
             await stack.enter_async_context(client)
             if self._watcher is not None:
                 await self._watcher.check_server(client)
-            self._status.use(*await look_up_cluster(self._places, self._folder, client))
+            self._status.use(*await look_up_cluster(self._registry, self._folder, client))
             private = await self._open_private(client)
             root, ledger = self._folder.local, self._record.ledger
             if self._sync_options.dry_run:
@@ -289,7 +289,7 @@ class FolderRunner:
                     FolderLock, root, f"{server}\0{self._folder.remote.path}"
                 )
                 stack.callback(lock.release)
-                await blocking.run(self._places.remove_obsolete, self._record, self._status.note)
+                await blocking.run(self._registry.remove_obsolete, self._record, self._status.note)
 
             outputs = [] if self._watcher is None else await blocking.run(_own_output, root)
             options = self._folder.options(self._folder.max_delete, dry_run=self._sync_options.dry_run)
@@ -318,7 +318,7 @@ class FolderRunner:
     async def _open_private(self, client: FolderClient) -> "PrivateServer | None":
         """Return the private folder that is synced; None for a plain one."""
         folder, record = self._folder, self._record
-        notes = [note for _, note in self._places.records_for(folder.local, folder.remote.path)]
+        notes = [note for _, note in self._registry.records_for(folder.local, folder.remote.path)]
         was_private = any(note.is_private for note in (self._status.note, *notes))
         enclosing = await blocking.run(self._private_folders.find_enclosing, folder.local)
         is_plain = not (folder.private or was_private or enclosing or read_key(record.folder))
@@ -344,7 +344,7 @@ class FolderRunner:
             self._mark(local)
 
     def _mark(self, local: Path) -> None:
-        for warning in mark_private(local, self._places):
+        for warning in mark_private(local, self._registry):
             self._report(events.Noted("", warning))
 
     async def _run_passes(self, sync: FolderSync) -> int:
@@ -367,11 +367,11 @@ class FolderRunner:
             await blocking.run(self._refuse_others)
 
     def _refuse_overlaps(self) -> None:
-        refuse_overlaps(self._places, self._folder, self._record, self._status.note)
+        refuse_overlaps(self._registry, self._folder, self._record, self._status.note)
         self._refuse_others()
 
     def _refuse_others(self) -> None:
-        own = {record.folder.name for record, _ in self._places.all()}
+        own = {record.folder.name for record, _ in self._registry.all()}
         refuse_others(self._folder, self._status.note, own)
 
     def _prepare(self) -> None:
