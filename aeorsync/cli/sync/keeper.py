@@ -192,7 +192,7 @@ class FolderRunner:
         self._name = str(folder.local)
         self._registry = registry
         self._private_folders = PrivateFolders(app_directory("XDG_STATE_HOME"), inner_private)
-        self._done = 0
+        self._change_count = 0
         self._pass_ended = asyncio.Event()
         self._reported_problems: dict[str, events.Problem] = {}
         record = registry.find_or_new(folder.local, folder.remote.url, folder.remote.path)
@@ -212,7 +212,7 @@ class FolderRunner:
                 await self._watcher.run(self._sync)
         except asyncio.CancelledError:
             if not self._sync_options.watch:
-                text = f"after {self._done} changes; the next run resumes from there"
+                text = f"after {self._change_count} changes; the next run resumes from there"
                 self._screen.ended(self._name, "stopped", Exit.INTERRUPTED, text)
             raise
         except Exception as error:
@@ -401,7 +401,7 @@ class FolderRunner:
         self._screen.event(self._name, event)
         match event:
             case events.Uploaded() | events.Downloaded() | events.Deleted() | events.Moved():
-                self._done += 1
+                self._change_count += 1
             case events.Mended(path):
                 self._reported_problems.pop(path, None)
             case events.PassEnded(outcome):
