@@ -166,7 +166,7 @@ async def _run(runners: "Sequence[FolderRunner]", sync_options: SyncOptions) -> 
     if stopped:
         if stopped[0] is signal.SIGINT:
             for runner in runners:
-                await blocking.run(runner.interrupted)
+                await blocking.run(runner.record_interruption)
         # For a service manager, stopping a watching process is a success.
         is_service = sync_options.watch and stopped[0] is signal.SIGTERM
         return Exit.OK if is_service else Exit.INTERRUPTED
@@ -228,7 +228,7 @@ class FolderRunner:
             self._screen.ended(self._name, self._status.note.state.value, code, "")
         return code
 
-    def interrupted(self) -> None:
+    def record_interruption(self) -> None:
         """Note that Ctrl-C has ended the sync, so the status reports no dead client. Blocking."""
         if self._watcher is not None:
             self._status.interrupted()
