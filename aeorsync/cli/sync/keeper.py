@@ -270,7 +270,7 @@ class FolderRunner:
                 scratch = stack.enter_context(TemporaryDirectory(prefix="aeorsync-plan-"))
                 root, ledger = await blocking.run(prepare_dry_run, root, ledger, Path(scratch))
             else:
-                self._prepare()
+                self._create_folder_and_record()
                 if private is not None:
                     await blocking.run(self._mark_private)
                 # Before the first pass, which drops the records that a warning is based on.
@@ -374,7 +374,7 @@ class FolderRunner:
         own = {record.folder.name for record, _ in self._registry.all()}
         refuse_others(self._folder, self._status.note, own)
 
-    def _prepare(self) -> None:
+    def _create_folder_and_record(self) -> None:
         """Create the folder and its record before the first sync."""
         try:
             self._record.create_directory()
