@@ -276,7 +276,7 @@ class FolderRunner:
                 # Before the first pass, which drops the records that a warning is based on.
                 for inner in self._inner_private:
                     if await blocking.run(inner.is_dir):
-                        await blocking.run(self._mark, inner)
+                        await blocking.run(self._write_private_marker, inner)
                 # Before checking for overlaps, so that one of two concurrent starts sees the
                 # other.
                 await blocking.run(stack.enter_context, self._record.mark_running())
@@ -341,9 +341,9 @@ class FolderRunner:
         local = self._folder.local
         # After the first sync, another directory may be at its path: that of an unmounted disk.
         if not self._record.ledger.exists() or self._private_folders.is_private(local):
-            self._mark(local)
+            self._write_private_marker(local)
 
-    def _mark(self, local: Path) -> None:
+    def _write_private_marker(self, local: Path) -> None:
         for warning in mark_private(local, self._registry):
             self._report(events.Noted("", warning))
 
