@@ -272,7 +272,7 @@ class FolderRunner:
             else:
                 self._create_folder_and_record()
                 if private is not None:
-                    await blocking.run(self._mark_private)
+                    await blocking.run(self._mark_folder_private)
                 # Before the first pass, which drops the records that a warning is based on.
                 for inner in self._inner_private:
                     if await blocking.run(inner.is_dir):
@@ -336,7 +336,7 @@ class FolderRunner:
         self._status.set(is_private=private is not None)
         return private
 
-    def _mark_private(self) -> None:
+    def _mark_folder_private(self) -> None:
         """Mark the folder on disk, before anything is downloaded into it. Blocking."""
         local = self._folder.local
         # After the first sync, another directory may be at its path: that of an unmounted disk.
