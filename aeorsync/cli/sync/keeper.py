@@ -352,13 +352,13 @@ class FolderRunner:
             if watcher := self._watcher:
                 await watcher.opened()
                 await run_until_first_done(
-                    sync.watch(self._report, watcher.retry), self._after_passes(watcher)
+                    sync.watch(self._report, watcher.retry), self._check_after_each_pass(watcher)
                 )
             await blocking.run(self._status.start)
             outcome = await sync.run_once(self._report)
             return exit_code_for_outcome(outcome, sync.status())
 
-    async def _after_passes(self, watcher: Watcher) -> None:
+    async def _check_after_each_pass(self, watcher: Watcher) -> None:
         while True:
             await self._pass_ended.wait()
             self._pass_ended.clear()
