@@ -364,13 +364,13 @@ class FolderRunner:
             self._pass_ended.clear()
             await watcher.pass_ended()
             # Another user may have begun to sync a folder around this one.
-            await blocking.run(self._refuse_others)
+            await blocking.run(self._refuse_other_users_overlaps)
 
     def _refuse_overlaps(self) -> None:
         refuse_overlaps(self._registry, self._folder, self._record, self._status.note)
-        self._refuse_others()
+        self._refuse_other_users_overlaps()
 
-    def _refuse_others(self) -> None:
+    def _refuse_other_users_overlaps(self) -> None:
         own = {record.folder.name for record, _ in self._registry.all()}
         refuse_others(self._folder, self._status.note, own)
 
