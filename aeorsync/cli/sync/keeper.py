@@ -220,7 +220,7 @@ class FolderRunner:
             # The note of another process that syncs the folder is the true one. A mistyped path
             # must not leave a second record of a private folder.
             if not (self._record.is_running or is_mistyped(error, self._record)):
-                await self._stopped(reason, code)
+                await self._record_stopped(reason, code)
             self._screen.ended(self._name, "stopped", code, reason)
             if not isinstance(error, AeorError):
                 raise
@@ -425,7 +425,7 @@ class FolderRunner:
         with self._screen.paused():
             return await blocking.run(ask_yes_no, question)
 
-    async def _stopped(self, reason: str, code: int) -> None:
+    async def _record_stopped(self, reason: str, code: int) -> None:
         self._status.stop(reason, code, is_offline=code == Exit.NODE_UNREACHABLE)
         if not self._sync_options.dry_run:
             with suppress(OSError):
