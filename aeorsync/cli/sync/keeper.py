@@ -200,7 +200,7 @@ class FolderRunner:
         self._node: TargetNode | None = None
         self._watcher: Watcher | None = None
         if sync_options.watch and not sync_options.dry_run:
-            self._watcher = Watcher(folder, registry, self._status, self._find_node, self._report)
+            self._watcher = Watcher(folder, registry, self._status, self._find_node, self._report_event)
 
     async def run(self) -> int:
         """Sync the folder until that is done, and return the exit code."""
@@ -245,7 +245,7 @@ class FolderRunner:
             try:
                 return await self._sync(self._find_node())
             except LedgerLostError as error:
-                self._report(events.Noted("", error.message))
+                self._report_event(events.Noted("", error.message))
 
     async def _sync(self, node: TargetNode) -> int:
         """Open the server, the folder and the ledger, and make passes."""
@@ -345,17 +345,17 @@ class FolderRunner:
 
     def _write_private_marker(self, local: Path) -> None:
         for warning in mark_private(local, self._registry):
-            self._report(events.Noted("", warning))
+            self._report_event(events.Noted("", warning))
 
     async def _run_passes(self, sync: FolderSync) -> int:
         async with sync, self._status.writing(sync.status):
             if watcher := self._watcher:
                 await watcher.opened()
                 await run_until_first_done(
-                    sync.watch(self._report, watcher.retry), self._check_after_each_pass(watcher)
+                    sync.watch(self._report_event, watcher.retry), self._check_after_each_pass(watcher)
                 )
             await blocking.run(self._status.start)
-            outcome = await sync.run_once(self._report)
+            outcome = await sync.run_once(self._report_event)
             return exit_code_for_outcome(outcome, sync.status())
 
     async def _check_after_each_pass(self, watcher: Watcher) -> None:
@@ -395,7 +395,7 @@ class FolderRunner:
             text = f"cannot create {error.filename or self._folder.local}: {error.strerror}"
             raise StartupError(text, Exit.DATA_UNUSABLE) from error
 
-    def _report(self, event: Event) -> None:
+    def _report_event(self, event: Event) -> None:
         # The note is updated first, because a program that gets the event may read the status.
         self._status.take(event)
         self._screen.event(self._name, event)
