@@ -41,10 +41,10 @@ class KnownPair:
 
     @property
     def knows_folder(self) -> bool:
-        """Whether `learn` has found a ledger in which a pass has recorded the folder."""
+        """Whether `update_from_record` has found a ledger in which a pass has recorded the folder."""
         return self._root is not None
 
-    def learn(self, record: FolderRecord, note: StatusRecord) -> None:
+    def update_from_record(self, record: FolderRecord, note: StatusRecord) -> None:
         """Read the pair from the record, as far as that knows it. Blocking."""
         self._was_synced |= bool(note.last_pass)
         self._cluster = self._cluster or note.cluster

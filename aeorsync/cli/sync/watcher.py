@@ -96,7 +96,7 @@ class Watcher:
 
     async def pass_ended(self) -> None:
         """Remember which folder and cluster were synced."""
-        await blocking.run(self._pair.learn, self._status.record, self._status.note)
+        await blocking.run(self._pair.update_from_record, self._status.record, self._status.note)
 
     # Attempts
 
@@ -135,7 +135,7 @@ class Watcher:
         """Read the record again: another command may have changed or deleted it. Blocking."""
         remote = self._folder.remote
         self._status.use(self._registry.find_or_new(self._folder.local, remote.url, remote.path))
-        self._pair.learn(self._status.record, self._status.note)
+        self._pair.update_from_record(self._status.record, self._status.note)
 
     def _current_node(self) -> TargetNode:
         """Return the server and the key. A login that existed at the start may come back."""
@@ -180,7 +180,7 @@ class Watcher:
         note = record.read()
         if note is None or (note.direction, note.options) != (folder.direction.value, options):
             return False
-        pair.learn(record, note)
+        pair.update_from_record(record, note)
         if pair.knows_folder:
             with self._heartbeat_lock:
                 self._heartbeat.close()
