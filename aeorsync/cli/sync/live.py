@@ -88,7 +88,7 @@ class LiveScreen(ColourScreen):
     def event(self, folder: str, event: Event) -> None:
         """Update the bar of the folder, and print the event if it is worth a line."""
         row = self._rows.setdefault(folder, Row(folder))
-        row.take(event, time.monotonic())
+        row.update(event, time.monotonic())
         if isinstance(event, events.PassEnded) and row.hidden_lines:
             self._print(folder, [(f"... and {row.hidden_lines} more", "dim")])
         if messages.important_line(event) is None and messages.line(event) is not None:
@@ -146,7 +146,7 @@ class Row:
         """Lines of this pass that were not shown."""
         return max(0, self.lines - MAX_LINES)
 
-    def take(self, event: Event, now: float) -> None:
+    def update(self, event: Event, now: float) -> None:
         """Update the progress by an event at the time ``now``."""
         match event:
             case events.PassStarted():
