@@ -135,7 +135,7 @@ class Row:
     def __init__(self, folder: str) -> None:
         self.folder = folder
         self.lines = 0
-        self._what = "connecting"
+        self._activity = "connecting"
         self._current = ""
         self._progress: events.Progress | None = None
         self._waiting = 0
@@ -150,11 +150,11 @@ class Row:
         """Update the progress by an event at the time ``now``."""
         match event:
             case events.PassStarted():
-                self._what, self._progress, self.lines = "scanning", None, 0
+                self._activity, self._progress, self.lines = "scanning", None, 0
             case events.Progress():
                 if self._progress is None or self._progress.phase is not event.phase:
                     self._past.clear()
-                self._what, self._progress = _PHASES[event.phase], event
+                self._activity, self._progress = _PHASES[event.phase], event
                 self._past.append((now, event.files_done, event.bytes_done))
                 while self._past[-1][0] - self._past[0][0] > _WINDOW_S:
                     self._past.popleft()
@@ -164,12 +164,12 @@ class Row:
                 self._waiting = paths
             case events.PassEnded(outcome):
                 is_equal = not (self._waiting or outcome.failures)
-                self._what = "in sync, watching" if is_equal else "not in sync yet"
+                self._activity = "in sync, watching" if is_equal else "not in sync yet"
                 self._progress, self._current = None, ""
             case events.Offline():
-                self._what, self._progress, self._current = "offline", None, ""
+                self._activity, self._progress, self._current = "offline", None, ""
             case events.Blocked():
-                self._what, self._progress, self._current = "waiting", None, ""
+                self._activity, self._progress, self._current = "waiting", None, ""
             case _:
                 pass
 
@@ -177,12 +177,12 @@ class Row:
         """Return the cells to draw: the activity, a bar, and figures with the current file."""
         progress = self._progress
         if progress is None:
-            return [Text(self._what, "dim"), "", ""]
+            return [Text(self._activity, "dim"), "", ""]
         by_bytes = progress.bytes_total > 0
         total = progress.bytes_total if by_bytes else progress.files_total
         done = progress.bytes_done if by_bytes else progress.files_done
         bar = ProgressBar(total or None, done, width=_BAR, pulse=not total, animation_time=now)
-        return [Text(self._what), bar, Text(" · ".join(self._figures(progress)))]
+        return [Text(self._activity), bar, Text(" · ".join(self._figures(progress)))]
 
     def _figures(self, progress: events.Progress) -> Iterator[str]:
         total = f"/{progress.files_total:,}" if progress.files_total else ""
