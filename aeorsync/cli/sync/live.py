@@ -139,7 +139,7 @@ class Row:
         self._current = ""
         self._progress: events.Progress | None = None
         self._waiting = 0
-        self._past: deque[tuple[float, int, int]] = deque()
+        self._samples: deque[tuple[float, int, int]] = deque()
 
     @property
     def hidden_lines(self) -> int:
@@ -153,11 +153,11 @@ class Row:
                 self._activity, self._progress, self.lines = "scanning", None, 0
             case events.Progress():
                 if self._progress is None or self._progress.phase is not event.phase:
-                    self._past.clear()
+                    self._samples.clear()
                 self._activity, self._progress = _PHASES[event.phase], event
-                self._past.append((now, event.files_done, event.bytes_done))
-                while self._past[-1][0] - self._past[0][0] > _WINDOW_S:
-                    self._past.popleft()
+                self._samples.append((now, event.files_done, event.bytes_done))
+                while self._samples[-1][0] - self._samples[0][0] > _WINDOW_S:
+                    self._samples.popleft()
             case events.Uploaded(path) | events.Downloaded(path):
                 self._current = path
             case events.Waiting(paths):
@@ -200,9 +200,9 @@ class Row:
 
     def _rates(self) -> tuple[float, float]:
         """Return the recent files and bytes per second; 0 while they are not known."""
-        if len(self._past) < 2:  # noqa: PLR2004 - a rate is between two moments
+        if len(self._samples) < 2:  # noqa: PLR2004 - a rate is between two moments
             return 0.0, 0.0
-        (began, files, size), (ended, files_now, size_now) = self._past[0], self._past[-1]
+        (began, files, size), (ended, files_now, size_now) = self._samples[0], self._samples[-1]
         took = max(ended - began, 1e-3)
         return (files_now - files) / took, (size_now - size) / took
 
