@@ -136,7 +136,7 @@ class Row:
         self.folder = folder
         self.lines = 0
         self._activity = "connecting"
-        self._current = ""
+        self._current_path = ""
         self._progress: events.Progress | None = None
         self._waiting = 0
         self._samples: deque[tuple[float, int, int]] = deque()
@@ -159,17 +159,17 @@ class Row:
                 while self._samples[-1][0] - self._samples[0][0] > _WINDOW_S:
                     self._samples.popleft()
             case events.Uploaded(path) | events.Downloaded(path):
-                self._current = path
+                self._current_path = path
             case events.Waiting(paths):
                 self._waiting = paths
             case events.PassEnded(outcome):
                 is_equal = not (self._waiting or outcome.failures)
                 self._activity = "in sync, watching" if is_equal else "not in sync yet"
-                self._progress, self._current = None, ""
+                self._progress, self._current_path = None, ""
             case events.Offline():
-                self._activity, self._progress, self._current = "offline", None, ""
+                self._activity, self._progress, self._current_path = "offline", None, ""
             case events.Blocked():
-                self._activity, self._progress, self._current = "waiting", None, ""
+                self._activity, self._progress, self._current_path = "waiting", None, ""
             case _:
                 pass
 
@@ -195,8 +195,8 @@ class Row:
                 yield _format_time_left((progress.bytes_total - progress.bytes_done) / bytes_rate)
         elif files_rate and progress.files_total:
             yield _format_time_left((progress.files_total - progress.files_done) / files_rate)
-        if self._current:
-            yield redact(self._current)
+        if self._current_path:
+            yield redact(self._current_path)
 
     def _rates(self) -> tuple[float, float]:
         """Return the recent files and bytes per second; 0 while they are not known."""
