@@ -182,9 +182,9 @@ class Row:
         total = progress.bytes_total if by_bytes else progress.files_total
         done = progress.bytes_done if by_bytes else progress.files_done
         bar = ProgressBar(total or None, done, width=_BAR, pulse=not total, animation_time=now)
-        return [Text(self._activity), bar, Text(" · ".join(self._figures(progress)))]
+        return [Text(self._activity), bar, Text(" · ".join(self._format_progress_parts(progress)))]
 
-    def _figures(self, progress: events.Progress) -> Iterator[str]:
+    def _format_progress_parts(self, progress: events.Progress) -> Iterator[str]:
         total = f"/{progress.files_total:,}" if progress.files_total else ""
         yield f"{progress.files_done:,}{total} files"
         files_rate, bytes_rate = self._rates()
