@@ -187,7 +187,7 @@ class Row:
     def _format_progress_parts(self, progress: events.Progress) -> Iterator[str]:
         total = f"/{progress.files_total:,}" if progress.files_total else ""
         yield f"{progress.files_done:,}{total} files"
-        files_rate, bytes_rate = self._rates()
+        files_rate, bytes_rate = self._transfer_rates()
         if progress.bytes_total:
             yield f"{decimal(progress.bytes_done)}/{decimal(progress.bytes_total)}"
             if bytes_rate:
@@ -198,7 +198,7 @@ class Row:
         if self._current_path:
             yield redact(self._current_path)
 
-    def _rates(self) -> tuple[float, float]:
+    def _transfer_rates(self) -> tuple[float, float]:
         """Return the recent files and bytes per second; 0 while they are not known."""
         if len(self._samples) < 2:  # noqa: PLR2004 - a rate is between two moments
             return 0.0, 0.0
