@@ -125,7 +125,7 @@ class LiveScreen(ColourScreen):
         table.add_column(no_wrap=True, overflow="ellipsis", ratio=1)
         for row in list(self._rows.values()):
             name = [Text(redact(row.folder), "bold")] if self._is_named else []
-            table.add_row(*name, *row.cells(time.monotonic()))
+            table.add_row(*name, *row.render_cells(time.monotonic()))
         return table
 
 
@@ -173,7 +173,7 @@ class Row:
             case _:
                 pass
 
-    def cells(self, now: float) -> list[RenderableType]:
+    def render_cells(self, now: float) -> list[RenderableType]:
         """Return the cells to draw: the activity, a bar, and figures with the current file."""
         progress = self._progress
         if progress is None:

@@ -17,7 +17,7 @@ from aeorsync.folder.model.events import Outcome, Phase
 
 def shown(row: Row, now: float) -> str:
     text = io.StringIO()
-    Console(file=text, width=120, no_color=True).print(*row.cells(now))
+    Console(file=text, width=120, no_color=True).print(*row.render_cells(now))
     return text.getvalue()
 
 
