@@ -85,7 +85,7 @@ class LiveScreen(ColourScreen):
             transient=True,
         )
 
-    def event(self, folder: str, event: Event) -> None:
+    def show_event(self, folder: str, event: Event) -> None:
         """Update the bar of the folder, and print the event if it is worth a line."""
         row = self._rows.setdefault(folder, Row(folder))
         row.update(event, time.monotonic())
@@ -95,7 +95,7 @@ class LiveScreen(ColourScreen):
             row.lines += 1
             if row.lines > MAX_LINES:
                 return
-        super().event(folder, event)
+        super().show_event(folder, event)
 
     @contextmanager
     def paused(self) -> Iterator[None]:

@@ -37,7 +37,7 @@ latest with the next progress."""
 class Screen:
     """Receives the events of all folders; this one shows nothing."""
 
-    def event(self, folder: str, event: Event) -> None:
+    def show_event(self, folder: str, event: Event) -> None:
         """Handle a sync event."""
 
     def summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
@@ -105,7 +105,7 @@ class JsonScreen(Screen):
         self._told_at = 0.0
         self._now = SystemClock().monotonic
 
-    def event(self, folder: str, event: Event) -> None:
+    def show_event(self, folder: str, event: Event) -> None:
         """Print an event as JSON, throttling progress events."""
         if isinstance(event, events.Progress):
             now = self._now()
@@ -144,7 +144,7 @@ class LineScreen(Screen):
         self._known: dict[tuple[str, type[Event], str], set[Event]] = {}
         self._troubles: Counter[str] = Counter()
 
-    def event(self, folder: str, event: Event) -> None:
+    def show_event(self, folder: str, event: Event) -> None:
         """Print an event, unless it was already reported."""
         if not self._is_news(folder, event):
             return

@@ -53,11 +53,11 @@ def test_the_lines_of_a_pass_are_limited() -> None:
     console = Console(file=output, width=120, force_terminal=True, soft_wrap=True, no_color=True)
     screen = LiveScreen(console, is_named=False)
     with screen:
-        screen.event("x", events.PassStarted("start", is_full=True))
+        screen.show_event("x", events.PassStarted("start", is_full=True))
         for number in range(MAX_LINES + 7):
-            screen.event("x", events.Uploaded(f"file{number}", 1, is_new=True))
-        screen.event("x", events.Conflicted("c", ("copy of c",)))
-        screen.event("x", events.PassEnded(Outcome()))
+            screen.show_event("x", events.Uploaded(f"file{number}", 1, is_new=True))
+        screen.show_event("x", events.Conflicted("c", ("copy of c",)))
+        screen.show_event("x", events.PassEnded(Outcome()))
     text = output.getvalue()
     assert f" file{MAX_LINES - 1}\x1b" in text
     assert f" file{MAX_LINES}\x1b" not in text
@@ -69,12 +69,12 @@ def test_only_the_first_problems_are_printed_with_a_count_of_the_rest(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     screen = LineScreen(is_named=False)
-    screen.event("x", events.Problem("sub/a", events.ProblemReason.NAME, "sub/a is skipped: why"))
+    screen.show_event("x", events.Problem("sub/a", events.ProblemReason.NAME, "sub/a is skipped: why"))
     for number in range(MAX_PROBLEMS + 1233):
-        screen.event(
+        screen.show_event(
             "x", events.Problem(f"{number}", events.ProblemReason.REFUSED, "the server said no")
         )
-    screen.event("x", events.PassEnded(Outcome()))
+    screen.show_event("x", events.PassEnded(Outcome()))
     lines = capsys.readouterr().out.splitlines()
     assert lines[0] == "problem sub/a is skipped: why"
     assert lines[1] == "problem 0: the server said no"
@@ -86,7 +86,7 @@ def test_no_json_line_is_lost_when_threads_write_to_a_slow_reader(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     screen = JsonScreen()
-    other = threading.Thread(target=screen.event, args=("x", events.Uploaded("c", 1, is_new=True)))
+    other = threading.Thread(target=screen.show_event, args=("x", events.Uploaded("c", 1, is_new=True)))
 
     class Slow(io.BytesIO):
         def write(self, data: object, /) -> int:
@@ -97,8 +97,8 @@ def test_no_json_line_is_lost_when_threads_write_to_a_slow_reader(
 
     output = Slow()
     monkeypatch.setattr(sys, "stdout", io.TextIOWrapper(output))
-    screen.event("x", events.Uploaded("a", 1, is_new=True))
-    screen.event(
+    screen.show_event("x", events.Uploaded("a", 1, is_new=True))
+    screen.show_event(
         "x", events.Problem("b", events.ProblemReason.DISK, "more than the buffer holds" * 400)
     )
     other.join()
