@@ -413,7 +413,7 @@ class FolderRunner:
                 self._reported_problems |= problems
                 if has_news or not self._sync_options.watch:
                     count = self._status.note.conflict_count
-                    self._screen.summary(self._name, outcome, count)
+                    self._screen.show_summary(self._name, outcome, count)
             case _:
                 pass
 

@@ -40,7 +40,7 @@ class Screen:
     def show_event(self, folder: str, event: Event) -> None:
         """Handle a sync event."""
 
-    def summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
+    def show_summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
         """Show the summary of a pass."""
 
     def ended(self, folder: str, state: str, exit_code: int, reason: str) -> None:
@@ -116,7 +116,7 @@ class JsonScreen(Screen):
         fields = {**messages.event_json(event), "folder": folder}
         self._print(fields, flush=not isinstance(event, _MANY))
 
-    def summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
+    def show_summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
         """Print nothing: the event `PassEnded` has the same facts."""
 
     def ended(self, folder: str, state: str, exit_code: int, reason: str) -> None:
@@ -164,7 +164,7 @@ class LineScreen(Screen):
         elif flush:
             _flush()
 
-    def summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
+    def show_summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
         """Print the summary of a pass."""
         if not self._quiet:
             self._print(folder, messages.summary(outcome, conflicts))
