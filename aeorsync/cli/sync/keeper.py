@@ -106,7 +106,7 @@ def run(folders: Sequence[SyncFolder], sync_options: SyncOptions) -> int:
         text = "another aeorsync process is already watching this folder; see aeorsync sync status"
         with screen:
             for folder in folders:
-                screen.ended(str(folder.local), "stopped", Exit.DATA_LOCKED, text)
+                screen.show_ended(str(folder.local), "stopped", Exit.DATA_LOCKED, text)
         return Exit.DATA_LOCKED
     runners = []
     for folder in folders:
@@ -213,7 +213,7 @@ class FolderRunner:
         except asyncio.CancelledError:
             if not self._sync_options.watch:
                 text = f"after {self._change_count} changes; the next run resumes from there"
-                self._screen.ended(self._name, "stopped", Exit.INTERRUPTED, text)
+                self._screen.show_ended(self._name, "stopped", Exit.INTERRUPTED, text)
             raise
         except Exception as error:
             code, reason = exit_code(error), explain_failure(error, self._folder, self._node)
@@ -221,11 +221,11 @@ class FolderRunner:
             # must not leave a second record of a private folder.
             if not (self._record.is_running or is_mistyped(error, self._record)):
                 await self._record_stopped(reason, code)
-            self._screen.ended(self._name, "stopped", code, reason)
+            self._screen.show_ended(self._name, "stopped", code, reason)
             if not isinstance(error, AeorError):
                 raise
         else:
-            self._screen.ended(self._name, self._status.note.state.value, code, "")
+            self._screen.show_ended(self._name, self._status.note.state.value, code, "")
         return code
 
     def record_interruption(self) -> None:

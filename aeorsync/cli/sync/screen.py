@@ -43,7 +43,7 @@ class Screen:
     def show_summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
         """Show the summary of a pass."""
 
-    def ended(self, folder: str, state: str, exit_code: int, reason: str) -> None:
+    def show_ended(self, folder: str, state: str, exit_code: int, reason: str) -> None:
         """Show why a folder is no longer being synced."""
 
     @contextmanager
@@ -119,7 +119,7 @@ class JsonScreen(Screen):
     def show_summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
         """Print nothing: the event `PassEnded` has the same facts."""
 
-    def ended(self, folder: str, state: str, exit_code: int, reason: str) -> None:
+    def show_ended(self, folder: str, state: str, exit_code: int, reason: str) -> None:
         """Print why a folder is no longer being synced."""
         fields = {"event": "ended", "state": state, "exit_code": exit_code, "reason": reason}
         self._print({**fields, "folder": folder})
@@ -169,7 +169,7 @@ class LineScreen(Screen):
         if not self._quiet:
             self._print(folder, messages.summary(outcome, conflicts))
 
-    def ended(self, folder: str, state: str, exit_code: int, reason: str) -> None:
+    def show_ended(self, folder: str, state: str, exit_code: int, reason: str) -> None:
         """Print why a folder is no longer being synced."""
         if reason:
             style = "red" if exit_code else "dim"
