@@ -71,10 +71,10 @@ class _OutputGuard:
     another is blocked on the reader.
     """
 
-    _turn = threading.RLock()
+    _lock = threading.RLock()
 
     def __enter__(self) -> None:
-        self._turn.acquire()
+        self._lock.acquire()
 
     def __exit__(
         self,
@@ -83,7 +83,7 @@ class _OutputGuard:
         _trace: TracebackType | None,
     ) -> bool:
         """Suppress these errors; for a reader that is gone, nothing more is written."""
-        self._turn.release()
+        self._lock.release()
         if isinstance(error, BrokenPipeError):
             discard_stdout()
             return True
