@@ -102,17 +102,17 @@ class JsonScreen(Screen):
     """Prints each event as one line of JSON."""
 
     def __init__(self) -> None:
-        self._told_at = 0.0
+        self._last_progress_at = 0.0
         self._now = SystemClock().monotonic
 
     def show_event(self, folder: str, event: Event) -> None:
         """Print an event as JSON, throttling progress events."""
         if isinstance(event, events.Progress):
             now = self._now()
-            if now - self._told_at < 1 / REDRAWS:
+            if now - self._last_progress_at < 1 / REDRAWS:
                 _flush()
                 return
-            self._told_at = now
+            self._last_progress_at = now
         fields = {**messages.event_json(event), "folder": folder}
         self._print(fields, flush=not isinstance(event, _MANY))
 
