@@ -141,7 +141,7 @@ class LineScreen(Screen):
     def __init__(self, *, is_named: bool, quiet: bool = False) -> None:
         self._is_named = is_named
         self._quiet = quiet
-        self._known: dict[tuple[str, type[Event], str], set[Event]] = {}
+        self._reported: dict[tuple[str, type[Event], str], set[Event]] = {}
         self._troubles: Counter[str] = Counter()
 
     def show_event(self, folder: str, event: Event) -> None:
@@ -180,10 +180,10 @@ class LineScreen(Screen):
     def _is_news(self, folder: str, event: Event) -> bool:
         if isinstance(event, events.Settled | events.Mended):
             ended = events.Conflicted if isinstance(event, events.Settled) else events.Problem
-            self._known.pop((folder, ended, event.path), None)
+            self._reported.pop((folder, ended, event.path), None)
         if not isinstance(event, events.Conflicted | events.Problem):
             return True
-        known = self._known.setdefault((folder, type(event), event.path), set())
+        known = self._reported.setdefault((folder, type(event), event.path), set())
         is_new = event not in known
         known.add(event)
         return is_new
