@@ -142,18 +142,18 @@ class LineScreen(Screen):
         self._is_named = is_named
         self._quiet = quiet
         self._reported: dict[tuple[str, type[Event], str], set[Event]] = {}
-        self._troubles: Counter[str] = Counter()
+        self._problem_counts: Counter[str] = Counter()
 
     def show_event(self, folder: str, event: Event) -> None:
         """Print an event, unless it was already reported."""
         if not self._is_news(folder, event):
             return
         if isinstance(event, events.Problem):
-            self._troubles[folder] += 1
-            if self._troubles[folder] > MAX_PROBLEMS:
+            self._problem_counts[folder] += 1
+            if self._problem_counts[folder] > MAX_PROBLEMS:
                 return
         elif isinstance(event, events.PassEnded):
-            rest = self._troubles.pop(folder, 0) - MAX_PROBLEMS
+            rest = self._problem_counts.pop(folder, 0) - MAX_PROBLEMS
             if rest > 0:
                 more = f"... and {rest:,} more; all of them: aeorsync sync status --json"
                 self._print(folder, [(more, "")])
