@@ -146,7 +146,7 @@ class LineScreen(Screen):
 
     def show_event(self, folder: str, event: Event) -> None:
         """Print an event, unless it was already reported."""
-        if not self._is_news(folder, event):
+        if not self._is_unreported(folder, event):
             return
         if isinstance(event, events.Problem):
             self._problem_counts[folder] += 1
@@ -177,7 +177,7 @@ class LineScreen(Screen):
             line = [(f"{state}:", style), (f" {text}", "")]
             self._print(folder, line, is_prose="\n" not in text)
 
-    def _is_news(self, folder: str, event: Event) -> bool:
+    def _is_unreported(self, folder: str, event: Event) -> bool:
         if isinstance(event, events.Settled | events.Mended):
             ended = events.Conflicted if isinstance(event, events.Settled) else events.Problem
             self._reported.pop((folder, ended, event.path), None)
