@@ -66,7 +66,7 @@ class ColourScreen(LineScreen):
         super().__init__(is_named=is_named, quiet=quiet)
         self._console = console
 
-    def _show(self, line: StyledLine, *, is_prose: bool) -> None:
+    def _write_line(self, line: StyledLine, *, is_prose: bool) -> None:
         # A name stays in one piece, so that it can be copied; a sentence breaks between words.
         is_wrapped = is_prose and self._console.is_terminal
         self._console.print(Text.assemble(*line), soft_wrap=not is_wrapped)

@@ -193,9 +193,9 @@ class LineScreen(Screen):
     ) -> None:
         line = [(f"{redact(folder)}: ", ""), *words] if self._is_named else words
         with _output_guard:
-            self._show(line, is_prose=is_prose)
+            self._write_line(line, is_prose=is_prose)
             if flush:
                 sys.stdout.flush()
 
-    def _show(self, line: StyledLine, *, is_prose: bool) -> None:  # noqa: ARG002  # others wrap it
+    def _write_line(self, line: StyledLine, *, is_prose: bool) -> None:  # noqa: ARG002  # others wrap it
         sys.stdout.write("".join(text for text, _ in line) + "\n")
