@@ -93,7 +93,7 @@ def run(folders: Sequence[SyncFolder], sync_options: SyncOptions) -> int:
 
     Returns the exit code of the folder with the worst status.
     """
-    screen = _screen_for(
+    screen = _make_screen(
         as_json=sync_options.as_json, quiet=sync_options.quiet, folder_count=len(folders)
     )
     registry = FolderRegistry(app_directory("XDG_STATE_HOME"))
@@ -121,7 +121,7 @@ def run(folders: Sequence[SyncFolder], sync_options: SyncOptions) -> int:
         return uvloop.run(_run(runners, sync_options))
 
 
-def _screen_for(*, as_json: bool, quiet: bool, folder_count: int) -> Screen:
+def _make_screen(*, as_json: bool, quiet: bool, folder_count: int) -> Screen:
     """Return the screen for this process.
 
     With a single folder (``folder_count``), lines do not repeat its name.
