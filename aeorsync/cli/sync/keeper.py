@@ -118,7 +118,7 @@ def run(folders: Sequence[SyncFolder], sync_options: SyncOptions) -> int:
         limit_malloc_arenas()
         retain_freed_memory()
         reduce_gc_frequency()
-        return uvloop.run(_run(runners, sync_options))
+        return uvloop.run(_run_folders(runners, sync_options))
 
 
 def _make_screen(*, as_json: bool, quiet: bool, folder_count: int) -> Screen:
@@ -142,7 +142,7 @@ def _is_watched(registry: FolderRegistry, folder: SyncFolder) -> bool:
     return heartbeat.read_liveness(record.folder) is not heartbeat.Liveness.ABSENT
 
 
-async def _run(runners: "Sequence[FolderRunner]", sync_options: SyncOptions) -> int:
+async def _run_folders(runners: "Sequence[FolderRunner]", sync_options: SyncOptions) -> int:
     stopped: list[signal.Signals] = []
     tasks = [asyncio.create_task(runner.run()) for runner in runners]
     loop = asyncio.get_running_loop()
