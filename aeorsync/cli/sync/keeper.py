@@ -291,7 +291,7 @@ class FolderRunner:
                 stack.callback(lock.release)
                 await blocking.run(self._registry.remove_obsolete, self._record, self._status.note)
 
-            outputs = [] if self._watcher is None else await blocking.run(_own_output, root)
+            outputs = [] if self._watcher is None else await blocking.run(_own_output_patterns, root)
             options = self._folder.options(self._folder.max_delete, dry_run=self._sync_options.dry_run)
             options = replace(options, exclude=(*options.exclude, *outputs))
             self._status.set(options=StoredOptions.from_options(options))
@@ -433,7 +433,7 @@ class FolderRunner:
         await self._status.write()
 
 
-def _own_output(root: Path) -> list[str]:
+def _own_output_patterns(root: Path) -> list[str]:
     """Return patterns for the files in a folder that this process prints to, as ``nohup.out``.
 
     To send one would print another line into it, without end.
