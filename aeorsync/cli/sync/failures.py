@@ -35,7 +35,7 @@ from aeorsync.folder.watch.retry import describe_error
 from aeorsync.runtime.command_lines import forget_command
 
 # The first match counts, because some of these classes are subclasses of others.
-_CODES: Final[tuple[tuple[type[AeorError], Exit], ...]] = (
+_EXIT_CODES_BY_ERROR: Final[tuple[tuple[type[AeorError], Exit], ...]] = (
     (MassDeletionError, Exit.MASS_DELETION),
     (OtherClusterError, Exit.FOLDER_GONE),
     (RootGoneError, Exit.FOLDER_GONE),
@@ -128,7 +128,7 @@ def exit_code(error: Exception) -> int:
     """Return the exit code for an error of a folder."""
     if isinstance(error, StartupError):
         return error.exit_code
-    return next((code for kind, code in _CODES if isinstance(error, kind)), Exit.FAILED)
+    return next((code for kind, code in _EXIT_CODES_BY_ERROR if isinstance(error, kind)), Exit.FAILED)
 
 
 def exit_code_for_outcome(outcome: Outcome, status: Status) -> int:
