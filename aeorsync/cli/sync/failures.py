@@ -50,7 +50,7 @@ _EXIT_CODES_BY_ERROR: Final[tuple[tuple[type[AeorError], Exit], ...]] = (
     (UnauthorizedError, Exit.NODE_REFUSED),
     (DeniedError, Exit.NODE_REFUSED),
 )
-_WORST_FIRST: Final = (
+_EXIT_CODES_WORST_FIRST: Final = (
     Exit.FAILED,
     Exit.CONFIG,
     Exit.DAMAGED,
@@ -142,4 +142,4 @@ def exit_code_for_outcome(outcome: Outcome, status: Status) -> int:
 
 def worst_code(codes: Iterable[int]) -> int:
     """Return the exit code of a command from those of its folders."""
-    return min(codes, key=lambda code: _WORST_FIRST.index(code) if code in _WORST_FIRST else -1)
+    return min(codes, key=lambda code: _EXIT_CODES_WORST_FIRST.index(code) if code in _EXIT_CODES_WORST_FIRST else -1)
