@@ -66,7 +66,7 @@ _EXIT_CODES_WORST_FIRST: Final = (
     Exit.OK,
 )
 _PERMANENT_CODES: Final = frozenset({Exit.FAILED, Exit.USAGE, Exit.CONFIG, Exit.INTERRUPTED})
-_START_AFRESH: Final = (
+_FORGET_AND_RESYNC_ADVICE: Final = (
     "If that is expected, run `{forget}`. Then sync it again with --private; both sides are "
     "merged, and nothing is lost"
 )
@@ -100,7 +100,7 @@ def explain_failure(error: Exception, folder: SyncFolder, node: TargetNode | Non
             return hints.unknown_ca_hint(node)
     if isinstance(error, FolderMismatchError) and not isinstance(error, PrivateFolderError):
         forget = forget_command(folder.local)
-        return f"{reason}. {_START_AFRESH.format(forget=forget)}"
+        return f"{reason}. {_FORGET_AND_RESYNC_ADVICE.format(forget=forget)}"
     return reason
 
 
