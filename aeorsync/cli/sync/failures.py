@@ -78,12 +78,12 @@ class NotAFolderError(StartupError):
 
 def is_permanent(error: Exception, record: FolderRecord) -> bool:
     """Whether only another command line or configuration helps, so that waiting is pointless."""
-    if isinstance(error, NotAFolderError | PassphraseError) or is_mistyped(error, record):
+    if isinstance(error, NotAFolderError | PassphraseError) or is_mistyped_private_path(error, record):
         return True
     return isinstance(error, StartupError) and error.exit_code in _PERMANENT_CODES
 
 
-def is_mistyped(error: Exception, record: FolderRecord) -> bool:
+def is_mistyped_private_path(error: Exception, record: FolderRecord) -> bool:
     """Whether a private folder was to be synced unencrypted with a path that it never had."""
     return isinstance(error, PrivateFolderError) and not record.ledger.exists()
 

@@ -31,7 +31,7 @@ from aeorsync.cli.sync.failures import (
     exit_code,
     exit_code_for_outcome,
     explain_failure,
-    is_mistyped,
+    is_mistyped_private_path,
     worst_code,
 )
 from aeorsync.cli.sync.marking import mark_private
@@ -219,7 +219,7 @@ class FolderRunner:
             code, reason = exit_code(error), explain_failure(error, self._folder, self._node)
             # The note of another process that syncs the folder is the true one. A mistyped path
             # must not leave a second record of a private folder.
-            if not (self._record.is_running or is_mistyped(error, self._record)):
+            if not (self._record.is_running or is_mistyped_private_path(error, self._record)):
                 await self._record_stopped(reason, code)
             self._screen.show_ended(self._name, "stopped", code, reason)
             if not isinstance(error, AeorError):
