@@ -40,7 +40,7 @@ _STATE_CODES: Final = {
     FolderState.OFFLINE: Exit.NODE_UNREACHABLE,
     FolderState.STOPPED: Exit.FAILED,
 }
-_CAUSES: Final[dict[str, tuple[Exit, str]]] = {
+_CAUSE_CODES_AND_ADVICE: Final[dict[str, tuple[Exit, str]]] = {
     Cause.SERVER.value: (Exit.NODE_UNREACHABLE, "the server responds again"),
     Cause.UNTRUSTED.value: (
         Exit.NODE_UNREACHABLE,
@@ -73,8 +73,8 @@ class FolderStatus(msgspec.Struct, frozen=True):
     @property
     def exit_code(self) -> int:
         """The exit code of ``sync status`` for this folder."""
-        if self.note.cause in _CAUSES:
-            return _CAUSES[self.note.cause][0]
+        if self.note.cause in _CAUSE_CODES_AND_ADVICE:
+            return _CAUSE_CODES_AND_ADVICE[self.note.cause][0]
         return self.note.exit_code or _STATE_CODES[self.note.state]
 
 
@@ -115,7 +115,7 @@ def _derive_client_state(
 def _derive_folder_status(note: StatusRecord, client: ClientState) -> FolderStatus:
     restart = f"restart its service, or run `{note.command} --watch`."
     if client is ClientState.WAITING:
-        _, when = _CAUSES.get(note.cause, _CAUSES[Cause.PRIVATE.value])
+        _, when = _CAUSE_CODES_AND_ADVICE.get(note.cause, _CAUSE_CODES_AND_ADVICE[Cause.PRIVATE.value])
         return FolderStatus(note, client, f"Syncing resumes automatically when {when}.")
     if client is ClientState.STARTING:
         return FolderStatus(_mark_waiting(note), client)
