@@ -31,7 +31,7 @@ class ClientState(Enum):
     NOT_RESPONDING = "not-responding"
 
 
-_STATE_CODES: Final = {
+_EXIT_CODES_BY_STATE: Final = {
     FolderState.NEW: Exit.OK,
     FolderState.SYNCED: Exit.OK,
     FolderState.WAITING: Exit.PROBLEMS,
@@ -75,7 +75,7 @@ class FolderStatus(msgspec.Struct, frozen=True):
         """The exit code of ``sync status`` for this folder."""
         if self.note.cause in _CAUSE_CODES_AND_ADVICE:
             return _CAUSE_CODES_AND_ADVICE[self.note.cause][0]
-        return self.note.exit_code or _STATE_CODES[self.note.state]
+        return self.note.exit_code or _EXIT_CODES_BY_STATE[self.note.state]
 
 
 def read_status(record: FolderRecord) -> FolderStatus | None:
