@@ -13,7 +13,7 @@ from aeorsync.folder.plan import holds
 _COMMAND: Final = re.compile(r" `(aeorsync .+?)`(?:\.? |\.?\Z)")
 
 
-def held_facts(record: FolderRecord, note: StatusRecord) -> list[dict[str, Any]]:
+def held_deletions_json(record: FolderRecord, note: StatusRecord) -> list[dict[str, Any]]:
     """Return one JSON object for each side of a folder on which deletions are held."""
     root = Path(note.local)
     with suppress(AeorError), Ledger(record.ledger, read_only=True) as ledger:

@@ -14,7 +14,7 @@ from rich.text import Text
 
 from aeorsync.cli.output.tables import format_time_ago
 from aeorsync.cli.sync.folder_status import ClientState, FolderStatus, read_status
-from aeorsync.cli.sync.held import held_facts, with_command_lines
+from aeorsync.cli.sync.held import held_deletions_json, with_command_lines
 from aeorsync.cli.sync.messages import prefix_with_path
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
@@ -108,7 +108,7 @@ def _status_to_dict(status: FolderStatus, place: FolderRecord) -> dict[str, Any]
         "is_running": place.is_running or status.client is not ClientState.NONE,
         "client": status.client.value,
         "advice": status.advice,
-        "held": held_facts(place, status.note),
+        "held": held_deletions_json(place, status.note),
     }
     return {**facts, "state_code": code} if (code := _state_code(place)) else facts
 
