@@ -10,7 +10,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRecord, StatusRecord
 from aeorsync.folder.plan import holds
 
-_COMMAND: Final = re.compile(r" `(aeorsync .+?)`(?:\.? |\.?\Z)")
+_QUOTED_COMMAND_PATTERN: Final = re.compile(r" `(aeorsync .+?)`(?:\.? |\.?\Z)")
 
 
 def held_deletions_json(record: FolderRecord, note: StatusRecord) -> list[dict[str, Any]]:
@@ -31,4 +31,4 @@ def held_deletions_json(record: FolderRecord, note: StatusRecord) -> list[dict[s
 
 def with_command_lines(message: str) -> str:
     """Return a message of the guard with each command on a line of its own, ready to copy."""
-    return _COMMAND.sub(r":\n      \1\n  ", message).rstrip()
+    return _QUOTED_COMMAND_PATTERN.sub(r":\n      \1\n  ", message).rstrip()
