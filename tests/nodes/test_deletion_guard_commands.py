@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.sync.held import with_command_lines
+from aeorsync.cli.sync.held import put_commands_on_own_lines
 from aeorsync.config.settings import Exit
 from tests.support.nodes import NodeProcess, wait_until
 from tests.tools.folders.clients import FolderProcess
@@ -148,6 +148,6 @@ def test_rm_r_counts_as_a_confirmation(ada: FolderProcess) -> None:
 
 
 def test_commands_are_shown_on_lines_of_their_own() -> None:
-    shown = with_command_lines("To undo, run `aeorsync a 'b c'`. Or run `aeorsync d`")
+    shown = put_commands_on_own_lines("To undo, run `aeorsync a 'b c'`. Or run `aeorsync d`")
     lines = [line.strip() for line in shown.splitlines()]
     assert lines == ["To undo, run:", "aeorsync a 'b c'", "Or run:", "aeorsync d"]

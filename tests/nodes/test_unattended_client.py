@@ -21,7 +21,7 @@ import pytest
 from aeorsync import Client as Library
 from aeorsync.cli.sync.command import FolderFlags, folder_from_arguments
 from aeorsync.cli.sync.folder_status import ClientState, FolderStatus, read_status
-from aeorsync.cli.sync.held import with_command_lines
+from aeorsync.cli.sync.held import put_commands_on_own_lines
 from aeorsync.cli.sync.status import show_status
 from aeorsync.cli.sync.status_notes import StatusWriter
 from aeorsync.cli.sync.watcher import Watcher, run_until_first_done
@@ -93,7 +93,7 @@ def follow(laptop: FolderProcess, text: str, word: str) -> None:
 def note_of_forgotten_folder(laptop: FolderProcess) -> str:
     wait_until(lambda: "was forgotten" in laptop.tail())
     (event,) = (one for one in laptop.events() if "was forgotten" in str(one))
-    return with_command_lines(event["message"])
+    return put_commands_on_own_lines(event["message"])
 
 
 def reported(laptop: FolderProcess) -> list[str]:

@@ -29,6 +29,6 @@ def held_deletions_json(record: FolderRecord, note: StatusRecord) -> list[dict[s
     return []
 
 
-def with_command_lines(message: str) -> str:
+def put_commands_on_own_lines(message: str) -> str:
     """Return a message of the guard with each command on a line of its own, ready to copy."""
     return _QUOTED_COMMAND_PATTERN.sub(r":\n      \1\n  ", message).rstrip()

@@ -14,7 +14,7 @@ import msgspec
 
 from aeorsync.cli.output.streams import discard_stdout
 from aeorsync.cli.sync import messages
-from aeorsync.cli.sync.held import with_command_lines
+from aeorsync.cli.sync.held import put_commands_on_own_lines
 from aeorsync.cli.sync.messages import StyledLine
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event, Outcome
@@ -173,7 +173,7 @@ class LineScreen(Screen):
         """Print why a folder is no longer being synced."""
         if reason:
             style = "red" if exit_code else "dim"
-            text = with_command_lines(redact(reason))
+            text = put_commands_on_own_lines(redact(reason))
             line = [(f"{state}:", style), (f" {text}", "")]
             self._print(folder, line, is_prose="\n" not in text)
 

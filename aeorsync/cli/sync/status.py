@@ -14,7 +14,7 @@ from rich.text import Text
 
 from aeorsync.cli.output.tables import format_time_ago
 from aeorsync.cli.sync.folder_status import ClientState, FolderStatus, read_status
-from aeorsync.cli.sync.held import held_deletions_json, with_command_lines
+from aeorsync.cli.sync.held import held_deletions_json, put_commands_on_own_lines
 from aeorsync.cli.sync.messages import prefix_with_path
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
@@ -152,7 +152,7 @@ def _status_lines(status: FolderStatus, code: str, width: int | None) -> Iterato
 
 def _wrap_message(message: str, width: int | None) -> Iterator[Text]:
     """Yield the lines of a message. Commands and paths are not wrapped, so they can be copied."""
-    for line in f"  {with_command_lines(redact(message))}".splitlines() if message else ():
+    for line in f"  {put_commands_on_own_lines(redact(message))}".splitlines() if message else ():
         if width is not None and not line.lstrip().startswith("aeorsync "):
             wrapper = TextWrapper(
                 width, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False
