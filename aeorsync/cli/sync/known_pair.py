@@ -24,7 +24,7 @@ from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.runtime.command_lines import forget_command
 
 
-class KnownPair:
+class KnownFolderAndCluster:
     """The identity of a watched folder, and the name of its cluster.
 
     Attributes:

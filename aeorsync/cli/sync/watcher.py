@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from aeorsync.cli.sync.failures import explain_failure, is_permanent, sync_command
-from aeorsync.cli.sync.known_pair import KnownPair
+from aeorsync.cli.sync.known_pair import KnownFolderAndCluster
 from aeorsync.cli.sync.status_notes import StatusWriter
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
@@ -68,7 +68,7 @@ class Watcher:
         self._find_node = find_node
         self._report = report
         self._node: TargetNode | None = None
-        self._pair = KnownPair(folder)
+        self._pair = KnownFolderAndCluster(folder)
         self._started_at = SystemClock().now_ms()
         self._was_paused = False
         self._heartbeat = heartbeat.Heartbeat()
@@ -174,7 +174,7 @@ class Watcher:
 
     def _take_new_record(self) -> bool:
         """Return whether the folder was synced again with this client's options. Blocking."""
-        folder, pair = self._folder, KnownPair(self._folder)
+        folder, pair = self._folder, KnownFolderAndCluster(self._folder)
         record = self._registry.find_or_new(folder.local, folder.remote.url, folder.remote.path)
         options = StoredOptions.from_options(folder.options(folder.max_delete))
         note = record.read()

@@ -18,7 +18,7 @@ import pytest
 from aeorsync.cli.sync import command, keeper
 from aeorsync.cli.sync.failures import sync_command
 from aeorsync.cli.sync.keeper import SyncOptions
-from aeorsync.cli.sync.known_pair import KnownPair
+from aeorsync.cli.sync.known_pair import KnownFolderAndCluster
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit
 from aeorsync.errors import (
@@ -372,7 +372,7 @@ def quick_retries(monkeypatch: pytest.MonkeyPatch) -> None:
         pass
 
     monkeypatch.setattr(retry, "FIRST_PAUSE_S", 0.001)
-    monkeypatch.setattr(KnownPair, "require_cluster", respond)
+    monkeypatch.setattr(KnownFolderAndCluster, "require_cluster", respond)
 
 
 @pytest.mark.usefixtures("quick_retries")
