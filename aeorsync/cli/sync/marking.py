@@ -16,7 +16,7 @@ from aeorsync.runtime.redact import escape_unprintable
 def mark_private(local: Path, registry: FolderRegistry) -> list[str]:
     """Write the private marker, and return warnings for the user. Blocking."""
     # First, because another sync drops its records of the folder when it sees the marker.
-    warnings = list(_earlier_uploads(local, registry))
+    warnings = list(_plaintext_upload_warnings(local, registry))
     if not private_marker.mark(local):
         warnings.append(
             f"{local} is not writable, so it has no private marker. Other users' syncs and copies"
@@ -25,7 +25,7 @@ def mark_private(local: Path, registry: FolderRegistry) -> list[str]:
     return [escape_unprintable(warning) for warning in warnings]
 
 
-def _earlier_uploads(local: Path, registry: FolderRegistry) -> Iterator[str]:
+def _plaintext_upload_warnings(local: Path, registry: FolderRegistry) -> Iterator[str]:
     """Yield a warning for each unencrypted sync that has uploaded files of a directory."""
     if private_marker.is_marked(local):
         return
