@@ -32,7 +32,7 @@ from aeorsync.folder.model.events import Event, Phase
 from aeorsync.runtime.redact import redact
 
 MAX_LINES: Final = 40
-_WINDOW_S: Final = 3.0
+_RATE_WINDOW_S: Final = 3.0
 _BAR: Final = 24
 _PHASES: Final = {
     Phase.SCAN: "scanning",
@@ -156,7 +156,7 @@ class Row:
                     self._samples.clear()
                 self._activity, self._progress = _PHASES[event.phase], event
                 self._samples.append((now, event.files_done, event.bytes_done))
-                while self._samples[-1][0] - self._samples[0][0] > _WINDOW_S:
+                while self._samples[-1][0] - self._samples[0][0] > _RATE_WINDOW_S:
                     self._samples.popleft()
             case events.Uploaded(path) | events.Downloaded(path):
                 self._current_path = path
