@@ -33,7 +33,7 @@ from aeorsync.runtime.redact import redact
 
 MAX_LINES: Final = 40
 _RATE_WINDOW_S: Final = 3.0
-_BAR: Final = 24
+_BAR_WIDTH: Final = 24
 _PHASES: Final = {
     Phase.SCAN: "scanning",
     Phase.LISTING: "listing",
@@ -181,7 +181,7 @@ class Row:
         by_bytes = progress.bytes_total > 0
         total = progress.bytes_total if by_bytes else progress.files_total
         done = progress.bytes_done if by_bytes else progress.files_done
-        bar = ProgressBar(total or None, done, width=_BAR, pulse=not total, animation_time=now)
+        bar = ProgressBar(total or None, done, width=_BAR_WIDTH, pulse=not total, animation_time=now)
         return [Text(self._activity), bar, Text(" · ".join(self._format_progress_parts(progress)))]
 
     def _format_progress_parts(self, progress: events.Progress) -> Iterator[str]:
