@@ -34,7 +34,7 @@ from aeorsync.runtime.redact import redact
 MAX_LINES: Final = 40
 _RATE_WINDOW_S: Final = 3.0
 _BAR_WIDTH: Final = 24
-_PHASES: Final = {
+_PHASE_LABELS: Final = {
     Phase.SCAN: "scanning",
     Phase.LISTING: "listing",
     Phase.PULL: "downloading",
@@ -154,7 +154,7 @@ class Row:
             case events.Progress():
                 if self._progress is None or self._progress.phase is not event.phase:
                     self._samples.clear()
-                self._activity, self._progress = _PHASES[event.phase], event
+                self._activity, self._progress = _PHASE_LABELS[event.phase], event
                 self._samples.append((now, event.files_done, event.bytes_done))
                 while self._samples[-1][0] - self._samples[0][0] > _RATE_WINDOW_S:
                     self._samples.popleft()
