@@ -42,7 +42,7 @@ _PHASE_LABELS: Final = {
 }
 
 
-class _LastingConsole(Console):
+class _BrokenPipeSafeConsole(Console):
     """Falls silent when its reader is gone, instead of ending the process."""
 
     def on_broken_pipe(self) -> None:
@@ -53,7 +53,7 @@ class _LastingConsole(Console):
 
 def terminal_screen(*, quiet: bool, is_named: bool) -> Screen:
     """Return a live screen for a terminal, else one that prints lines in colour."""
-    console = _LastingConsole(highlight=False, markup=False, emoji=False, soft_wrap=True)
+    console = _BrokenPipeSafeConsole(highlight=False, markup=False, emoji=False, soft_wrap=True)
     if console.is_terminal and not quiet:
         return LiveScreen(console, is_named=is_named)
     return ColourScreen(console, is_named=is_named, quiet=quiet)
