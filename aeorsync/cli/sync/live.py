@@ -77,7 +77,7 @@ class LiveScreen(ColourScreen):
 
     def __init__(self, console: Console, *, is_named: bool) -> None:
         super().__init__(console, is_named=is_named)
-        self._rows: dict[str, Row] = {}
+        self._rows: dict[str, ProgressRow] = {}
         self._live = Live(
             console=console,
             get_renderable=self._draw,
@@ -87,7 +87,7 @@ class LiveScreen(ColourScreen):
 
     def show_event(self, folder: str, event: Event) -> None:
         """Update the bar of the folder, and print the event if it is worth a line."""
-        row = self._rows.setdefault(folder, Row(folder))
+        row = self._rows.setdefault(folder, ProgressRow(folder))
         row.update(event, time.monotonic())
         if isinstance(event, events.PassEnded) and row.hidden_lines:
             self._print(folder, [(f"... and {row.hidden_lines} more", "dim")])
@@ -129,7 +129,7 @@ class LiveScreen(ColourScreen):
         return table
 
 
-class Row:
+class ProgressRow:
     """The progress of one folder."""
 
     def __init__(self, folder: str) -> None:

@@ -9,20 +9,20 @@ import pytest
 from rich.console import Console
 
 from aeorsync.cli.sync import messages
-from aeorsync.cli.sync.live import MAX_LINES, LiveScreen, Row
+from aeorsync.cli.sync.live import MAX_LINES, LiveScreen, ProgressRow
 from aeorsync.cli.sync.screen import MAX_PROBLEMS, JsonScreen, LineScreen
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Outcome, Phase
 
 
-def shown(row: Row, now: float) -> str:
+def shown(row: ProgressRow, now: float) -> str:
     text = io.StringIO()
     Console(file=text, width=120, no_color=True).print(*row.render_cells(now))
     return text.getvalue()
 
 
 def test_a_row_shows_files_bytes_rate_time_left_and_the_current_file() -> None:
-    row = Row("/home/ada/docs")
+    row = ProgressRow("/home/ada/docs")
     assert "connecting" in shown(row, 0)
     row.update(events.PassStarted("start", is_full=True), 0)
     row.update(events.Progress(Phase.PUSH, 0, 100, 0, 10_000_000), 0)
@@ -41,7 +41,7 @@ def test_a_row_shows_files_bytes_rate_time_left_and_the_current_file() -> None:
 
 
 def test_the_transfer_rate_covers_only_the_last_seconds() -> None:
-    row = Row("x")
+    row = ProgressRow("x")
     for second in range(10):
         size = second * 1_000_000 if second < 5 else 5_000_000
         row.update(events.Progress(Phase.PULL, second, 10, size, 50_000_000), second)
