@@ -18,7 +18,7 @@ from aeorsync.runtime.redact import redact
 StyledLine: TypeAlias = list[tuple[str, str]]
 """A line in pieces, each with its style; an empty style means none."""
 
-_PLANS: Final = {
+_PLANNED_ACTION_LABELS: Final = {
     events.PlannedAction.UPLOAD: "would upload",
     events.PlannedAction.DOWNLOAD: "would download",
     events.PlannedAction.DELETE_LOCAL: "would delete locally",
@@ -39,7 +39,7 @@ def line(event: Event) -> StyledLine | None:  # noqa: PLR0911  # one case an eve
         case events.Moved(source, path, side):
             return _format_done_line(f"moved {_HERE[side]}", f"{source} -> {path}")
         case events.Planned(path, act, size):
-            return _format_done_line(_PLANS[act], path, size)
+            return _format_done_line(_PLANNED_ACTION_LABELS[act], path, size)
         case events.Settled(path):
             return _format_done_line("resolved", path)
         case events.Noted(path, message):
