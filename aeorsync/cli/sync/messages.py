@@ -25,7 +25,7 @@ _PLANNED_ACTION_LABELS: Final = {
     events.PlannedAction.DELETE_REMOTE: "would delete on the server",
     events.PlannedAction.CONFLICT: "would be a conflict",
 }
-_HERE: Final = {Side.LOCAL: "locally", Side.REMOTE: "on the server"}
+_SIDE_LABELS: Final = {Side.LOCAL: "locally", Side.REMOTE: "on the server"}
 _WORD_START: Final = re.compile(r"(?<!^)(?=[A-Z])")
 
 
@@ -35,9 +35,9 @@ def line(event: Event) -> StyledLine | None:  # noqa: PLR0911  # one case an eve
         case events.Uploaded(path, size) | events.Downloaded(path, size):
             return _format_done_line(_name(type(event)), path, size)
         case events.Deleted(path, side):
-            return _format_done_line(f"deleted {_HERE[side]}", path)
+            return _format_done_line(f"deleted {_SIDE_LABELS[side]}", path)
         case events.Moved(source, path, side):
-            return _format_done_line(f"moved {_HERE[side]}", f"{source} -> {path}")
+            return _format_done_line(f"moved {_SIDE_LABELS[side]}", f"{source} -> {path}")
         case events.Planned(path, act, size):
             return _format_done_line(_PLANNED_ACTION_LABELS[act], path, size)
         case events.Settled(path):
