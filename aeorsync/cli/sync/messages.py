@@ -29,7 +29,7 @@ _SIDE_LABELS: Final = {Side.LOCAL: "locally", Side.REMOTE: "on the server"}
 _WORD_START: Final = re.compile(r"(?<!^)(?=[A-Z])")
 
 
-def line(event: Event) -> StyledLine | None:  # noqa: PLR0911  # one case an event
+def format_event(event: Event) -> StyledLine | None:  # noqa: PLR0911  # one case an event
     """Return the line for an event; None if the event is not worth a line."""
     match event:
         case events.Uploaded(path, size) | events.Downloaded(path, size):

@@ -115,6 +115,6 @@ def test_no_json_line_is_lost_when_threads_write_to_a_slow_reader(
 )
 def test_a_left_alone_line_separates_the_label_from_the_sentence(message: str, line: str) -> None:
     words = (
-        messages.line(events.Problem("diary", events.ProblemReason.LOCAL_CHANGE, message)) or []
+        messages.format_event(events.Problem("diary", events.ProblemReason.LOCAL_CHANGE, message)) or []
     )
     assert "".join(text for text, _ in words) == line
