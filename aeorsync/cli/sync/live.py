@@ -91,7 +91,7 @@ class LiveScreen(ColourScreen):
         row.update(event, time.monotonic())
         if isinstance(event, events.PassEnded) and row.hidden_lines:
             self._print(folder, [(f"... and {row.hidden_lines} more", "dim")])
-        if messages.important_line(event) is None and messages.format_event(event) is not None:
+        if messages.format_important_event(event) is None and messages.format_event(event) is not None:
             row.lines += 1
             if row.lines > MAX_LINES:
                 return

@@ -50,10 +50,10 @@ def format_event(event: Event) -> StyledLine | None:  # noqa: PLR0911  # one cas
         case events.Resumed():
             return [("syncing has resumed", "green")]
         case _:
-            return important_line(event)
+            return format_important_event(event)
 
 
-def important_line(event: Event) -> StyledLine | None:
+def format_important_event(event: Event) -> StyledLine | None:
     """Return the line for an event that is shown even with ``--quiet``; None for all others."""
     match event:
         case events.Conflicted(path, copies):

@@ -157,7 +157,7 @@ class LineScreen(Screen):
             if rest > 0:
                 more = f"... and {rest:,} more; all of them: aeorsync sync status --json"
                 self._print(folder, [(more, "")])
-        words = messages.important_line if self._quiet else messages.format_event
+        words = messages.format_important_event if self._quiet else messages.format_event
         flush = not isinstance(event, _MANY)
         if (text := words(event)) is not None:
             self._print(folder, text, flush=flush)
