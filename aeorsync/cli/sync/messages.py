@@ -76,7 +76,7 @@ def prefix_with_path(path: str, message: str) -> str:
     return redact(message if message.startswith(path) else f"{path}: {message}")
 
 
-def summary(outcome: Outcome, conflicts: int) -> StyledLine:
+def format_pass_summary(outcome: Outcome, conflicts: int) -> StyledLine:
     """Return the summary of a pass.
 
     ``conflicts`` counts the open ones in the folder, with those of earlier passes.

@@ -167,7 +167,7 @@ class LineScreen(Screen):
     def show_summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
         """Print the summary of a pass."""
         if not self._quiet:
-            self._print(folder, messages.summary(outcome, conflicts))
+            self._print(folder, messages.format_pass_summary(outcome, conflicts))
 
     def show_ended(self, folder: str, state: str, exit_code: int, reason: str) -> None:
         """Print why a folder is no longer being synced."""
