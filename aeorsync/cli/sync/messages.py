@@ -33,7 +33,7 @@ def format_event(event: Event) -> StyledLine | None:  # noqa: PLR0911  # one cas
     """Return the line for an event; None if the event is not worth a line."""
     match event:
         case events.Uploaded(path, size) | events.Downloaded(path, size):
-            return _format_done_line(_name(type(event)), path, size)
+            return _format_done_line(_event_name(type(event)), path, size)
         case events.Deleted(path, side):
             return _format_done_line(f"deleted {_SIDE_LABELS[side]}", path)
         case events.Moved(source, path, side):
@@ -111,11 +111,11 @@ def format_pass_summary(outcome: Outcome, conflicts: int) -> StyledLine:
 def event_json(event: Event) -> dict[str, Any]:
     """Return an event as an object of JSON: its name, then its fields."""
     fields: dict[str, Any] = msgspec.to_builtins(event)
-    return {"event": _name(type(event)), **fields}
+    return {"event": _event_name(type(event)), **fields}
 
 
 @cache
-def _name(kind: type[Event]) -> str:
+def _event_name(kind: type[Event]) -> str:
     return _WORD_START.sub("-", kind.__name__).lower()
 
 
