@@ -33,15 +33,15 @@ def format_event(event: Event) -> StyledLine | None:  # noqa: PLR0911  # one cas
     """Return the line for an event; None if the event is not worth a line."""
     match event:
         case events.Uploaded(path, size) | events.Downloaded(path, size):
-            return _format_done_line(_event_name(type(event)), path, size)
+            return _format_action_line(_event_name(type(event)), path, size)
         case events.Deleted(path, side):
-            return _format_done_line(f"deleted {_SIDE_LABELS[side]}", path)
+            return _format_action_line(f"deleted {_SIDE_LABELS[side]}", path)
         case events.Moved(source, path, side):
-            return _format_done_line(f"moved {_SIDE_LABELS[side]}", f"{source} -> {path}")
+            return _format_action_line(f"moved {_SIDE_LABELS[side]}", f"{source} -> {path}")
         case events.Planned(path, act, size):
-            return _format_done_line(_PLANNED_ACTION_LABELS[act], path, size)
+            return _format_action_line(_PLANNED_ACTION_LABELS[act], path, size)
         case events.Settled(path):
-            return _format_done_line("resolved", path)
+            return _format_action_line("resolved", path)
         case events.Noted(path, message):
             about = f" {redact(path)}:" if path else ":"
             return [("note", "dim"), (f"{about} {redact(message)}", "")]
@@ -119,6 +119,6 @@ def _event_name(kind: type[Event]) -> str:
     return _WORD_START.sub("-", kind.__name__).lower()
 
 
-def _format_done_line(what: str, path: str, size: int = 0) -> StyledLine:
+def _format_action_line(what: str, path: str, size: int = 0) -> StyledLine:
     size_words = [(f" ({decimal(size)})", "dim")] if size else []
     return [(what, "bold"), (f" {redact(path)}", ""), *size_words]
