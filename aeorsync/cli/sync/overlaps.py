@@ -37,7 +37,7 @@ from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.disk import mounts
 from aeorsync.runtime.redact import redact
 
-_NAME: Final = "user.aeorsync.pair."
+_XATTR_PREFIX: Final = "user.aeorsync.pair."
 _BYTES: Final = 8
 
 
@@ -146,13 +146,13 @@ def write_sync_marker(folder: SyncFolder, own_record: FolderRecord, note: Status
     with suppress(OSError, AttributeError):
         data = msgspec.json.encode(_make_sync_marker(folder, note))
         if _read(folder.local, own_record.folder.name) != data:
-            os.setxattr(folder.local, _NAME + own_record.folder.name, data)
+            os.setxattr(folder.local, _XATTR_PREFIX + own_record.folder.name, data)
 
 
 def remove_sync_marker(own_record: FolderRecord, note: StatusRecord) -> None:
     """Remove the marker of a folder that is no longer synced. Blocking."""
     with suppress(OSError, AttributeError):
-        os.removexattr(note.local, _NAME + own_record.folder.name)
+        os.removexattr(note.local, _XATTR_PREFIX + own_record.folder.name)
 
 
 def refuse_others(folder: SyncFolder, note: StatusRecord, own: Collection[str]) -> None:
@@ -214,9 +214,9 @@ def _read_other_markers(top: Path, own: Collection[str]) -> Iterator[SyncMarker]
     with suppress(OSError, AttributeError):
         names = os.listxattr(top)
     for name in names:
-        if name.startswith(_NAME) and name.removeprefix(_NAME) not in own:
+        if name.startswith(_XATTR_PREFIX) and name.removeprefix(_XATTR_PREFIX) not in own:
             with suppress(OSError, BadRequestError):
-                marker = parse_sync_marker(_read(top, name.removeprefix(_NAME)))
+                marker = parse_sync_marker(_read(top, name.removeprefix(_XATTR_PREFIX)))
                 if marker.inode == top.stat().st_ino:
                     yield marker
 
@@ -234,7 +234,7 @@ def parse_sync_marker(data: bytes) -> SyncMarker:
 
 def _read(folder: Path, name: str) -> bytes:
     with suppress(OSError, AttributeError):
-        return os.getxattr(folder, _NAME + name)
+        return os.getxattr(folder, _XATTR_PREFIX + name)
     return b""
 
 
