@@ -38,7 +38,7 @@ from aeorsync.runtime.disk import mounts
 from aeorsync.runtime.redact import redact
 
 _XATTR_PREFIX: Final = "user.aeorsync.pair."
-_BYTES: Final = 8
+_PATH_HASH_BYTES: Final = 8
 
 
 def refuse_overlaps(
@@ -185,7 +185,7 @@ def _make_sync_marker(folder: SyncFolder, note: StatusRecord) -> SyncMarker:
     return SyncMarker(
         os.geteuid(),
         inode,
-        tuple(own_record[:_BYTES].hex() for own_record in places),
+        tuple(own_record[:_PATH_HASH_BYTES].hex() for own_record in places),
         note.direction,
         folder.include,
         folder.exclude,
