@@ -47,7 +47,7 @@ def refuse_overlaps(
     """Refuse a folder that overlaps with one that is or was synced. Blocking."""
     here = mounts.physical_location(note.local)
     for record, other in registry.all() if here else ():
-        if record.folder == own_record.folder or not _meet_on_server(note, other):
+        if record.folder == own_record.folder or not _remote_paths_overlap(note, other):
             continue
         there = mounts.physical_location(other.local)
         if here is None or there is None or here[0] != there[0]:
@@ -71,7 +71,7 @@ def refuse_overlaps(
             raise StartupError(_nested_folders_message(note, other), Exit.CONFIG)
 
 
-def _meet_on_server(one: StatusRecord, other: StatusRecord) -> bool:
+def _remote_paths_overlap(one: StatusRecord, other: StatusRecord) -> bool:
     """Whether what one of two folders sends may come to the other."""
     if one.cluster and other.cluster:
         is_same = one.cluster == other.cluster
