@@ -61,7 +61,7 @@ def refuse_overlaps(
         inner, outer = PurePosixPath(there[1]), PurePosixPath(here[1])
         if inner.is_relative_to(outer):
             is_skipped = other.is_private and inner != outer
-            is_apart = is_skipped or _ignores(folder, own_record, str(inner.relative_to(outer)))
+            is_apart = is_skipped or _ignores_inner_folder(folder, own_record, str(inner.relative_to(outer)))
         elif outer.is_relative_to(inner):
             below = str(outer.relative_to(inner))
             is_apart = note.is_private or _excludes(record, other, below)
@@ -83,7 +83,7 @@ def _remote_paths_overlap(one: StatusRecord, other: StatusRecord) -> bool:
     return is_same and is_inside and not is_one_way
 
 
-def _ignores(folder: SyncFolder, own_record: FolderRecord, inner: str) -> bool:
+def _ignores_inner_folder(folder: SyncFolder, own_record: FolderRecord, inner: str) -> bool:
     """Whether the folder to be synced ignores an inner folder."""
     if inner == ".":
         return False
