@@ -64,7 +64,7 @@ def refuse_overlaps(
             is_apart = is_skipped or _ignores_inner_folder(folder, own_record, str(inner.relative_to(outer)))
         elif outer.is_relative_to(inner):
             below = str(outer.relative_to(inner))
-            is_apart = note.is_private or _excludes(record, other, below)
+            is_apart = note.is_private or _excludes_inner_folder(record, other, below)
         else:
             continue
         if not is_apart:
@@ -96,7 +96,7 @@ def _ignores_inner_folder(folder: SyncFolder, own_record: FolderRecord, inner: s
         return not PathFilter(root, rules).may_sync_inside(inner)
 
 
-def _excludes(record: FolderRecord, note: StatusRecord, inner: str) -> bool:
+def _excludes_inner_folder(record: FolderRecord, note: StatusRecord, inner: str) -> bool:
     """Whether a previously synced folder excludes an inner folder."""
     if inner == "." or not note.last_pass:
         return False
