@@ -169,7 +169,7 @@ def refuse_others(folder: SyncFolder, note: StatusRecord, own: Collection[str]) 
             if (
                 not (is_same or is_skipped)
                 and ours.overlaps_with(marker)
-                and _includes(top, marker, inner)
+                and _includes_inner_folder(top, marker, inner)
             ):
                 raise StartupError(_text_of_sign(here, top, marker), Exit.CONFIG)
 
@@ -238,7 +238,7 @@ def _read(folder: Path, name: str) -> bytes:
     return b""
 
 
-def _includes(top: Path, marker: SyncMarker, inner: str) -> bool:
+def _includes_inner_folder(top: Path, marker: SyncMarker, inner: str) -> bool:
     """Whether another user's synced folder includes an inner folder."""
     if inner != ".":
         with suppress(AeorError), SafeRoot(top, "0" * 8) as root:
