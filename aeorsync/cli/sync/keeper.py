@@ -35,7 +35,7 @@ from aeorsync.cli.sync.failures import (
     worst_code,
 )
 from aeorsync.cli.sync.marking import mark_private
-from aeorsync.cli.sync.overlaps import refuse_others, refuse_overlaps, write_sync_marker
+from aeorsync.cli.sync.overlaps import refuse_other_users_overlaps, refuse_overlaps, write_sync_marker
 from aeorsync.cli.sync.record_lookup import look_up_cluster
 from aeorsync.cli.sync.screen import JsonScreen, LineScreen, Screen
 from aeorsync.cli.sync.status_notes import StatusWriter
@@ -372,7 +372,7 @@ class FolderRunner:
 
     def _refuse_other_users_overlaps(self) -> None:
         own = {record.folder.name for record, _ in self._registry.all()}
-        refuse_others(self._folder, self._status.note, own)
+        refuse_other_users_overlaps(self._folder, self._status.note, own)
 
     def _create_folder_and_record(self) -> None:
         """Create the folder and its record before the first sync."""

@@ -155,7 +155,7 @@ def remove_sync_marker(own_record: FolderRecord, note: StatusRecord) -> None:
         os.removexattr(note.local, _XATTR_PREFIX + own_record.folder.name)
 
 
-def refuse_others(folder: SyncFolder, note: StatusRecord, own: Collection[str]) -> None:
+def refuse_other_users_overlaps(folder: SyncFolder, note: StatusRecord, own: Collection[str]) -> None:
     """Reject a folder inside another user's synced folder if their remote paths overlap.
 
     Blocking. ``own`` holds the names of this user's records, which `refuse_overlaps` checks.

@@ -21,7 +21,7 @@ from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import make_console
 from aeorsync.cli.sync.keeper import prepare_dry_run
-from aeorsync.cli.sync.overlaps import refuse_others, refuse_overlaps
+from aeorsync.cli.sync.overlaps import refuse_other_users_overlaps, refuse_overlaps
 from aeorsync.cli.sync.status_notes import StatusWriter
 from aeorsync.cli.synced_paths import find_synced_paths
 from aeorsync.client.base import BaseClient
@@ -219,7 +219,7 @@ class LocalFolder:
         """
         registry = FolderRegistry(app_directory("XDG_STATE_HOME"))
         refuse_overlaps(registry, self.folder, self._record, self._note)
-        refuse_others(self.folder, self._note, {one.folder.name for one, _ in registry.all()})
+        refuse_other_users_overlaps(self.folder, self._note, {one.folder.name for one, _ in registry.all()})
         with ExitStack() as held:
             try:
                 held.enter_context(pause.request_pause(self._record.folder))
