@@ -145,7 +145,7 @@ def write_sync_marker(folder: SyncFolder, own_record: FolderRecord, note: Status
     """Mark a folder as synced, for other users. Blocking."""
     with suppress(OSError, AttributeError):
         data = msgspec.json.encode(_make_sync_marker(folder, note))
-        if _read(folder.local, own_record.folder.name) != data:
+        if _read_marker_attribute(folder.local, own_record.folder.name) != data:
             os.setxattr(folder.local, _XATTR_PREFIX + own_record.folder.name, data)
 
 
@@ -216,7 +216,7 @@ def _read_other_markers(top: Path, own: Collection[str]) -> Iterator[SyncMarker]
     for name in names:
         if name.startswith(_XATTR_PREFIX) and name.removeprefix(_XATTR_PREFIX) not in own:
             with suppress(OSError, BadRequestError):
-                marker = parse_sync_marker(_read(top, name.removeprefix(_XATTR_PREFIX)))
+                marker = parse_sync_marker(_read_marker_attribute(top, name.removeprefix(_XATTR_PREFIX)))
                 if marker.inode == top.stat().st_ino:
                     yield marker
 
@@ -232,7 +232,7 @@ def parse_sync_marker(data: bytes) -> SyncMarker:
     return marker
 
 
-def _read(folder: Path, name: str) -> bytes:
+def _read_marker_attribute(folder: Path, name: str) -> bytes:
     with suppress(OSError, AttributeError):
         return os.getxattr(folder, _XATTR_PREFIX + name)
     return b""
