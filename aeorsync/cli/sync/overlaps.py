@@ -171,7 +171,7 @@ def refuse_other_users_overlaps(folder: SyncFolder, note: StatusRecord, own: Col
                 and ours.overlaps_with(marker)
                 and _includes_inner_folder(top, marker, inner)
             ):
-                raise StartupError(_text_of_sign(here, top, marker), Exit.CONFIG)
+                raise StartupError(_other_user_overlap_message(here, top, marker), Exit.CONFIG)
 
 
 def _make_sync_marker(folder: SyncFolder, note: StatusRecord) -> SyncMarker:
@@ -248,7 +248,7 @@ def _includes_inner_folder(top: Path, marker: SyncMarker, inner: str) -> bool:
     return True
 
 
-def _text_of_sign(here: Path, top: Path, marker: SyncMarker) -> str:
+def _other_user_overlap_message(here: Path, top: Path, marker: SyncMarker) -> str:
     who = f"user {marker.user}"
     with suppress(KeyError):
         who = pwd.getpwuid(marker.user).pw_name
