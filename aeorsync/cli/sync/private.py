@@ -33,7 +33,7 @@ from aeorsync.folder.ledger.registry import FolderRecord
 from aeorsync.runtime import blocking, randomness
 from aeorsync.runtime.redact import escape_unprintable
 
-_ASKING: Final = threading.Lock()
+_PROMPT_LOCK: Final = threading.Lock()
 """Serializes the passphrase prompts of several folders."""
 _MADE: Final = (
     "{root} {state}. Nodes cannot read its names and contents; they still see sizes, "
@@ -80,7 +80,7 @@ async def _key(
     """Open the private folder at a root; without a root, make one at the path."""
 
     def ask(name: str) -> str:
-        with _ASKING, screen.paused():
+        with _PROMPT_LOCK, screen.paused():
             return ask_passphrase(name, is_new=root is None)
 
     if root is not None:
