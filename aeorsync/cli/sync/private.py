@@ -35,7 +35,7 @@ from aeorsync.runtime.redact import escape_unprintable
 
 _PROMPT_LOCK: Final = threading.Lock()
 """Serializes the passphrase prompts of several folders."""
-_MADE: Final = (
+_RECOVERY_MESSAGE: Final = (
     "{root} {state}. Nodes cannot read its names and contents; they still see sizes, "
     "modification times and the shape of the tree. The format has not been independently "
     "reviewed.\nIf the passphrase is lost, the folder is lost, unless you have this recovery "
@@ -103,7 +103,7 @@ async def _key(
 
 def show_recovery(root: str, recovery: str, *, state: str) -> None:
     """Print the recovery passphrase of a new private folder; ``state`` follows its name."""
-    texts = _MADE.format(root=escape_unprintable(root), state=state).split("\n")
+    texts = _RECOVERY_MESSAGE.format(root=escape_unprintable(root), state=state).split("\n")
     paragraphs = (textwrap.fill(text, 79) for text in texts)
     print(*paragraphs, f"    {recovery}\n", sep="\n\n", file=sys.stderr, flush=True)  # noqa: T201
 
