@@ -66,7 +66,7 @@ async def open_private(
                     " there. Nothing was sent"
                 )
             return None
-        key = await _key(client, screen, root, folder.remote.path, dry_run=dry_run)
+        key = await _unlock_or_create_key(client, screen, root, folder.remote.path, dry_run=dry_run)
         stored_key = PrivateKey(root or folder.remote.path, key.secret, randomness.nonzero(63))
         if not dry_run:
             await blocking.run(store_key, record, stored_key)
@@ -74,7 +74,7 @@ async def open_private(
     return PrivateServer(client, stored_key.root, key, writer=stored_key.writer, part=folder.remote.path)
 
 
-async def _key(
+async def _unlock_or_create_key(
     client: FolderClient, screen: Screen, root: str | None, path: str, *, dry_run: bool
 ) -> FolderKey:
     """Open the private folder at a root; without a root, make one at the path."""
