@@ -22,7 +22,7 @@ from aeorsync.cli.output.text import format_count, print_json, print_lines
 from aeorsync.cli.passphrases import ask_passphrase
 from aeorsync.cli.private.work import say_wrapped
 from aeorsync.cli.suggested_commands import node_command
-from aeorsync.cli.sync.private import show_recovery, store_key
+from aeorsync.cli.sync.private import print_recovery_passphrase, store_key
 from aeorsync.client.base import BaseClient
 from aeorsync.client.private.conversion import STAGING_SUFFIX, Conversion, PurgeRequests
 from aeorsync.client.private.roots import PrivateRootFinder
@@ -70,7 +70,7 @@ def convert_folder(
         where.node, lambda client: _conversion(client, root).unlock_or_create(passphrase)
     )
     if recovery is not None:
-        show_recovery(root, recovery, state="is being converted to a private folder")
+        print_recovery_passphrase(root, recovery, state="is being converted to a private folder")
     purges: list[JsonResponse] = []
     with progress_bar(is_quiet=caller.as_json, resume_hint="the same command continues") as shown:
 

@@ -97,11 +97,11 @@ async def _unlock_or_create_key(
     except ConflictError as error:
         raise StartupError(error.message, Exit.USAGE) from error
     with screen.paused():
-        show_recovery(path, recovery, state="is a private folder now")
+        print_recovery_passphrase(path, recovery, state="is a private folder now")
     return key
 
 
-def show_recovery(root: str, recovery: str, *, state: str) -> None:
+def print_recovery_passphrase(root: str, recovery: str, *, state: str) -> None:
     """Print the recovery passphrase of a new private folder; ``state`` follows its name."""
     texts = _RECOVERY_MESSAGE.format(root=escape_unprintable(root), state=state).split("\n")
     paragraphs = (textwrap.fill(text, 79) for text in texts)
