@@ -36,7 +36,7 @@ from aeorsync.cli.sync.failures import (
 )
 from aeorsync.cli.sync.marking import mark_private
 from aeorsync.cli.sync.overlaps import refuse_other_users_overlaps, refuse_overlaps, write_sync_marker
-from aeorsync.cli.sync.record_lookup import look_up_cluster
+from aeorsync.cli.sync.record_lookup import find_record_and_cluster
 from aeorsync.cli.sync.screen import JsonScreen, LineScreen, Screen
 from aeorsync.cli.sync.status_notes import StatusWriter
 from aeorsync.cli.sync.watcher import Watcher, run_until_first_done
@@ -262,7 +262,7 @@ class FolderRunner:
             await stack.enter_async_context(client)
             if self._watcher is not None:
                 await self._watcher.check_server(client)
-            self._status.use(*await look_up_cluster(self._registry, self._folder, client))
+            self._status.use(*await find_record_and_cluster(self._registry, self._folder, client))
             private = await self._open_private(client)
             root, ledger = self._folder.local, self._record.ledger
             if self._sync_options.dry_run:

@@ -18,7 +18,7 @@ from aeorsync.folder.observe.changes import server_recognizes_ledger
 from aeorsync.runtime import blocking
 
 
-async def look_up_cluster(
+async def find_record_and_cluster(
     registry: FolderRegistry, folder: SyncFolder, client: FolderClient
 ) -> tuple[FolderRecord, str]:
     """Return the record of a folder and the name of its cluster, which old servers leave empty."""

@@ -116,7 +116,7 @@ def fails(error: Exception) -> Play:
 @pytest.fixture(autouse=True)
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr(keeper, "FolderSync", Session)
-    monkeypatch.setattr(keeper, "look_up_cluster", meet)
+    monkeypatch.setattr(keeper, "find_record_and_cluster", meet)
     monkeypatch.setattr(keeper, "find_root", no_root)
     Session.play = plays(Outcome())
     Session.standing = Status(last_pass=1)
