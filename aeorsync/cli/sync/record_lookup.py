@@ -25,7 +25,7 @@ async def find_record_and_cluster(
     url, path = folder.remote.url, folder.remote.path
     known = await blocking.run(registry.records_for, folder.local, path)
     if not any(note.has_address(url) and record.ledger.exists() for record, note in known):
-        known = await blocking.run(_under_other_names, registry, folder, known)
+        known = await blocking.run(_add_records_of_moved_folder, registry, folder, known)
     latest = next((one for one in known if one[1].has_address(url)), None)
     # A record without a cluster was last written by an older version. It must not be ignored, so
     # the server is asked whether the record is its own.
@@ -47,7 +47,7 @@ async def find_record_and_cluster(
     return registry.new_record(folder.local, server.cluster or url, path), server.cluster
 
 
-def _under_other_names(
+def _add_records_of_moved_folder(
     registry: FolderRegistry, folder: SyncFolder, known: list[tuple[FolderRecord, StatusRecord]]
 ) -> list[tuple[FolderRecord, StatusRecord]]:
     """Return also the records that this folder has under other paths; these first."""
