@@ -200,9 +200,9 @@ def sync(  # noqa: PLR0913  # one parameter a flag
 
         raise typer.Exit(show_status(remote, as_json=as_json))
     if is_subcommand and local == _FORGET:
-        from aeorsync.cli.sync.records import forget  # noqa: PLC0415  # loads the registry
+        from aeorsync.cli.sync.records import forget_folder  # noqa: PLC0415  # loads the registry
 
-        raise typer.Exit(forget(remote, as_json=as_json))
+        raise typer.Exit(forget_folder(remote, as_json=as_json))
     if is_subcommand:
         from aeorsync.cli.sync.records import release  # noqa: PLC0415  # opens a ledger
 

@@ -1,6 +1,6 @@
 """The commands that change this machine's records of a synced folder, and none of its files.
 
-``aeorsync sync forget`` deletes the records; ``aeorsync sync release`` allows deletions that wait
+``aeorsync sync forget_folder`` deletes the records; ``aeorsync sync release`` allows deletions that wait
 for the user's consent.
 """
 
@@ -25,7 +25,7 @@ from aeorsync.runtime import private_marker
 from aeorsync.runtime.redact import redact
 
 
-def forget(text: str | None, *, as_json: bool) -> int:
+def forget_folder(text: str | None, *, as_json: bool) -> int:
     """Forget one folder and what it was synced with; return the exit code.
 
     ``text`` is the folder; or the URL it was synced with, if one folder has several.
