@@ -1,6 +1,6 @@
 """The commands that change this machine's records of a synced folder, and none of its files.
 
-``aeorsync sync forget_folder`` deletes the records; ``aeorsync sync release`` allows deletions that wait
+``aeorsync sync forget_folder`` deletes the records; ``aeorsync sync release_held_changes`` allows deletions that wait
 for the user's consent.
 """
 
@@ -68,7 +68,7 @@ def forget_folder(text: str | None, *, as_json: bool) -> int:
     return Exit.OK
 
 
-def release(text: str | None, sides: Sequence[Side] = (), *, as_json: bool) -> int:
+def release_held_changes(text: str | None, sides: Sequence[Side] = (), *, as_json: bool) -> int:
     """Carry out a folder's held deletions, or replace its forged paths; return the exit code.
 
     ``text`` is the folder; or the URL it was synced with, if one folder has several. Without
