@@ -26,7 +26,7 @@ from rich.text import Text
 from aeorsync.cli.output.streams import discard_stdout
 from aeorsync.cli.sync import messages
 from aeorsync.cli.sync.messages import StyledLine
-from aeorsync.cli.sync.screen import REDRAWS, LineScreen, Screen
+from aeorsync.cli.sync.screen import REDRAWS_PER_S, LineScreen, Screen
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event, Phase
 from aeorsync.runtime.redact import redact
@@ -81,7 +81,7 @@ class LiveScreen(ColourScreen):
         self._live = Live(
             console=console,
             get_renderable=self._draw,
-            refresh_per_second=REDRAWS,
+            refresh_per_second=REDRAWS_PER_S,
             transient=True,
         )
 

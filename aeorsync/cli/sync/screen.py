@@ -21,7 +21,7 @@ from aeorsync.folder.model.events import Event, Outcome
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import redact
 
-REDRAWS: Final = 5
+REDRAWS_PER_S: Final = 5
 """Updates of the progress per second."""
 MAX_PROBLEMS: Final = 20
 """Problems of one pass that get a line each; further ones are only counted."""
@@ -109,7 +109,7 @@ class JsonScreen(Screen):
         """Print an event as JSON, throttling progress events."""
         if isinstance(event, events.Progress):
             now = self._now()
-            if now - self._last_progress_at < 1 / REDRAWS:
+            if now - self._last_progress_at < 1 / REDRAWS_PER_S:
                 _flush()
                 return
             self._last_progress_at = now
