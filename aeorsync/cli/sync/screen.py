@@ -25,7 +25,7 @@ REDRAWS_PER_S: Final = 5
 """Updates of the progress per second."""
 MAX_PROBLEMS: Final = 20
 """Problems of one pass that get a line each; further ones are only counted."""
-_FULL: Final = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO}
+_DISK_FULL_ERRNOS: Final = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO}
 """Errors of a disk that takes no more output."""
 
 
@@ -87,7 +87,7 @@ class _OutputGuard:
         if isinstance(error, BrokenPipeError):
             discard_stdout()
             return True
-        return isinstance(error, OSError) and error.errno in _FULL
+        return isinstance(error, OSError) and error.errno in _DISK_FULL_ERRNOS
 
 
 _output_guard: Final = _OutputGuard()
