@@ -207,7 +207,9 @@ def sync(  # noqa: PLR0913  # one parameter a flag
         from aeorsync.cli.sync.records import release_held_changes  # noqa: PLC0415  # opens a ledger
 
         chosen = {Side.LOCAL: delete_local, Side.REMOTE: delete_remote}
-        raise typer.Exit(release_held_changes(remote, [one for one in Side if chosen[one]], as_json=as_json))
+        raise typer.Exit(
+            release_held_changes(remote, [one for one in Side if chosen[one]], as_json=as_json)
+        )
     from aeorsync.cli.sync.keeper import SyncOptions, run  # noqa: PLC0415  # loads HTTP
 
     folders = _select_folders(local, remote, flags, config=config, is_all=all_)

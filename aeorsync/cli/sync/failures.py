@@ -78,7 +78,9 @@ class NotAFolderError(StartupError):
 
 def is_permanent(error: Exception, record: FolderRecord) -> bool:
     """Whether only another command line or configuration helps, so that waiting is pointless."""
-    if isinstance(error, NotAFolderError | PassphraseError) or is_mistyped_private_path(error, record):
+    if isinstance(error, NotAFolderError | PassphraseError) or is_mistyped_private_path(
+        error, record
+    ):
         return True
     return isinstance(error, StartupError) and error.exit_code in _PERMANENT_CODES
 
@@ -128,7 +130,9 @@ def exit_code(error: Exception) -> int:
     """Return the exit code for an error of a folder."""
     if isinstance(error, StartupError):
         return error.exit_code
-    return next((code for kind, code in _EXIT_CODES_BY_ERROR if isinstance(error, kind)), Exit.FAILED)
+    return next(
+        (code for kind, code in _EXIT_CODES_BY_ERROR if isinstance(error, kind)), Exit.FAILED
+    )
 
 
 def exit_code_for_outcome(outcome: Outcome, status: Status) -> int:
@@ -142,4 +146,9 @@ def exit_code_for_outcome(outcome: Outcome, status: Status) -> int:
 
 def worst_code(codes: Iterable[int]) -> int:
     """Return the exit code of a command from those of its folders."""
-    return min(codes, key=lambda code: _EXIT_CODES_WORST_FIRST.index(code) if code in _EXIT_CODES_WORST_FIRST else -1)
+    return min(
+        codes,
+        key=lambda code: (
+            _EXIT_CODES_WORST_FIRST.index(code) if code in _EXIT_CODES_WORST_FIRST else -1
+        ),
+    )

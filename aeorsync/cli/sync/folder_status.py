@@ -115,7 +115,9 @@ def _derive_client_state(
 def _derive_folder_status(note: StatusRecord, client: ClientState) -> FolderStatus:
     restart = f"restart its service, or run `{note.command} --watch`."
     if client is ClientState.WAITING:
-        _, when = _CAUSE_CODES_AND_ADVICE.get(note.cause, _CAUSE_CODES_AND_ADVICE[Cause.PRIVATE.value])
+        _, when = _CAUSE_CODES_AND_ADVICE.get(
+            note.cause, _CAUSE_CODES_AND_ADVICE[Cause.PRIVATE.value]
+        )
         return FolderStatus(note, client, f"Syncing resumes automatically when {when}.")
     if client is ClientState.STARTING:
         return FolderStatus(_mark_waiting(note), client)

@@ -35,7 +35,11 @@ from aeorsync.cli.sync.failures import (
     worst_code,
 )
 from aeorsync.cli.sync.marking import mark_private
-from aeorsync.cli.sync.overlaps import refuse_other_users_overlaps, refuse_overlaps, write_sync_marker
+from aeorsync.cli.sync.overlaps import (
+    refuse_other_users_overlaps,
+    refuse_overlaps,
+    write_sync_marker,
+)
 from aeorsync.cli.sync.record_lookup import find_record_and_cluster
 from aeorsync.cli.sync.screen import JsonScreen, LineScreen, Screen
 from aeorsync.cli.sync.status_notes import StatusWriter
@@ -200,7 +204,9 @@ class FolderRunner:
         self._node: TargetNode | None = None
         self._watcher: Watcher | None = None
         if sync_options.watch and not sync_options.dry_run:
-            self._watcher = Watcher(folder, registry, self._status, self._find_node, self._report_event)
+            self._watcher = Watcher(
+                folder, registry, self._status, self._find_node, self._report_event
+            )
 
     async def run(self) -> int:
         """Sync the folder until that is done, and return the exit code."""
@@ -238,7 +244,9 @@ class FolderRunner:
         return self._status.record
 
     def _find_node(self) -> TargetNode:
-        return resolve_target(self._folder.remote.url, self._sync_options.key, profile=self._folder.profile)
+        return resolve_target(
+            self._folder.remote.url, self._sync_options.key, profile=self._folder.profile
+        )
 
     async def _run_once(self) -> int:
         while True:
@@ -251,7 +259,9 @@ class FolderRunner:
         """Open the server, the folder and the ledger, and make passes."""
         self._node = node
         async with AsyncExitStack() as stack:
-            retry_timeout_s = _WATCH_RETRY_TIMEOUT_S if self._sync_options.watch else RETRY_TIMEOUT_S
+            retry_timeout_s = (
+                _WATCH_RETRY_TIMEOUT_S if self._sync_options.watch else RETRY_TIMEOUT_S
+            )
             client = FolderClient(
                 node.url,
                 node.key,
@@ -291,8 +301,12 @@ class FolderRunner:
                 stack.callback(lock.release)
                 await blocking.run(self._registry.remove_obsolete, self._record, self._status.note)
 
-            outputs = [] if self._watcher is None else await blocking.run(_own_output_patterns, root)
-            options = self._folder.options(self._folder.max_delete, dry_run=self._sync_options.dry_run)
+            outputs = (
+                [] if self._watcher is None else await blocking.run(_own_output_patterns, root)
+            )
+            options = self._folder.options(
+                self._folder.max_delete, dry_run=self._sync_options.dry_run
+            )
             options = replace(options, exclude=(*options.exclude, *outputs))
             self._status.set(options=StoredOptions.from_options(options))
             path = self._folder.remote.path
@@ -329,7 +343,12 @@ class FolderRunner:
         from aeorsync.cli.sync.private import open_private  # noqa: PLC0415  # loads the ciphers
 
         private = await open_private(
-            folder, record, client, self._screen, was_private=was_private, dry_run=self._sync_options.dry_run
+            folder,
+            record,
+            client,
+            self._screen,
+            was_private=was_private,
+            dry_run=self._sync_options.dry_run,
         )
         if private is None and enclosing is not None:
             raise PrivateFolderError(folder.local, enclosing)
@@ -352,7 +371,8 @@ class FolderRunner:
             if watcher := self._watcher:
                 await watcher.opened()
                 await run_until_first_done(
-                    sync.watch(self._report_event, watcher.retry), self._check_after_each_pass(watcher)
+                    sync.watch(self._report_event, watcher.retry),
+                    self._check_after_each_pass(watcher),
                 )
             await blocking.run(self._status.start)
             outcome = await sync.run_once(self._report_event)

@@ -91,7 +91,10 @@ class LiveScreen(ColourScreen):
         row.update(event, time.monotonic())
         if isinstance(event, events.PassEnded) and row.hidden_lines:
             self._print(folder, [(f"... and {row.hidden_lines} more", "dim")])
-        if messages.format_important_event(event) is None and messages.format_event(event) is not None:
+        if (
+            messages.format_important_event(event) is None
+            and messages.format_event(event) is not None
+        ):
             row.lines += 1
             if row.lines > MAX_LINES:
                 return
@@ -181,7 +184,9 @@ class ProgressRow:
         by_bytes = progress.bytes_total > 0
         total = progress.bytes_total if by_bytes else progress.files_total
         done = progress.bytes_done if by_bytes else progress.files_done
-        bar = ProgressBar(total or None, done, width=_BAR_WIDTH, pulse=not total, animation_time=now)
+        bar = ProgressBar(
+            total or None, done, width=_BAR_WIDTH, pulse=not total, animation_time=now
+        )
         return [Text(self._activity), bar, Text(" · ".join(self._format_progress_parts(progress)))]
 
     def _format_progress_parts(self, progress: events.Progress) -> Iterator[str]:

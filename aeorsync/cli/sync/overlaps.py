@@ -61,7 +61,9 @@ def refuse_overlaps(
         inner, outer = PurePosixPath(there[1]), PurePosixPath(here[1])
         if inner.is_relative_to(outer):
             is_skipped = other.is_private and inner != outer
-            is_apart = is_skipped or _ignores_inner_folder(folder, own_record, str(inner.relative_to(outer)))
+            is_apart = is_skipped or _ignores_inner_folder(
+                folder, own_record, str(inner.relative_to(outer))
+            )
         elif outer.is_relative_to(inner):
             below = str(outer.relative_to(inner))
             is_apart = note.is_private or _excludes_inner_folder(record, other, below)
@@ -155,7 +157,9 @@ def remove_sync_marker(own_record: FolderRecord, note: StatusRecord) -> None:
         os.removexattr(note.local, _XATTR_PREFIX + own_record.folder.name)
 
 
-def refuse_other_users_overlaps(folder: SyncFolder, note: StatusRecord, own: Collection[str]) -> None:
+def refuse_other_users_overlaps(
+    folder: SyncFolder, note: StatusRecord, own: Collection[str]
+) -> None:
     """Reject a folder inside another user's synced folder if their remote paths overlap.
 
     Blocking. ``own`` holds the names of this user's records, which `refuse_overlaps` checks.
@@ -216,7 +220,9 @@ def _read_other_markers(top: Path, own: Collection[str]) -> Iterator[SyncMarker]
     for name in names:
         if name.startswith(_XATTR_PREFIX) and name.removeprefix(_XATTR_PREFIX) not in own:
             with suppress(OSError, BadRequestError):
-                marker = parse_sync_marker(_read_marker_attribute(top, name.removeprefix(_XATTR_PREFIX)))
+                marker = parse_sync_marker(
+                    _read_marker_attribute(top, name.removeprefix(_XATTR_PREFIX))
+                )
                 if marker.inode == top.stat().st_ino:
                     yield marker
 

@@ -66,12 +66,16 @@ async def open_private(
                     " there. Nothing was sent"
                 )
             return None
-        key = await _unlock_or_create_key(client, screen, root, folder.remote.path, dry_run=dry_run)
+        key = await _unlock_or_create_key(
+            client, screen, root, folder.remote.path, dry_run=dry_run
+        )
         stored_key = PrivateKey(root or folder.remote.path, key.secret, randomness.nonzero(63))
         if not dry_run:
             await blocking.run(store_key, record, stored_key)
     key = FolderKey(stored_key.secret)
-    return PrivateServer(client, stored_key.root, key, writer=stored_key.writer, part=folder.remote.path)
+    return PrivateServer(
+        client, stored_key.root, key, writer=stored_key.writer, part=folder.remote.path
+    )
 
 
 async def _unlock_or_create_key(

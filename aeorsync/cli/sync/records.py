@@ -1,7 +1,7 @@
 """The commands that change this machine's records of a synced folder, and none of its files.
 
-``aeorsync sync forget_folder`` deletes the records; ``aeorsync sync release_held_changes`` allows deletions that wait
-for the user's consent.
+``aeorsync sync forget_folder`` deletes the records; ``aeorsync sync release_held_changes`` allows
+deletions that wait for the user's consent.
 """
 
 import json

@@ -219,7 +219,9 @@ class LocalFolder:
         """
         registry = FolderRegistry(app_directory("XDG_STATE_HOME"))
         refuse_overlaps(registry, self.folder, self._record, self._note)
-        refuse_other_users_overlaps(self.folder, self._note, {one.folder.name for one, _ in registry.all()})
+        refuse_other_users_overlaps(
+            self.folder, self._note, {one.folder.name for one, _ in registry.all()}
+        )
         with ExitStack() as held:
             try:
                 held.enter_context(pause.request_pause(self._record.folder))

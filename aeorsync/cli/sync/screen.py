@@ -29,7 +29,7 @@ _DISK_FULL_ERRNOS: Final = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO}
 """Errors of a disk that takes no more output."""
 
 
-_MANY: Final = (events.Uploaded, events.Downloaded, events.Deleted, events.Moved)
+_BUFFERED_EVENTS: Final = (events.Uploaded, events.Downloaded, events.Deleted, events.Moved)
 """Events that come by the thousand. They are flushed with the next event of another kind, at the
 latest with the next progress."""
 
@@ -114,7 +114,7 @@ class JsonScreen(Screen):
                 return
             self._last_progress_at = now
         fields = {**messages.event_json(event), "folder": folder}
-        self._print(fields, flush=not isinstance(event, _MANY))
+        self._print(fields, flush=not isinstance(event, _BUFFERED_EVENTS))
 
     def show_summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
         """Print nothing: the event `PassEnded` has the same facts."""
@@ -158,7 +158,7 @@ class LineScreen(Screen):
                 more = f"... and {rest:,} more; all of them: aeorsync sync status --json"
                 self._print(folder, [(more, "")])
         words = messages.format_important_event if self._quiet else messages.format_event
-        flush = not isinstance(event, _MANY)
+        flush = not isinstance(event, _BUFFERED_EVENTS)
         if (text := words(event)) is not None:
             self._print(folder, text, flush=flush)
         elif flush:

@@ -69,7 +69,9 @@ def test_only_the_first_problems_are_printed_with_a_count_of_the_rest(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     screen = LineScreen(is_named=False)
-    screen.show_event("x", events.Problem("sub/a", events.ProblemReason.NAME, "sub/a is skipped: why"))
+    screen.show_event(
+        "x", events.Problem("sub/a", events.ProblemReason.NAME, "sub/a is skipped: why")
+    )
     for number in range(MAX_PROBLEMS + 1233):
         screen.show_event(
             "x", events.Problem(f"{number}", events.ProblemReason.REFUSED, "the server said no")
@@ -86,7 +88,9 @@ def test_no_json_line_is_lost_when_threads_write_to_a_slow_reader(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     screen = JsonScreen()
-    other = threading.Thread(target=screen.show_event, args=("x", events.Uploaded("c", 1, is_new=True)))
+    other = threading.Thread(
+        target=screen.show_event, args=("x", events.Uploaded("c", 1, is_new=True))
+    )
 
     class Slow(io.BytesIO):
         def write(self, data: object, /) -> int:
@@ -115,6 +119,7 @@ def test_no_json_line_is_lost_when_threads_write_to_a_slow_reader(
 )
 def test_a_left_alone_line_separates_the_label_from_the_sentence(message: str, line: str) -> None:
     words = (
-        messages.format_event(events.Problem("diary", events.ProblemReason.LOCAL_CHANGE, message)) or []
+        messages.format_event(events.Problem("diary", events.ProblemReason.LOCAL_CHANGE, message))
+        or []
     )
     assert "".join(text for text, _ in words) == line
