@@ -13,7 +13,7 @@ from urllib.parse import quote
 
 import pytest
 
-from aeorsync.cli.sync import keeper
+from aeorsync.cli.sync import runner
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import Run, aeorsync
 from tests.support.nodes import NodeProcess, wait_until
@@ -169,8 +169,8 @@ def test_confirmation_covers_only_the_deletions_that_were_listed(
         shutil.rmtree("d3", ignore_errors=True)  # while the user reads the prompt
         return len(asked) != 2
 
-    monkeypatch.setattr(keeper, "is_interactive", lambda: True)
-    monkeypatch.setattr(keeper, "ask_yes_no", answer)
+    monkeypatch.setattr(runner, "is_interactive", lambda: True)
+    monkeypatch.setattr(runner, "ask_yes_no", answer)
     for name in ("d0", "d1", "d2"):
         shutil.rmtree(name)
     assert b"deleted there" not in run(*words, code=Exit.MASS_DELETION).stdout

@@ -32,9 +32,9 @@ from aeorsync.cli.devices.service_check import ServiceCheck, find_folder_record
 from aeorsync.cli.node_call import CommandError, send_request
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.private.local import require_not_private
-from aeorsync.cli.sync import keeper
+from aeorsync.cli.sync import runner
 from aeorsync.cli.sync.folder_status import ClientState, read_status
-from aeorsync.cli.sync.keeper import SyncOptions
+from aeorsync.cli.sync.runner import SyncOptions
 from aeorsync.config import folders, service_environment
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
@@ -173,7 +173,7 @@ def _run_first_pass(folder: SyncFolder, *, quiet: bool) -> int:
     if find_folder_record(folder).is_running:  # the pass would only print an error
         return Exit.DATA_LOCKED
     with _preserve_signal_handlers(), redirect_stdout(sys.stderr if quiet else sys.stdout):
-        return keeper.run((folder,), SyncOptions(quiet=quiet or not sys.stdout.isatty()))
+        return runner.run((folder,), SyncOptions(quiet=quiet or not sys.stdout.isatty()))
 
 
 def describe_missing_service(local: Path) -> str:

@@ -7,7 +7,7 @@
     aeorsync sync release --withheld PATH                   allows uploads that are withheld
     aeorsync sync forget LOCAL                              ends the sync of a folder
 
-This module has the arguments and the help; `cli.sync.keeper` does the work.
+This module has the arguments and the help; `cli.sync.runner` does the work.
 """
 
 from collections.abc import Sequence
@@ -210,7 +210,7 @@ def sync(  # noqa: PLR0913  # one parameter a flag
         raise typer.Exit(
             release_held_changes(remote, [one for one in Side if chosen[one]], as_json=as_json)
         )
-    from aeorsync.cli.sync.keeper import SyncOptions, run  # noqa: PLC0415  # loads HTTP
+    from aeorsync.cli.sync.runner import SyncOptions, run  # noqa: PLC0415  # loads HTTP
 
     folders = _select_folders(local, remote, flags, config=config, is_all=all_)
     sync_options = SyncOptions(key=key, watch=watch, dry_run=dry_run, as_json=as_json, quiet=quiet)

@@ -10,7 +10,7 @@
     a private record, but not its key    none                no               stops
 
 So no answer of a node makes a folder plain that was private here. A folder with the private marker
-on disk (`runtime.private_marker`) is never plain either: `keeper` refuses it in that case.
+on disk (`runtime.private_marker`) is never plain either: `runner` refuses it in that case.
 """
 
 import sys

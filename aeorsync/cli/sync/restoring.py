@@ -20,8 +20,8 @@ from msgspec.structs import replace
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import make_console
-from aeorsync.cli.sync.keeper import prepare_dry_run
 from aeorsync.cli.sync.overlaps import refuse_other_users_overlaps, refuse_overlaps
+from aeorsync.cli.sync.runner import prepare_dry_run
 from aeorsync.cli.sync.status_notes import StatusWriter
 from aeorsync.cli.synced_paths import find_synced_paths
 from aeorsync.client.base import BaseClient

@@ -15,10 +15,10 @@ from typing import Self
 
 import pytest
 
-from aeorsync.cli.sync import command, keeper
+from aeorsync.cli.sync import command, runner
 from aeorsync.cli.sync.failures import sync_command
-from aeorsync.cli.sync.keeper import SyncOptions
 from aeorsync.cli.sync.known_pair import KnownFolderAndCluster
+from aeorsync.cli.sync.runner import SyncOptions
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit
 from aeorsync.errors import (
@@ -115,9 +115,9 @@ def fails(error: Exception) -> Play:
 
 @pytest.fixture(autouse=True)
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    monkeypatch.setattr(keeper, "FolderSync", Session)
-    monkeypatch.setattr(keeper, "find_record_and_cluster", meet)
-    monkeypatch.setattr(keeper, "find_root", no_root)
+    monkeypatch.setattr(runner, "FolderSync", Session)
+    monkeypatch.setattr(runner, "find_record_and_cluster", meet)
+    monkeypatch.setattr(runner, "find_root", no_root)
     Session.play = plays(Outcome())
     Session.standing = Status(last_pass=1)
     Session.made = []
@@ -285,7 +285,7 @@ def test_a_missing_synced_folder_is_not_recreated(sync: Call, home: Path) -> Non
     Session.made[0].ledger.touch()
     (home / "docs").rmdir()
     with pytest.raises(AssertionError):
-        keeper.run(
+        runner.run(
             [command.folder_from_arguments(str(home / "docs"), URL, command.FolderFlags())],
             SyncOptions(),
         )
