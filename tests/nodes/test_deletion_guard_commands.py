@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.sync.held import put_commands_on_own_lines
+from aeorsync.cli.sync.held_deletions import put_commands_on_own_lines
 from aeorsync.config.settings import Exit
 from tests.support.nodes import NodeProcess, wait_until
 from tests.tools.folders.clients import FolderProcess

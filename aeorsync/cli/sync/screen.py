@@ -14,7 +14,7 @@ import msgspec
 
 from aeorsync.cli.output.streams import discard_stdout
 from aeorsync.cli.sync import messages
-from aeorsync.cli.sync.held import put_commands_on_own_lines
+from aeorsync.cli.sync.held_deletions import put_commands_on_own_lines
 from aeorsync.cli.sync.messages import StyledLine
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event, Outcome

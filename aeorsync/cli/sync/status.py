@@ -14,7 +14,7 @@ from rich.text import Text
 
 from aeorsync.cli.output.tables import format_time_ago
 from aeorsync.cli.sync.folder_status import ClientState, FolderStatus, read_status
-from aeorsync.cli.sync.held import held_deletions_json, put_commands_on_own_lines
+from aeorsync.cli.sync.held_deletions import held_deletions_json, put_commands_on_own_lines
 from aeorsync.cli.sync.messages import prefix_with_path
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
