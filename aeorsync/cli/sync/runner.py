@@ -34,12 +34,12 @@ from aeorsync.cli.sync.failures import (
     is_mistyped_private_path,
     worst_code,
 )
-from aeorsync.cli.sync.marking import mark_private
 from aeorsync.cli.sync.overlaps import (
     refuse_other_users_overlaps,
     refuse_overlaps,
     write_sync_marker,
 )
+from aeorsync.cli.sync.private_marking import mark_private
 from aeorsync.cli.sync.record_lookup import find_record_and_cluster
 from aeorsync.cli.sync.screen import JsonScreen, LineScreen, Screen
 from aeorsync.cli.sync.status_notes import StatusWriter
