@@ -88,7 +88,7 @@ def test_blobs_are_read_by_the_same_rules(call: Browser) -> None:
     [item] = call.json("GET", "/files/hidden")["items"]
     for name in (*names(b"hidden", b"unknown"), item["hash"]):
         reply = call("GET", f"/blobs/{name}", token=token)
-        told = {"error": f"there is no chunk and no file {name}", "code": "NOT_FOUND"}
+        told = {"error": f"there is no chunk or file with hash {name}", "code": "NOT_FOUND"}
         assert (reply.status_code, reply.json()) == (404, told)
 
 

@@ -144,7 +144,7 @@ def test_a_fetch_that_would_search_too_much_is_refused_before_a_byte_is_read(
     monkeypatch.setattr(Repository, "read", never)
     body = {"items": [{"path": "/a", "range": span, "max_bytes": 9}] * 256}
     refused = common("POST", "/files/fetch", json=body)
-    assert (refused.status_code, "looked through" in refused.text) == (413, True)
+    assert (refused.status_code, "to be scanned" in refused.text) == (413, True)
 
 
 def test_only_large_fetches_and_patches_use_a_concurrency_slot(

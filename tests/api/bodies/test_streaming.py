@@ -85,7 +85,7 @@ def test_read_fails_with_corrupt_if_no_peer_has_the_chunk(call: Browser, helper:
     helper.holds = False
     reply = call("GET", "/files/a")
     assert problem(reply) == (500, "CORRUPT")
-    assert "no peer" in reply.json()["error"]
+    assert "no reachable peer" in reply.json()["error"]
     assert call.status("HEAD", "/files/a") == 200
     helper.holds = True
     assert call.read("/a") == b"precious"

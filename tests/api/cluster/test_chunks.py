@@ -183,7 +183,7 @@ def test_file_on_unreachable_nodes_is_unavailable_not_corrupt(call: Browser) -> 
     )
     refused = call("GET", "/files/away/film")
     assert (refused.status_code, refused.json()["code"]) == (503, "SERVICE_UNAVAILABLE")
-    assert "no node that can be reached has all of this" in refused.json()["error"]
+    assert "no reachable node has all of the requested content" in refused.json()["error"]
 
 
 # Deltas

@@ -71,7 +71,7 @@ def test_content_type_is_declared_or_guessed_from_name_and_first_bytes(call: Bro
     [
         ("Content-Type", "multipart/form-data; boundary=x", "curl -T FILE"),
         ("Content-Type", "Multipart/Form-Data", "curl -T FILE"),
-        ("Content-Encoding", "gzip", "without that field"),
+        ("Content-Encoding", "gzip", "without that header"),
     ],
 )
 def test_multipart_or_content_encoded_body_is_rejected(

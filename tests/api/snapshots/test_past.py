@@ -202,5 +202,5 @@ def test_restoring_an_evicted_version_says_that_it_may_be_gone(call: Browser) ->
     lose(call.repository.store, [chunk_id(b"monday")])
     reply = call("POST", "/versions/restore/d/a.txt", json={"version": monday["version"]})
     assert reply.status_code == 503
-    assert "removed when disk space is short" in reply.text
+    assert "removed when disk space is low" in reply.text
     assert call.read("/d/a.txt") == b"wednesday"

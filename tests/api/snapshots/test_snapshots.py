@@ -228,7 +228,7 @@ def test_restore_needs_exactly_one_source(still: Browser) -> None:
         ("/a", {}),
     ):
         reply = still("POST", f"/versions/restore{path}", json=body)
-        assert (reply.status_code, "by one of them" in reply.text) == (400, True), (path, body)
+        assert (reply.status_code, "exactly one of" in reply.text) == (400, True), (path, body)
 
 
 def test_single_file_is_restored_from_a_snapshot(call: Browser, old: dict[str, object]) -> None:
