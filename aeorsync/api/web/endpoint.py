@@ -264,7 +264,7 @@ class Endpoint:
     needs: str = ""
     is_local: bool = False  # whether its changes stay on this node and are not replicated
     # Whether the OpenAPI document includes it. OpenAPI does not support WebDAV methods.
-    is_described: bool = True
+    is_in_openapi: bool = True
     # Lowercase names of the headers that are passed to the handler.
     header_names: frozenset[bytes] = field(init=False)
 

@@ -96,7 +96,7 @@ def endpoint(table: Sequence[Endpoint]) -> Endpoint:
 
 def build_document(table: Iterable[Endpoint]) -> Json:
     """Return the OpenAPI document of a table."""
-    rows = [row for row in table if row.is_described]
+    rows = [row for row in table if row.is_in_openapi]
     requests = {row.request for row in rows} - {None}
     response_types = {
         Problem,

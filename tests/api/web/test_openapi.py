@@ -23,9 +23,9 @@ def document(furnished: Browser) -> Any:
 def test_the_document_lists_every_endpoint(document: Any) -> None:
     assert document["openapi"].startswith("3.1")
     told = {(way.upper(), path) for path, ways in document["paths"].items() for way in ways}
-    described = [row for row in ENDPOINTS if row.is_described]
+    described = [row for row in ENDPOINTS if row.is_in_openapi]
     assert told == {(row.method, row.path.replace(":path}", "}")) for row in described}
-    assert {row.path for row in ENDPOINTS if not row.is_described} == {"/dav/{path:path}"}
+    assert {row.path for row in ENDPOINTS if not row.is_in_openapi} == {"/dav/{path:path}"}
 
 
 def test_every_reference_resolves_and_schema_names_are_identifiers(document: Any) -> None:
@@ -54,7 +54,7 @@ def test_a_handler_gets_no_header_that_the_document_does_not_name(still: Browser
 
 
 def test_web_pages_may_send_and_read_the_headers_that_the_document_names() -> None:
-    described = [row for row in ENDPOINTS if row.is_described]
+    described = [row for row in ENDPOINTS if row.is_in_openapi]
     open_to_pages = [row for row in described if row.access in {Access.OPEN, Access.USER}]
     sent = {
         one.name for row in open_to_pages for one in row.parameters if one.location == "header"
