@@ -261,7 +261,7 @@ async def put_chunks(call: Call) -> Json[BatchReply]:
     parameters=(*READ_CONDITIONS, *RANGE_HEADERS),
     media=("*/*",),
     also=(206, 304),
-    tells=(
+    response_headers=(
         *FILE_HEADERS,
         Parameter("X-AeorDB-Hash", {"type": "string"}, "The requested hash.", "header"),
     ),

@@ -167,7 +167,7 @@ async def get_commit_response(call: Call) -> Json[CommitReply] | Response:
     "GET",
     "/sync/commits/{owner}/{op}",
     errors=(NotFoundError,),
-    tells=(
+    response_headers=(
         Parameter(
             REQUEST_DIGEST_HEADER, {"type": "string"}, "Digest of the original request.", "header"
         ),

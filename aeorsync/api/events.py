@@ -161,7 +161,7 @@ class _EventFilter:
     access=Access.USER,
     media=("text/event-stream",),
     is_for_pages=True,
-    tells=(KEEPALIVE_HEADER,),
+    response_headers=(KEEPALIVE_HEADER,),
     parameters=(
         KEEPALIVE_HEADER,
         Parameter("events", {"type": "string"}, "Comma-separated event types to receive."),

@@ -39,7 +39,7 @@ routes = Routes()
     "GET",
     "/sync/events",
     media=("text/event-stream",),
-    tells=(KEEPALIVE_HEADER,),
+    response_headers=(KEEPALIVE_HEADER,),
     parameters=(
         KEEPALIVE_HEADER,
         Parameter(

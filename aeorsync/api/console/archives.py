@@ -64,7 +64,7 @@ async def prepare_archive(call: Call) -> Json[ArchiveLink]:
     errors=(NotFoundError, TooLargeError),
     parameters=(SNAPSHOT,),
     media=("application/zip",),
-    tells=(ATTACHMENT,),
+    response_headers=(ATTACHMENT,),
     sees=Revisions.ALL,
 )
 async def send_archive(call: Call) -> Response:

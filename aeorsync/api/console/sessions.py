@@ -82,7 +82,7 @@ class Session(msgspec.Struct, frozen=True, kw_only=True):
 
 
 @routes.add(
-    "POST", "/console/session", access=Access.GUEST, request=SignIn, tells=(_SET_COOKIE_HEADER,)
+    "POST", "/console/session", access=Access.GUEST, request=SignIn, response_headers=(_SET_COOKIE_HEADER,)
 )
 async def sign_in(call: Call) -> Json[Session]:
     """Sign a browser in. The response sets a cookie."""
@@ -127,7 +127,7 @@ async def _redeem_sign_in_link(call: Call, code: str) -> KeyRecord:
     return record
 
 
-@routes.add("GET", "/console/session", access=Access.GUEST, tells=(_SET_COOKIE_HEADER,))
+@routes.add("GET", "/console/session", access=Access.GUEST, response_headers=(_SET_COOKIE_HEADER,))
 async def show_session(call: Call) -> Json[Session | None]:
     """Get the current session, or null if no one is signed in."""
     if call.caller is ANONYMOUS:
@@ -140,7 +140,7 @@ async def show_session(call: Call) -> Json[Session | None]:
 
 
 @routes.add(
-    "DELETE", "/console/session", access=Access.GUEST, status=204, tells=(_SET_COOKIE_HEADER,)
+    "DELETE", "/console/session", access=Access.GUEST, status=204, response_headers=(_SET_COOKIE_HEADER,)
 )
 async def sign_out(call: Call) -> Response:
     """Sign out. All nodes then reject the cookie."""

@@ -161,7 +161,7 @@ def check_conditions(call: Call, path: TreePath, visible: VisibleVersions | None
         IDEMPOTENCY_KEY,
     ),
     takes_bytes=True,
-    tells=(ETAG,),
+    response_headers=(ETAG,),
 )
 async def put(call: Call) -> Response:
     """Store a file in an existing folder."""

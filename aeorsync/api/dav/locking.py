@@ -60,7 +60,7 @@ routes = Routes()
     errors=(PreconditionError, ConflictError, LockedError, TooLargeError),
     parameters=(_TIMEOUT_HEADER, DEPTH_HEADER, IF_HEADER, USER_AGENT_HEADER, IDEMPOTENCY_KEY),
     takes_bytes=True,
-    tells=(_LOCK_TOKEN_HEADER,),
+    response_headers=(_LOCK_TOKEN_HEADER,),
 )
 async def lock(call: Call) -> Response:
     """Lock a file or folder, or refresh a lock. A missing path becomes an empty file."""

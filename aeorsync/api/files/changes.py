@@ -163,7 +163,7 @@ async def prepare_delete(
         IDEMPOTENCY_KEY,
         FORK,
     ),
-    tells=(ETAG,),
+    response_headers=(ETAG,),
     sees=Revisions.FORKS,
 )
 async def move_or_patch(call: Call) -> Json[RenamedReply] | Json[FileReply]:

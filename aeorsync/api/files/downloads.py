@@ -164,7 +164,7 @@ def _version_id(query: Query) -> str | None:
     access=Access.USER,
     parameters=_QUERY_PARAMETERS,
     sees=Revisions.ALL,
-    tells=FILE_HEADERS,
+    response_headers=FILE_HEADERS,
 )
 @routes.add(
     "GET",
@@ -188,7 +188,7 @@ async def list_root(call: Call) -> Response:
     errors=(PreconditionError,),
     parameters=(*_QUERY_PARAMETERS, *READ_CONDITIONS),
     sees=Revisions.ALL,
-    tells=FILE_HEADERS,
+    response_headers=FILE_HEADERS,
 )
 @routes.add(
     "GET",
@@ -208,7 +208,7 @@ async def list_root(call: Call) -> Response:
     media=("*/*",),
     also=(206, 304),
     sees=Revisions.ALL,
-    tells=FILE_HEADERS,
+    response_headers=FILE_HEADERS,
 )
 async def get(call: Call) -> Response:
     """Download a file. A folder is listed, as if its path had a trailing slash."""

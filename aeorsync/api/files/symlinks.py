@@ -53,7 +53,7 @@ routes = Routes()
     status=201,
     errors=(ConflictError, PreconditionError),
     parameters=(IDEMPOTENCY_KEY, *WRITE_CONDITIONS, FORK),
-    tells=(ETAG,),
+    response_headers=(ETAG,),
     sees=Revisions.FORKS,
 )
 async def put(call: Call) -> Json[LinkReply]:
@@ -80,7 +80,7 @@ async def put(call: Call) -> Json[LinkReply]:
     "/links/{path:path}",
     access=Access.USER,
     parameters=(SNAPSHOT, FORK),
-    tells=(ETAG,),
+    response_headers=(ETAG,),
     sees=Revisions.ALL,
 )
 async def get(call: Call) -> Json[LinkReply]:

@@ -225,7 +225,7 @@ class UploadBody:
     "/files/{path:path}",
     access=Access.USER,
     status=201,
-    tells=(ETAG,),
+    response_headers=(ETAG,),
     errors=(ConflictError, PreconditionError, TooLargeError, MediaTypeError),
     parameters=(
         *WRITE_CONDITIONS,

@@ -186,7 +186,7 @@ class _ArchivePlan:
     request=DownloadRequest,
     parameters=(SNAPSHOT, FORK),
     media=("application/zip",),
-    tells=(ATTACHMENT,),
+    response_headers=(ATTACHMENT,),
     sees=Revisions.ALL,
 )
 async def download(call: Call) -> Response:
@@ -212,7 +212,7 @@ async def download(call: Call) -> Response:
         FORK,
     ),
     media=("application/zip",),
-    tells=(ATTACHMENT,),
+    response_headers=(ATTACHMENT,),
     sees=Revisions.ALL,
     needs="path",
 )

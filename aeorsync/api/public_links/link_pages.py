@@ -94,7 +94,7 @@ routes = Routes()
     parameters=_OPEN_PARAMETERS,
     also=(304,),
     is_watched=True,
-    tells=(*VALIDATOR_HEADERS, ATTACHMENT),
+    response_headers=(*VALIDATOR_HEADERS, ATTACHMENT),
 )
 @routes.add(
     "GET",
@@ -106,7 +106,7 @@ routes = Routes()
     parameters=_OPEN_PARAMETERS,
     also=(206, 304),
     is_watched=True,
-    tells=(*VALIDATOR_HEADERS, ATTACHMENT),
+    response_headers=(*VALIDATOR_HEADERS, ATTACHMENT),
 )
 async def open_link(call: Call) -> Response:
     """Open a public link, returning a page, a file or a listing."""

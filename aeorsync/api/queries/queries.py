@@ -73,7 +73,7 @@ routes = Routes()
     request=QueryRequest,
     parts=(Item, live.Left),
     media=(_EVENT_STREAM_TYPE,),
-    tells=(KEEPALIVE_HEADER,),
+    response_headers=(KEEPALIVE_HEADER,),
     parameters=(
         SNAPSHOT,
         FORK,

@@ -111,7 +111,7 @@ class HeadReply(msgspec.Struct, frozen=True):
         Parameter("hash", {"type": "string"}, "Root hash of a snapshot or of the current tree."),
     ),
     media=("application/octet-stream",),
-    tells=(ATTACHMENT,),
+    response_headers=(ATTACHMENT,),
 )
 async def export(call: Call) -> Response:
     """Export the current tree or a snapshot as a file."""
@@ -133,7 +133,7 @@ async def export(call: Call) -> Response:
         ),
     ),
     media=("application/octet-stream",),
-    tells=(ATTACHMENT,),
+    response_headers=(ATTACHMENT,),
 )
 async def export_patch(call: Call) -> Response:
     """Export the difference between two trees as a patch file."""

@@ -259,7 +259,7 @@ class Endpoint:
     is_watched: bool = False
     # Whether web pages subscribe to it. An `EventSource` does not reconnect after an error.
     is_for_pages: bool = False
-    tells: tuple[Parameter, ...] = ()  # additional headers of a successful response
+    response_headers: tuple[Parameter, ...] = ()  # additional headers of a successful response
     # A query parameter that must be present for the route to match. Empty if there is none.
     needs: str = ""
     is_local: bool = False  # whether its changes stay on this node and are not replicated
@@ -273,7 +273,7 @@ class Endpoint:
             object.__setattr__(
                 self, "parameters", (*self.parameters, *WRITE_CONSISTENCY_PARAMETERS)
             )
-            object.__setattr__(self, "tells", (*self.tells, ACKNOWLEDGED_BY_HEADER))
+            object.__setattr__(self, "tells", (*self.response_headers, ACKNOWLEDGED_BY_HEADER))
         elif IDEMPOTENCY_KEY not in self.parameters and self.sees is not Revisions.UNUSED:
             object.__setattr__(
                 self, "parameters", (*self.parameters, *READ_CONSISTENCY_PARAMETERS)

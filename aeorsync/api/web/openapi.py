@@ -170,9 +170,9 @@ def _operation_id(row: Endpoint) -> str:
 
 def _success_response(row: Endpoint, kinds: dict[Any, Json]) -> Json:
     found: Json = {"description": row.summary}
-    if row.tells:
+    if row.response_headers:
         found["headers"] = {
-            one.name: {"schema": one.schema, "description": one.description} for one in row.tells
+            one.name: {"schema": one.schema, "description": one.description} for one in row.response_headers
         }
     content: Json = {}
     replies = [kinds[kind] for kind in _response_types(row)]
