@@ -110,7 +110,7 @@ routes = Routes()
     request=CommitRequest,
     errors=(ConflictError, PreconditionError, OverloadedError),
     parameters=(FRAMES_CONTENT_TYPE, IDEMPOTENCY_KEY),
-    sees=Revisions.CURRENT,
+    revisions=Revisions.CURRENT,
 )
 async def commit(call: Call) -> Json[CommitReply]:
     """Commit multiple changes atomically."""

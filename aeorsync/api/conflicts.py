@@ -358,7 +358,7 @@ def _conflict_copies(copies: list[ConflictCopy]) -> list[SavedConflictCopy]:
     request=PickRequest,
     errors=(ConflictError, PreconditionError),
     parameters=(IDEMPOTENCY_KEY, _IF_MATCH),
-    sees=Revisions.CURRENT,
+    revisions=Revisions.CURRENT,
 )
 async def pick_version(call: Call) -> Json[ResolvedReply]:
     """Resolve a conflict or undo a resolution. Without a body, the winner is kept."""
@@ -386,7 +386,7 @@ async def pick_version(call: Call) -> Json[ResolvedReply]:
     request=ResolveRequest,
     errors=(ConflictError, PreconditionError),
     parameters=(IDEMPOTENCY_KEY, _IF_MATCH),
-    sees=Revisions.CURRENT,
+    revisions=Revisions.CURRENT,
 )
 async def resolve_conflict(call: Call) -> Json[ResolvedReply]:
     """Resolve a conflict."""
@@ -402,7 +402,7 @@ async def resolve_conflict(call: Call) -> Json[ResolvedReply]:
     access=Access.USER,
     errors=(ConflictError, PreconditionError),
     parameters=(IDEMPOTENCY_KEY, _IF_MATCH),
-    sees=Revisions.CURRENT,
+    revisions=Revisions.CURRENT,
 )
 async def dismiss_conflict(call: Call) -> Json[DismissedReply]:
     """Resolve a conflict by keeping the winner."""
@@ -470,7 +470,7 @@ async def _commit_decision(
     "/sync/conflicts",
     access=Access.USER,
     request=BulkResolveRequest,
-    sees=Revisions.CURRENT,
+    revisions=Revisions.CURRENT,
     parameters=(IDEMPOTENCY_KEY,),
 )
 async def resolve_many(call: Call) -> Json[BulkResolveReply]:

@@ -60,7 +60,7 @@ class _DeletedPathVersions(NamedTuple):
 
 
 @routes.add(
-    "POST", "/sync/trash", access=Access.SYNC, request=TrashRequest, sees=Revisions.CURRENT
+    "POST", "/sync/trash", access=Access.SYNC, request=TrashRequest, revisions=Revisions.CURRENT
 )
 async def check_deleted_paths(call: Call) -> Json[TrashReply]:
     """Check which paths were deleted, and which of their versions can be restored."""

@@ -94,7 +94,7 @@ class VersionStatus(Enum):
 
 
 @routes.add(
-    "POST", "/sync/seen", access=Access.SYNC, request=VersionStatusRequest, sees=Revisions.CURRENT
+    "POST", "/sync/seen", access=Access.SYNC, request=VersionStatusRequest, revisions=Revisions.CURRENT
 )
 async def get_version_statuses(call: Call) -> Json[VersionStatusReply]:
     """Get the status of versions that a client holds."""
@@ -136,7 +136,7 @@ async def get_version_statuses(call: Call) -> Json[VersionStatusReply]:
     access=Access.USER,
     request=DeletionsRequest,
     parameters=(IDEMPOTENCY_KEY,),
-    sees=Revisions.CURRENT,
+    revisions=Revisions.CURRENT,
 )
 async def query_deletions(call: Call) -> Json[DeletionsReply]:
     """Get when versions were deleted, and optionally confirm the deletions."""

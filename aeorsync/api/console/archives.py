@@ -43,7 +43,7 @@ class ArchiveLink(msgspec.Struct, frozen=True):
     status=201,
     errors=(NotFoundError, OverloadedError),
     parameters=(SNAPSHOT,),
-    sees=Revisions.ALL,
+    revisions=Revisions.ALL,
 )
 async def prepare_archive(call: Call) -> Json[ArchiveLink]:
     """Create a URL for a ZIP archive of files and folders, listed in up to 16 MiB of JSON."""
@@ -65,7 +65,7 @@ async def prepare_archive(call: Call) -> Json[ArchiveLink]:
     parameters=(SNAPSHOT,),
     media=("application/zip",),
     response_headers=(ATTACHMENT,),
-    sees=Revisions.ALL,
+    revisions=Revisions.ALL,
 )
 async def send_archive(call: Call) -> Response:
     """Download a prepared archive, with the current content of its files."""

@@ -93,7 +93,7 @@ class BatchResults(msgspec.Struct, frozen=True):
     access=Access.USER,
     request=BatchRequest,
     parameters=(changes.CONFIRMED_HEADER, IDEMPOTENCY_KEY),
-    sees=Revisions.CURRENT,
+    revisions=Revisions.CURRENT,
 )
 async def apply_batch(call: Call) -> Json[BatchResults]:
     """Delete, move and restore multiple paths. Each change succeeds or fails independently."""

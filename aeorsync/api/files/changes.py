@@ -98,7 +98,7 @@ routes = Routes()
     access=Access.USER,
     errors=(ConflictError, PreconditionError),
     parameters=DELETE_PARAMETERS,
-    sees=Revisions.FORKS,
+    revisions=Revisions.FORKS,
 )
 async def delete(call: Call) -> Json[DeletedReply]:
     """Delete a file, a symlink or a folder."""
@@ -164,7 +164,7 @@ async def prepare_delete(
         FORK,
     ),
     response_headers=(ETAG,),
-    sees=Revisions.FORKS,
+    revisions=Revisions.FORKS,
 )
 async def move_or_patch(call: Call) -> Json[RenamedReply] | Json[FileReply]:
     """Move an entry, or apply a merge patch to a JSON document."""
@@ -223,7 +223,7 @@ async def prepare_move(
     status=201,
     errors=(ConflictError,),
     parameters=(IDEMPOTENCY_KEY, FORK),
-    sees=Revisions.FORKS,
+    revisions=Revisions.FORKS,
 )
 async def make_folder(call: Call) -> Json[MadeReply]:
     """Create a folder and its parents. Succeeds if the folder already exists."""
@@ -250,7 +250,7 @@ async def make_folder(call: Call) -> Json[MadeReply]:
     request=CopyRequest,
     errors=(ConflictError,),
     parameters=(IDEMPOTENCY_KEY, FORK),
-    sees=Revisions.FORKS,
+    revisions=Revisions.FORKS,
 )
 async def copy(call: Call) -> Json[CopiedReply]:
     """Copy entries into a folder, each independently, or copy one entry to a new path."""

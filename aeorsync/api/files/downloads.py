@@ -163,7 +163,7 @@ def _version_id(query: Query) -> str | None:
     summary="Get the headers of `GET /files`.",
     access=Access.USER,
     parameters=_QUERY_PARAMETERS,
-    sees=Revisions.ALL,
+    revisions=Revisions.ALL,
     response_headers=FILE_HEADERS,
 )
 @routes.add(
@@ -172,7 +172,7 @@ def _version_id(query: Query) -> str | None:
     access=Access.USER,
     reply=Listing,
     parameters=_QUERY_PARAMETERS,
-    sees=Revisions.ALL,
+    revisions=Revisions.ALL,
 )
 async def list_root(call: Call) -> Response:
     """List the root folder."""
@@ -187,7 +187,7 @@ async def list_root(call: Call) -> Response:
     also=(304,),
     errors=(PreconditionError,),
     parameters=(*_QUERY_PARAMETERS, *READ_CONDITIONS),
-    sees=Revisions.ALL,
+    revisions=Revisions.ALL,
     response_headers=FILE_HEADERS,
 )
 @routes.add(
@@ -197,7 +197,7 @@ async def list_root(call: Call) -> Response:
     access=Access.USER,
     reply=Listing,
     parameters=_QUERY_PARAMETERS,
-    sees=Revisions.ALL,
+    revisions=Revisions.ALL,
 )
 @routes.add(
     "GET",
@@ -207,7 +207,7 @@ async def list_root(call: Call) -> Response:
     parameters=(*_QUERY_PARAMETERS, *READ_CONDITIONS, *RANGE_HEADERS),
     media=("*/*",),
     also=(206, 304),
-    sees=Revisions.ALL,
+    revisions=Revisions.ALL,
     response_headers=FILE_HEADERS,
 )
 async def get(call: Call) -> Response:

@@ -251,7 +251,7 @@ class _ScanBudget:
     parts=(FetchedFile, FetchedItem, FailedItem),
     errors=(StaleError, BadRangeError),
     parameters=(SNAPSHOT, FORK),
-    sees=Revisions.ALL,
+    revisions=Revisions.ALL,
 )
 async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
     """Download multiple files, or parts of them, in one response."""

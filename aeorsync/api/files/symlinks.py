@@ -54,7 +54,7 @@ routes = Routes()
     errors=(ConflictError, PreconditionError),
     parameters=(IDEMPOTENCY_KEY, *WRITE_CONDITIONS, FORK),
     response_headers=(ETAG,),
-    sees=Revisions.FORKS,
+    revisions=Revisions.FORKS,
 )
 async def put(call: Call) -> Json[LinkReply]:
     """Create a symlink or change its target."""
@@ -81,7 +81,7 @@ async def put(call: Call) -> Json[LinkReply]:
     access=Access.USER,
     parameters=(SNAPSHOT, FORK),
     response_headers=(ETAG,),
-    sees=Revisions.ALL,
+    revisions=Revisions.ALL,
 )
 async def get(call: Call) -> Json[LinkReply]:
     """Get a symlink without following it."""
@@ -100,7 +100,7 @@ async def get(call: Call) -> Json[LinkReply]:
     access=Access.USER,
     errors=(PreconditionError,),
     parameters=(IDEMPOTENCY_KEY, *WRITE_CONDITIONS, FORK),
-    sees=Revisions.FORKS,
+    revisions=Revisions.FORKS,
 )
 async def delete(call: Call) -> Json[DeletedReply]:
     """Delete a symlink, but not its target."""

@@ -82,7 +82,7 @@ routes = Routes()
             "limit", {"type": "integer", "minimum": 0}, "Maximum number of entries to return."
         ),
     ),
-    sees=Revisions.CURRENT,
+    revisions=Revisions.CURRENT,
 )
 async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
     """List the deleted entries at and below a path, newest first.
@@ -114,7 +114,7 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
     access=Access.USER,
     request=RestoreRequest,
     errors=(ConflictError,),
-    sees=Revisions.CURRENT,
+    revisions=Revisions.CURRENT,
     parameters=(IDEMPOTENCY_KEY,),
 )
 async def restore(call: Call) -> Json[RestoredReply]:

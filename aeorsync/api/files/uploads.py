@@ -236,7 +236,7 @@ class UploadBody:
         FORK,
     ),
     takes_bytes=True,
-    sees=Revisions.FORKS,
+    revisions=Revisions.FORKS,
 )
 async def put(call: Call) -> Json[FileReply]:
     """Upload a file.

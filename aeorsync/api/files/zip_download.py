@@ -187,7 +187,7 @@ class _ArchivePlan:
     parameters=(SNAPSHOT, FORK),
     media=("application/zip",),
     response_headers=(ATTACHMENT,),
-    sees=Revisions.ALL,
+    revisions=Revisions.ALL,
 )
 async def download(call: Call) -> Response:
     """Download files and folders as one ZIP archive."""
@@ -213,7 +213,7 @@ async def download(call: Call) -> Response:
     ),
     media=("application/zip",),
     response_headers=(ATTACHMENT,),
-    sees=Revisions.ALL,
+    revisions=Revisions.ALL,
     needs="path",
 )
 async def download_by_url(call: Call) -> Response:

@@ -85,7 +85,7 @@ routes = Routes()
             "header",
         ),
     ),
-    sees=Revisions.ALL,
+    revisions=Revisions.ALL,
 )
 async def run_query(call: Call) -> Json[Listing] | Response:
     """Query files, folders and symlinks, optionally as a live event stream."""

@@ -83,7 +83,7 @@ async def write_consistency(
     if endpoint.path.endswith("{path:path}"):
         with suppress(AeorError):  # the handler rejects an invalid path with a specific error
             path = call.path
-    is_about_files = endpoint.sees is not Revisions.UNUSED
+    is_about_files = endpoint.revisions is not Revisions.UNUSED
     writer = await guarantees.begin_write(
         level, path, idempotency.may_have_run, is_about_files=is_about_files
     )

@@ -129,7 +129,7 @@ def _accepted_parameters(endpoint: Endpoint) -> frozenset[str]:
     """Return the names of the query parameters that an endpoint accepts."""
     own = {one.name for one in endpoint.parameters if one.location == "query"}
     return _GLOBAL_PARAMETERS.union(
-        own, () if endpoint.sees is Revisions.UNUSED else _REVISION_PARAMETERS
+        own, () if endpoint.revisions is Revisions.UNUSED else _REVISION_PARAMETERS
     )
 
 

@@ -44,11 +44,11 @@ _FORK_KEY_CONTEXT = "aeorsync 2026 seal of a fork v1"
 async def with_revision(call: Call, endpoint: Endpoint) -> Call:
     """Return the call with its tree set to the requested revision."""
     raw: bytes = call.request.scope["query_string"]
-    if endpoint.sees is Revisions.UNUSED or not _REVISION_PARAMETER.search(raw):
+    if endpoint.revisions is Revisions.UNUSED or not _REVISION_PARAMETER.search(raw):
         return call
     query = Query(raw)
     fork, snapshot, root = query.text("fork"), query.text("snapshot"), _requested_root(query)
-    _check_revision_supported(endpoint.sees, query, root)
+    _check_revision_supported(endpoint.revisions, query, root)
     if fork:
         found = await blocking.run(find_fork, call.node, fork)
         return replace(call, node=node_in_fork(call.node, found))

@@ -125,7 +125,7 @@ class HistoryReply(msgspec.Struct, frozen=True):
             f"Maximum number of rows. Defaults to {_DEFAULT_LIMIT}.",
         ),
     ),
-    sees=Revisions.CURRENT,
+    revisions=Revisions.CURRENT,
 )
 async def show_history(call: Call) -> Json[HistoryReply]:
     """Get the version history of a path, newest first."""

@@ -263,7 +263,7 @@ async def delete_snapshot(call: Call) -> Json[DeletedSnapshotReply]:
     "/versions/restore",
     request=WhichRequest,
     errors=(ConflictError,),
-    sees=Revisions.CURRENT,
+    revisions=Revisions.CURRENT,
     parameters=(IDEMPOTENCY_KEY,),
 )
 async def restore_tree(call: Call) -> Json[RestoredTreeReply]:
@@ -294,7 +294,7 @@ async def restore_tree(call: Call) -> Json[RestoredTreeReply]:
     access=Access.USER,
     request=SourceRequest,
     errors=(ConflictError, PreconditionError),
-    sees=Revisions.CURRENT,
+    revisions=Revisions.CURRENT,
     parameters=(IDEMPOTENCY_KEY, _IF_MATCH),
 )
 async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply]:

@@ -45,7 +45,7 @@ routes = Routes()
             f"Maximum number of entries. Defaults to {_DEFAULT_LIMIT}.",
         ),
     ),
-    sees=Revisions.CURRENT,
+    revisions=Revisions.CURRENT,
 )
 async def show_timeline(call: Call) -> Json[Timeline]:
     """List the changes in a directory, newest first, and mark bursts of damage."""

@@ -253,7 +253,7 @@ class Endpoint:
     # Response media types other than that of ``reply``. ``*/*`` stands for those of files.
     media: tuple[str, ...] = ()
     also: tuple[int, ...] = ()  # additional status codes on success
-    sees: Revisions = Revisions.UNUSED  # which revisions of the tree it serves
+    revisions: Revisions = Revisions.UNUSED  # which revisions of the tree it serves
     # Whether unknown query parameters are ignored. Monitoring tools add their own, and the
     # response is the same for every caller.
     is_watched: bool = False
@@ -274,7 +274,7 @@ class Endpoint:
                 self, "parameters", (*self.parameters, *WRITE_CONSISTENCY_PARAMETERS)
             )
             object.__setattr__(self, "tells", (*self.response_headers, ACKNOWLEDGED_BY_HEADER))
-        elif IDEMPOTENCY_KEY not in self.parameters and self.sees is not Revisions.UNUSED:
+        elif IDEMPOTENCY_KEY not in self.parameters and self.revisions is not Revisions.UNUSED:
             object.__setattr__(
                 self, "parameters", (*self.parameters, *READ_CONSISTENCY_PARAMETERS)
             )

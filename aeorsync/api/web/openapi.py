@@ -214,7 +214,7 @@ def _error_descriptions(row: Endpoint) -> dict[str, str]:
         kinds += [UnauthorizedError, DeniedError]
     if not row.is_watched or "{" in row.path:
         kinds.append(BadRequestError)
-    if row.sees is not Revisions.UNUSED:
+    if row.revisions is not Revisions.UNUSED:
         kinds.append(NotFoundError)
     if row.method not in {"GET", "HEAD"} and not row.takes_bytes:
         kinds += [BadRequestError, InvalidFieldError, TooLargeError]

@@ -100,7 +100,7 @@ def test_every_fork_aware_route_is_covered_by_these_tests() -> None:
     tried = {("POST", "/console/archives"), ("GET", "/console/archives/{name}")}
     for method, url, _ in CHANGES + READS:
         tried.add((method, find(method, *url.encode().split(b"?")).endpoint.path))
-    known = [one for one in ENDPOINTS if one.sees in (Revisions.FORKS, Revisions.ALL)]
+    known = [one for one in ENDPOINTS if one.revisions in (Revisions.FORKS, Revisions.ALL)]
     # A path there that is not a public link is a file, which the file route handles.
     passed_on = ("DELETE", "/files/share-links/{key_id}")
     assert {(one.method, one.path) for one in known if one.method != "HEAD"} - {passed_on} == tried
