@@ -175,7 +175,7 @@ async def _pin_chunks(call: Call, wanted: set[bytes]) -> set[bytes]:
 
 
 @routes.add(
-    "PUT", "/blobs/chunks/{hash}", access=Access.USER, status=201, also=(200,), takes_bytes=True
+    "PUT", "/blobs/chunks/{hash}", access=Access.USER, status=201, extra_statuses=(200,), takes_bytes=True
 )
 async def put_chunk(call: Call) -> Json[StoredReply]:
     """Upload one chunk."""
@@ -260,7 +260,7 @@ async def put_chunks(call: Call) -> Json[BatchReply]:
     errors=(NotFoundError, PreconditionError, BadRangeError),
     parameters=(*READ_CONDITIONS, *RANGE_HEADERS),
     media=("*/*",),
-    also=(206, 304),
+    extra_statuses=(206, 304),
     response_headers=(
         *FILE_HEADERS,
         Parameter("X-AeorDB-Hash", {"type": "string"}, "The requested hash.", "header"),

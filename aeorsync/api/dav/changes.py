@@ -148,7 +148,7 @@ def check_conditions(call: Call, path: TreePath, visible: VisibleVersions | None
     DAV_ROUTE,
     **DAV_ROUTE_OPTIONS,
     status=201,
-    also=(204,),
+    extra_statuses=(204,),
     errors=(*WRITE_ERRORS, TooLargeError, MediaTypeError),
     parameters=(
         *CONDITION_HEADERS,

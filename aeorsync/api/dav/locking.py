@@ -56,7 +56,7 @@ routes = Routes()
     "LOCK",
     DAV_ROUTE,
     **DAV_ROUTE_OPTIONS,
-    also=(201,),
+    extra_statuses=(201,),
     errors=(PreconditionError, ConflictError, LockedError, TooLargeError),
     parameters=(_TIMEOUT_HEADER, DEPTH_HEADER, IF_HEADER, USER_AGENT_HEADER, IDEMPOTENCY_KEY),
     takes_bytes=True,

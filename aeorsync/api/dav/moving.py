@@ -80,7 +80,7 @@ class OtherHostError(BadRequestError):
     DAV_ROUTE,
     **DAV_ROUTE_OPTIONS,
     status=201,
-    also=(204,),
+    extra_statuses=(204,),
     errors=WRITE_ERRORS,
     parameters=_PARAMETERS,
 )
@@ -96,7 +96,7 @@ async def move(call: Call) -> Response:
     DAV_ROUTE,
     **DAV_ROUTE_OPTIONS,
     status=201,
-    also=(204,),
+    extra_statuses=(204,),
     errors=WRITE_ERRORS,
     parameters=_PARAMETERS,
 )

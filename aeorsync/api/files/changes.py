@@ -152,7 +152,7 @@ async def prepare_delete(
     "/files/{path:path}",
     access=Access.USER,
     request=RenameRequest,
-    also=(201,),
+    extra_statuses=(201,),
     errors=(ConflictError, PreconditionError, MediaTypeError),
     parameters=(
         *WRITE_CONDITIONS,

@@ -184,7 +184,7 @@ async def list_root(call: Call) -> Response:
     "/files/{path:path}",
     summary="Get the headers of `GET /files/{path}`, without the body.",
     access=Access.USER,
-    also=(304,),
+    extra_statuses=(304,),
     errors=(PreconditionError,),
     parameters=(*_QUERY_PARAMETERS, *READ_CONDITIONS),
     revisions=Revisions.ALL,
@@ -206,7 +206,7 @@ async def list_root(call: Call) -> Response:
     errors=(PreconditionError, BadRangeError),
     parameters=(*_QUERY_PARAMETERS, *READ_CONDITIONS, *RANGE_HEADERS),
     media=("*/*",),
-    also=(206, 304),
+    extra_statuses=(206, 304),
     revisions=Revisions.ALL,
     response_headers=FILE_HEADERS,
 )

@@ -92,7 +92,7 @@ routes = Routes()
     access=Access.OPEN,
     errors=(*_ERRORS, PreconditionError),
     parameters=_OPEN_PARAMETERS,
-    also=(304,),
+    extra_statuses=(304,),
     is_watched=True,
     response_headers=(*VALIDATOR_HEADERS, ATTACHMENT),
 )
@@ -104,7 +104,7 @@ routes = Routes()
     media=("text/html", "*/*"),
     errors=(*_ERRORS, PreconditionError, BadRangeError),
     parameters=_OPEN_PARAMETERS,
-    also=(206, 304),
+    extra_statuses=(206, 304),
     is_watched=True,
     response_headers=(*VALIDATOR_HEADERS, ATTACHMENT),
 )

@@ -252,7 +252,7 @@ class Endpoint:
     may_be_empty: bool = False  # whether the JSON body is optional
     # Response media types other than that of ``reply``. ``*/*`` stands for those of files.
     media: tuple[str, ...] = ()
-    also: tuple[int, ...] = ()  # additional status codes on success
+    extra_statuses: tuple[int, ...] = ()  # additional status codes on success
     revisions: Revisions = Revisions.UNUSED  # which revisions of the tree it serves
     # Whether unknown query parameters are ignored. Monitoring tools add their own, and the
     # response is the same for every caller.

@@ -189,9 +189,9 @@ def _success_response(row: Endpoint, kinds: dict[Any, Json]) -> Json:
 
 def _responses(row: Endpoint, kinds: dict[Any, Json]) -> Json:
     responses: Json = dict.fromkeys(
-        map(str, (row.status, *row.also)), _success_response(row, kinds)
+        map(str, (row.status, *row.extra_statuses)), _success_response(row, kinds)
     )
-    if _NOT_MODIFIED in row.also:
+    if _NOT_MODIFIED in row.extra_statuses:
         responses[str(_NOT_MODIFIED)] = {
             "description": "Not modified: the client's cached copy is still current.",
             "headers": {"ETag": {"schema": {"type": "string"}}},
