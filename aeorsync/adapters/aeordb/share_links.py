@@ -139,7 +139,7 @@ async def make(call: Call) -> Json[ShareLink]:
     "/files/share-links",
     access=Access.USER,
     parameters=(Parameter("path", {"type": "string"}, "The shared path."),),
-    needs="path",
+    required_parameter="path",
     errors=(NotFoundError,),
 )
 async def list_links(call: Call) -> Json[ShareLinks]:

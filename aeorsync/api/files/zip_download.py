@@ -214,7 +214,7 @@ async def download(call: Call) -> Response:
     media=("application/zip",),
     response_headers=(ATTACHMENT,),
     revisions=Revisions.ALL,
-    needs="path",
+    required_parameter="path",
 )
 async def download_by_url(call: Call) -> Response:
     """Download a ZIP archive. Without `path`, this URL refers to the file `/download`."""

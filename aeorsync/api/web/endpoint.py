@@ -261,7 +261,7 @@ class Endpoint:
     is_for_pages: bool = False
     response_headers: tuple[Parameter, ...] = ()  # additional headers of a successful response
     # A query parameter that must be present for the route to match. Empty if there is none.
-    needs: str = ""
+    required_parameter: str = ""
     is_local: bool = False  # whether its changes stay on this node and are not replicated
     # Whether the OpenAPI document includes it. OpenAPI does not support WebDAV methods.
     is_in_openapi: bool = True

@@ -114,7 +114,7 @@ class Router:
 
 def _has_required_parameter(endpoint: Endpoint, query: bytes) -> bool:
     """Whether a query string has the parameter that an endpoint requires."""
-    if not endpoint.needs:
+    if not endpoint.required_parameter:
         return True
-    needed = f"{endpoint.needs}=".encode()
+    needed = f"{endpoint.required_parameter}=".encode()
     return any(one.startswith(needed) for one in query.split(b"&"))

@@ -15,7 +15,7 @@ async def handler(_call: Call) -> Response:
 
 
 def row(method: str, path: str, needs: str = "") -> Endpoint:
-    return Endpoint(method, path, handler, f"{method} {path}", needs=needs)
+    return Endpoint(method, path, handler, f"{method} {path}", required_parameter=needs)
 
 
 ROUTER = Router(
