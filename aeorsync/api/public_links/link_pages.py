@@ -93,7 +93,7 @@ routes = Routes()
     errors=(*_ERRORS, PreconditionError),
     parameters=_OPEN_PARAMETERS,
     extra_statuses=(304,),
-    is_watched=True,
+    ignores_unknown_parameters=True,
     response_headers=(*VALIDATOR_HEADERS, ATTACHMENT),
 )
 @routes.add(
@@ -105,7 +105,7 @@ routes = Routes()
     errors=(*_ERRORS, PreconditionError, BadRangeError),
     parameters=_OPEN_PARAMETERS,
     extra_statuses=(206, 304),
-    is_watched=True,
+    ignores_unknown_parameters=True,
     response_headers=(*VALIDATOR_HEADERS, ATTACHMENT),
 )
 async def open_link(call: Call) -> Response:
@@ -130,7 +130,7 @@ async def open_link(call: Call) -> Response:
     errors=_ERRORS,
     parameters=AUTH_HEADERS,
     status=201,
-    is_watched=True,
+    ignores_unknown_parameters=True,
 )
 async def begin_download(call: Call) -> Json[DownloadAddress]:
     """Count a download from the page, and return a download URL that is valid for a day."""

@@ -86,7 +86,7 @@ class HandedIn(msgspec.Struct, frozen=True):
     errors=(NotFoundError, LinkExpiredError, TooLargeError, MediaTypeError),
     parameters=(*AUTH_HEADERS, MTIME_HEADER, *CHECKSUM_HEADERS, IDEMPOTENCY_KEY),
     takes_bytes=True,
-    is_watched=True,
+    ignores_unknown_parameters=True,
 )
 async def upload_file(call: Call) -> Json[HandedIn]:
     """Upload a file through an upload link."""

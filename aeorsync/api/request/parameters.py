@@ -118,7 +118,7 @@ async def reject_unused_input(call: Call, endpoint: Endpoint) -> None:
     Requests from other nodes are exempt, because a newer node may send additional input.
     """
     raw: bytes = call.request.scope["query_string"]
-    if raw and not endpoint.is_watched and not call.is_from_node:
+    if raw and not endpoint.ignores_unknown_parameters and not call.is_from_node:
         Query(raw).reject_unknown(_accepted_parameters(endpoint))
     reads_body = endpoint.request is not None or endpoint.takes_bytes
     if not reads_body and endpoint.method not in _METHODS_WITHOUT_BODY and not call.is_from_node:

@@ -256,7 +256,7 @@ class Endpoint:
     revisions: Revisions = Revisions.UNUSED  # which revisions of the tree it serves
     # Whether unknown query parameters are ignored. Monitoring tools add their own, and the
     # response is the same for every caller.
-    is_watched: bool = False
+    ignores_unknown_parameters: bool = False
     # Whether web pages subscribe to it. An `EventSource` does not reconnect after an error.
     is_for_pages: bool = False
     response_headers: tuple[Parameter, ...] = ()  # additional headers of a successful response

@@ -89,7 +89,7 @@ def endpoint(table: Sequence[Endpoint]) -> Endpoint:
         "Get this OpenAPI document.",
         access=Access.OPEN,
         reply=dict[str, Any],
-        is_watched=True,
+        ignores_unknown_parameters=True,
     )
     return row
 
@@ -212,7 +212,7 @@ def _error_descriptions(row: Endpoint) -> dict[str, str]:
         kinds.append(DiskFullError)
     if row.access is not Access.OPEN:
         kinds += [UnauthorizedError, DeniedError]
-    if not row.is_watched or "{" in row.path:
+    if not row.ignores_unknown_parameters or "{" in row.path:
         kinds.append(BadRequestError)
     if row.revisions is not Revisions.UNUSED:
         kinds.append(NotFoundError)

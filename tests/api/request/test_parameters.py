@@ -79,7 +79,7 @@ DEAF = [
     for row in ENDPOINTS
     if row.method not in {"GET", "HEAD"} and row.request is None and not row.takes_bytes
 ]
-STRICT = [row for row in ENDPOINTS if not row.is_watched]
+STRICT = [row for row in ENDPOINTS if not row.ignores_unknown_parameters]
 
 
 def usual(method: str, path: str) -> tuple[str, Any]:
