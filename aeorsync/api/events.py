@@ -160,7 +160,7 @@ class _EventFilter:
     "/system/events",
     access=Access.USER,
     media=("text/event-stream",),
-    is_for_pages=True,
+    is_event_source=True,
     response_headers=(KEEPALIVE_HEADER,),
     parameters=(
         KEEPALIVE_HEADER,

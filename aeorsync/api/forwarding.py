@@ -78,12 +78,12 @@ async def forward_if_needed(node: Node, endpoint: Endpoint, scope: Scope) -> Res
     try:
         address = await _leader_address(node, endpoint, scope)
     except UnavailableError:
-        if endpoint.is_for_pages:
+        if endpoint.is_event_source:
             return StreamingResponse(_empty_stream(), media_type=_EVENT_STREAM_TYPE)
         raise
     if address is None:
         return None
-    return ForwardedResponse(node, address, is_for_pages=endpoint.is_for_pages)
+    return ForwardedResponse(node, address, is_for_pages=endpoint.is_event_source)
 
 
 async def _leader_address(node: Node, endpoint: Endpoint, scope: Scope) -> str | None:

@@ -27,7 +27,7 @@ routes = Routes()
     "/events/me",
     access=Access.USER,
     media=("text/event-stream",),
-    is_for_pages=True,
+    is_event_source=True,
     tells=(KEEPALIVE_HEADER,),
     parameters=(KEEPALIVE_HEADER,),
 )

@@ -258,7 +258,7 @@ class Endpoint:
     # response is the same for every caller.
     ignores_unknown_parameters: bool = False
     # Whether web pages subscribe to it. An `EventSource` does not reconnect after an error.
-    is_for_pages: bool = False
+    is_event_source: bool = False
     response_headers: tuple[Parameter, ...] = ()  # additional headers of a successful response
     # A query parameter that must be present for the route to match. Empty if there is none.
     required_parameter: str = ""

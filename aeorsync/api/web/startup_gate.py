@@ -67,7 +67,7 @@ class StartupGate:
 
     def respond(self, endpoint: Endpoint | None) -> Response:
         """Respond while the node is not ready. ``endpoint`` is None for an unknown path."""
-        if endpoint is not None and endpoint.is_for_pages:
+        if endpoint is not None and endpoint.is_event_source:
             # An `EventSource` reconnects when a stream ends, but never after an error response.
             return EventStream(self._send_keepalives(), KEEPALIVE_INTERVAL_S)
         is_health = endpoint is not None and not endpoint.needs_ready
