@@ -175,7 +175,12 @@ async def _pin_chunks(call: Call, wanted: set[bytes]) -> set[bytes]:
 
 
 @routes.add(
-    "PUT", "/blobs/chunks/{hash}", access=Access.USER, status=201, extra_statuses=(200,), takes_bytes=True
+    "PUT",
+    "/blobs/chunks/{hash}",
+    access=Access.USER,
+    status=201,
+    extra_statuses=(200,),
+    takes_bytes=True,
 )
 async def put_chunk(call: Call) -> Json[StoredReply]:
     """Upload one chunk."""

@@ -94,7 +94,11 @@ class VersionStatus(Enum):
 
 
 @routes.add(
-    "POST", "/sync/seen", access=Access.SYNC, request=VersionStatusRequest, revisions=Revisions.CURRENT
+    "POST",
+    "/sync/seen",
+    access=Access.SYNC,
+    request=VersionStatusRequest,
+    revisions=Revisions.CURRENT,
 )
 async def get_version_statuses(call: Call) -> Json[VersionStatusReply]:
     """Get the status of versions that a client holds."""

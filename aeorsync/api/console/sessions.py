@@ -82,7 +82,11 @@ class Session(msgspec.Struct, frozen=True, kw_only=True):
 
 
 @routes.add(
-    "POST", "/console/session", access=Access.GUEST, request=SignIn, response_headers=(_SET_COOKIE_HEADER,)
+    "POST",
+    "/console/session",
+    access=Access.GUEST,
+    request=SignIn,
+    response_headers=(_SET_COOKIE_HEADER,),
 )
 async def sign_in(call: Call) -> Json[Session]:
     """Sign a browser in. The response sets a cookie."""
@@ -140,7 +144,11 @@ async def show_session(call: Call) -> Json[Session | None]:
 
 
 @routes.add(
-    "DELETE", "/console/session", access=Access.GUEST, status=204, response_headers=(_SET_COOKIE_HEADER,)
+    "DELETE",
+    "/console/session",
+    access=Access.GUEST,
+    status=204,
+    response_headers=(_SET_COOKIE_HEADER,),
 )
 async def sign_out(call: Call) -> Response:
     """Sign out. All nodes then reject the cookie."""

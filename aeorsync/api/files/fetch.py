@@ -248,7 +248,7 @@ class _ScanBudget:
     "/files/fetch",
     access=Access.USER,
     request=FetchRequest,
-    parts=(FetchedFile, FetchedItem, FailedItem),
+    extra_schemas=(FetchedFile, FetchedItem, FailedItem),
     errors=(StaleError, BadRangeError),
     parameters=(SNAPSHOT, FORK),
     revisions=Revisions.ALL,

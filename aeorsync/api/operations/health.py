@@ -10,8 +10,16 @@ from aeorsync.runtime import blocking
 routes = Routes()
 
 
-@routes.add("HEAD", "/system/health", access=Access.OPEN, needs_ready=False, ignores_unknown_parameters=True)
-@routes.add("GET", "/system/health", access=Access.OPEN, needs_ready=False, ignores_unknown_parameters=True)
+@routes.add(
+    "HEAD",
+    "/system/health",
+    access=Access.OPEN,
+    needs_ready=False,
+    ignores_unknown_parameters=True,
+)
+@routes.add(
+    "GET", "/system/health", access=Access.OPEN, needs_ready=False, ignores_unknown_parameters=True
+)
 async def health(call: Call) -> Json[HealthReply]:
     """Get the node's health, based on its disk, exposed keys and cluster membership."""
     if call.node.member.rejection.reason is not None:

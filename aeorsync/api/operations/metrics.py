@@ -54,8 +54,16 @@ class SyncHealthReply(msgspec.Struct, frozen=True, rename="camel"):
     avg_lag_ms: int
 
 
-@routes.add("GET", "/system/metrics", access=Access.USER, media=("text/plain",), ignores_unknown_parameters=True)
-@routes.add("GET", "/metrics", access=Access.USER, media=("text/plain",), ignores_unknown_parameters=True)
+@routes.add(
+    "GET",
+    "/system/metrics",
+    access=Access.USER,
+    media=("text/plain",),
+    ignores_unknown_parameters=True,
+)
+@routes.add(
+    "GET", "/metrics", access=Access.USER, media=("text/plain",), ignores_unknown_parameters=True
+)
 async def show_metrics(call: Call) -> Response:
     """Get all metrics in the Prometheus text format."""
     permissions.require_node_access(call)

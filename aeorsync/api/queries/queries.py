@@ -71,7 +71,7 @@ routes = Routes()
     "/query",
     access=Access.USER,
     request=QueryRequest,
-    parts=(Item, live.Left),
+    extra_schemas=(Item, live.Left),
     media=(_EVENT_STREAM_TYPE,),
     response_headers=(KEEPALIVE_HEADER,),
     parameters=(

@@ -248,7 +248,7 @@ class Endpoint:
     parameters: tuple[Parameter, ...] = field(default=())
     needs_ready: bool = True  # whether it returns 503 while the node is starting
     takes_bytes: bool = False  # whether the body of the request is a file
-    parts: tuple[Any, ...] = ()  # additional types for the OpenAPI document to describe
+    extra_schemas: tuple[Any, ...] = ()  # additional types for the OpenAPI document to describe
     may_be_empty: bool = False  # whether the JSON body is optional
     # Response media types other than that of ``reply``. ``*/*`` stands for those of files.
     media: tuple[str, ...] = ()

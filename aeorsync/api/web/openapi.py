@@ -100,7 +100,7 @@ def build_document(table: Iterable[Endpoint]) -> Json:
     requests = {row.request for row in rows} - {None}
     response_types = {
         Problem,
-        *(kind for row in rows for kind in (*_response_types(row), *row.parts)),
+        *(kind for row in rows for kind in (*_response_types(row), *row.extra_schemas)),
     }
     by_type, components = build_schemas(requests, response_types)
     routes: Json = {}
@@ -172,7 +172,8 @@ def _success_response(row: Endpoint, kinds: dict[Any, Json]) -> Json:
     found: Json = {"description": row.summary}
     if row.response_headers:
         found["headers"] = {
-            one.name: {"schema": one.schema, "description": one.description} for one in row.response_headers
+            one.name: {"schema": one.schema, "description": one.description}
+            for one in row.response_headers
         }
     content: Json = {}
     replies = [kinds[kind] for kind in _response_types(row)]

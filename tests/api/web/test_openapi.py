@@ -61,7 +61,9 @@ def test_web_pages_may_send_and_read_the_headers_that_the_document_names() -> No
     }
     # Browsers set the other headers themselves.
     assert sent <= {*cors._ALLOWED_HEADERS, "Accept-Encoding", "Cookie", "User-Agent"}
-    assert {one.name for row in open_to_pages for one in row.response_headers} <= set(cors._EXPOSED_HEADERS)
+    assert {one.name for row in open_to_pages for one in row.response_headers} <= set(
+        cors._EXPOSED_HEADERS
+    )
 
 
 def test_operations_have_unique_ids_and_declare_their_path_parameters(document: Any) -> None:
