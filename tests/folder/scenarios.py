@@ -184,7 +184,7 @@ def sync_with_lost_response(
         raise error("the answer was lost")
 
     with patch.object(server, "commit", unheard), pytest.raises(error):
-        who.look(scan_scope) if scan_scope else who.sync()
+        who.sync_scope(scan_scope) if scan_scope else who.sync()
 
 
 def record_calls(monkeypatch: pytest.MonkeyPatch, owner: type, name: str) -> list[Any]:

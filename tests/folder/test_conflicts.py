@@ -217,7 +217,7 @@ LATER_ACTIONS: dict[str, Callable[[Person], object]] = {
     "deletes it and the file": lambda who: who.delete(*who.names),
     "deletes it before a pass for news": lambda who: (
         who.delete(*who.copies),
-        who.look(REMOTE_ONLY_SCOPE),
+        who.sync_scope(REMOTE_ONLY_SCOPE),
     ),
     "moves it over the file": lambda who: who.move(*who.copies, "f.txt"),
 }
@@ -282,7 +282,7 @@ def test_a_conflict_copy_that_was_only_touched_is_still_deleted(a: Person, b: Pe
     a.delete(*a.copies)
     a.sync()
     os.utime(b.path / b.copies[0])
-    b.look(REMOTE_ONLY_SCOPE)
+    b.sync_scope(REMOTE_ONLY_SCOPE)
     assert is_resolved({"f.txt": "by b"}, b)
 
 
@@ -293,7 +293,7 @@ def test_a_copy_edited_just_before_its_version_is_discarded_keeps_the_edit(
     a.delete(*a.copies)
     a.sync()
     b.write(b.copies[0], "by a, edited by b")
-    b.look(REMOTE_ONLY_SCOPE)
+    b.sync_scope(REMOTE_ONLY_SCOPE)
     sync(b, a, b)
     assert a.all_contents == b.all_contents == ["by a, edited by b", "by b"]
 

@@ -488,7 +488,7 @@ def test_a_rename_whose_new_half_was_synced_first_is_no_mass_deletion(a: Person)
     a.sync()
     for old, new in (("photos", "one"), ("one", "two")):
         a.move(old, new)
-        a.look(ScanScope(paths=frozenset({new})))
+        a.sync_scope(ScanScope(paths=frozenset({new})))
         a.sync()
     assert {path.partition("/")[0] for path in a.names} == {"two"}
 

@@ -170,7 +170,7 @@ def test_an_edit_with_unchanged_timestamps_is_uploaded_while_watching(
     home: Person, there: Person, reason: str
 ) -> None:
     edit_keeping_mtime(there)
-    there.look(ScanScope(reason, frozenset({"vault"})))
+    there.sync_scope(ScanScope(reason, frozenset({"vault"})))
     home.sync()
     assert home.read("vault") == "secret 2"
 

@@ -255,7 +255,7 @@ def test_a_data_folder_uploaded_by_an_older_client_survives_remote_deletion(
     a.create_files("data/other")
     a.sync()
     assert paths_and_reasons(c.sync().problems) == [("data.aeorsync", ProblemReason.REMOTE_CHANGE)]
-    c.look(ScanScope("remote", frozenset()))
+    c.sync_scope(ScanScope("remote", frozenset()))
     assert c.names == ["data", "data/other"]
     a.root_request("DELETE", f"/files{a.remote}/data.aeorsync?recursive=true")
     sync(a, b)

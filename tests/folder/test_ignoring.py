@@ -148,7 +148,7 @@ def test_a_pull_only_folder_follows_local_changes_to_its_ignore_file(a: Person, 
     create_and_sync(a, b, "x/1")
     assert b.names == [IGNORE_FILE_NAME]
     b.write(IGNORE_FILE_NAME, "")
-    b.look(ScanScope("local", frozenset({IGNORE_FILE_NAME}), remote=False))
+    b.sync_scope(ScanScope("local", frozenset({IGNORE_FILE_NAME}), remote=False))
     assert b.read("x/1") == "x/1"
     with Ledger(b.ledger) as ledger:
         assert set(ledger.journal.ignore_files or ()) == {""}
@@ -240,7 +240,7 @@ def test_a_deleted_directory_is_removed_once_its_last_ignored_file_is_gone(
     a.delete("d")
     sync(a, b)
     b.delete("d/e/y.o")
-    b.look(ScanScope("local", frozenset({"d/e/y.o"}), remote=False))
+    b.sync_scope(ScanScope("local", frozenset({"d/e/y.o"}), remote=False))
     assert b.names == [IGNORE_FILE_NAME]
 
 

@@ -141,7 +141,7 @@ def test_equal_files_from_two_devices_are_resolved_automatically(diary):
     a.write("photo", "the same")
     shutil.copy2(a.path / "photo", b.path / "photo")
     a.sync()
-    b.look(ScanScope("local", frozenset({"photo"}), remote=False))
+    b.sync_scope(ScanScope("local", frozenset({"photo"}), remote=False))
     sync_all(a, b)
     assert (a.names, a.status().conflicts) == (["other", "photo"], ())
 
@@ -301,7 +301,7 @@ def test_a_device_stops_and_uploads_nothing_if_the_node_lacks_its_folder(diary, 
     a.write("new", "text")
     for look in (ScanScope(), ScanScope("local", frozenset({"new"}), remote=False)):
         with pytest.raises(FolderMismatchError):
-            a.look(look)
+            a.sync_scope(look)
     assert a.names == ["new", "old"]
     assert not diary.call(lambda client: client.exists(diary.hidden("new")))
 

@@ -310,7 +310,7 @@ def test_withheld_files_stay_listed_when_their_directory_is_uploaded_again(
     a.delete("shop")
     sync(a, b)
     b.create_files("shop/new")
-    b.look(ScanScope("local", frozenset({"shop/new"}), remote=False))
+    b.sync_scope(ScanScope("local", frozenset({"shop/new"}), remote=False))
     assert [
         one for one in paths_and_reasons(b.status().problems) if one[1] is ProblemReason.WITHHELD
     ] == WITHHELD

@@ -37,7 +37,7 @@ class SyncedFolder:
         """Run one sync pass."""
         return run(self._sync(options or self.options), 60)
 
-    def look(self, scope: ScanScope) -> Outcome:
+    def sync_scope(self, scope: ScanScope) -> Outcome:
         """Run a sync pass over part of the folder, as a watching client does."""
         return run(self._sync(self.options, scope), 60)
 

@@ -194,7 +194,7 @@ def test_a_commit_without_response_is_recovered_before_later_changes(
     if came:
         b.delete("x")
         b.sync()  # the server is back at the state that a knows
-    a.look(again)
+    a.sync_scope(again)
     sync(a, b)
     assert are_equal(a, b)
     a.write("x", "edited")
