@@ -85,7 +85,7 @@ class Server:
         self.versions.pop(path, None)
         return True
 
-    def told(self, path: str) -> RemoteState | None:
+    def remote_state(self, path: str) -> RemoteState | None:
         state = self.tree.get(path)
         if state is None:
             return None
@@ -116,7 +116,7 @@ class Client:
             synced, local, remote = (
                 self.synced.get(path),
                 self.tree.get(path),
-                self.server.told(path),
+                self.server.remote_state(path),
             )
             found = self._local_change(path, synced, local)
             is_known = self._is_remote_unchanged(synced, remote)
