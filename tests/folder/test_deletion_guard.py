@@ -338,7 +338,7 @@ def test_a_deletion_confirmation_is_synced_in_a_private_folder(
     node: NodeProcess, tmp_path: Path, confirming: Side
 ) -> None:
     diary = PrivateFolderSetup(node, f"/{tmp_path.name}-{confirming.value}", tmp_path)
-    one, two, three = diary.home(), diary.home(), diary.home()
+    one, two, three = diary.add_device(), diary.add_device(), diary.add_device()
     two.options = three.options = Options()
     for path in (*PHOTOS, *NOTES):
         one.write(path, path)

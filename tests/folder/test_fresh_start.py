@@ -380,14 +380,14 @@ def diary(
 def test_a_lost_ledger_does_not_undo_deletions_in_a_private_folder(
     diary: PrivateFolderSetup,
 ) -> None:
-    a, b = diary.home(), diary.home()
+    a, b = diary.add_device(), diary.add_device()
     delete_and_rename(a, b)
     delete_ledger(b)
     assert stays_deleted(a, b)
 
 
 def test_a_node_cannot_pass_off_a_private_file_as_deleted(diary: PrivateFolderSetup) -> None:
-    home = diary.home()
+    home = diary.add_device()
     for name in ("keep", "dropped"):
         home.write(name, name)
     home.sync()

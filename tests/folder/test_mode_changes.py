@@ -233,7 +233,7 @@ def test_mode_changes_and_new_empty_files_are_handled_in_a_private_folder(
     node: NodeProcess, tmp_path: Path
 ) -> None:
     diary = PrivateFolderSetup(node, f"/{tmp_path.name}", tmp_path)
-    a, b = diary.home(), diary.home()
+    a, b = diary.add_device(), diary.add_device()
     a.write("f", "text")
     b.write("f", "")
     sync(a, b, a)
@@ -248,7 +248,7 @@ def test_a_private_folder_widens_no_mode_without_a_chmod(
     node: NodeProcess, tmp_path: Path
 ) -> None:
     diary = PrivateFolderSetup(node, f"/{tmp_path.name}", tmp_path)
-    a, b = diary.home(), diary.home()
+    a, b = diary.add_device(), diary.add_device()
     a.write("f", "text")
     chmod(a, 0o600)
     sync(a, b)

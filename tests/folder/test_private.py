@@ -47,7 +47,7 @@ def notices(home):
 
 
 def test_symlinks_modes_empty_entries_and_longest_names_are_synced_and_deleted(diary):
-    a, b = diary.home(), diary.home()
+    a, b = diary.add_device(), diary.add_device()
     a.write(f"{LONG}/{LONG}", "deep")
     a.write("run", "")
     (a.path / "run").chmod(0o700)
@@ -63,7 +63,7 @@ def test_symlinks_modes_empty_entries_and_longest_names_are_synced_and_deleted(d
 
 
 def test_a_move_transfers_no_content_and_an_insertion_only_nearby_chunks(diary):
-    a, b = diary.home(), diary.home()
+    a, b = diary.add_device(), diary.add_device()
     data = random.Random(1).randbytes(2_000_000)
     (a.path / "film").write_bytes(data)
     sync_all(a, b)
@@ -76,11 +76,11 @@ def test_a_move_transfers_no_content_and_an_insertion_only_nearby_chunks(diary):
 
 
 def test_a_path_too_long_once_encrypted_is_reported_as_a_name_problem(diary):
-    a = diary.home()
+    a = diary.add_device()
     a.write("d/" * 95 + "file", "deep")
     a.write("other", "goes on")
     assert {problem.why for problem in a.sync().problems} == {ProblemReason.NAME}
-    b = diary.home()
+    b = diary.add_device()
     assert not b.sync().problems
     assert b.read("other") == "goes on"
 
@@ -93,7 +93,7 @@ def test_a_path_too_long_once_encrypted_is_reported_as_a_name_problem(diary):
 def test_resolving_a_conflict_for_the_device_with_the_earlier_clock_is_no_forgery(
     diary, name, choice
 ):
-    a, b, away = diary.home(clock=SkewedClock(YEAR_MS)), diary.home(), diary.home()
+    a, b, away = diary.add_device(clock=SkewedClock(YEAR_MS)), diary.add_device(), diary.add_device()
     a.write(name, "first")
     sync(a, b, away)
     a.write(name, "of a")
@@ -107,7 +107,7 @@ def test_resolving_a_conflict_for_the_device_with_the_earlier_clock_is_no_forger
         (b.path / copy).rename(b.path / name)
     else:
         (b.path / (copy if choice == "copy goes" else name)).unlink()
-    sync_all(b, a, away, diary.home())
+    sync_all(b, a, away, diary.add_device())
     assert away.names == [name]
     assert away.read(name) == ("of b again" if choice == "copy goes" else "of a")
 
@@ -115,7 +115,7 @@ def test_resolving_a_conflict_for_the_device_with_the_earlier_clock_is_no_forger
 def test_the_remaining_version_of_a_conflict_is_not_treated_as_deleted(tmp_path):
     with pair(tmp_path) as nodes, randomness.use_random_source(random.Random(1)):
         diary = PrivateFolderSetup(nodes[0], "/diary", tmp_path)
-        a, b = diary.home(nodes[0]), diary.home(nodes[1])
+        a, b = diary.add_device(nodes[0]), diary.add_device(nodes[1])
 
         def arrives(home):
             wait_until(lambda: root_of(nodes[0]) == root_of(nodes[1]))
@@ -129,13 +129,13 @@ def test_the_remaining_version_of_a_conflict_is_not_treated_as_deleted(tmp_path)
         arrives(a)
         (a.path / "plan").unlink()
         arrives(a)
-        new = diary.home(nodes[1])
+        new = diary.add_device(nodes[1])
         arrives(new)
         assert new.read("plan") == "of b"
 
 
 def test_equal_files_from_two_devices_are_resolved_automatically(diary):
-    a, b = diary.home(), diary.home()
+    a, b = diary.add_device(), diary.add_device()
     a.write("other", "so that both have begun")
     sync_all(a, b)
     a.write("photo", "the same")
@@ -147,7 +147,7 @@ def test_equal_files_from_two_devices_are_resolved_automatically(diary):
 
 
 def test_a_node_that_drops_a_conflict_version_is_detected_and_the_copy_is_kept(diary):
-    a, b = diary.home(), diary.home()
+    a, b = diary.add_device(), diary.add_device()
     a.write("plan", "of a")
     b.write("plan", "of b")
     sync_all(a, b)
@@ -158,13 +158,13 @@ def test_a_node_that_drops_a_conflict_version_is_detected_and_the_copy_is_kept(d
     with Ledger(a.ledger) as ledger:
         release_forged(ledger)
     assert not a.sync().problems
-    new = diary.home()
+    new = diary.add_device()
     new.sync()
     assert {new.read(name) for name in new.names} == {"of a", "of b"}
 
 
 def test_deleting_the_local_file_accepts_the_version_on_the_node(diary):
-    a = diary.home()
+    a = diary.add_device()
     a.write("plan", "old")
     a.sync()
     old = diary.chunks("plan")
@@ -179,7 +179,7 @@ def test_deleting_the_local_file_accepts_the_version_on_the_node(diary):
 
 
 def test_a_pull_only_device_accepts_a_forged_path_once_it_is_released(diary):
-    a, reader = diary.home(), diary.home()
+    a, reader = diary.add_device(), diary.add_device()
     reader.options = Options(direction=Direction.PULL)
     a.write("plan", "old")
     a.sync()
@@ -195,7 +195,7 @@ def test_a_pull_only_device_accepts_a_forged_path_once_it_is_released(diary):
 
 
 def test_a_slightly_late_deletion_record_raises_no_alarm(diary, monkeypatch):
-    a, b = diary.home(), diary.home()
+    a, b = diary.add_device(), diary.add_device()
     a.write("old", "text")
     sync_all(a, b)
     (a.path / "old").unlink()
@@ -213,7 +213,7 @@ def test_a_slightly_late_deletion_record_raises_no_alarm(diary, monkeypatch):
 
 def test_compacted_deletion_records_still_work_for_an_offline_device(diary, monkeypatch):
     monkeypatch.setattr(deletion_records, "_COMPACT_THRESHOLD", 3)
-    a, away = diary.home(), diary.home()
+    a, away = diary.add_device(), diary.add_device()
     for number in range(6):
         a.write(f"f{number}", f"{number}")
     sync_all(a, away)
@@ -226,7 +226,7 @@ def test_compacted_deletion_records_still_work_for_an_offline_device(diary, monk
 
 
 def test_a_commit_with_a_lost_response_is_neither_a_conflict_nor_a_forgery(diary):
-    a, b = diary.home(), diary.home()
+    a, b = diary.add_device(), diary.add_device()
     a.write("edited", "one")
     a.write("deleted", "two")
     sync_all(a, b)
@@ -241,7 +241,7 @@ def test_a_commit_with_a_lost_response_is_neither_a_conflict_nor_a_forgery(diary
 def test_a_node_restored_from_a_backup_gets_back_what_it_lost_without_an_alarm(tmp_path):
     with NodeProcess(tmp_path / "node") as node:
         diary = PrivateFolderSetup(node, "/diary", tmp_path)
-        a, b = diary.home(), diary.home()
+        a, b = diary.add_device(), diary.add_device()
         a.write("edited", "one")
         a.write("deleted", "two")
         sync_all(a, b)
@@ -257,12 +257,12 @@ def test_a_node_restored_from_a_backup_gets_back_what_it_lost_without_an_alarm(t
         shutil.rmtree(node.data)
         shutil.copytree(tmp_path / "backup", node.data)
         node.start()
-        sync_all(b, a, diary.home())
+        sync_all(b, a, diary.add_device())
         assert tree(b.path) == before
 
 
 def test_a_plain_file_over_the_marker_is_replaced_and_purge_is_suggested(diary):
-    a = diary.home()
+    a = diary.add_device()
     a.sync()
     diary.call(lambda client: client.put(diary.root, b"my plain secret"))
     diary.call(lambda client: client.put(f"{diary.store}/plain.txt", b"another"))
@@ -275,7 +275,7 @@ def test_a_plain_file_over_the_marker_is_replaced_and_purge_is_suggested(diary):
 
 
 def test_the_ignore_file_is_restored_with_a_deleted_marker(diary):
-    a, ignore_file = diary.home(), f"{diary.store}/{layout.IGNORE_FILE}"
+    a, ignore_file = diary.add_device(), f"{diary.store}/{layout.IGNORE_FILE}"
     a.sync()
     for path in (diary.root, ignore_file):  # as a plain client of the parent does
         diary.call(lambda client, path=path: client.delete(path))
@@ -286,7 +286,7 @@ def test_the_ignore_file_is_restored_with_a_deleted_marker(diary):
 
 @pytest.mark.parametrize("instead", ["nothing", "another key", "a plain folder"])
 def test_a_device_stops_and_uploads_nothing_if_the_node_lacks_its_folder(diary, instead):
-    a = diary.home()
+    a = diary.add_device()
     a.write("old", "text")
     a.sync()
     if instead == "nothing":
@@ -307,7 +307,7 @@ def test_a_device_stops_and_uploads_nothing_if_the_node_lacks_its_folder(diary, 
 
 
 def test_a_plain_client_refuses_the_ledger_of_a_private_folder(diary):
-    a = diary.home()
+    a = diary.add_device()
     a.sync()
     with closing(sqlite3.connect(a.ledger)) as ledger:
         # Released clients refuse every schema version except 1.
@@ -335,7 +335,7 @@ def test_a_plain_sync_of_a_parent_uploads_nothing_into_the_private_folder(
 
 
 def test_deleted_versions_replayed_as_a_conflict_are_detected_as_forged(diary):
-    a, old = diary.home(), []
+    a, old = diary.add_device(), []
     for text in ("one", "two"):
         a.write("plan", text)
         a.sync()
@@ -345,11 +345,11 @@ def test_deleted_versions_replayed_as_a_conflict_are_detected_as_forged(diary):
     for ids in old:
         asked = CommitRequest(files=[CommitFile(path=diary.hidden("plan"), chunks=ids, base="")])
         diary.call(lambda client, asked=asked: client.commit(asked))
-    assert forged_paths(a.sync()) == forged_paths(diary.home().sync()) == {"plan"}
+    assert forged_paths(a.sync()) == forged_paths(diary.add_device().sync()) == {"plan"}
 
 
 def test_releasing_a_forged_path_does_not_release_held_deletions(diary):
-    a = diary.home()
+    a = diary.add_device()
     a.write("plan", "text")
     a.sync()
     diary.drop("plan")

@@ -163,7 +163,7 @@ def test_a_private_folder_has_a_timeline_with_plain_names(
     node: NodeProcess, tmp_path: Path
 ) -> None:
     diary = PrivateFolderSetup(node, "/above/diary", tmp_path)
-    home = fill(diary.home())
+    home = fill(diary.add_device())
     ransomware(home.path)
     home.sync()
 

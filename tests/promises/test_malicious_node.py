@@ -53,7 +53,7 @@ class Operator:
 
     def __init__(self, diary: PrivateFolderSetup, seed: int) -> None:
         self.diary, self.random = diary, random.Random(seed)
-        self.a, self.b = diary.home(), diary.home(clock=SkewedClock(-YEAR_MS))
+        self.a, self.b = diary.add_device(), diary.add_device(clock=SkewedClock(-YEAR_MS))
         self.past = {path: [] for path in PATHS}
         self.began = dict.fromkeys(PATHS, 0)  # index in `past` where the current file began
         self.has_notes = True
@@ -170,7 +170,7 @@ def test_tampering_without_the_key_is_detected_with_no_false_alarms(node, base, 
 
         # A new device gets only content once written to that path. Its state code shows any
         # difference.
-        new = diary.home()
+        new = diary.add_device()
         assert forged_paths(new.sync()) == anew, case
         assert all(state[1][0] in operator.written[at] for at, state in files(new).items()), case
         assert (diary.state(new) == diary.state(a)) == (files(new) == files(a)), case
@@ -240,7 +240,7 @@ def test_honest_nodes_are_never_reported_as_forging_despite_clock_skew(nodes, ba
     diary = PrivateFolderSetup(nodes[0], f"/honest{seed}", base)
     wait_until(lambda: root_of(nodes[0]) == root_of(nodes[1]))
     clocks = SkewedClock(0), SkewedClock(50 * YEAR_MS), SkewedClock(-YEAR_MS)
-    people = [diary.home(nodes[n % 2], clock) for n, clock in enumerate(clocks)]
+    people = [diary.add_device(nodes[n % 2], clock) for n, clock in enumerate(clocks)]
     model = Lagging(people, seed, nodes)
     try:
         for _ in range(3):
@@ -249,7 +249,7 @@ def test_honest_nodes_are_never_reported_as_forging_despite_clock_skew(nodes, ba
             model.sync_until_stable()
             model.check_edits()
             model.random.choice(clocks).ms -= YEAR_MS
-            new = diary.home(nodes[1])
+            new = diary.add_device(nodes[1])
             assert not new.sync().problems
             assert diary.state(new) == diary.state(people[0])
     except AssertionError:

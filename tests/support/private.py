@@ -48,7 +48,7 @@ class PrivateFolderSetup:
         self.call(lambda client: client.put(f"{self.store}/{layout.KDF_FILE}", kdf))
         self.call(lambda client: vault.repair_marker(client, root))
 
-    def home(
+    def add_device(
         self, node: NodeProcess | None = None, clock: SystemClock | None = None
     ) -> SyncedFolder:
         """Add a trusted device, and return its synced folder."""
