@@ -173,7 +173,7 @@ def test_tampering_without_the_key_is_detected_with_no_false_alarms(node, base, 
         new = diary.add_device()
         assert forged_paths(new.sync()) == anew, case
         assert all(state[1][0] in operator.written[at] for at, state in files(new).items()), case
-        assert (diary.state(new) == diary.state(a)) == (files(new) == files(a)), case
+        assert (diary.state_code(new) == diary.state_code(a)) == (files(new) == files(a)), case
 
         # One device repairs the folder for all.
         before = files(a)
@@ -184,7 +184,7 @@ def test_tampering_without_the_key_is_detected_with_no_false_alarms(node, base, 
         for home in (a, b, new):
             assert not home.sync().problems, case
             assert files(home) == before, case
-        assert diary.state(a) == diary.state(b) == diary.state(new)
+        assert diary.state_code(a) == diary.state_code(b) == diary.state_code(new)
 
 
 @pytest.mark.parametrize("lie", ["stands", "late", "hidden", "unseen"])
@@ -251,7 +251,7 @@ def test_honest_nodes_are_never_reported_as_forging_despite_clock_skew(nodes, ba
             model.random.choice(clocks).ms -= YEAR_MS
             new = diary.add_device(nodes[1])
             assert not new.sync().problems
-            assert diary.state(new) == diary.state(people[0])
+            assert diary.state_code(new) == diary.state_code(people[0])
     except AssertionError:
         print("\n".join(model.log))  # noqa: T201  # the steps before the failure
         raise

@@ -62,7 +62,7 @@ class PrivateFolderSetup:
         )
         return home
 
-    def state(self, home: SyncedFolder) -> str:
+    def state_code(self, home: SyncedFolder) -> str:
         """Return the state code that ``sync status`` shows."""
         return compute_state_code(PrivateKey(self.root, self.key.secret, 0), home.ledger)
 
