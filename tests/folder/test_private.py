@@ -151,7 +151,7 @@ def test_a_node_that_drops_a_conflict_version_is_detected_and_the_copy_is_kept(d
     a.write("plan", "of a")
     b.write("plan", "of b")
     sync_all(a, b)
-    diary.call(lambda client: client.resolve(diary.hidden("plan"), "winner"))
+    diary.call(lambda client: client.resolve(diary.encrypted_path("plan"), "winner"))
     before = tree(a.path)
     assert forged_paths(a.sync()) == {"plan"}
     assert tree(a.path) == before
@@ -303,7 +303,7 @@ def test_a_device_stops_and_uploads_nothing_if_the_node_lacks_its_folder(diary, 
         with pytest.raises(FolderMismatchError):
             a.sync_scope(look)
     assert a.names == ["new", "old"]
-    assert not diary.call(lambda client: client.exists(diary.hidden("new")))
+    assert not diary.call(lambda client: client.exists(diary.encrypted_path("new")))
 
 
 def test_a_plain_client_refuses_the_ledger_of_a_private_folder(diary):
@@ -343,7 +343,7 @@ def test_deleted_versions_replayed_as_a_conflict_are_detected_as_forged(diary):
     (a.path / "plan").unlink()
     a.sync()
     for ids in old:
-        asked = CommitRequest(files=[CommitFile(path=diary.hidden("plan"), chunks=ids, base="")])
+        asked = CommitRequest(files=[CommitFile(path=diary.encrypted_path("plan"), chunks=ids, base="")])
         diary.call(lambda client, asked=asked: client.commit(asked))
     assert forged_paths(a.sync()) == forged_paths(diary.add_device().sync()) == {"plan"}
 

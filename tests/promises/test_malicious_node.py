@@ -125,7 +125,7 @@ class Operator:
 
     def make_folder(self, path, _):
         self.diary.drop(path)
-        self.diary.call(lambda client: client.mkdir(self.diary.hidden(path)))
+        self.diary.call(lambda client: client.mkdir(self.diary.encrypted_path(path)))
         return {path}, set()
 
 

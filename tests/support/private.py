@@ -77,13 +77,13 @@ class PrivateFolderSetup:
 
     # Tampering. Tests pass plaintext paths, but a real operator sees only encrypted paths.
 
-    def hidden(self, path: str) -> str:
+    def encrypted_path(self, path: str) -> str:
         return f"{self.store}/{self.key.encrypt_path(path)}"
 
     def chunks(self, path: str) -> list[bytes]:
         """Return the chunk IDs of a file's authenticated header and encrypted pieces."""
         (file,) = self.call(
-            lambda client: vault.list_files(client, [path_to_literal_glob(self.hidden(path))])
+            lambda client: vault.list_files(client, [path_to_literal_glob(self.encrypted_path(path))])
         )
         return vault.chunk_ids_of(file)
 
@@ -91,11 +91,11 @@ class PrivateFolderSetup:
         """Store a file that consists of existing chunks followed by new chunks."""
         chunks = list(map(vault.as_chunk, more))
         names = [name.hex() for name in (*ids, *(chunk.id for chunk in chunks))]
-        request = CommitRequest(files=[CommitFile(path=self.hidden(path), chunks=names)])
+        request = CommitRequest(files=[CommitFile(path=self.encrypted_path(path), chunks=names)])
         self.call(lambda client: client.commit(request, chunks))
 
     def drop(self, path: str) -> None:
-        request = CommitRequest(deletes=[CommitDelete(path=self.hidden(path))])
+        request = CommitRequest(deletes=[CommitDelete(path=self.encrypted_path(path))])
         self.call(lambda client: client.commit(request))
 
     def notes(self) -> list[str]:
