@@ -220,7 +220,7 @@ def test_compacted_deletion_records_still_work_for_an_offline_device(diary, monk
     for number in range(5):
         (a.path / f"f{number}").unlink()
         a.sync()
-    assert len(diary.notes()) <= 3
+    assert len(diary.deletion_records()) <= 3
     sync_all(away, a)
     assert away.names == ["f5"]
 

@@ -98,12 +98,12 @@ class PrivateFolderSetup:
         request = CommitRequest(deletes=[CommitDelete(path=self.encrypted_path(path))])
         self.call(lambda client: client.commit(request))
 
-    def notes(self) -> list[str]:
+    def deletion_records(self) -> list[str]:
         glob = f"{path_to_literal_glob(self.store)}/{path_to_literal_glob(layout.DELETIONS_DIR)}/*"
         return [file.path for file in self.call(lambda client: vault.list_files(client, [glob]))]
 
     def remove_deletion_records(self) -> None:
-        request = CommitRequest(deletes=[CommitDelete(path=path) for path in self.notes()])
+        request = CommitRequest(deletes=[CommitDelete(path=path) for path in self.deletion_records()])
         self.call(lambda client: client.commit(request))
 
 
