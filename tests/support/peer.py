@@ -283,7 +283,7 @@ class FakePeer(httpx.AsyncBaseTransport):
         finally:
             self.listeners.remove(queue)
 
-    def tell(self, name: str = "root", data: object = None) -> None:
+    def send_event(self, name: str = "root", data: object = None) -> None:
         """Send an event to all open event streams."""
         head = self.repository.head
         payload = RootChangedEvent(head.root.hex(), head.seq) if data is None else data

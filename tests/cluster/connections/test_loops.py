@@ -52,7 +52,7 @@ async def pulled(ours: Repository, peer: FakePeer, path: str) -> None:
     """Write a file on the peer and wait until it is pulled."""
     await until(lambda: peer.listeners)
     put(peer.repository, path, b"theirs")
-    peer.tell()
+    peer.send_event()
     await arrived(ours, path)
 
 

@@ -68,12 +68,12 @@ async def test_root_change_during_a_cycle_is_not_lost(ours: Repository, peer: Fa
         await until(lambda: link.peer_state().last_sync_at and peer.listeners)
         for i in range(10):
             put(peer.repository, f"/f{i}", bytes([i]))
-            peer.tell()
-            peer.tell()
+            peer.send_event()
+            peer.send_event()
             await asyncio.sleep(0)
         await until(lambda: len(files(ours)) == 10)
         remove(peer.repository, "/f3")
-        peer.tell()
+        peer.send_event()
         await until(lambda: len(files(ours)) == 9)
 
 
@@ -104,12 +104,12 @@ async def test_burst_of_notifications_runs_few_serial_cycles_and_the_first_start
         await settled(link, peer)
         monkeypatch.setattr(link_module, "DEBOUNCE_S", 1000)
         put(peer.repository, "/a", b"1")
-        peer.tell()
+        peer.send_event()
         await arrived(ours, "/a")
         monkeypatch.setattr(link_module, "DEBOUNCE_S", 0.1)
         began, before = time.monotonic(), status(link).total_syncs
         for _ in range(200):
-            peer.tell()
+            peer.send_event()
             link.wake()
             await asyncio.sleep(0.001)
         assert status(link).total_syncs - before <= 2 * (time.monotonic() - began) / 0.1 + 4
@@ -159,7 +159,7 @@ async def test_push_only_link_pulls_nothing_and_fails_the_waiting_caller(
     put(peer.repository, "/a", b"one")
     async with linked(ours, peer, interval=0.01, direction=Direction.PUSH) as link:
         await until(lambda: link.is_active and peer.listeners)
-        peer.tell()
+        peer.send_event()
         with pytest.raises(ConflictError, match="only pushes"):
             await link.wait_for_pull()
         await asyncio.sleep(0.03)
@@ -226,7 +226,7 @@ async def test_partial_cycle_is_reported_and_does_not_block_later_changes(
         assert "1 rejected, first /bad" in status(link).last_error
         peer.requests.clear()
         put(peer.repository, "/b", b"two")
-        peer.tell()
+        peer.send_event()
         await arrived(ours, "/b")
         assert [body["cursor"] for body in peer.json_bodies("/sync/diff")] == ["feed:1:0"]
         assert (link.is_active, link.peer_state().last_sync_at) == (True, None)
@@ -250,7 +250,7 @@ async def test_changed_filter_restarts_the_listing_even_after_a_partial_cycle(
         await settled(link, peer)
         await link.update_record(sync_paths=("/a",))
         peer.requests.clear()
-        peer.tell()
+        peer.send_event()
         await until(lambda: peer.requests_to("/sync/diff"))
     body = peer.json_bodies("/sync/diff")[0]
     assert (body.get("cursor"), body["paths"]) == (None, ["/a"])
@@ -264,7 +264,7 @@ async def test_failed_entries_are_retried_while_the_peer_changes_constantly(
         await until(lambda: status(link).total_failures)
         peer.withheld.clear()
         while not files(ours):
-            peer.tell()
+            peer.send_event()
             await asyncio.sleep(0.01)
 
 

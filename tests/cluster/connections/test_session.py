@@ -30,7 +30,7 @@ BUSY = (503, b'{"error":"busy"}')
 async def beat(peer: FakePeer) -> None:
     """Send a heartbeat with an unexpected time, and wait for the probe that follows."""
     probes = peer.count("/sync/clock")
-    peer.tell("heartbeat", Heartbeat(ClockReadings(1, 2, 2)))
+    peer.send_event("heartbeat", Heartbeat(ClockReadings(1, 2, 2)))
     await until(lambda: peer.count("/sync/clock") > probes)
 
 
@@ -70,7 +70,7 @@ async def test_broken_connection_restarts_with_a_honeymoon(
         if fault == "stream ends":
             await peer.close_event_streams()
         else:
-            peer.tell()
+            peer.send_event()
         await until(lambda: peer.count("/sync/clock") >= INITIAL_CLOCK_PROBES)
         paths = [request.path for request in peer.requests]
         assert (
@@ -226,7 +226,7 @@ async def test_stable_clock_is_probed_less_often(ours: Repository, peer: FakePee
     async def probes(beats: int) -> int:
         peer.requests.clear()
         for _ in range(beats):
-            peer.tell("heartbeat", Heartbeat(ClockReadings(0, peer.clock_ms(), 2)))
+            peer.send_event("heartbeat", Heartbeat(ClockReadings(0, peer.clock_ms(), 2)))
             await link.wait_for_pull()
         return peer.count("/sync/clock")
 
@@ -308,13 +308,13 @@ async def test_change_delivered_by_its_writer_is_not_pulled_from_other_peers(
     ours: Repository, third: FakePeer, network: Network
 ) -> None:
     async with meshed(network, 0.2):
-        third.tell(data=same_as(ours))
+        third.send_event(data=same_as(ours))
         await asyncio.sleep(0.3)
         # The same holds if other nodes receive the change first.
-        third.tell(data=UNKNOWN)
+        third.send_event(data=UNKNOWN)
         put(ours, "/b", b"2")
         await asyncio.sleep(0.002)
-        third.tell(data=same_as(ours))
+        third.send_event(data=same_as(ours))
         await asyncio.sleep(0.3)
         assert third.count("/sync/diff") == 0
 
@@ -325,7 +325,7 @@ async def test_change_not_delivered_by_its_writer_is_pulled_once(
     async with meshed(network, 0.2):
         began = time.monotonic()
         for _ in range(10):
-            third.tell(data=UNKNOWN)
+            third.send_event(data=UNKNOWN)
         await until(lambda: third.count("/sync/diff"))
         assert time.monotonic() - began >= 0.2
         await asyncio.sleep(0.1)
@@ -336,10 +336,10 @@ async def test_change_from_an_indirect_source_is_pulled_immediately(
     peer: FakePeer, third: FakePeer, network: Network
 ) -> None:
     async with meshed(network, 1000):
-        third.tell(data=replace(UNKNOWN, via=(2, 7)))
+        third.send_event(data=replace(UNKNOWN, via=(2, 7)))
         await until(lambda: third.count("/sync/diff"))
         # The same holds if the writer disconnects before notifying this node.
-        third.tell(data=UNKNOWN)
+        third.send_event(data=UNKNOWN)
         await asyncio.sleep(0.05)
         assert third.count("/sync/diff") == 1
         peer.down = True
@@ -350,7 +350,7 @@ async def test_change_from_an_indirect_source_is_pulled_immediately(
 async def test_closed_connection_reports_no_changes(third: FakePeer, network: Network) -> None:
     async with meshed(network, 0.1) as member:
         link = member.links.by_node_id(3)
-        third.tell(data=UNKNOWN)
+        third.send_event(data=UNKNOWN)
         await asyncio.sleep(0.02)
         await member.change_peer(3, PeerSettings(enabled=False))
         link.changes_reported.clear()

@@ -83,7 +83,7 @@ async def test_connection_reports_since_when_it_is_behind(
         assert link.peer_state().behind_since is None
         # Lag starts at the notification, not at the end of the resulting cycle.
         peer.hang.add("/sync/diff")
-        peer.tell()
+        peer.send_event()
         await until(lambda: link.peer_state().behind_since)
         since = link.peer_state().behind_since
         assert status(link).last_error is None
