@@ -120,5 +120,5 @@ def test_peer_behind_a_dead_connection_is_inactive_and_syncs_after_recovery(
             relay.stall()
             wait_until(lambda: not is_active(b))
             a.put("/two")
-            relay.mend()
+            relay.restore()
             wait_until(lambda: b.read("/two"))

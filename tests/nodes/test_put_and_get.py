@@ -144,7 +144,7 @@ def test_transfer_waits_out_a_broken_connection(here, environment, wire, base):
         wait_until(lambda before=before: wire.bytes_forwarded + wire.returned > before + 100_000)
         wire.cut()
         time.sleep(1)
-        wire.mend()
+        wire.restore()
         _, said = process.communicate(timeout=60)
         assert process.returncode == 0, said
     assert look(here / "back").tree == look(here / "many").tree

@@ -130,7 +130,7 @@ class Ring:
             case 2:
                 relay.stall()
             case 3 | 4:
-                relay.mend()
+                relay.restore()
             case _:
                 node = source.choice(self.nodes)
                 node.kill()
@@ -140,7 +140,7 @@ class Ring:
         """Restore all connections."""
         for relay in self.relays.values():
             relay.cut()  # drop stalled connections instead of waiting for their timeouts
-            relay.mend()
+            relay.restore()
 
     def is_equal(self) -> bool:
         """Whether all nodes have the same root hash."""

@@ -172,7 +172,7 @@ def test_writes_on_other_nodes_are_reported_once_across_disconnects(
         moved = {"to": f"{names[5]}-moved"}
         c.told("PATCH", f"/files{names[5]}", json=moved)
         wait_until(partial(a.read, moved["to"]))
-        relay.mend()
+        relay.restore()
         there |= {*names[:4], *names[6:], moved["to"]}
         wait_until(partial(listener.has, there))
     first = listener.items["/cut/first"]

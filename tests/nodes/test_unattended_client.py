@@ -280,7 +280,7 @@ def login_page(status: int, tls: ssl.SSLContext | None = None) -> Iterator[tuple
 def redirect(relay: Relay, port: int) -> None:
     relay.target = port
     relay.cut()
-    relay.mend()
+    relay.restore()
 
 
 @pytest.mark.parametrize("status", [200, 302, 404, 511])

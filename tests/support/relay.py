@@ -59,7 +59,7 @@ class Relay:
                 with suppress(OSError):
                     end.shutdown(socket.SHUT_RDWR)
 
-    def mend(self) -> None:
+    def restore(self) -> None:
         """Undo `cut` and `stall`."""
         self._is_cut.clear()
         self._may_flow.set()

@@ -112,7 +112,7 @@ class Ring:
     def mend(self) -> None:
         """Undo all cuts."""
         for wire in self.wires.values():
-            wire.mend()
+            wire.restore()
 
     @property
     def is_cut(self) -> bool:
