@@ -220,7 +220,7 @@ class Forgetful(Relay):
 
     def _throttle(self, size: int, *, is_forward: bool) -> None:
         is_answer = not is_forward and size > len(b"HTTP/1.1 100 Continue\r\n\r\n")
-        if is_answer and b"POST /sync/joining" in (self.heard or b""):
+        if is_answer and b"POST /sync/joining" in (self.captured or b""):
             self.cut()
 
 
@@ -240,7 +240,7 @@ def test_join_keeps_its_filter_even_if_the_response_is_lost(
         assert (link["node_id"], link["sync_paths"], link["excludes"]) == (was, None, ["/old/**"])
         a.ask("DELETE", f"/sync/peers/{was}")
 
-        wire.heard = bytearray()
+        wire.captured = bytearray()
         assert join(a, other, address=wire.url, merge=True, **only).status_code == 503
         assert a.link(other)["sync_paths"] == ["/public/**"]
         await_peer_connections(other)

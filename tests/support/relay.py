@@ -29,7 +29,7 @@ class Relay:
             rate: The initial rate limit.
         """
         self.rate = rate
-        self.heard: bytearray | None = None
+        self.captured: bytearray | None = None
         self._free_at = {True: 0.0, False: 0.0}
         self.target = target
         self.bytes_forwarded = 0
@@ -152,8 +152,8 @@ class Relay:
                 if is_blackholed.is_set():
                     continue
                 self._throttle(len(piece), is_forward=is_forward)
-                if is_forward and self.heard is not None:
-                    self.heard += piece
+                if is_forward and self.captured is not None:
+                    self.captured += piece
                 sink.sendall(piece)
                 if is_forward:
                     self.bytes_forwarded += len(piece)

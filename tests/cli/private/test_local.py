@@ -22,10 +22,10 @@ def wire(node, run, root, monkeypatch):
     assert run
     assert root
     with Relay(node.port) as relay:
-        relay.heard = bytearray()
+        relay.captured = bytearray()
         monkeypatch.setenv("AEORSYNC_URL", relay.url)
         yield relay
-        assert b"SECRET" not in relay.heard
+        assert b"SECRET" not in relay.captured
 
 
 @pytest.fixture
@@ -243,11 +243,11 @@ def test_unmark_allows_unencrypted_uploads_once_the_private_sync_has_ended(
     refused = run("private", "unmark", str(local), "--yes", code=Exit.USAGE)
     run(*shlex.split(output(refused).partition(": aeorsync ")[2]))
     run("private", "unmark", str(local), code=Exit.USAGE)  # there is no terminal to ask at
-    assert b"SECRET" not in wire.heard
+    assert b"SECRET" not in wire.captured
     run("private", "unmark", str(local), "--yes")
     run("sync", "docs", plain)
     assert run("cat", f"{plain}/diary/{PAGE}").stdout == b"SECRET text"
-    wire.heard.clear()
+    wire.captured.clear()
 
 
 def test_unmark_frees_one_directory_or_a_copy_and_not_the_original(run, here, local, plain):

@@ -19,7 +19,7 @@ from tests.tools.folders.trees import look
 def wire(node, run, monkeypatch):
     assert run
     with Relay(node.port) as relay:
-        relay.heard = bytearray()
+        relay.captured = bytearray()
         monkeypatch.setenv("AEORSYNC_URL", relay.url)
         yield relay
 
@@ -75,21 +75,21 @@ def test_no_name_and_no_content_reaches_a_node(run, node, root, diary, here, wir
     run("mv", text, "/plain", code=Exit.USAGE)
     shutil.copytree(here / "from", here / "above/diary", symlinks=True)
     assert b"a private folder" in run("put", "above", root.removesuffix("/diary"), code=1).stderr
-    assert len(wire.heard) > 4_500_000
-    assert b"SECRET" not in wire.heard
-    assert b"sesame" not in wire.heard
+    assert len(wire.captured) > 4_500_000
+    assert b"SECRET" not in wire.captured
+    assert b"sesame" not in wire.captured
     files = [node.log_file, *(one for one in node.data.rglob("*") if one.is_file())]
     assert [one for one in files if b"SECRET" in one.read_bytes()] == []
     run("put", "-", "/plain", give=b"SECRET")
-    assert b"SECRET" in wire.heard
+    assert b"SECRET" in wire.captured
 
 
 def test_a_plain_path_costs_one_request_for_each_folder_above_it(run, client, wire):
     client.put("/plain-a/b/c", b"c")
     for words, requests in ((("stat", "/plain-a"), 1), (("cat", "/plain-a/b/c"), 3)):
-        wire.heard.clear()
+        wire.captured.clear()
         run(*words)
-        assert wire.heard.count(b" HTTP/1.1\r\n") == requests
+        assert wire.captured.count(b" HTTP/1.1\r\n") == requests
 
 
 def test_wrong_and_missing_passphrases_have_distinct_exit_codes(run, root):
