@@ -61,9 +61,9 @@ def edits(data: bytes) -> Iterator[tuple[str, bytes]]:
 
 def counted(relay: Relay, act: Callable[[], object]) -> int:
     """Bytes that a relay passes, both ways, while something is done."""
-    before = relay.bytes_forwarded + relay.returned
+    before = relay.bytes_forwarded + relay.bytes_returned
     act()
-    return relay.bytes_forwarded + relay.returned - before
+    return relay.bytes_forwarded + relay.bytes_returned - before
 
 
 def put(node: NodeProcess, path: str, data: bytes) -> None:

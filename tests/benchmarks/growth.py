@@ -145,7 +145,7 @@ class Wire:
 
     def counts(self) -> tuple[int, int]:
         """Bytes and POSTs so far; the POSTs of others than the peer included."""
-        octets = self._relay.bytes_forwarded + self._relay.returned
+        octets = self._relay.bytes_forwarded + self._relay.bytes_returned
         text = self._line.ask("GET", "/metrics")[1].decode()
         return octets, int(sum(map(float, _POSTS.findall(text))))
 

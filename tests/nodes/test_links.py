@@ -111,16 +111,16 @@ def test_a_change_goes_through_a_chain_and_no_chunk_comes_back(tmp_path: Path) -
         await_peer_connections(*everybody)
         assert [len(node.peers()) for node in everybody] == [1, 2, 1]
         await_same_tree(*everybody)
-        before = wire.returned
+        before = wire.bytes_returned
         a.put("/chain", body)
         wait_until(lambda: c.read("/chain") == body)
         await_same_tree(*everybody)
         time.sleep(0.5)
-        assert wire.returned - before < 20_000
+        assert wire.bytes_returned - before < 20_000
         seq = a.get("/sync/status")["seq"]
         c.put("/back", body[::-1])
         wait_until(lambda: a.read("/back") == body[::-1])
-        assert wire.returned - before > len(body)
+        assert wire.bytes_returned - before > len(body)
         assert a.get("/sync/status")["seq"] == seq + 1
 
 

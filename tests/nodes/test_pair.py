@@ -129,10 +129,10 @@ def test_scattered_edits_of_a_large_file_transfer_only_small_deltas(tmp_path: Pa
             await_peer_connections(b)
             a.put("/f", old)
             await_same_tree(a, b)
-            before = relay.bytes_forwarded + relay.returned
+            before = relay.bytes_forwarded + relay.bytes_returned
             a.put("/f", bytes(new))
             await_same_tree(a, b)
-            assert relay.bytes_forwarded + relay.returned - before < 25_000
+            assert relay.bytes_forwarded + relay.bytes_returned - before < 25_000
             assert b.read("/f") == new
 
 

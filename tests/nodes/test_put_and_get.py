@@ -118,17 +118,17 @@ def test_large_transfer_resumes_after_ctrl_c(here, environment, wire, base):
     (here / "many/film").write_bytes(Random(1).randbytes(FILM))
 
     def travelled(*arguments, stops=False):
-        before = wire.bytes_forwarded + wire.returned
+        before = wire.bytes_forwarded + wire.bytes_returned
         wire.rate = FILM / 4 if stops else 0
         process = begin(environment, here, *arguments)
         if stops:
-            wait_until(lambda: wire.bytes_forwarded + wire.returned - before > FILM // 2)
+            wait_until(lambda: wire.bytes_forwarded + wire.bytes_returned - before > FILM // 2)
             process.send_signal(signal.SIGINT)
         _, said = process.communicate(timeout=60)
         assert (process.returncode, b"same command to resume" in said) == (130 * stops, stops), (
             said
         )
-        return wire.bytes_forwarded + wire.returned - before
+        return wire.bytes_forwarded + wire.bytes_returned - before
 
     for command in (("put", "many", base), ("get", base, "-o", "back")):
         travelled(*command, stops=True)
@@ -139,9 +139,9 @@ def test_large_transfer_resumes_after_ctrl_c(here, environment, wire, base):
 def test_transfer_waits_out_a_broken_connection(here, environment, wire, base):
     fill(here / "many", 1500)
     for command in (("put", "many", base), ("get", base, "-o", "back")):
-        before = wire.bytes_forwarded + wire.returned
+        before = wire.bytes_forwarded + wire.bytes_returned
         process = begin(environment, here, *command)
-        wait_until(lambda before=before: wire.bytes_forwarded + wire.returned > before + 100_000)
+        wait_until(lambda before=before: wire.bytes_forwarded + wire.bytes_returned > before + 100_000)
         wire.cut()
         time.sleep(1)
         wire.restore()

@@ -87,7 +87,7 @@ def test_large_transfer_is_cancelled_when_the_file_is_deleted_or_ignored(
         (near.root / "film").unlink()
         near.once()
         far.await_state("in-sync")
-        assert line.returned < FILM
+        assert line.bytes_returned < FILM
         wait_until(lambda: not [*far.root.iterdir()])
         (far.root / "secret").write_bytes(os.urandom(FILM))
         wait_until(lambda: on_its_way(far, "secret"))

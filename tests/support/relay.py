@@ -33,7 +33,7 @@ class Relay:
         self._free_at = {True: 0.0, False: 0.0}
         self.target = target
         self.bytes_forwarded = 0
-        self.returned = 0
+        self.bytes_returned = 0
         self._is_cut = threading.Event()
         self._may_flow = threading.Event()
         self._may_flow.set()
@@ -158,7 +158,7 @@ class Relay:
                 if is_forward:
                     self.bytes_forwarded += len(piece)
                 else:
-                    self.returned += len(piece)
+                    self.bytes_returned += len(piece)
         with suppress(OSError):
             if is_blackholed.is_set():
                 self._is_cut.wait()

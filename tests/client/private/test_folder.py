@@ -110,7 +110,7 @@ def test_the_end_of_a_long_file_is_read_without_the_rest(node, diary, folder):
     with Relay(node.port) as wire, Client(wire.url, node.key) as far:
         with far.private(folder, passphrase="sesame").open(f"{folder}/a.zip") as file:
             assert zipfile.ZipFile(file).read("short") == b"text"
-        assert wire.returned < len(LONG) / 3
+        assert wire.bytes_returned < len(LONG) / 3
 
 
 @pytest.mark.parametrize("many", [0, 100])
@@ -161,7 +161,7 @@ def test_moves_and_copies_transfer_no_content_and_span_several_commits(
         there = far.private(folder, passphrase="sesame")
         there.move(f"{folder}/a", f"{folder}/b")
         assert len(there.copy(f"{folder}/b", f"{folder}/c", exact=True).copied) == len(want)
-        assert wire.bytes_forwarded + wire.returned < 300_000
+        assert wire.bytes_forwarded + wire.bytes_returned < 300_000
     assert contents(diary) == {top + path[1:]: what for top in "bc" for path, what in want.items()}
 
 
