@@ -80,7 +80,7 @@ class S3Server:
         names = (path.name.replace("%", "/") for path in self._folder.iterdir())
         return sorted(name for name in names if name.startswith(prefix) and "." not in name)
 
-    def draw(self) -> Fault:
+    def choose_fault(self) -> Fault:
         """Choose the fault for the next response."""
         fault = self.fault if random.random() < self.part else "none"
         self.fault_count += fault != "none"
@@ -184,7 +184,7 @@ class _Handler(BaseHTTPRequestHandler):
             status, code = self.server_of.refusal
             self._respond(status, f"<Error><Code>{code}</Code></Error>".encode())
             return "refuses"
-        fault = self.server_of.draw()
+        fault = self.server_of.choose_fault()
         while fault == "hangs" and self.server_of.fault == "hangs":
             time.sleep(0.05)
         if fault == "slow":
