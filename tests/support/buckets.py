@@ -43,7 +43,7 @@ class S3Server:
 
     def __init__(self, folder: Path, tls: ssl.SSLContext | None = None) -> None:
         self.fault: Fault = "none"
-        self.part = 1.0
+        self.fault_rate = 1.0
         self.fault_count = 0
         self.refusal: tuple[int, str] | None = None
         self._folder = folder
@@ -82,7 +82,7 @@ class S3Server:
 
     def choose_fault(self) -> Fault:
         """Choose the fault for the next response."""
-        fault = self.fault if random.random() < self.part else "none"
+        fault = self.fault if random.random() < self.fault_rate else "none"
         self.fault_count += fault != "none"
         return fault
 

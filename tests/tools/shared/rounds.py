@@ -218,9 +218,9 @@ class Shared:
 
     def _bucket(self) -> None:
         bucket = self._site.bucket
-        bucket.part = self._random.choice([0.5, 1.0])
+        bucket.fault_rate = self._random.choice([0.5, 1.0])
         bucket.fault = self._random.choice(FAULTS)
-        self._say(f"  it {bucket.fault}, {bucket.part:.0%}")
+        self._say(f"  it {bucket.fault}, {bucket.fault_rate:.0%}")
         self._await_writes(10)
         time.sleep(self._random.uniform(0.5, 4))
         self._sick_until = time.monotonic() + _SICK_S
