@@ -98,7 +98,7 @@ def test_a_crash_at_any_step_leaves_a_complete_file_and_keeps_user_edits(
 
 def restart(world: ScannedFolder) -> dict[str, str]:
     """Clean up temporary files as the next run would, and return the folder's contents."""
-    scan = world.look()
+    scan = world.new_scan()
     list(scan.all_changes())
     clean_temp_files(world.root, world.ledger, scan.temp_files, world.clock)
     texts = {path.name: path.read_text() for path in world.path.iterdir()}
@@ -114,7 +114,7 @@ def test_cleanup_deletes_staged_files_except_resumable_and_foreign_ones(
     odd = ".aeorsync-tmp-of-somebody"
     world.make(kept, foreign, odd, ".aeorsync-tmp-0123abcd-s-0000000000000003")
     world.ledger.add_partial_download(PartialDownload("large", kept, b""))
-    scan = world.look()
+    scan = world.new_scan()
     assert list(scan.all_changes()) == []
     assert clean_temp_files(world.root, world.ledger, scan.temp_files, SystemClock()) == []
     assert {path.name for path in world.path.iterdir()} == {kept, foreign, odd}
@@ -131,7 +131,7 @@ def test_an_undeletable_staged_file_does_not_block_the_sync(a: Person) -> None:
 
 def test_a_displaced_file_of_unknown_name_gets_a_visible_name(world: ScannedFolder) -> None:
     (world.path / ".aeorsync-tmp-0123abcd-d-0000000000000001").write_text("mine")
-    scan = world.look()
+    scan = world.new_scan()
     list(scan.all_changes())
     [trouble] = clean_temp_files(world.root, world.ledger, scan.temp_files, world.clock)
     assert (world.path / trouble.path).read_text() == "mine"

@@ -46,7 +46,7 @@ class ScannedFolder:
         self.ledger.close()
         self.root.close()
 
-    def look(self) -> Scan:
+    def new_scan(self) -> Scan:
         self.troubles.clear()
         return Scan(self.root, self.ledger, self.rules, self.clock, self.troubles.append)
 
@@ -57,7 +57,7 @@ class ScannedFolder:
             (self.path / path).write_text(path)
 
     def scan(self, *paths: str) -> dict[str, LocalChange]:
-        scan = self.look()
+        scan = self.new_scan()
         found = list(scan.changes_at(paths) if paths else scan.all_changes())
         assert len({one.path for one in found}) == len(found)
         by_path = {one.path: one for one in found}

@@ -121,7 +121,7 @@ def test_the_id_file_is_not_synced(world: ScannedFolder) -> None:
     assert (world.path / ID_FILE).exists()
     (world.path / "sub").mkdir()
     shutil.copy(world.path / ID_FILE, world.path / "sub")
-    scan = world.look()
+    scan = world.new_scan()
     assert [found.path for found in scan.all_changes()] == ["sub"]
     assert scan.temp_files == []
     # A copied ID file must not prevent the removal of a remotely deleted directory.
