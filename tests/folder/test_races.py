@@ -132,7 +132,7 @@ def test_a_scan_reads_nothing_outside_when_directories_become_symlinks(
 
     monkeypatch.setattr(listing, "digest", swapping)
     assert list(world.scan()) == ["a"]
-    assert {one.path for one in world.troubles} == {"a", "file"}
+    assert {one.path for one in world.problems} == {"a", "file"}
 
 
 def test_no_save_of_an_editor_is_ever_lost(root: SafeRoot) -> None:
@@ -226,7 +226,7 @@ def test_a_file_that_grows_while_it_is_read_is_left_for_the_next_scan(
 
     with patch.object(file_content, "read_content", grow):
         assert world.scan() == {}
-    assert [one.path for one in world.troubles] == ["file"]
+    assert [one.path for one in world.problems] == ["file"]
     assert list(world.scan()) == ["file"]
 
 

@@ -34,21 +34,21 @@ class ScannedFolder:
         self.path.mkdir(exist_ok=True)
         self.root = SafeRoot(self.path, "0123abcd")
         self.ledger = Ledger(base / "ledger.sqlite3")
-        self.troubles: list[Problem] = []
+        self.problems: list[Problem] = []
         self.clock: SystemClock = AheadClock()
-        self.rules = Ignore.parse(on_problem=self.troubles.append)
+        self.rules = Ignore.parse(on_problem=self.problems.append)
 
     def ignore(self, exclude: Sequence[str] = (), include: Sequence[str] = ()) -> None:
         """Scan with these patterns from now on."""
-        self.rules = Ignore.parse(include, exclude, self.troubles.append)
+        self.rules = Ignore.parse(include, exclude, self.problems.append)
 
     def close(self) -> None:
         self.ledger.close()
         self.root.close()
 
     def new_scan(self) -> Scan:
-        self.troubles.clear()
-        return Scan(self.root, self.ledger, self.rules, self.clock, self.troubles.append)
+        self.problems.clear()
+        return Scan(self.root, self.ledger, self.rules, self.clock, self.problems.append)
 
     def make(self, *paths: str) -> None:
         """Write files whose content is their own path."""

@@ -76,8 +76,8 @@ def test_an_invalid_pattern_is_reported_and_the_other_patterns_apply(
 ) -> None:
     (world.path / IGNORE_FILE_NAME).write_text(f"*.log\n{line}\n")
     assert "top.log" not in world.scan()
-    assert [(one.path, one.why) for one in world.troubles] == [("", ProblemReason.UNREADABLE)]
-    assert f"{IGNORE_FILE_NAME}, line 2" in world.troubles[0].message
+    assert [(one.path, one.why) for one in world.problems] == [("", ProblemReason.UNREADABLE)]
+    assert f"{IGNORE_FILE_NAME}, line 2" in world.problems[0].message
 
 
 PATTERNS = "build/\r\n*.log\r\ncaf\u00e9.txt\r\n"
@@ -91,7 +91,7 @@ def test_ignore_files_work_in_utf_8_utf_16_and_utf_32(world: ScannedFolder, enco
     (world.path / IGNORE_FILE_NAME).write_bytes((mark + PATTERNS).encode(encoding))
     (world.path / "caf\u00e9.txt").touch()
     assert set(world.scan()) == {IGNORE_FILE_NAME, "a", "a/b", "a/x.txt"}
-    assert not world.troubles
+    assert not world.problems
 
 
 UNCLEAR = {
@@ -117,8 +117,8 @@ def test_an_invalid_ignore_file_blocks_its_directory_until_it_is_removed(
     (world.path / "a/b/passwords").touch()
     (world.path / "a/b/x.log").unlink()
     assert set(world.scan()) == {f"a/b/{IGNORE_FILE_NAME}"}
-    assert [one.path for one in world.troubles] == ["a/b"]
-    assert "; " in world.troubles[0].message
+    assert [one.path for one in world.problems] == ["a/b"]
+    assert "; " in world.problems[0].message
     assert dict(world.ledger.synced_below()) == before
     (world.path / "a/b" / IGNORE_FILE_NAME).unlink()
     assert set(world.scan()) == {"a/b/passwords", "a/b/x.log"}
@@ -128,13 +128,13 @@ def test_an_ignore_file_must_be_a_regular_file(world: ScannedFolder) -> None:
     (world.path / "a" / IGNORE_FILE_NAME).symlink_to(world.path / "top.log")
     (world.path / "build" / IGNORE_FILE_NAME).mkdir()
     assert set(world.scan()) == {"a", f"a/{IGNORE_FILE_NAME}", "build", "top.log"}
-    assert {one.path for one in world.troubles} == {"a", "build"}
+    assert {one.path for one in world.problems} == {"a", "build"}
 
 
 def test_the_scan_waits_for_an_ignore_file_that_is_being_written(world: ScannedFolder) -> None:
     with (world.path / IGNORE_FILE_NAME).open("w") as file:
         assert not world.scan()
-        assert ProblemReason.CHANGING in {one.why for one in world.troubles}
+        assert ProblemReason.CHANGING in {one.why for one in world.problems}
         file.write("*.log\n")
     assert "a/x.txt" in world.scan()
     assert "top.log" not in world.scan()

@@ -60,7 +60,7 @@ def test_special_files_and_invalid_names_are_reported_and_skipped(world: Scanned
     world.make("bad\nname", "good")
     (world.path / "\udcff").touch()
     assert list(world.scan()) == ["good"]
-    flaws = {one.path: one.why for one in world.troubles}
+    flaws = {one.path: one.why for one in world.problems}
     assert flaws == {
         "pipe": ProblemReason.SPECIAL,
         "bad\\nname": ProblemReason.NAME,
@@ -150,7 +150,7 @@ def test_an_unreadable_directory_is_reported_and_not_treated_as_deleted(
     (world.path / "a/c").write_text("edited")
     with patch.object(listing, "read", refused):
         assert list(world.scan()) == ["a/c"]
-    assert [(one.path, one.why) for one in world.troubles] == [("a/b", ProblemReason.UNREADABLE)]
+    assert [(one.path, one.why) for one in world.problems] == [("a/b", ProblemReason.UNREADABLE)]
     assert has_no_changes(world)
 
 
@@ -167,7 +167,7 @@ def test_an_inaccessible_path_is_reported_and_the_others_are_scanned(world: Scan
     (world.path / "b/other").write_text("edited")
     with patch.object(listing, "read_named", refused):
         assert list(world.scan("a/file", "b/other")) == ["b/other"]
-    assert [(one.path, one.why) for one in world.troubles] == [("a", ProblemReason.UNREADABLE)]
+    assert [(one.path, one.why) for one in world.problems] == [("a", ProblemReason.UNREADABLE)]
 
 
 def test_a_conflict_copy_is_reported_as_a_copy_when_edited_or_deleted(
@@ -194,7 +194,7 @@ def test_a_conflict_copy_is_reported_as_a_copy_when_edited_or_deleted(
     world.ignore()
     os.mkfifo(shown)  # something special in its place is no deletion
     assert world.scan() == {}
-    assert [trouble.why for trouble in world.troubles] == [ProblemReason.SPECIAL]
+    assert [trouble.why for trouble in world.problems] == [ProblemReason.SPECIAL]
 
 
 def test_a_folder_that_vanished_is_an_error_and_not_a_deletion(world: ScannedFolder) -> None:
