@@ -66,7 +66,7 @@ async def test_restored_node_loses_only_its_unreplicated_writes(tmp_path: Path, 
     ):
         put_each(a.repository, {f"/old{number}": b"old" for number in range(6)})
         await exchange(a, b, c)
-        await a.save()
+        await a.back_up()
         for number in range(4):
             put(a.repository, f"/since{number}", b"since")
             put(source.choice((a, b, c)).repository, f"/old{number}", b"new")

@@ -70,7 +70,7 @@ def commit_and_lose(who: InProcessPerson, change: Callable[[], object]) -> None:
     """
     who.create_files("x", "y")
     who.sync()
-    who.loop.run(who.host.save())
+    who.loop.run(who.host.back_up())
     change()
     killed_after_commit(who)
     who.loop.run(who.host.restore_backup())
@@ -115,7 +115,7 @@ def test_acknowledged_changes_that_the_server_lost_are_uploaded_again(
 ) -> None:
     a.create_files("old", "gone")
     a.sync()
-    loop.run(host.save())
+    loop.run(host.back_up())
     a.write(name, "after")
     a.delete("gone")
     a.sync()
@@ -131,7 +131,7 @@ def test_local_changes_that_an_old_server_lost_are_not_discarded(
 ) -> None:
     a.create_files("old")
     a.sync()
-    loop.run(host.save())
+    loop.run(host.back_up())
     a.write(name, "after")
     a.sync()
     loop.run(host.restore_backup())
@@ -145,7 +145,7 @@ def test_the_recommended_release_command_accepts_a_rolled_back_server(
 ) -> None:
     a.write("x", "old")
     a.sync()
-    loop.run(host.save())
+    loop.run(host.back_up())
     a.write("x", "new")
     a.sync()
     b.sync(PULL)
@@ -167,7 +167,7 @@ def test_a_pull_only_client_asks_before_accepting_a_rolled_back_server(
 ) -> None:
     a.write("x", "old")
     a.sync()
-    loop.run(host.save())
+    loop.run(host.back_up())
     a.write("x", "new")
     a.sync()
     b.sync(PULL)
@@ -192,7 +192,7 @@ def test_a_listing_restarts_if_the_server_is_restored_during_it(
     b.sync()
     b.delete("0")
     b.sync()
-    loop.run(host.save())
+    loop.run(host.back_up())
     b.write("0", "again")
     sync(b, a)
     done: list[str] = []

@@ -94,7 +94,7 @@ class Host:
         connection = Connection("http://node", lambda: bearer, wire or HookedTransport(self))
         return AsyncClient("", connection=connection, patience_s=0)
 
-    async def save(self) -> None:
+    async def back_up(self) -> None:
         """Back up the data folder while the node is stopped."""
         await self.stop()
         shutil.rmtree(self._backup_path, ignore_errors=True)

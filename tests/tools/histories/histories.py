@@ -413,7 +413,7 @@ class World:
         await self.hosts[server].start()
 
     async def _save(self, server: int) -> None:
-        await self.hosts[server].save()
+        await self.hosts[server].back_up()
         self.saved.add(server)
 
     async def _back(self, server: int) -> None:

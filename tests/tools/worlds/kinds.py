@@ -585,7 +585,7 @@ def server_of_yesterday(world: World, me: Person) -> Iterator[None]:
     """The node is put back from a backup; everybody goes on."""
     world.share(me, "notes/old.txt")
     node = world.servers.hosts[me.node]
-    world.servers.addresses.run(node.save())
+    world.servers.addresses.run(node.back_up())
     yield
     world.log.append("the node is put back from a backup")
     world.servers.addresses.run(node.restore_backup())
