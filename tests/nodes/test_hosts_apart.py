@@ -97,7 +97,7 @@ def test_uploads_and_downloads_resume_within_seconds_after_a_network_change(
             wait_until(lambda: is_there("first"))
             wait_until(is_uploaded_soon)
             wait_until(is_downloaded_soon)
-            hosts.part()
+            hosts.disconnect_client()
             wait_until(lambda: folder.note()["state"] == "offline")
 
 

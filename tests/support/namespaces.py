@@ -44,7 +44,7 @@ class NamespacePair:
         """Switch the client to its other address, and drop packets to the old address."""
         self._use_address(1 - self._address)
 
-    def part(self) -> None:
+    def disconnect_client(self) -> None:
         """Drop all packets to the client."""
         ip("-n", self._server, "route", "replace", "blackhole", CLIENT[self._address])
 
