@@ -93,7 +93,11 @@ def test_a_path_too_long_once_encrypted_is_reported_as_a_name_problem(diary):
 def test_resolving_a_conflict_for_the_device_with_the_earlier_clock_is_no_forgery(
     diary, name, choice
 ):
-    a, b, away = diary.add_device(clock=SkewedClock(YEAR_MS)), diary.add_device(), diary.add_device()
+    a, b, away = (
+        diary.add_device(clock=SkewedClock(YEAR_MS)),
+        diary.add_device(),
+        diary.add_device(),
+    )
     a.write(name, "first")
     sync(a, b, away)
     a.write(name, "of a")
@@ -343,7 +347,9 @@ def test_deleted_versions_replayed_as_a_conflict_are_detected_as_forged(diary):
     (a.path / "plan").unlink()
     a.sync()
     for ids in old:
-        asked = CommitRequest(files=[CommitFile(path=diary.encrypted_path("plan"), chunks=ids, base="")])
+        asked = CommitRequest(
+            files=[CommitFile(path=diary.encrypted_path("plan"), chunks=ids, base="")]
+        )
         diary.call(lambda client, asked=asked: client.commit(asked))
     assert forged_paths(a.sync()) == forged_paths(diary.add_device().sync()) == {"plan"}
 

@@ -82,7 +82,7 @@ def test_writes_acknowledged_by_a_majority_survive_network_partitions(tmp_path: 
             for number in range(3)
         ]
         with working(others):
-            network.part(2)
+            network.partition(2)
             assert person.write(2, "/alone") in {503, 504}
             assert person.write(0, "/together") == 201
             assert person.write(1, "/together") == 201

@@ -141,7 +141,9 @@ def test_transfer_waits_out_a_broken_connection(here, environment, wire, base):
     for command in (("put", "many", base), ("get", base, "-o", "back")):
         before = wire.bytes_forwarded + wire.bytes_returned
         process = begin(environment, here, *command)
-        wait_until(lambda before=before: wire.bytes_forwarded + wire.bytes_returned > before + 100_000)
+        wait_until(
+            lambda before=before: wire.bytes_forwarded + wire.bytes_returned > before + 100_000
+        )
         wire.cut()
         time.sleep(1)
         wire.restore()

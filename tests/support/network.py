@@ -38,7 +38,7 @@ class Network:
         for sender, receiver in ways:
             self._set_neighbor_mac(sender, receiver, _UNUSED_MAC)
 
-    def part(self, *group: int) -> None:
+    def partition(self, *group: int) -> None:
         """Drop all packets between a group of hosts and the other hosts."""
         others = [number for number in range(len(self._hosts)) if number not in group]
         self.cut(*itertools.product(group, others), *itertools.product(others, group))

@@ -83,7 +83,9 @@ class PrivateFolderSetup:
     def chunks(self, path: str) -> list[bytes]:
         """Return the chunk IDs of a file's authenticated header and encrypted pieces."""
         (file,) = self.call(
-            lambda client: vault.list_files(client, [path_to_literal_glob(self.encrypted_path(path))])
+            lambda client: vault.list_files(
+                client, [path_to_literal_glob(self.encrypted_path(path))]
+            )
         )
         return vault.chunk_ids_of(file)
 
@@ -103,7 +105,9 @@ class PrivateFolderSetup:
         return [file.path for file in self.call(lambda client: vault.list_files(client, [glob]))]
 
     def remove_deletion_records(self) -> None:
-        request = CommitRequest(deletes=[CommitDelete(path=path) for path in self.deletion_records()])
+        request = CommitRequest(
+            deletes=[CommitDelete(path=path) for path in self.deletion_records()]
+        )
         self.call(lambda client: client.commit(request))
 
 
