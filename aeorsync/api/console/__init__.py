@@ -1,1 +1,1 @@
-"""The web console: its pages, signing in, and links that sign in."""
+"""The web console: static pages, sessions and single-use sign-in links."""

@@ -74,5 +74,7 @@ async def send_archive(call: Call) -> Response:
         call.caller.owner, name, call.node.wall.monotonic()
     )
     if selected is None:
-        raise NotFoundError("this address is too old, or of another key; choose the files again")
+        raise NotFoundError(
+            "this download URL has expired or belongs to another key; select the files again"
+        )
     return await zip_download.archive_response(call, selected)

@@ -1,7 +1,7 @@
 """`POST /console/links`: creates a single-use sign-in link (`api.state.sign_in_links`).
 
-The link saves copying a key into a browser. ``aeorsync console`` requests a link with the stored
-key, and a node prints one when it first starts.
+With the link, a user does not have to copy an API key into a browser. ``aeorsync console``
+requests a link with the stored key, and a node prints a link when it first starts.
 """
 
 from uuid import UUID

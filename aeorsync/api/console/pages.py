@@ -64,7 +64,7 @@ _NOT_READY_HTML: Final = """<!doctype html>
 <title>aeorsync</title>
 <link rel="stylesheet" href="/s/-/css/base.css">
 <h1>aeorsync</h1>
-<p role="status">{} This page tries again by itself.</p>
+<p role="status">{} This page reloads automatically.</p>
 """
 _RELOAD_SECONDS: Final = "2"
 

@@ -1,4 +1,4 @@
-"""`POST /console/qr`: draws a text as a QR code, for pages that show a link to a phone."""
+"""`POST /console/qr`: renders text as a QR code, so that a phone can scan a link."""
 
 from io import BytesIO
 

@@ -95,7 +95,7 @@ async def sign_in(call: Call) -> Json[Session]:
     if node.is_auth_disabled:
         return await _session_response(call, Caller(ROOT))
     if bool(request.key) == bool(request.link):
-        raise BadRequestError("a key is needed to sign in, or a link")
+        raise BadRequestError("signing in requires either an API key or a sign-in link")
     credential = request.key or request.link
     if looks_like_code(credential):
         record = await redeem_code(call, credential, request.name)
@@ -125,7 +125,7 @@ async def _redeem_sign_in_link(call: Call, code: str) -> KeyRecord:
     if record is None:
         node.count_failed_login(call.request.scope)
         raise UnauthorizedError(
-            "this link was used already, or is too old; for another one: aeorsync console"
+            "this link has already been used or has expired; for a new link, run: aeorsync console"
         )
     await require_valid_key(call, record)
     return record

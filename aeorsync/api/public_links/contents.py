@@ -135,7 +135,7 @@ def _build_listing(visit: LinkVisit) -> SharedReply:
         items, last = paging.take_page(rows, lambda one: one.name)
     if not is_paged:
         if last is not None:
-            raise TooLargeError("there are too many names in this folder; paginate with ?after=")
+            raise TooLargeError("this folder has too many entries; paginate with ?after=")
         items.sort(key=lambda it: (it.entry_type != Kind.DIRECTORY, it.name.casefold(), it.name))
     return msgspec.structs.replace(reply, items=items, next=last)
 
@@ -251,7 +251,7 @@ async def send_contents(visit: LinkVisit) -> Response:
     query = Query.from_call(call)
     is_preview = bool(query.all_values("preview"))
     if is_preview and visit.link.downloads is not None:
-        raise DeniedError("this link has a number of downloads, so there are no previews")
+        raise DeniedError("previews are unavailable because this link has a download limit")
     found = await blocking.run(_resolve_in_new_view, visit)
     name = paths.name(found.requested_path) or visit.link.title
     if found.kind == Kind.DIRECTORY:

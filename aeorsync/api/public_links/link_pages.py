@@ -79,8 +79,8 @@ _PAGE_TEMPLATE: Final = """<!doctype html>
 </html>
 """
 _NOSCRIPT_HINT: Final = (
-    "This page needs JavaScript. A program gets the files without it:"
-    " curl -OJ, and the address of this page."
+    "This page requires JavaScript. To download the files without it, run"
+    " curl -OJ with the URL of this page."
 )
 routes = Routes()
 

@@ -96,7 +96,7 @@ async def upload_file(call: Call) -> Json[HandedIn]:
     if not link_visit.subpath or call.raw_path.endswith("/"):
         raise BadRequestError("specify a file name: curl -T FILE LINK/")
     if link_visit.path.startswith(HIDDEN_PREFIX):
-        raise BadRequestError("this name is reserved for the node")
+        raise BadRequestError("this name is reserved for internal use by the server")
     if link_visit.path[len(link_visit.link.path) :].strip("/").count("/") > MAX_DEPTH:
         raise BadRequestError(
             f"a file may be at most {MAX_DEPTH} folders deep; nothing was stored. Use a shorter"
@@ -142,7 +142,7 @@ async def _store_upload(call: Call, link_visit: LinkVisit, body: UploadBody) -> 
         )
     except (NotFoundError, ConflictError, ReadOnlyError) as error:
         # These errors contain paths that the visitor must not see.
-        raise DeniedError("this cannot be uploaded now; ask whoever sent the link") from error
+        raise DeniedError("this file cannot be uploaded now; contact the link's sender") from error
     publish_link_use(link_visit, "hand_in", adding.path)
     return reply
 
@@ -206,8 +206,8 @@ def _precheck_not_private(link_visit: LinkVisit) -> None:
 def _reject_private_folder(view: View, link_visit: LinkVisit) -> None:
     if private_root(view, TreePath(link_visit.link.path)):
         raise DeniedError(
-            "this link leads into a private folder, which takes no plain files. Nothing was"
-            " stored; ask whoever sent the link"
+            "this link points into a private folder, which does not accept unencrypted files."
+            " Nothing was stored; contact the link's sender"
         )
 
 

@@ -108,8 +108,8 @@ class LinkVisit:
 
 
 def not_shared_error() -> NotFoundError:
-    """Return the error for a path where a link shows nothing."""
-    return NotFoundError("there is nothing here that this link shows")
+    """Return the error for a path that is missing or that the link does not expose."""
+    return NotFoundError("this link has no shared file or folder at this path")
 
 
 async def authenticate_visit(call: Call) -> LinkVisit:
@@ -118,10 +118,10 @@ async def authenticate_visit(call: Call) -> LinkVisit:
     secret, _, below = call.raw_path.partition("/")
     found = await blocking.run(_find_link, node, secret)
     if found is None:
-        raise NotFoundError("there is no such link; perhaps its address was not copied whole")
+        raise NotFoundError("this link does not exist; check that you copied the whole URL")
     key, link, access, use = found
     if not key.is_usable(node.wall.now_ms()) or access is None:
-        raise LinkExpiredError("this link has ended; ask whoever sent it")
+        raise LinkExpiredError("this link is no longer valid; ask the sender for a new link")
     visit = LinkVisit(
         call=replace(call, caller=Caller(key.user_id, key_id=key.key_id, access=access)),
         key=key,
@@ -131,10 +131,12 @@ async def authenticate_visit(call: Call) -> LinkVisit:
     )
     visit = replace(visit, is_counted=_has_download_pass(visit))
     if link.downloads is not None and use.downloads >= link.downloads and not visit.is_counted:
-        raise LinkExpiredError("this link has had its last download; ask whoever sent it")
+        raise LinkExpiredError("this link has reached its download limit; contact the sender")
     visit = replace(visit, cookie=await _check_password(visit))
     if await blocking.run(_is_suspended, node, key, link):
-        raise NotFoundError("what was shared here is not there now; ask whoever sent the link")
+        raise NotFoundError(
+            "the shared file or folder is currently unavailable; contact the sender"
+        )
     return visit
 
 
@@ -185,13 +187,13 @@ async def _check_password(visit: LinkVisit) -> str | None:
             return None
     kind, _, given = fields.get(b"authorization", b"").partition(b" ")
     if kind.lower() != b"basic":
-        raise UnauthorizedError("this link has a password; whoever sent it knows it")
+        raise UnauthorizedError("this link requires a password; ask the sender for it")
     password = credentials.read_password(given).encode("latin-1").decode(errors="replace")
     address, _ = scope.get("client") or ("unknown", 0)
     if not await node.limits.link_passwords.check(
         visit.key.key_id, stored, password, address, node.wall.monotonic()
     ):
-        raise UnauthorizedError("this is not the password of this link")
+        raise UnauthorizedError("the password for this link is incorrect")
     secure = "; Secure" if scope.get("scheme") == "https" else ""
     new_pass = visit.make_pass(stored)
     attributes = f"Path={visit.link_url}; Max-Age={PASS_LIFETIME_S}"
@@ -199,7 +201,7 @@ async def _check_password(visit: LinkVisit) -> str | None:
 
 
 async def count_download(visit: LinkVisit) -> None:
-    """Count a download. With a download limit, it may start only after it is counted.
+    """Count a download. If the link has a download limit, wait until the count is stored.
 
     Raises `LinkExpiredError` if someone else has used the last download in the meantime.
     """

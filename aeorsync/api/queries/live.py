@@ -246,7 +246,7 @@ class _LiveQueryStream:
 
     def _reset_events(self, current: Head) -> list[bytes]:
         self._transition, self._is_ready = self._make_transition(None, current), False
-        reason = "the changes are no longer available; discard all results, which follow again"
+        reason = "the changes are no longer available; discard all results, which will be resent"
         return [self._format("reset", {"reason": reason})]
 
     def _make_transition(
