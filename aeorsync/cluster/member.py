@@ -103,7 +103,7 @@ class Member:
         own_url: str | None = None,
         advertised_url: str | None = None,
         facts: NodeMetadata | None = None,
-        grave_retention_s: float | None = None,
+        tombstone_retention_s: float | None = None,
         commits: Bus[Committed] | None = None,
         dial: Dial = dial,
         jitter: Callable[[], float] = randomness.fraction,
@@ -116,7 +116,7 @@ class Member:
 
         ``advertised_url`` is the address that this node advertises to its peers
         (`wire.headers.AT_HEADER`). Without ``facts``, the node publishes no metadata about itself.
-        Without ``grave_retention_s``, tombstones never expire. Without ``commits``, the node
+        Without ``tombstone_retention_s``, tombstones never expire. Without ``commits``, the node
         pushes only at intervals.
         """
         self.node_id = repository.head.node
@@ -124,15 +124,15 @@ class Member:
         self.roles = repository.placement.roles
         self.roles.apply_settings(role)
         self.rights = WriteRights(self.node_id, lambda: repository.policies.table, self.roles.all)
-        self.absence = MissedDeletionGuard(repository, wall, grave_retention_s)
+        self.absence = MissedDeletionGuard(repository, wall, tombstone_retention_s)
         self.rejection = RejectionState(repository)
         self._own_url = own_url
         stats = stats or SyncStats(wall=wall)
         self._tombstones: TombstoneCollector | None = None
         knowledge_s = MAX_INTERVAL_S
-        if grave_retention_s is not None:
+        if tombstone_retention_s is not None:
             self._tombstones = TombstoneCollector(
-                repository, wall, grave_retention_s, stats.is_idle
+                repository, wall, tombstone_retention_s, stats.is_idle
             )
             knowledge_s = self._tombstones.interval_s
         self._context = PeerConnectionContext(

@@ -243,7 +243,7 @@ async def _start(
         facts=own_metadata(settings, port),
         stats=sync_stats,
         commits=bus,
-        grave_retention_s=settings.grave_retention,
+        tombstone_retention_s=settings.grave_retention,
         dial=dialer(tls.trust),
         defaults=PeerConnectionDefaults(
             settings.compression,

@@ -78,7 +78,7 @@ class Live:
             versionless=versionless_peers(node.repository, wall),
             own_url=address(node.id),
             facts=self._facts,
-            grave_retention_s=RETENTION_S,
+            tombstone_retention_s=RETENTION_S,
             commits=bus,
             dial=self._dial,
             jitter=randomness.fraction,
