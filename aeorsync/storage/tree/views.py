@@ -204,9 +204,9 @@ class View:
         """Close the view, so that tree nodes only it needed can be removed."""
         self._release(self.head.seq)
 
-    def for_trees(self, root: bytes, graves: bytes = EMPTY_ROOT) -> "View":
+    def for_trees(self, root: bytes, tombstone_root: bytes = EMPTY_ROOT) -> "View":
         """Return a view of historical trees. Close either that view or this one, not both."""
-        head = msgspec.structs.replace(self.head, root=root, graves=graves)
+        head = msgspec.structs.replace(self.head, root=root, graves=tombstone_root)
         return View(head, self.cache, self._release)
 
     def live_data(self, key: bytes) -> bytes | None:
