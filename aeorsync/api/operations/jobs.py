@@ -105,7 +105,7 @@ async def collect_garbage(
     if not dry_run:
         publish_event(node, "gc_started", {"dry_run": False})
     released = await node.member.confirmations.find_releasable_files()
-    run = partial(node.files.collector.run, **msgspec.structs.asdict(args), released=released)
+    run = partial(node.files.collector.run, **msgspec.structs.asdict(args), droppable=released)
     found = await blocking.run(run, progress=progress, check=check)
     if not dry_run:
         publish_event(node, "gc_completed", gc_summary(found, args, node.wall.monotonic() - began))

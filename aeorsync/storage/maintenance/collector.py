@@ -135,7 +135,7 @@ class GarbageCollector:
         erase_all: bool = False,
         progress: Progress = ignore_progress,
         check: Callable[[], None] = lambda: None,
-        released: DroppableFiles = NO_DROPPABLE_FILES,
+        droppable: DroppableFiles = NO_DROPPABLE_FILES,
         backup_days: int = BACKUP_DAYS,
     ) -> CollectionResult:
         """Collect garbage. Blocking; takes as long as reading all tree nodes.
@@ -171,7 +171,7 @@ class GarbageCollector:
             plan = NO_EVICTION
             if since != NEVER_MS:
                 plan = plan_eviction(self._repository, now_ms, check, garbage)
-            criteria = _GarbageCriteria(before, garbage, since, plan, released, backup_days)
+            criteria = _GarbageCriteria(before, garbage, since, plan, droppable, backup_days)
             run = _CollectionRun(
                 self._repository,
                 criteria,

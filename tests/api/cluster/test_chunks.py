@@ -179,7 +179,7 @@ def test_file_on_unreachable_nodes_is_unavailable_not_corrupt(call: Browser) -> 
     with repository.view() as view:
         marks = [file_digest(key, one.content.hash) for one in view.entry(key).versions]
     GarbageCollector(repository, FakeClock()).run(
-        released=DroppableFiles(marks, repository.placement.digest)
+        droppable=DroppableFiles(marks, repository.placement.digest)
     )
     refused = call("GET", "/files/away/film")
     assert (refused.status_code, refused.json()["code"]) == (503, "SERVICE_UNAVAILABLE")

@@ -69,7 +69,7 @@ class Process:
 
     def drop(self, released: DroppableFiles) -> int:
         """Collect garbage and return the number of deleted chunks."""
-        return GarbageCollector(self.repository, SystemClock()).run(released=released).chunks
+        return GarbageCollector(self.repository, SystemClock()).run(droppable=released).chunks
 
     def confirms(self) -> bool:
         """Return whether the process confirms to a peer that this node holds the film."""

@@ -35,7 +35,7 @@ def test_unconfirmed_content_is_kept(node: Repository, clock: FakeClock) -> None
 
 def test_confirmed_content_is_dropped_immediately(node: Repository, clock: FakeClock) -> None:
     put(node, "/here", b"stays" * 100)
-    found = GarbageCollector(node, clock).run(released=released(node))
+    found = GarbageCollector(node, clock).run(droppable=released(node))
     assert (found.chunks, found.held_back) == (1, None)
     assert get(node, "/here") == b"stays" * 100
     assert len(held(node)) == 1
@@ -43,7 +43,7 @@ def test_confirmed_content_is_dropped_immediately(node: Repository, clock: FakeC
 
 def test_content_shared_with_a_local_file_is_kept(node: Repository, clock: FakeClock) -> None:
     put(node, "/here", b"film" * 5000)
-    assert GarbageCollector(node, clock).run(released=released(node)).chunks == 0
+    assert GarbageCollector(node, clock).run(droppable=released(node)).chunks == 0
     assert get(node, "/here") == b"film" * 5000
 
 
@@ -51,10 +51,10 @@ def test_release_applies_only_to_the_confirmed_path_and_content(
     node: Repository, clock: FakeClock
 ) -> None:
     put(node, "/away/copy", b"film" * 5000)
-    assert GarbageCollector(node, clock).run(released=released(node)).chunks == 0
+    assert GarbageCollector(node, clock).run(droppable=released(node)).chunks == 0
     before = released(node)
     put(node, AWAY, b"newer" * 5000)
-    GarbageCollector(node, clock).run(released=before)
+    GarbageCollector(node, clock).run(droppable=before)
     assert get(node, AWAY) == b"newer" * 5000
 
 
@@ -64,7 +64,7 @@ def test_invalidated_release_drops_nothing(node: Repository, clock: FakeClock, h
     EVICTION_PERMIT.write(node, b"this one" if how == "the placement changes" else b"another")
     if how == "the placement changes":
         node.placement = FakePlacement(digest="two")
-    found = GarbageCollector(node, clock).run(released=said)
+    found = GarbageCollector(node, clock).run(droppable=said)
     assert found.chunks == 0
     assert found.held_back
     assert get(node, AWAY) == b"film" * 5000

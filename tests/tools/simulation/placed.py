@@ -470,7 +470,7 @@ class Placed(Small):
 
         released = await node.holdings.find_releasable_files()
         meanwhile()
-        node.collector.run(deleted=deleted, released=released, check=meanwhile)
+        node.collector.run(deleted=deleted, droppable=released, check=meanwhile)
 
     def check_places(self) -> None:
         """Every file is where it belongs, and nowhere else."""
