@@ -516,7 +516,7 @@ async def _compare_once(
     if known is None:
         return MissedDeletions(is_reliable=False)
     header = (await remote.fetch_tree_nodes([])).header
-    lives, graves = _roots_from_header(header)
+    live_root, tombstone_root = _roots_from_header(header)
     ours = repository.known_versions()
     is_sure = not header.away and (apart or is_subset(ours, known))
     found = MissedDeletions(is_reliable=is_sure)
@@ -524,13 +524,13 @@ async def _compare_once(
     await _diff_tree_with_peer(
         repository,
         remote,
-        lives,
+        live_root,
         partial(_collect_one_sided_entries, found, known, ours, decide),
         which=0,
     )
     if found.entries or apart:
         take = partial(_collect_peer_tombstones, found, known, decide)
-        await _diff_tree_with_peer(repository, remote, graves, take, which=1)
+        await _diff_tree_with_peer(repository, remote, tombstone_root, take, which=1)
     return found
 
 
