@@ -286,8 +286,8 @@ class HistoryFetcher:
         now = asyncio.get_running_loop().time
         if not digest or (digest == self._digest and now() < self._again_at):
             return
-        graves = self._repository.head.graves
-        if (digest, graves) == (self._digest, self._scanned_tombstone_root):
+        tombstone_root = self._repository.head.graves
+        if (digest, tombstone_root) == (self._digest, self._scanned_tombstone_root):
             return
         lacking = await blocking.run(self._find_missing_contents)
         left, is_broken = len(lacking), False
@@ -307,7 +307,7 @@ class HistoryFetcher:
             return
         if digest != self._digest:
             await blocking.run(HISTORY_FETCHED_FOR.write, self._repository, digest)
-        self._digest, self._scanned_tombstone_root = digest, None if left else graves
+        self._digest, self._scanned_tombstone_root = digest, None if left else tombstone_root
         self._again_at = now() + HISTORY_SCAN_PAUSE_S
 
     def _find_missing_contents(self) -> list[Content]:
