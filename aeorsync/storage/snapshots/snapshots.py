@@ -180,8 +180,8 @@ def replace_trees(
     # Done in this commit, so that garbage collection cannot remove the still unreferenced nodes.
     repository.retain_all_tree_nodes()
     repository.trees.put({**live.new_bodies, **dead.new_bodies})
-    root, graves = live.root.hex(), dead.root.hex()
-    _save(repository, draft, msgspec.structs.replace(record, root=root, graves=graves))
+    root, tombstone_root = live.root.hex(), dead.root.hex()
+    _save(repository, draft, msgspec.structs.replace(record, root=root, graves=tombstone_root))
 
 
 def delete_snapshot(repository: Repository, draft: Draft, text: str) -> Snapshot:
@@ -199,16 +199,16 @@ def make_fork(repository: Repository, draft: Draft, name: str, base: str) -> For
     if any(known.name == name for known in read_forks(draft.view, repository.read)):
         raise ConflictError(f"a fork named {name} already exists")
     head = draft.view.head
-    root, graves, based_on = head.root.hex(), head.graves.hex(), ""
+    root, tombstone_root, based_on = head.root.hex(), head.graves.hex(), ""
     if base:
         snapshot = find_record(read_snapshots(draft.view, repository.read), base, "snapshot")
-        root, graves, based_on = snapshot.root, snapshot.graves, snapshot.name
+        root, tombstone_root, based_on = snapshot.root, snapshot.graves, snapshot.name
     repository.retain_all_tree_nodes()
     fork = Fork(
         id=randomness.token_hex(8),  # short, since every path of the fork contains it
         name=name,
         root=root,
-        graves=graves,
+        graves=tombstone_root,
         base=based_on,
         created_at=draft.now_ms,
         node=draft.node,
