@@ -248,18 +248,18 @@ class _CollectionRun:
         self._held_back = self._store.removal_blocker()
         self._mark()
         if self._marking.damage:
-            return self._report(CompactionResult())
+            return self._build_result(CompactionResult())
         nodes = sum(len(names) for names in self._unused_node_batches())
         chunks = size = 0
         for dead in self._unused_chunk_batches():
             chunks, size = chunks + len(dead), size + sum(row.stored for row in dead)
-        return self._report(self._compact(dry_run=True), chunks, size, nodes)
+        return self._build_result(self._compact(dry_run=True), chunks, size, nodes)
 
     def collect(self) -> CollectionResult:
         """Mark, sweep and compact."""
         self._held_back = self._store.removal_blocker()
         if self._held_back is not None:
-            return self._report(CompactionResult())
+            return self._build_result(CompactionResult())
         self._mark()
         self._wait_for_old_readers()
         nodes = chunks = size = 0
@@ -278,7 +278,7 @@ class _CollectionRun:
         if not self.criteria.garbage and UNREADABLE_CHUNKS.all(self._store):
             self._held_back = self._held_back or _UNREADABLE_PACK
         self.repository.run_sweep(self._trim_feed).result()
-        return self._report(packs, chunks, size, nodes)
+        return self._build_result(packs, chunks, size, nodes)
 
     def _compact(self, *, dry_run: bool = False) -> CompactionResult:
         def goes_on() -> bool:
@@ -288,7 +288,7 @@ class _CollectionRun:
         garbage, days = self.criteria.garbage, self.criteria.backup_days
         return self._store.compact(garbage, goes_on, dry_run=dry_run, backup_days=days)
 
-    def _report(
+    def _build_result(
         self, packs: CompactionResult, chunks: int = 0, size: int = 0, nodes: int = 0
     ) -> CollectionResult:
         with self.repository.view() as view:
