@@ -69,9 +69,9 @@ class Repository(PlainRepository):
         try:
             self.trees = TreeNodeStore(store, self._cache)
             # The clock that decides whether something is old enough to be removed.
-            self.proven_time = RateLimitedClock(store, wall)
+            self.rate_limited_clock = RateLimitedClock(store, wall)
             # Lists the chunks that were damaged or lost on this node.
-            self.lost_chunks = LostChunks(store, self.proven_time)
+            self.lost_chunks = LostChunks(store, self.rate_limited_clock)
             self.policies = Policies(self)
             self.placement = Placement(self, self.policies)
             self._retention = TreeRetention(store, self._cache, self._reader, self.recheck_trees)

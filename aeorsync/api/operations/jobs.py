@@ -126,7 +126,7 @@ def gc_summary(found: CollectionResult, args: GcArgs, seconds: float) -> dict[st
 
 async def clean_up(node: Node) -> Cleaned:
     """Delete snapshots, login sessions and keys that have expired."""
-    now_ms = await blocking.run(node.repository.proven_time.now_ms)
+    now_ms = await blocking.run(node.repository.rate_limited_clock.now_ms)
     pruned = await blocking.run(snapshots.prune_snapshots, node.repository, now_ms)
     # Every node does this. Deleting the same record on several nodes is harmless.
     sessions, keys = await blocking.await_result(

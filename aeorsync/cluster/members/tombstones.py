@@ -181,7 +181,7 @@ class TombstoneCollector:
     def _plan(self) -> TombstoneDropPlan:
         # The knowledge is read before the trees, so the trees contain all that it covers.
         known = self._repository.known_versions()
-        limit = self._repository.proven_time.now_ms() - self._retention_ms
+        limit = self._repository.rate_limited_clock.now_ms() - self._retention_ms
         droppable: list[tuple[bytes, Entry]] = []
         pollable: list[UnacknowledgedTombstone] = []
         waiting = 0

@@ -68,7 +68,7 @@ def remove_surplus_versions(repository: Repository) -> int:
 
 def _find_surplus_tombstones(repository: Repository, view: View) -> Iterator[tuple[bytes, Entry]]:
     """Yield the tombstones that store the surplus replaced versions."""
-    now_ms = repository.proven_time.now_ms()
+    now_ms = repository.rate_limited_clock.now_ms()
     for path_key, versions in replaced_by_path(view):
         spans = [
             Span(one.past.arrived_ms, one.past.until, one.past.end == "deleted")
