@@ -190,7 +190,7 @@ class Rebalancer:
             # Owed content is recorded before the commit that causes it becomes visible.
             await blocking.await_result(self._repository.commit(lambda _: None))
         seq = self._repository.head.seq
-        found = await blocking.run(self._scan)
+        found = await blocking.run(self._scan_placement)
         self._last_scan = seq, list(islice(found.lacking, _MAX_LISTED_PATHS))
         size = sum(content.size for content in found.lacking)
         self._holdings.has_surplus |= bool(found.surplus)
@@ -225,7 +225,7 @@ class Rebalancer:
         # Compare again to cover the writes made in the meantime.
         return is_whole and await self._fetch_assigned_content()
 
-    def _scan(self) -> SurveyResult:
+    def _scan_placement(self) -> SurveyResult:
         """Compare everything. Blocking."""
         whole = SurveyResult({}, [])
         with closing(scan_placement(self._repository, find_missing=True)) as steps:
