@@ -71,7 +71,7 @@ class NodeCache:
         if known is None:
             body = verify_node_bytes(name, self._store.node(name, following()))
             node = decode_node(body)
-            known = node, _size(node, body)
+            known = node, _estimate_node_bytes(node, body)
         with self._lock:
             self._cache_node(name, *known)
         return known[0]
@@ -101,7 +101,7 @@ class NodeCache:
         """Add the nodes of an edited tree, which the next readers need."""
         with self._lock:
             for name, node in made.nodes.items():
-                self._cache_node(name, node, _size(node, made.new_bodies[name]))
+                self._cache_node(name, node, _estimate_node_bytes(node, made.new_bodies[name]))
 
     @property
     def cached_bytes(self) -> int:
@@ -143,7 +143,7 @@ def verify_node_bytes(name: bytes, body: bytes) -> bytes:
     return body
 
 
-def _size(node: Node, body: bytes) -> int:
+def _estimate_node_bytes(node: Node, body: bytes) -> int:
     return len(body) + _NODE_BYTES + _KEY_BYTES * len(node.keys)
 
 
