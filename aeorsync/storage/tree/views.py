@@ -292,14 +292,14 @@ class View:
         self, folder: TreePath = ROOT, *, system: bool = False, after: bytes = b""
     ) -> Iterator[tuple[bytes, bytes]]:
         """Yield live (key, encoded entry) pairs below a folder, in tree order, past ``after``."""
-        ranges = _ranges(folder, after, system=system)
+        ranges = _key_ranges_in_folder(folder, after, system=system)
         return chain.from_iterable(self.live_items(*part) for part in ranges)
 
     def tombstones(
         self, folder: TreePath = ROOT, *, system: bool = False, after: bytes = b""
     ) -> Iterator[tuple[bytes, bytes]]:
         """Yield the (key, encoded entry) pairs of tombstones, as `walk` does of live entries."""
-        root, ranges = self.head.graves, _ranges(folder, after, system=system)
+        root, ranges = self.head.graves, _key_ranges_in_folder(folder, after, system=system)
         return chain.from_iterable(
             merkle.scan(root, self.cache.reader(), *part) for part in ranges
         )
@@ -312,7 +312,7 @@ class View:
         return chain.from_iterable(
             merkle.scan(root, self.cache.reader(once=True), *part)
             for root in (self.head.root, self.head.graves)
-            for part in _ranges(folder, b"", system=False)
+            for part in _key_ranges_in_folder(folder, b"", system=False)
         )
 
     def count(self) -> int:
@@ -339,7 +339,7 @@ def is_within(first: bytes | None, folder: bytes) -> bool:
     )
 
 
-def _ranges(folder: TreePath, after: bytes, *, system: bool) -> list[tuple[bytes, bytes | None]]:
+def _key_ranges_in_folder(folder: TreePath, after: bytes, *, system: bool) -> list[tuple[bytes, bytes | None]]:
     """Return the key ranges in a folder after a key, with system keys only if ``system``."""
     start, stop = key_range_inside(to_key(folder))
     if after:
