@@ -53,7 +53,7 @@ class NodeCache:
         """Start empty. The cached nodes may take about ``max_bytes`` bytes of memory."""
         self._store = store
         self._max_bytes = max_bytes
-        self._new, self._old = _Generation(), _Generation()
+        self._new, self._old = _CacheGeneration(), _CacheGeneration()
         self._lock = threading.Lock()
 
     def read(self, name: bytes, following: Callable[[], Collection[bytes]] = tuple) -> Node:
@@ -111,7 +111,7 @@ class NodeCache:
     def clear(self) -> None:
         """Drop all nodes."""
         with self._lock:
-            self._new, self._old = _Generation(), _Generation()
+            self._new, self._old = _CacheGeneration(), _CacheGeneration()
 
     def evict(self, names: Collection[bytes]) -> None:
         """Drop nodes that the store has removed."""
@@ -123,12 +123,12 @@ class NodeCache:
         """Drop nodes not read since the last call, if the cache is more than a quarter full."""
         with self._lock:
             if self.cached_bytes > self._max_bytes // 4:
-                self._new, self._old = _Generation(), self._new
+                self._new, self._old = _CacheGeneration(), self._new
 
     def _cache_node(self, name: bytes, node: Node, size: int) -> None:
         """Cache a node. The caller holds the lock."""
         if self._new.size + size > self._max_bytes // 2:
-            self._new, self._old = _Generation(), self._new
+            self._new, self._old = _CacheGeneration(), self._new
         if name in self._old.nodes:
             self._old.drop([name])
         if name not in self._new.nodes:
@@ -147,7 +147,7 @@ def _estimate_node_bytes(node: Node, body: bytes) -> int:
     return len(body) + _NODE_BYTES + _KEY_BYTES * len(node.keys)
 
 
-class _Generation:
+class _CacheGeneration:
     """One generation of the cache: its nodes and their approximate size in bytes."""
 
     def __init__(self) -> None:
