@@ -60,7 +60,7 @@ class ExportResult:
 
 
 @dataclass(frozen=True, slots=True)
-class _Tree:
+class _ExportedTree:
     name: str
     root: bytes
     graves: bytes = EMPTY_ROOT  # root of a snapshot's tombstones
@@ -118,9 +118,9 @@ def stream_archive(
             )
 
 
-def _find_tree(repository: Repository, name: str) -> _Tree:
+def _find_tree(repository: Repository, name: str) -> _ExportedTree:
     if name.lower() == repository.head.root.hex():
-        return _Tree("current", repository.head.root, is_now=True)
+        return _ExportedTree("current", repository.head.root, is_now=True)
     known = snapshots(repository)
     found = [s for s in known if name in (s.name, s.id)]
     found = found or [s for s in known if name.lower() == s.root][-1:]
@@ -129,7 +129,7 @@ def _find_tree(repository: Repository, name: str) -> _Tree:
     if len(found) > 1:
         ids = ", ".join(snapshot.id for snapshot in found)
         raise BadRequestError(f"several snapshots are named {name}; specify one by its id: {ids}")
-    return _Tree(found[0].name, *found[0].trees)
+    return _ExportedTree(found[0].name, *found[0].trees)
 
 
 @dataclass(slots=True)
@@ -155,9 +155,9 @@ class _ExportSource:
         target = (
             _find_tree(self.repository, snapshot)
             if snapshot
-            else _Tree("current", head.root, is_now=True)
+            else _ExportedTree("current", head.root, is_now=True)
         )
-        below = _find_tree(self.repository, base) if base else _Tree("", EMPTY_ROOT)
+        below = _find_tree(self.repository, base) if base else _ExportedTree("", EMPTY_ROOT)
         header = Header(
             format=FORMAT,
             created=now_ms,
@@ -181,7 +181,7 @@ class _ExportSource:
             self.progress("entries", self.entries, 0)
         yield encoder.end()
 
-    def exclude_chunks(self, tree: _Tree) -> None:
+    def exclude_chunks(self, tree: _ExportedTree) -> None:
         """Mark every chunk of a tree as written, so that the export leaves it out."""
         for key, data in self._items(EMPTY_ROOT, tree):
             for content in _live_files(decode_entry(data)):
@@ -190,13 +190,13 @@ class _ExportSource:
                         self.catalog.add(name)
             self.progress("base", 0, 0)
 
-    def items(self, base: bytes, tree: _Tree) -> Iterator[tuple[bytes, bytes]]:
+    def items(self, base: bytes, tree: _ExportedTree) -> Iterator[tuple[bytes, bytes]]:
         """Yield the entries that differ from those of the base, in tree order, with tombstones."""
         yield from self._items(base, tree)
         if tree.is_now and base == EMPTY_ROOT:
             yield from self.view.tombstones(system=True)
 
-    def _items(self, base: bytes, tree: _Tree) -> Iterator[tuple[bytes, bytes]]:
+    def _items(self, base: bytes, tree: _ExportedTree) -> Iterator[tuple[bytes, bytes]]:
         read = self._cache.read
         for key, _, new in diff(base, tree.root, read, read):
             # The path may have been written again since a snapshot, which has its own tombstones.
