@@ -171,7 +171,7 @@ class _ExportSource:
             self.exclude_chunks(below)
         encoder = ArchiveEncoder()
         yield encoder.header(header)
-        for page in _pages(self.items(below.root, target)):
+        for page in _group_into_pages(self.items(below.root, target)):
             for key, data in page:
                 for content in _live_files(decode_entry(data)):
                     with _with_path_in_errors(key):
@@ -283,7 +283,7 @@ def _stored_elsewhere_error(key: bytes) -> UnavailableError:
     )
 
 
-def _pages(items: Iterator[tuple[bytes, bytes]]) -> Iterator[Items]:
+def _group_into_pages(items: Iterator[tuple[bytes, bytes]]) -> Iterator[Items]:
     page: Items = []
     size = 0
     for item in items:

@@ -339,7 +339,9 @@ def is_within(first: bytes | None, folder: bytes) -> bool:
     )
 
 
-def _key_ranges_in_folder(folder: TreePath, after: bytes, *, system: bool) -> list[tuple[bytes, bytes | None]]:
+def _key_ranges_in_folder(
+    folder: TreePath, after: bytes, *, system: bool
+) -> list[tuple[bytes, bytes | None]]:
     """Return the key ranges in a folder after a key, with system keys only if ``system``."""
     start, stop = key_range_inside(to_key(folder))
     if after:
