@@ -372,7 +372,7 @@ def test_folder_policy_can_limit_the_number_of_copies(
     dialog.get_by_label("Store file contents on").select_option("One node")
     press(dialog, "Save")
     expect(table).to_contain_text("All nodes")
-    expect(table).to_contain_text("if its disk breaks, the file is lost")
+    expect(table).to_contain_text("if that node's disk fails, the file is lost")
     assert fetch_policies(client)[0]["copies"] == 1
 
 
