@@ -49,17 +49,17 @@ def parse_size(text: str, flag: str) -> int:
     return int(float(found[1]) * (1024 if found[3] else 1000) ** power)
 
 
-def parse_moment(text: str, flag: str, *, is_last: bool = False) -> int:
+def parse_moment(text: str, flag: str, *, use_end: bool = False) -> int:
     """Parse the time given for a flag into milliseconds since the Unix epoch.
 
     Args:
         text: The value of the flag.
         flag: The name of the flag, for error messages.
-        is_last: Return the end of the named day, minute or second instead of its start.
+        use_end: Return the end of the named day, minute or second instead of its start.
             "yesterday" then selects the last state of that day.
 
     Raises:
-        CommandError: The text is not a valid time, or ``is_last`` is set and the time is in the
+        CommandError: The text is not a valid time, or ``use_end`` is set and the time is in the
             future.
     """
     now = _to_local_datetime(SystemClock().now_ms())
@@ -71,9 +71,9 @@ def parse_moment(text: str, flag: str, *, is_last: bool = False) -> int:
             "'yesterday 9am', 'last friday' or '2026-12-01 14:30'",
             Exit.USAGE,
         ) from error
-    if is_last and begin > now:
+    if use_end and begin > now:
         raise CommandError(f"{flag}: {text!r} is in the future", Exit.USAGE)
-    return _to_epoch_ms(min(end, now) if is_last else begin)
+    return _to_epoch_ms(min(end, now) if use_end else begin)
 
 
 def format_moment(ms: int) -> str:

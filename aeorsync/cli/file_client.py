@@ -171,7 +171,7 @@ def parse_at_option(at: str | None, **others: object) -> int | None:
     if at is None:
         return None
     reject_incompatible_flags("--at", {f"--{name}": value for name, value in others.items()})
-    return parse_moment(at, "--at", is_last=True)
+    return parse_moment(at, "--at", use_end=True)
 
 
 async def is_folder(client: "BaseClient", path: str) -> bool:

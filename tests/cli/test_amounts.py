@@ -107,18 +107,18 @@ def test_a_day_a_minute_and_a_second_have_a_beginning_and_an_end(
 ) -> None:
     for is_last, told in ((False, begin), (True, end)):
         moment = datetime.fromisoformat(told).astimezone().timestamp() * 1000
-        assert parse_moment(text, "--at", is_last=is_last) == round(moment)
+        assert parse_moment(text, "--at", use_end=is_last) == round(moment)
 
 
 @pytest.mark.usefixtures("noon")
 @pytest.mark.parametrize("text", ["2026-12-23", "today 12:01", "2027-01-01 00:00Z"])
 def test_a_future_time_is_rejected(text: str) -> None:
     with pytest.raises(CommandError, match="in the future"):
-        parse_moment(text, "--at", is_last=True)
+        parse_moment(text, "--at", use_end=True)
 
 
 @pytest.mark.usefixtures("noon")
 @pytest.mark.parametrize("named", ["today 09:14", "yesterday 17:40", "2026-12-20 08:00"])
 def test_a_displayed_time_can_be_parsed_back(named: str) -> None:
-    moment = parse_moment(named, "--at", is_last=True)
+    moment = parse_moment(named, "--at", use_end=True)
     assert format_moment(moment) == format_moment(moment - 59_999) == named

@@ -28,7 +28,7 @@ def test_the_undo_time_is_unambiguous_when_daylight_saving_time_ends() -> None:
             patch.setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3")
             time.tzset()
             for moment in (half_past_two, half_past_two + 3_600_000):
-                assert parse_moment(format_exact_time(moment), "--at", is_last=True) == moment
+                assert parse_moment(format_exact_time(moment), "--at", use_end=True) == moment
     finally:
         time.tzset()
 
