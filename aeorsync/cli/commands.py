@@ -134,7 +134,7 @@ class RequestOptions(ServerOptions):
         return send_request(self.node, method, path, body, deadline_s=deadline_s)
 
     def show(
-        self, reply: JsonResponse, draw: "Callable[[JsonResponse], Iterable[RenderableType]]"
+        self, response: JsonResponse, render: "Callable[[JsonResponse], Iterable[RenderableType]]"
     ) -> None:
         """Print a response as text or as JSON."""
-        print_response(reply, draw, as_json=self.as_json)
+        print_response(response, render, as_json=self.as_json)
