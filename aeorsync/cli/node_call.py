@@ -167,20 +167,20 @@ def send_request(
 
 
 def print_response(
-    reply: JsonResponse,
-    draw: "Callable[[JsonResponse], Iterable[RenderableType]]",
+    response: JsonResponse,
+    render: "Callable[[JsonResponse], Iterable[RenderableType]]",
     *,
     as_json: bool,
 ) -> None:
-    """Print a response as rendered by ``draw``, or as one line of JSON."""
+    """Print a response as rendered by ``render``, or as one line of JSON."""
     if as_json:
-        print(json.dumps(reply), flush=True)  # noqa: T201 - this line is the product
+        print(json.dumps(response), flush=True)  # noqa: T201 - this line is the product
         return
     # Imported here: `aeorsync sync` without a terminal does not need it.
     from aeorsync.cli.output.text import print_lines  # noqa: PLC0415
 
     # Texts from a node are untrusted: escape them, and never interpret them as markup.
-    print_lines(*draw(_escape_json(reply)))
+    print_lines(*render(_escape_json(response)))
 
 
 def _escape_json(value: Any) -> Any:  # noqa: ANN401  # any JSON
