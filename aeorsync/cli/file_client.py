@@ -127,8 +127,8 @@ def hint_if_not_synced_yet(where: ServerPath) -> Iterator[None]:
     try:
         yield
     except CommandError as error:
-        is_here = where.local is not None and os.path.lexists(where.local)
-        if error.exit_code != Exit.NOT_FOUND or not is_here:
+        exists_locally = where.local is not None and os.path.lexists(where.local)
+        if error.exit_code != Exit.NOT_FOUND or not exists_locally:
             raise
         text = f"If {where.local} is new, it has to be synced first; see aeorsync sync status"
         if error.message.endswith(text):  # an inner block has added it
