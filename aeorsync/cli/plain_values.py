@@ -16,18 +16,18 @@ _PLAIN_TYPES: Final = (str, bool, int, list[str])
 class _PassThroughConverter:
     """Converts the values of one parameter, and leaves to typer what is not plain."""
 
-    def __init__(self, wanted: Any, default_converter: Callable[[Any], Any]) -> None:  # noqa: ANN401
-        self._parameter = wanted
+    def __init__(self, parameter: Any, default_converter: Callable[[Any], Any]) -> None:  # noqa: ANN401
+        self._parameter = parameter
         self._default_converter = default_converter
 
     def coerce(self, value: object, param: Any, ctx: Any) -> object:  # noqa: ANN401
         """Return the value that the command gets."""
-        wanted, are_many = self._parameter.annotation, param.multiple or param.nargs == -1
+        parameter, are_many = self._parameter.annotation, param.multiple or param.nargs == -1
         if value is None:
             return () if are_many else None
-        if wanted == list[str] and isinstance(value, tuple):
+        if parameter == list[str] and isinstance(value, tuple):
             return list(value)
-        if not are_many and isinstance(value, wanted):
+        if not are_many and isinstance(value, parameter):
             return value
         return self._default_converter(self._parameter).coerce(value, param=param, ctx=ctx)
 
@@ -41,11 +41,11 @@ def install_fast_converter() -> None:
         # Another version of typer, which converts values elsewhere: slower, with the same result.
         return
 
-    def build(wanted: Any) -> Any:  # noqa: ANN401
+    def build(parameter: Any) -> Any:  # noqa: ANN401
         return (
-            _PassThroughConverter(wanted, default_converter)
-            if wanted.annotation in _PLAIN_TYPES
-            else default_converter(wanted)
+            _PassThroughConverter(parameter, default_converter)
+            if parameter.annotation in _PLAIN_TYPES
+            else default_converter(parameter)
         )
 
     typer.core.build_runtime_param = build  # type: ignore[attr-defined, assignment]
