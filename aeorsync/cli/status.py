@@ -75,12 +75,12 @@ def _render_long_absence_notice(
         text = f"{since}: waiting for another node to report deletions"
         return [Text(f"  {text}", "yellow")]
     shown = absence["examples"][:_MAX_PATHS_SHOWN]
-    left = absence["files"] - len(shown)
+    omitted = absence["files"] - len(shown)
     delete, keep = (node_command(node, "peers", "decide", word) for word in ("delete", "keep"))
     return [
         Text(f"  {since}; other nodes deleted these files in the meantime:", "yellow"),
         *(Text(f"    {escape_unprintable(path)}") for path in shown),
-        *([Text(f"    and {left:,} more")] if left else []),
+        *([Text(f"    and {omitted:,} more")] if omitted else []),
         Text("  Syncing is paused until you decide:", "yellow"),
         Text(f"    {delete}    also delete them on this node", "cyan"),
         Text(f"    {keep}      restore them on all nodes", "cyan"),
