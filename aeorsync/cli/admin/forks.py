@@ -65,8 +65,8 @@ def create(
 ) -> None:
     """Create a fork. Use it by passing --fork to ls, cat, get, put and rm."""
     created = run_with_client(caller.node, lambda client: client.fork(name, base))
-    called = escape_unprintable(created.name)
-    text = f"created fork {called}; try changes in it with --fork {called}"
+    display_name = escape_unprintable(created.name)
+    text = f"created fork {display_name}; try changes in it with --fork {display_name}"
     caller.show(_to_json(created), lambda _: [Text(text)])
 
 
