@@ -198,11 +198,11 @@ def leave(
         )
         confirm("\n".join((*lines, question)), is_agreed=yes)
         new = make_standalone(folder, repository).fingerprint
-        has, now = count_cluster_contents(repository), repository.head.node
+        contents, now = count_cluster_contents(repository), repository.head.node
     result = {"left": old, "cluster": new, "node_id": str(node), "new_node_id": str(now)}
     quoted = shlex.quote(str(data))
     text = _LEFT_CLUSTER_MESSAGE.format(
-        data=data, quoted=quoted, old=old, new=new, has=str(has) or "no files", node=node
+        data=data, quoted=quoted, old=old, new=new, has=str(contents) or "no files", node=node
     )
     if not had_key:
         text += (
