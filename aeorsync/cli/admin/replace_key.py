@@ -113,11 +113,11 @@ def _save_key_in_identity_file(file: Path, key: SigningKey) -> str | None:
 
 def _describe_consequences(repository: Repository, key: SigningKey) -> str:
     """Describe the effect of importing a key on existing data. Empty for the last key used."""
-    has = count_cluster_contents(repository)
-    if has.is_empty or is_last_key(repository, key):
+    contents = count_cluster_contents(repository)
+    if contents.is_empty or is_last_key(repository, key):
         return ""
     return (
-        f"This node has {has}. If the new key belongs to another cluster, all files, keys and "
+        f"This node has {contents}. If the new key belongs to another cluster, all files, keys and "
         "users of both clusters are merged permanently once they connect. Nodes with the old "
         "key are cut off. "
     )
