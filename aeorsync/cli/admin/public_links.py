@@ -131,10 +131,10 @@ def share(
         ]
         caller.show({"items": items}, _render_link_list)
         return
-    what = resolve_path(path, caller)
-    require_plain(what, "nodes cannot decrypt it for a public link; see aeorsync private invite")
-    with hint_if_not_synced_yet(what):
-        created = send_request(what.node, "POST", "/auth/keys", wish.request_body(what.path))
+    target = resolve_path(path, caller)
+    require_plain(target, "nodes cannot decrypt it for a public link; see aeorsync private invite")
+    with hint_if_not_synced_yet(target):
+        created = send_request(target.node, "POST", "/auth/keys", wish.request_body(target.path))
     caller.show({name: created[name] for name in _CREATED_LINK_FIELDS}, _render_created_link)
     for text in created.get("warnings", ()):
         print_lines(Text(escape_unprintable(text), "yellow"), err=True)
@@ -166,9 +166,9 @@ def _link_summary(key: dict[str, Any]) -> dict[str, Any]:
 
 
 def _render_created_link(created: JsonResponse) -> list[RenderableType]:
-    does = "upload files" if created["hand_in"] else "view and download"
+    permission = "upload files" if created["hand_in"] else "view and download"
     line = Text(str(created["url"]), "bold").append(
-        f"     {does}, until {_format_day(created['expires_at'])}", "not bold"
+        f"     {permission}, until {_format_day(created['expires_at'])}", "not bold"
     )
     where = _describe_reachability(str(created["url"]))
     text = f"It works only {where}."
