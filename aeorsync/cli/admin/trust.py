@@ -54,13 +54,13 @@ def establish_trusted_ca(address: str, flag: str | None) -> Path | None:
             text = f"--fingerprint: {address} is not encrypted, so it has no certificate"
             raise CommandError(f"{text}; nothing was stored", Exit.CONFIG)
         return None
-    authority = asyncio.run(_fetch_ca_certificate(address, is_needed=given is not None))
-    if authority is None:
+    ca_certificate = asyncio.run(_fetch_ca_certificate(address, is_needed=given is not None))
+    if ca_certificate is None:
         if given is None:
             return None
         text = f"{address} does not prove that it belongs to the cluster {given}"
         raise CommandError(f"{text}; nothing was stored", Exit.NODE_UNREACHABLE)
-    found = fingerprint(authority)
+    found = fingerprint(ca_certificate)
     if given is not None and found != given:
         raise CommandError(
             f"the certificate authority of {address} has the fingerprint {found}, not "
@@ -71,7 +71,7 @@ def establish_trusted_ca(address: str, flag: str | None) -> Path | None:
     profiles = Profiles.for_current_user()
     if given is None and profiles.ca_fingerprint_of(address) != found:
         _confirm_fingerprint(address, found, profiles.ca_fingerprint_of(address))
-    return profiles.store_ca_certificate(found, authority)
+    return profiles.store_ca_certificate(found, ca_certificate)
 
 
 async def _fetch_ca_certificate(address: str, *, is_needed: bool) -> str | None:
@@ -134,10 +134,10 @@ def redeem_code(address: str, code: InvitationCode) -> RedeemedCode:
 
 
 async def _redeem_at_first_url(urls: list[str], code: InvitationCode) -> RedeemedCode:
-    guest = Invitee(socket.gethostname().partition(".")[0])
+    invitee = Invitee(socket.gethostname().partition(".")[0])
     for url in urls:
         try:
-            welcome = await redeem_invitation(url, code, guest)
+            grant = await redeem_invitation(url, code, invitee)
         except UnauthorizedError as error:
             raise CommandError(error.message, Exit.NODE_REFUSED) from error
         except UnavailableError as error:
@@ -146,7 +146,7 @@ async def _redeem_at_first_url(urls: list[str], code: InvitationCode) -> Redeeme
         except AeorError as error:
             raise to_command_error(TargetNode(url, None), error) from error
         else:
-            return await _choose_address(url, welcome)
+            return await _choose_address(url, grant)
     raise AssertionError(urls)
 
 
@@ -159,18 +159,18 @@ def _unreachable_error(url: str, error: UnavailableError) -> CommandError:
     return CommandError(text, Exit.NODE_UNREACHABLE)
 
 
-async def _choose_address(url: str, welcome: InvitationGrant) -> RedeemedCode:
+async def _choose_address(url: str, grant: InvitationGrant) -> RedeemedCode:
     """Choose the address for the login: never an unencrypted one if the node has another."""
-    best = next((one for one in welcome.addresses if is_tls_downgrade(url, one)), url)
+    best = next((one for one in grant.addresses if is_tls_downgrade(url, one)), url)
     if not best.startswith("https:"):
-        return RedeemedCode(TargetNode(best, welcome.key), None, welcome)
+        return RedeemedCode(TargetNode(best, grant.key), None, grant)
     try:
-        is_own = await is_signed_by(best, welcome.authority)
+        is_own = await is_signed_by(best, grant.authority)
     except AeorError as error:
         text = f"the node advertises the address {best}, which does not work: {error.message}"
         raise CommandError(f"{text}. Nothing was stored", Exit.NODE_UNREACHABLE) from error
     if not is_own:
-        return RedeemedCode(TargetNode(best, welcome.key), None, welcome)
-    name = fingerprint(welcome.authority)
-    kept = Profiles.for_current_user().store_ca_certificate(name, welcome.authority)
-    return RedeemedCode(TargetNode(best, welcome.key, kept), name, welcome)
+        return RedeemedCode(TargetNode(best, grant.key), None, grant)
+    name = fingerprint(grant.authority)
+    kept = Profiles.for_current_user().store_ca_certificate(name, grant.authority)
+    return RedeemedCode(TargetNode(best, grant.key, kept), name, grant)
