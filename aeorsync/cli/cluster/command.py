@@ -162,16 +162,16 @@ def remove(name: MemberArgument, *, yes: YesOption = False, caller: RequestOptio
     """
     node = caller.node
     member = find_node(node, name, MEMBERS_ROUTE)
-    called = escape_unprintable(name)
+    display_name = escape_unprintable(name)
     orphans = _describe_orphaned_data(node, member["node_id"])
     text = (
-        f"Remove {called} permanently? Data that exists only on that node stays there, "
+        f"Remove {display_name} permanently? Data that exists only on that node stays there, "
         "including deleted files and old versions. If it is running, let it leave first: "
         "aeorsync cluster leave --url ITS_URL. It can only rejoin as a new node."
     )
     _confirm_orphaned_data(orphans, text, is_agreed=yes)
     reply = caller.request("DELETE", f"{MEMBERS_ROUTE}/{member['node_id']}")
-    caller.show(reply, lambda _: [Text(f"{called} is removed from the cluster")])
+    caller.show(reply, lambda _: [Text(f"{display_name} is removed from the cluster")])
     warn_of_disconnected_peers(node, besides=member["node_id"])
 
 
