@@ -265,12 +265,12 @@ def _folder_from_glob(folder: str) -> str:
 
 
 def _title(reply: JsonResponse) -> str:
-    is_in_step = all(node["presence"] in {THIS_NODE, "active"} for node in reply["nodes"])
-    is_in_step &= not any(
+    is_in_sync = all(node["presence"] in {THIS_NODE, "active"} for node in reply["nodes"])
+    is_in_sync &= not any(
         format_lag(node) or any(_describe_pending_work(node)) for node in reply["nodes"]
     )
-    is_in_step &= not (reply.get("unwritten") or reply.get("lost_packs"))
-    state = ", all in sync" if is_in_step and len(reply["nodes"]) > 1 else ""
+    is_in_sync &= not (reply.get("unwritten") or reply.get("lost_packs"))
+    state = ", all in sync" if is_in_sync and len(reply["nodes"]) > 1 else ""
     return f"{format_count(len(reply['nodes']), 'node')}{state}"
 
 
@@ -282,9 +282,9 @@ def _describe_problems(reply: JsonResponse, target: TargetNode | None) -> Iterat
     """Yield a message for each problem that needs attention."""
     if reply.get("shut_out"):
         yield reply["shut_out"]
-    for trouble in ("lost_packs", "held_back"):
-        if reply.get(trouble):
-            yield escape_unprintable(reply[trouble])
+    for field in ("lost_packs", "held_back"):
+        if reply.get(field):
+            yield escape_unprintable(reply[field])
     for text in filter(None, (reply.get("full_disk"), reply.get("old_versions"))):
         yield f"{display_name(reply['nodes'][0])}: {escape_unprintable(text)}"
     for folder in reply.get("unwritten", ()):
