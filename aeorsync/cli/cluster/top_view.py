@@ -69,25 +69,25 @@ _MAX_PATHS: Final = 20
 class NodeRow:
     """A node's table row. ``note`` describes its problem or its current transfer."""
 
-    def __init__(self, node: JsonResponse, link: dict[str, Any] | None) -> None:
+    def __init__(self, node: JsonResponse, connection: dict[str, Any] | None) -> None:
         self.node_id: int = node["node_id"]
         self.name = escape_unprintable(display_name(node))
-        self.connection = link
+        self.connection = connection
         presence = node["presence"]
         limits = [
             *filter(None, [format_role(node)]),
-            *(describe_peer_settings(link) if link else []),
+            *(describe_peer_settings(connection) if connection else []),
         ]
         self.cells = (
             name_cell(self.name),
             Text(presence, PRESENCE_COLORS.get(presence, "")),
             Text(format_lag(node)),
-            Text(_format_transfer_speed(link)),
+            Text(_format_transfer_speed(connection)),
             Text(
-                escape_unprintable("; ".join(limits)) if limits else "everything" if link else ""
+                escape_unprintable("; ".join(limits)) if limits else "everything" if connection else ""
             ),
         )
-        self.note = _format_transfer_progress(link) or (
+        self.note = _format_transfer_progress(connection) or (
             "" if self.is_paused else escape_unprintable(node["reason"] or "")
         )
 
@@ -103,8 +103,8 @@ def build_node_rows(status: JsonResponse, members: list[JsonResponse]) -> list[N
     return [NodeRow(node, links.get(node["node_id"])) for node in summarize_nodes(status, members)]
 
 
-def _format_transfer_speed(link: dict[str, Any] | None) -> str:
-    running = link and link.get("progress")
+def _format_transfer_speed(connection: dict[str, Any] | None) -> str:
+    running = connection and connection.get("progress")
     if not running:
         return ""
     took = SystemClock().now_ms() - running["started_at"]
@@ -114,8 +114,8 @@ def _format_transfer_speed(link: dict[str, Any] | None) -> str:
     return f"{decimal(running['bytes_done'] * 1000 // took)}/s {where}"
 
 
-def _format_transfer_progress(link: dict[str, Any] | None) -> str:
-    running = link and link.get("progress")
+def _format_transfer_progress(connection: dict[str, Any] | None) -> str:
+    running = connection and connection.get("progress")
     if not running:
         return ""
     done, total = running["files_done"], running["files_total"]
@@ -143,9 +143,9 @@ class Box(ModalScreen[bool]):
             yield Static(self._texts[1], markup=False)
         yield Footer()
 
-    def action_answer(self, is_sure: bool) -> None:  # noqa: FBT001  # textual calls it so
+    def action_answer(self, is_confirmed: bool) -> None:  # noqa: FBT001  # textual calls it so
         """Close the dialog with the user's choice."""
-        self.dismiss(is_sure)
+        self.dismiss(is_confirmed)
 
 
 class ConfirmDialog(Box):
@@ -378,13 +378,13 @@ class ClusterView(App[None]):
 
         async def open_console() -> str:
             created = await self._client.call("POST", "/console/links")
-            link = console_link_at(self._node.url, created["url"])
+            connection = console_link_at(self._node.url, created["url"])
             if has_display():
-                typer.launch(link)
+                typer.launch(connection)
                 return "The console is in your browser."
-            self.copy_to_clipboard(link)
+            self.copy_to_clipboard(connection)
             self.push_screen(
-                MessageDialog("Open this single-use sign-in link in a browser:", link)
+                MessageDialog("Open this single-use sign-in link in a browser:", connection)
             )
             return "Copied to the clipboard, if your terminal allows it."
 
@@ -402,8 +402,8 @@ class ClusterView(App[None]):
             await self._client.call("DELETE", member)
             return f"{row.name} is removed"
 
-        def remove_if_confirmed(is_sure: bool | None) -> None:  # noqa: FBT001  # textual calls it so
-            if is_sure:
+        def remove_if_confirmed(is_confirmed: bool | None) -> None:  # noqa: FBT001  # textual calls it so
+            if is_confirmed:
                 self._run_in_background(remove)
 
         async def ask_for_confirmation() -> str:
