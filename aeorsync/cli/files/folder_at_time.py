@@ -94,15 +94,15 @@ class FolderAtTime:
 
 async def fetch_folder_at_time(client: BaseClient, path: str, at: int) -> FolderAtTime | None:
     """Return a folder's differences from an earlier time, or None if it was not a folder."""
-    then = FolderAtTime(path, at)
-    await then.ask(client)
-    if path in then.changes:
-        return then if then.changes[path].kind == "directory" else None
+    earlier = FolderAtTime(path, at)
+    await earlier.ask(client)
+    if path in earlier.changes:
+        return earlier if earlier.changes[path].kind == "directory" else None
     try:
         is_folder = (await client.stat(path)).is_folder
     except NotFoundError:
-        is_folder = any(one.version for one in then.changes.values())
-    return then if is_folder else None
+        is_folder = any(one.version for one in earlier.changes.values())
+    return earlier if is_folder else None
 
 
 def to_remote_state(entry: Entry) -> RemoteState:
