@@ -70,7 +70,7 @@ def cat(where: ServerPath, part: str | None, state: ReadSource, at: int | None) 
 
 
 def get(  # one parameter per flag
-    wanted: Sequence[ServerPath],
+    paths: Sequence[ServerPath],
     output: str | None,
     state: ReadSource,
     at: int | None,
@@ -80,13 +80,13 @@ def get(  # one parameter per flag
     as_json: bool,
 ) -> None:
     """Fetch files and folders; ``at`` is the moment to fetch them from."""
-    if state.version is not None and len(wanted) > 1:
+    if state.version is not None and len(paths) > 1:
         raise CommandError("--version applies to a single file", Exit.USAGE)
     report = TransferReport()
     with progress_bar(is_quiet=is_quiet) as shown:
         run = _Downloader(state, report, shown, force=force)
         run_on_paths(
-            wanted, lambda client: run.all(client, wanted, output, at), PrivateCheck.MARKER
+            paths, lambda client: run.all(client, paths, output, at), PrivateCheck.MARKER
         )
     report.end("fetched", as_json=as_json, is_quiet=is_quiet)
 
@@ -105,18 +105,18 @@ class _Downloader:
     async def all(
         self,
         client: BaseClient,
-        wanted: Sequence[ServerPath],
+        paths: Sequence[ServerPath],
         output: str | None,
         at: int | None,
     ) -> None:
         """Download each path to its local destination."""
-        is_one = len(wanted) == 1
+        is_one = len(paths) == 1
         files: list[Job] = []
-        for one in wanted:
-            then = None if at is None else await fetch_folder_at_time(client, one.path, at)
-            if then is not None:
+        for one in paths:
+            earlier = None if at is None else await fetch_folder_at_time(client, one.path, at)
+            if earlier is not None:
                 to = _local_destination(one, output, is_folder=True, several=not is_one)
-                await self._download_folder(client, one.path, to, then)
+                await self._download_folder(client, one.path, to, earlier)
                 continue
             path, state = await _resolve_version_at(client, one.path, self._source, at)
             entry = await client.stat(path, follow=True, **asdict(state))
@@ -130,16 +130,16 @@ class _Downloader:
         await run_jobs(files, self._report, raise_errors=is_one)
 
     async def _download_folder(
-        self, client: BaseClient, path: str, to: Path, then: FolderAtTime | None = None
+        self, client: BaseClient, path: str, to: Path, earlier: FolderAtTime | None = None
     ) -> None:
-        """Fetch the contents of a folder, or what they were ``then``, into a local folder."""
-        path = path if then else await self._resolve_real_path(client, path)
+        """Fetch the contents of a folder, or what they were ``earlier``, into a local folder."""
+        path = path if earlier else await self._resolve_real_path(client, path)
         found, scope = await self._list_folder(client, path), RemoteScope.from_path(path)
-        if then is not None:
-            await then.apply(client, scope, found, self._report)
+        if earlier is not None:
+            await earlier.apply(client, scope, found, self._report)
         if as_private(client):
             self._skip_forged(scope, found)
-        sources = then.sources if then else {}
+        sources = earlier.sources if earlier else {}
         own = name(path)
         if own and own not in found and await blocking.run((to / own).is_dir):
             self._report.warn_of_same_name_folder(own, str(to))
