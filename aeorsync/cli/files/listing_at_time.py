@@ -36,32 +36,32 @@ async def list_at_time(
     Raises:
         NotFoundError: Nothing was there.
     """
-    then = await fetch_folder_at_time(client, path, at_ms)
-    if then is None:
+    earlier = await fetch_folder_at_time(client, path, at_ms)
+    if earlier is None:
         version = await client.version_at(path, at_ms)
         entry = await client.stat(version.path or path, version=version.id)
         return ListingAtTime([_with_path(entry, path)], [], [])
     found = {
         entry.path: entry
-        for entry in await _list_current_entries(client, then, recursive=recursive)
+        for entry in await _list_current_entries(client, earlier, recursive=recursive)
     }
     # A folder without an entry of its own existed only while it had contents.
     implied = {at for at, one in found.items() if one.is_folder and not one.created_at}
-    await then.ask(client)  # the walk may include changes made since the first request
+    await earlier.ask(client)  # the walk may include changes made since the first request
 
     def is_listed(at: str) -> bool:
         return recursive or at == _direct_child_path(path, at)
 
-    for unknown in then.unknown:
+    for unknown in earlier.unknown:
         found.pop(unknown, None)
-    if then.private:  # from above, a node does not say what was different in them
-        omitted = {*then.private, *(root + SUFFIX for root in then.private)}
+    if earlier.private:  # from above, a node does not say what was different in them
+        omitted = {*earlier.private, *(root + SUFFIX for root in earlier.private)}
         found = {
             at: one
             for at, one in found.items()
             if omitted.isdisjoint((at, *paths.ancestors(paths.TreePath(at))))
         }
-    for changed, change in then.changes.items():
+    for changed, change in earlier.changes.items():
         if change.version is None:
             found.pop(changed, None)
         elif changed != path:
@@ -70,33 +70,33 @@ async def list_at_time(
                 if is_listed(changed)
                 else Entry(path=changed)
             )
-    doubtful = implied if recursive else implied & _changed_children(then)
+    doubtful = implied if recursive else implied & _changed_children(earlier)
     found = {at: one for at, one in found.items() if at not in doubtful or one.created_at}
     for inner in list(found):
         for folder in paths.ancestors(paths.TreePath(inner)):
             if len(folder) > len(path) and folder not in found:
                 found[folder] = _with_path(Entry(path=folder, entry_type=Kind.DIRECTORY), folder)
     ordered = sorted(filter(is_listed, found), key=lambda at: at.split("/"))
-    unknown_paths = sorted(filter(is_listed, set(then.unknown)))
-    private = [*filter(is_listed, then.private)]
+    unknown_paths = sorted(filter(is_listed, set(earlier.unknown)))
+    private = [*filter(is_listed, earlier.private)]
     return ListingAtTime([found[at] for at in ordered], unknown_paths, private)
 
 
 async def _list_current_entries(
-    client: BaseClient, then: FolderAtTime, *, recursive: bool
+    client: BaseClient, earlier: FolderAtTime, *, recursive: bool
 ) -> list[Entry]:
     """Return the present entries that a listing needs; none if the path is not a folder now."""
     try:
-        if not (await client.stat(then.path)).is_folder:
+        if not (await client.stat(earlier.path)).is_folder:
             return []
     except NotFoundError:
         return []
     if recursive:
-        return [entry async for entry in client.walk(then.path)]
-    children = [entry async for entry in client.list(then.path)]
-    changed, inner = _changed_children(then), list[Entry]()
+        return [entry async for entry in client.walk(earlier.path)]
+    children = [entry async for entry in client.list(earlier.path)]
+    changed, inner = _changed_children(earlier), list[Entry]()
     for child in children:
-        change = then.changes.get(child.path)
+        change = earlier.changes.get(child.path)
         had_entry = child.created_at if change is None else change.version
         # Only its contents tell whether such a folder existed.
         if child.is_folder and child.path in changed and not had_entry:
@@ -104,10 +104,10 @@ async def _list_current_entries(
     return children + inner
 
 
-def _changed_children(then: FolderAtTime) -> set[str]:
+def _changed_children(earlier: FolderAtTime) -> set[str]:
     """Return the entries of a folder at or below which something was different."""
     return {
-        _direct_child_path(then.path, at) for at in (*then.changes, *then.unknown, *then.private)
+        _direct_child_path(earlier.path, at) for at in (*earlier.changes, *earlier.unknown, *earlier.private)
     }
 
 
