@@ -28,7 +28,7 @@ _SECRET: Final = re.compile(r"--[\w-]*(key|token|password|secret)\b")
 
 def run_prompt(session: Session) -> None:
     """Ask for lines and run them, until the user leaves."""
-    asker: PromptSession[str] = PromptSession(
+    prompt_session: PromptSession[str] = PromptSession(
         history=ShellHistory(app_directory("XDG_STATE_HOME") / "shell-history"),
         completer=_Completer(session),
         complete_while_typing=False,
@@ -37,7 +37,7 @@ def run_prompt(session: Session) -> None:
     )
     while not session.is_over:
         try:
-            text = asker.prompt([("bold", _prompt(session))])
+            text = prompt_session.prompt([("bold", _prompt(session))])
         except KeyboardInterrupt:
             continue
         except EOFError:
