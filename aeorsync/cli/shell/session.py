@@ -159,9 +159,9 @@ def is_group(words: Sequence[str]) -> bool:
     return bool(words) and not rest and hasattr(context.command, "commands")
 
 
-def complete(inside: Sequence[str], typed: PartialLine) -> Iterator[Suggestion]:
+def complete(current_group: Sequence[str], typed: PartialLine) -> Iterator[Suggestion]:
     """Yield what may stand at the cursor of a line that is typed inside a group of commands."""
-    words = typed.words[1:] if typed.words[:1] == ["aeorsync"] else [*inside, *typed.words]
+    words = typed.words[1:] if typed.words[:1] == ["aeorsync"] else [*current_group, *typed.words]
     context, rest = resolve_command_context(words)
     if hasattr(context.command, "commands"):
         if not rest:
