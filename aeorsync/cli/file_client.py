@@ -76,14 +76,14 @@ class ServerPath:
         is_folder: Whether it was written with a slash at its end.
         local: The file of this machine that the user named instead of a path on the server
             (`cli.local_paths`), if any.
-        is_copy: Whether that file is a conflict copy.
+        is_conflict_copy: Whether that file is a conflict copy.
     """
 
     node: TargetNode
     path: TreePath
     is_folder: bool
     local: Path | None = None
-    is_copy: bool = False
+    is_conflict_copy: bool = False
     secrets: CachedSecrets = field(default_factory=CachedSecrets, compare=False)
 
 
