@@ -106,7 +106,7 @@ class RedeemedCode(msgspec.Struct, frozen=True):
     node: TargetNode  # the node, with the new key and the CA to trust
     # The fingerprint of the trusted CA. None for the system's CAs, and without HTTPS.
     fingerprint: str | None
-    welcome: InvitationGrant
+    grant: InvitationGrant
 
 
 def parse_code(text: str) -> InvitationCode:

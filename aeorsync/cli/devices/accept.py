@@ -95,7 +95,7 @@ def accept(
             advice = "The code still works: name an empty folder, or add --yes to share this one"
             _confirm_sharing(local, advice)
     redeemed = redeem_code(address, given)
-    node, welcome = redeemed.node, redeemed.welcome
+    node, welcome = redeemed.node, redeemed.grant
     path = parse(welcome.path)
     if local is None:
         local = Path.home() / local_folder_name(path)
