@@ -50,7 +50,7 @@ class FolderAtTime:
             if after is None or (own is not None and own.kind != "directory"):
                 return
 
-    async def apply(
+    async def rewind_listing(
         self,
         client: BaseClient,
         scope: RemoteScope,

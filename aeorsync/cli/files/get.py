@@ -136,7 +136,7 @@ class _Downloader:
         path = path if earlier else await self._resolve_real_path(client, path)
         found, scope = await self._list_folder(client, path), RemoteScope.from_path(path)
         if earlier is not None:
-            await earlier.apply(client, scope, found, self._report)
+            await earlier.rewind_listing(client, scope, found, self._report)
         if as_private(client):
             self._skip_forged(scope, found)
         sources = earlier.sources if earlier else {}
