@@ -80,7 +80,7 @@ class RestoreTarget:
                 self.before = self.folder.compare()
             self.folder.save(self.local_changes_in(unversioned))
 
-    def apply(self, failures: RestoreFailures, undo: Sequence[Text]) -> None:
+    def apply_to_disk(self, failures: RestoreFailures, undo: Sequence[Text]) -> None:
         """Make the disk match the server, and add the remaining differences to ``failures``.
 
         If that fails or is interrupted, the lines in ``undo`` are printed before the error.

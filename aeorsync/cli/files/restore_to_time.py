@@ -77,7 +77,7 @@ def restore_to_time(
             )
         failures = _collect_failures(after)
         undo = _undo_lines(where, done)
-        target.apply(failures, undo)
+        target.apply_to_disk(failures, undo)
     failures.on_server |= {one.path: _STILL_DIFFERENT_REASON for one in after.changes}
     if as_json:
         fields = {"path": where.path, "dry_run": False, "changed_here": target.local_change_count}

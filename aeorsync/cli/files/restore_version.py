@@ -44,7 +44,7 @@ def restore_version(
         done, existed = run_on_paths([where], restore, PrivateCheck.MARKER)
         failures = RestoreFailures(private=done.private)
         undo = _undo_lines(where, done) if existed else []
-        target.apply(failures, undo)
+        target.apply_to_disk(failures, undo)
     if as_json:
         kept = [one.version for one in done.kept]
         fields = {"changed": done.changed, "auto_snapshot": done.auto_snapshot, "kept": kept}
