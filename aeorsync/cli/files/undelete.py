@@ -45,11 +45,11 @@ class _PathStillExists:
     """The path exists on the server.
 
     Attributes:
-        inside: What was deleted in it last, the latest first.
+        latest_deletions: What was deleted in it last, the latest first.
     """
 
     error: ConflictError
-    inside: Sequence[TrashEntry] = ()
+    latest_deletions: Sequence[TrashEntry] = ()
 
 
 def undelete(where: ServerPath, *, as_json: bool) -> None:
@@ -67,7 +67,7 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
         )
         failures = RestoreFailures(reasons, private=done.private)
         target.download_missing(failures)
-    hint = [] if isinstance(found, UndeleteResult) else _format_undelete_hint(where, found.inside)
+    hint = [] if isinstance(found, UndeleteResult) else _format_undelete_hint(where, found.latest_deletions)
     if isinstance(found, _PathStillExists) and not (target.local_change_count or failures):
         reason = found.error.remote_message or found.error.message
         if hint:
