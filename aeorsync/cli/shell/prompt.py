@@ -54,7 +54,7 @@ def _prompt(session: Session) -> str:
         where = urlsplit(ServerOptions().node.url).netloc
     except StartupError:
         where = "aeorsync"
-    return f"{' '.join((where, *session.inside))}> "
+    return f"{' '.join((where, *session.current_group))}> "
 
 
 class _Completer(Completer):
@@ -70,7 +70,7 @@ class _Completer(Completer):
         del complete_event
         typed = split(document.text_before_cursor)
         back = typed.start - document.cursor_position
-        for word, text in complete(self._session.inside, typed):
+        for word, text in complete(self._session.current_group, typed):
             yield Completion(word, back, display_meta=text)
 
 

@@ -40,10 +40,10 @@ _MAX_FILES: Final = 200
 
 
 class Session:
-    """The state of a shell. ``inside`` is the command group that was entered, if any."""
+    """The state of a shell. ``current_group`` is the command group that was entered, if any."""
 
     def __init__(self) -> None:
-        self.inside: tuple[str, ...] = ()
+        self.current_group: tuple[str, ...] = ()
         self.is_over = False
 
     def run_all(self, lines: TextIO) -> int:
@@ -70,8 +70,8 @@ class Session:
         if not words:
             return Exit.OK
         if words in (["exit"], [".."]):
-            self.is_over = words == ["exit"] and not self.inside
-            self.inside = self.inside[:-1]
+            self.is_over = words == ["exit"] and not self.current_group
+            self.current_group = self.current_group[:-1]
             return Exit.OK
         if words[0] in _HELP:
             return self._show_help(words[1:])
@@ -81,14 +81,14 @@ class Session:
 
     def _qualify_command(self, words: list[str]) -> list[str]:
         """Return the words of a command as they stand after ``aeorsync``."""
-        return words[1:] if words[:1] == ["aeorsync"] else [*self.inside, *words]
+        return words[1:] if words[:1] == ["aeorsync"] else [*self.current_group, *words]
 
     def _execute_command(self, words: list[str]) -> int:
         if words[:1] == ["shell"]:
             return _refuse("this is the shell already; exit leaves it")
         if not is_group(words):
             return _run(words)
-        self.inside = tuple(words)
+        self.current_group = tuple(words)
         return Exit.OK
 
     def _show_help(self, words: list[str]) -> int:
