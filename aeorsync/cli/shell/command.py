@@ -36,7 +36,7 @@ def shell(*, server: ServerOptions) -> None:
     session = Session()
     try:
         if not sys.stdin.isatty():
-            raise typer.Exit(session.run_all(sys.stdin))
+            raise typer.Exit(session.run_script(sys.stdin))
         from aeorsync.cli.shell.prompt import run_prompt  # noqa: PLC0415  # takes a while
 
         run_prompt(session)

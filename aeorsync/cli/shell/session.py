@@ -46,7 +46,7 @@ class Session:
         self.current_group: tuple[str, ...] = ()
         self.is_over = False
 
-    def run_all(self, lines: TextIO) -> int:
+    def run_script(self, lines: TextIO) -> int:
         """Run all lines of a pipe or file; return the exit code of the last that failed."""
         failed = 0
         sys.stdin = io.TextIOWrapper(io.BufferedReader(_UnavailableStdin()))

@@ -81,4 +81,4 @@ def test_a_script_skips_comments_and_stops_at_ctrl_c(
     code = 130 if "interrupted" in script else 0
     monkeypatch.setattr(session, "run", lambda words, _: done.append(words) or code)
     monkeypatch.setattr("sys.stdin", None)  # it is put back afterwards
-    assert (session.Session().run_all(io.StringIO(script)), done) == (code, run)
+    assert (session.Session().run_script(io.StringIO(script)), done) == (code, run)
