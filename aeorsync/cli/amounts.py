@@ -16,7 +16,7 @@ _SIZE: Final = re.compile(
     r"([0-9]{1,15}(?:\.[0-9]{1,9})?) ?(?:([kmgtp]?)(i?)b?|bytes?)", re.IGNORECASE
 )
 _SIZE_PREFIXES: Final = " kmgtp"
-_AGO: Final = re.compile(r"([0-9]{1,6}) ?([a-z]+?)s?(?: ago)?")
+_RELATIVE_TIME_PATTERN: Final = re.compile(r"([0-9]{1,6}) ?([a-z]+?)s?(?: ago)?")
 _TIME_UNITS: Final = {
     **dict.fromkeys(("s", "sec", "second"), timedelta(seconds=1)),
     **dict.fromkeys(("m", "min", "minute"), timedelta(minutes=1)),
@@ -95,7 +95,7 @@ def _time_range(text: str, now: datetime) -> tuple[datetime, datetime]:
     word = re.sub(r"(?<=[0-9]) ?([ap])\.?m\.?$", r"\1m", re.sub(r"\bnoon$", "12:00", word))
     if word == "now":
         return now, now
-    ago = _AGO.fullmatch(re.sub(r"^an? ", "1 ", word))
+    ago = _RELATIVE_TIME_PATTERN.fullmatch(re.sub(r"^an? ", "1 ", word))
     if ago is not None and ago[2] in _TIME_UNITS:
         moment = now - int(ago[1]) * _TIME_UNITS[ago[2]]
         return moment, moment
