@@ -12,7 +12,7 @@ from aeorsync.cli.node_call import CommandError
 from aeorsync.config.values import Exit
 from aeorsync.runtime.clock import SystemClock
 
-_SIZE: Final = re.compile(
+_SIZE_PATTERN: Final = re.compile(
     r"([0-9]{1,15}(?:\.[0-9]{1,9})?) ?(?:([kmgtp]?)(i?)b?|bytes?)", re.IGNORECASE
 )
 _SIZE_PREFIXES: Final = " kmgtp"
@@ -39,7 +39,7 @@ def parse_size(text: str, flag: str) -> int:
     Raises:
         CommandError: The text is not a valid size.
     """
-    found = _SIZE.fullmatch(text.strip())
+    found = _SIZE_PATTERN.fullmatch(text.strip())
     if found is None:
         raise CommandError(
             f"{flag}: {text!r} is not a valid size; use a value like 500k, 10M or 1.5GiB",
