@@ -87,7 +87,7 @@ class ServerPath:
     secrets: CachedSecrets = field(default_factory=CachedSecrets, compare=False)
 
 
-def require_path(text: str, server: ServerOptions | None = None) -> str:
+def validate_path_argument(text: str, server: ServerOptions | None = None) -> str:
     """Return an argument that names a server path, unless it must not be sent.
 
     An empty path, as from an unset variable of a script, would mean everything. A local path in a
@@ -144,7 +144,7 @@ def parse_server_path(text: str, server: ServerOptions) -> ServerPath:
         StartupError: The URL, the key or the profile cannot be used, or the argument is a local
             path in a private folder.
     """
-    is_folder = require_path(text, server).endswith("/")
+    is_folder = validate_path_argument(text, server).endswith("/")
     if text.startswith(("http://", "https://")):
         from aeorsync.config.folders import parse_remote  # noqa: PLC0415  # loads much
 

@@ -11,7 +11,7 @@ from rich.text import Text
 
 from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.commands import Commands, RequestOptions
-from aeorsync.cli.file_client import require_path
+from aeorsync.cli.file_client import validate_path_argument
 from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.text import format_count, format_time, make_table
 from aeorsync.cli.suggested_commands import node_command
@@ -126,7 +126,7 @@ def change(
             "specify --writers, --conflicts, --consistency, --copies, --zones or --keep-versions"
         )
         raise CommandError(text, Exit.USAGE)
-    policy = caller.request("PUT", _POLICIES_ROUTE, {"path": require_path(folder), **body})
+    policy = caller.request("PUT", _POLICIES_ROUTE, {"path": validate_path_argument(folder), **body})
     caller.show(policy, _render_updated_policy)
     warn_of_unmatched_globs(caller.node, "the policy", [policy["path"]])
 
@@ -146,7 +146,7 @@ def diverged(*, caller: RequestOptions) -> None:
 @policies.command("remove")
 def remove(folder: FolderArgument, *, caller: RequestOptions) -> None:
     """Remove a folder's policy. Its files are kept, and parent policies apply."""
-    reply = caller.request("DELETE", f"{_POLICIES_ROUTE}?path={quote(require_path(folder))}")
+    reply = caller.request("DELETE", f"{_POLICIES_ROUTE}?path={quote(validate_path_argument(folder))}")
     caller.show(reply, lambda it: [Text(f"{it['path']} no longer has a policy")])
 
 

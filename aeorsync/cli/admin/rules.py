@@ -15,7 +15,7 @@ from typing import Annotated, Final
 import typer
 
 from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
-from aeorsync.cli.file_client import require_path
+from aeorsync.cli.file_client import validate_path_argument
 from aeorsync.cli.node_call import CommandError
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.core.auth.access import subtree_rules
@@ -105,7 +105,7 @@ def _parse_raw_rule(text: str) -> dict[str, str]:
 
 
 def _path_components(path: str) -> list[str]:
-    require_path(path)
+    validate_path_argument(path)
     try:
         return to_names(parse(path))
     except AeorError as error:

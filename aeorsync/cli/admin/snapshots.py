@@ -9,7 +9,7 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands, RequestOptions
-from aeorsync.cli.file_client import require_path
+from aeorsync.cli.file_client import validate_path_argument
 from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
 from aeorsync.cli.output.text import (
@@ -100,7 +100,7 @@ def restore(
             "POST", "/versions/restore", {"name": snapshot}, deadline_s=_RESTORE_TIMEOUT_S
         )
     else:
-        url_path = f"/versions/restore/{quote(require_path(path, caller).strip('/'))}"
+        url_path = f"/versions/restore/{quote(validate_path_argument(path, caller).strip('/'))}"
         reply = caller.request(
             "POST", url_path, {"snapshot": snapshot}, deadline_s=_RESTORE_TIMEOUT_S
         )
