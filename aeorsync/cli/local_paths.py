@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
 
 
-def resolve_local(text: str, server: ServerOptions) -> ServerPath | None:
+def resolve_local_argument(text: str, server: ServerOptions) -> ServerPath | None:
     """Return the server path of a local argument; None if the argument is not a local path.
 
     Raises:

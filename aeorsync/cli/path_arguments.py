@@ -21,10 +21,10 @@ def resolve_path(text: str, server: ServerOptions) -> ServerPath:
     Raises as `parse_server_path` does.
     """
     if text.strip("/") and not text.startswith(("http://", "https://")) and _has_synced_folders():
-        from aeorsync.cli.local_paths import resolve_local  # noqa: PLC0415  # loads the registry
+        from aeorsync.cli.local_paths import resolve_local_argument  # noqa: PLC0415  # loads the registry
 
         is_name = not values.FORBIDDEN_IN_NAMES.search(text)
-        if is_name and (found := resolve_local(text, server)) is not None:
+        if is_name and (found := resolve_local_argument(text, server)) is not None:
             return found
     if starts_with_dot(text):
         named = "" if server.url is None and server.profile is None else " with that server"
