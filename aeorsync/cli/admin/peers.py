@@ -48,7 +48,7 @@ _FIELD_BY_FLAG: Final = {
 _DEFAULT: Final = "default"
 _INHERITED_FIELDS: Final = ("compression", "bandwidth_limit")
 
-NodeArgument = Annotated[
+PeerArgument = Annotated[
     str,
     typer.Argument(
         metavar="PEER", help="Node id, label, name or address.", autocompletion=complete_peer
@@ -160,7 +160,7 @@ def add_peer(caller: RequestOptions, address: str, options: PeerOptions) -> Json
 
 @peers.command("set", epilog=EPILOG)
 def change(
-    peer: NodeArgument,
+    peer: PeerArgument,
     *,
     address: Annotated[str | None, typer.Option(help="The peer's new address.")] = None,
     terms: PeerOptions,
@@ -176,7 +176,7 @@ def change(
 
 
 @peers.command("remove")
-def remove(peer: NodeArgument, *, caller: RequestOptions) -> None:
+def remove(peer: PeerArgument, *, caller: RequestOptions) -> None:
     """Remove a peer connection. Both nodes keep their files."""
     removed = find_node(caller.node, peer)
     reply = caller.request("DELETE", f"/sync/peers/{removed['node_id']}")
