@@ -54,7 +54,7 @@ PeerArgument = Annotated[
         metavar="PEER", help="Node id, label, name or address.", autocompletion=complete_peer
     ),
 ]
-AnyNodeArgument = Annotated[
+OptionalPeerArgument = Annotated[
     str | None,
     typer.Argument(
         metavar="[PEER]",
@@ -213,13 +213,13 @@ def decide(
 
 
 @peers.command("pull")
-def pull(peer: AnyNodeArgument = None, *, caller: RequestOptions) -> None:
+def pull(peer: OptionalPeerArgument = None, *, caller: RequestOptions) -> None:
     """Pull changes from peers now, and wait until done."""
     _trigger_sync_cycle(caller, peer, "pull")
 
 
 @peers.command("push")
-def push(peer: AnyNodeArgument = None, *, caller: RequestOptions) -> None:
+def push(peer: OptionalPeerArgument = None, *, caller: RequestOptions) -> None:
     """Push changes to peers now, and wait until done."""
     _trigger_sync_cycle(caller, peer, "push")
 
