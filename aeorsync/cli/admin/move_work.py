@@ -87,7 +87,7 @@ def move_to_data_folder(settings: Settings, *, as_json: bool) -> None:
     key = SigningKey.from_text(identity.signing_key)
     with _map_exit_codes(), closing(open_shared_store(storage)) as source:
         require_stopped_source(source)
-        _check_key(source, key, file)
+        _require_accepted_signing_key(source, key, file)
         folder.create()
         with closing(_open_embedded_store(folder)) as target:
             work = StoreMove(source, target)
@@ -140,11 +140,11 @@ def _signing_key(folder: DataFolder, file: Path, source: MovableStore) -> Signin
         if identity is None
         else SigningKey.from_text(identity.signing_key)
     )
-    _check_key(source, key, folder.path / "signing.key" if identity is None else file)
+    _require_accepted_signing_key(source, key, folder.path / "signing.key" if identity is None else file)
     return key
 
 
-def _check_key(source: MovableStore, key: SigningKey, file: Path) -> None:
+def _require_accepted_signing_key(source: MovableStore, key: SigningKey, file: Path) -> None:
     if not is_accepted_key(source, key):
         text = (
             f"{file} has a different signing key than this node last used, so peers would "
