@@ -39,7 +39,7 @@ def move_to_shared_storage(settings: Settings, *, as_json: bool) -> None:
     with _map_exit_codes():
         with closing(_open_embedded_store(folder)) as source:
             require_stopped_source(source)
-            key = _signing_key(folder, file, source)
+            key = _load_signing_key(folder, file, source)
             with closing(open_shared_store(storage)) as target:
                 work = StoreMove(source, target)
                 root_key = _create_identity_file(file, key)
@@ -132,7 +132,7 @@ def _open_embedded_store(folder: DataFolder) -> EmbeddedStore:
     return EmbeddedStore(folder.path, first_head(new_node_id()))
 
 
-def _signing_key(folder: DataFolder, file: Path, source: MovableStore) -> SigningKey:
+def _load_signing_key(folder: DataFolder, file: Path, source: MovableStore) -> SigningKey:
     """Return the key of a node, which is in its identity file if it has one already."""
     identity = read_identity(file)
     key = (
