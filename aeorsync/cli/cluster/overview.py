@@ -190,7 +190,7 @@ def render_overview(reply: JsonResponse, target: TargetNode | None = None) -> li
     ]
     notes += [Text(text, "yellow") for text in _describe_problems(reply, target)]
     # As a group they are wrapped between words, like the notes of `aeorsync peers list`.
-    return [Text(_title(reply), "bold"), Text(), rows, *([Group(*notes)] if notes else [])]
+    return [Text(_format_title(reply), "bold"), Text(), rows, *([Group(*notes)] if notes else [])]
 
 
 def display_name(node: JsonResponse) -> str:
@@ -264,7 +264,7 @@ def _folder_from_glob(folder: str) -> str:
     return folder.removesuffix("/**") or "/"
 
 
-def _title(reply: JsonResponse) -> str:
+def _format_title(reply: JsonResponse) -> str:
     is_in_sync = all(node["presence"] in {THIS_NODE, "active"} for node in reply["nodes"])
     is_in_sync &= not any(
         format_lag(node) or any(_describe_pending_work(node)) for node in reply["nodes"]
