@@ -274,7 +274,7 @@ def _format_title(reply: JsonResponse) -> str:
     return f"{format_count(len(reply['nodes']), 'node')}{state}"
 
 
-def _command(target: TargetNode | None, *arguments: str) -> str:
+def _suggested_command(target: TargetNode | None, *arguments: str) -> str:
     return node_command(target, *arguments) if target else shlex.join(("aeorsync", *arguments))
 
 
@@ -289,7 +289,7 @@ def _describe_problems(reply: JsonResponse, target: TargetNode | None) -> Iterat
         yield f"{display_name(reply['nodes'][0])}: {escape_unprintable(text)}"
     for folder in reply.get("unwritten", ()):
         names = ", ".join(map(escape_unprintable, folder["writers"]))
-        command = _command(
+        command = _suggested_command(
             target, "policies", "set", _folder_from_glob(folder["path"]), "--writers", "NODE"
         )
         yield (
@@ -300,13 +300,13 @@ def _describe_problems(reply: JsonResponse, target: TargetNode | None) -> Iterat
         shown = (
             f"{found}+ conflicts" if reply["more_conflicts"] else format_count(found, "conflict")
         )
-        yield f"{shown} to resolve: {_command(target, 'conflicts', 'list')}"
+        yield f"{shown} to resolve: {_suggested_command(target, 'conflicts', 'list')}"
     for node in reply["nodes"]:
         if (
             node["presence"] == "failed"
             and SystemClock().now_ms() - node["since"] > _LONG_OFFLINE_MS
         ):
-            command = _command(target, "cluster", "remove", str(node["node_id"]))
+            command = _suggested_command(target, "cluster", "remove", str(node["node_id"]))
             yield f"{display_name(node)} has long been offline; if it is lost: {command}"
     voting = (node for node in reply["nodes"] if node["is_member"] and not node["replica_only"])
     states = [node["presence"] for node in voting]
