@@ -136,7 +136,7 @@ def _summarize_node(
         "node_id": member["node_id"],
         "name": peer_name(member) if member["address"] or member.get("name") else None,
         "address": member["address"],
-        "presence": presence or _presence(member, connection),
+        "presence": presence or _presence_label(member, connection),
         "behind_ms": max(0, SystemClock().now_ms() - behind) if behind else 0,
         "lag_ms": member.get("lag_ms") or 0,
         "replica_only": bool(member.get("replica_only")),
@@ -148,7 +148,7 @@ def _summarize_node(
     }
 
 
-def _presence(member: JsonResponse, connection: JsonResponse | None) -> str:
+def _presence_label(member: JsonResponse, connection: JsonResponse | None) -> str:
     if connection is None:
         return str(member.get("presence") or "no link")
     if not connection.get("enabled", True):
