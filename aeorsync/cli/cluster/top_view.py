@@ -123,7 +123,7 @@ def _format_transfer_progress(connection: dict[str, Any] | None) -> str:
     return f"{done:,} of {total:,} files, {size}  {escape_unprintable(running['path'] or '')}"
 
 
-class Box(ModalScreen[bool]):
+class TextDialog(ModalScreen[bool]):
     """The base class of dialogs, which show a text in the middle of the screen."""
 
     DEFAULT_CSS = """
@@ -148,7 +148,7 @@ class Box(ModalScreen[bool]):
         self.dismiss(is_confirmed)
 
 
-class ConfirmDialog(Box):
+class ConfirmDialog(TextDialog):
     """A confirmation dialog. Only ``y`` confirms."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
@@ -157,7 +157,7 @@ class ConfirmDialog(Box):
     ]
 
 
-class MessageDialog(Box):
+class MessageDialog(TextDialog):
     """Shows a text until a key is pressed."""
 
     BINDINGS: ClassVar[list[BindingType]] = [Binding("escape,enter,q", "answer(False)", "Close")]
