@@ -50,7 +50,7 @@ IN_MEMORY_DATABASE: Final = Path(":memory:")
 
 
 @asynccontextmanager
-async def open_root(folder: Path, tag: str, client: BaseClient) -> AsyncIterator[SafeRoot]:
+async def open_local_root(folder: Path, tag: str, client: BaseClient) -> AsyncIterator[SafeRoot]:
     """Open a local folder, using the chunking that the client requires.
 
     Raises:

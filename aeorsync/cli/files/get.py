@@ -12,7 +12,7 @@ from rich.text import Text
 
 from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath
-from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_root
+from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_local_root
 from aeorsync.cli.files.folder_at_time import FolderAtTime, fetch_folder_at_time, to_remote_state
 from aeorsync.cli.files.hashes import hash_open_file
 from aeorsync.cli.files.target_folder import TargetFolder, create_target_folder
@@ -143,7 +143,7 @@ class _Downloader:
         own = name(path)
         if own and own not in found and await blocking.run((to / own).is_dir):
             self._report.warn_of_same_name_folder(own, str(to))
-        async with open_root(
+        async with open_local_root(
             to, await blocking.run(create_target_folder, to, path), client
         ) as root:
             target_folder = await blocking.run(

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.cli.file_client import ServerPath
-from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_root
+from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_local_root
 from aeorsync.cli.files.source_folder import SourceFolder
 from aeorsync.cli.files.transfer_report import (
     Job,
@@ -205,7 +205,7 @@ class _Uploader:
         elif contents.uploads:
             if self._options.base is not None:
                 contents.existing_paths = await self._find_existing_paths(client, contents)
-            async with open_root(contents.folder, _UNUSED_TEMP_FILE_TAG, client) as root:
+            async with open_local_root(contents.folder, _UNUSED_TEMP_FILE_TAG, client) as root:
                 batch = BatchTransfer(client, root, contents.scope, self._report, self._progress)
                 await batch.execute_plan(push, contents.plan)
         self._report.problems += contents.problems.items()
