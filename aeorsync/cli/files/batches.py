@@ -42,7 +42,7 @@ from aeorsync.runtime.clock import SystemClock
 PlanExecutor: TypeAlias = Callable[[PassContext, Plan], Awaitable[None]]
 Planner: TypeAlias = Callable[[Collection[str] | None], Plan]
 """Returns the plan for the given paths, or for all with None."""
-MAX_TRIES: Final = 5
+MAX_ATTEMPTS_PER_FILE: Final = 5
 """How often files may change during the transfer before the command gives up on them."""
 _RETRY_DELAY_S: Final = 0.05
 IN_MEMORY_DATABASE: Final = Path(":memory:")
@@ -144,12 +144,12 @@ class BatchTransfer:
                 transfers.discard_finished(arrived)
                 again = work.remaining.retry_paths - work.conflict_updates
                 tries.update(again)
-                left = {path for path in again if tries[path] < MAX_TRIES}
+                left = {path for path in again if tries[path] < MAX_ATTEMPTS_PER_FILE}
                 await asyncio.sleep(
                     _RETRY_DELAY_S * max((tries[path] for path in left), default=0)
                 )
             if not left and transfers.is_idle:
-                return {path for path, attempts in tries.items() if attempts >= MAX_TRIES}
+                return {path for path, attempts in tries.items() if attempts >= MAX_ATTEMPTS_PER_FILE}
             if not left:
                 # Large files are transferred separately, and put in place when they are complete.
                 await transfers.wait_for_finished()
