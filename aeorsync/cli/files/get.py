@@ -17,7 +17,7 @@ from aeorsync.cli.files.folder_at_time import FolderAtTime, fetch_folder_at_time
 from aeorsync.cli.files.hashes import hash_open_file
 from aeorsync.cli.files.target_folder import TargetFolder, create_target_folder
 from aeorsync.cli.files.transfer_report import (
-    Job,
+    TransferJob,
     ProgressBar,
     TransferReport,
     progress_bar,
@@ -111,7 +111,7 @@ class _Downloader:
     ) -> None:
         """Download each path to its local destination."""
         is_one = len(paths) == 1
-        files: list[Job] = []
+        files: list[TransferJob] = []
         for one in paths:
             earlier = None if at is None else await fetch_folder_at_time(client, one.path, at)
             if earlier is not None:
@@ -159,7 +159,7 @@ class _Downloader:
 
             batch = BatchTransfer(client, root, scope, self._report, self._progress)
             await batch.execute_plan(partial(pull, clock=SystemClock()), make_plan)
-            jobs: list[Job] = []
+            jobs: list[TransferJob] = []
             for inside in target_folder.separate_downloads:
                 path = scope.absolute(inside)
                 location, version = sources.get(path, (path, self._source.version))

@@ -18,7 +18,7 @@ from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_local_root
 from aeorsync.cli.files.source_folder import SourceFolder
 from aeorsync.cli.files.transfer_report import (
-    Job,
+    TransferJob,
     ProgressBar,
     TransferReport,
     progress_bar,
@@ -240,7 +240,7 @@ class _Uploader:
 
     # One file
 
-    def _make_upload_job(self, client: BaseClient, source: Path, path: str) -> Job:
+    def _make_upload_job(self, client: BaseClient, source: Path, path: str) -> TransferJob:
         if source != _STDIN and source.is_file():
             self._progress.add_to_total(source.stat().st_size)
         return path, partial(self._upload_file, client, source, path)

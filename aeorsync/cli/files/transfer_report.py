@@ -38,7 +38,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime.redact import escape_unprintable
 
-Job: TypeAlias = tuple[str, Callable[[], Awaitable[None]]]
+TransferJob: TypeAlias = tuple[str, Callable[[], Awaitable[None]]]
 """A path, and the function that transfers it."""
 MAX_CONCURRENT: Final = 8
 _MAX_PROBLEMS_SHOWN: Final = 20
@@ -173,7 +173,7 @@ def progress_bar(*, is_quiet: bool, resume_hint: str = _RESUME_HINT) -> Iterator
         bar.end()
 
 
-async def run_jobs(jobs: Iterable[Job], report: TransferReport, *, raise_errors: bool) -> None:
+async def run_jobs(jobs: Iterable[TransferJob], report: TransferReport, *, raise_errors: bool) -> None:
     """Run jobs concurrently, recording failures without stopping the other jobs.
 
     With ``raise_errors``, the error of the single job is raised instead.
