@@ -21,7 +21,7 @@ from aeorsync.cli.files.transfer_report import (
     ProgressBar,
     TransferReport,
     progress_bar,
-    run_jobs,
+    run_transfer_jobs,
 )
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import print_lines
@@ -127,7 +127,7 @@ class _Downloader:
             await blocking.run(to.parent.mkdir, parents=True, exist_ok=True)
             self._progress.add_to_total(entry.size)
             files.append((one.path, partial(self._download_named_file, client, state, entry, to)))
-        await run_jobs(files, self._report, raise_errors=is_one)
+        await run_transfer_jobs(files, self._report, raise_errors=is_one)
 
     async def _download_folder(
         self, client: BaseClient, path: str, to: Path, earlier: FolderAtTime | None = None
@@ -178,7 +178,7 @@ class _Downloader:
                         ),
                     )
                 )
-            await run_jobs(jobs, self._report, raise_errors=False)
+            await run_transfer_jobs(jobs, self._report, raise_errors=False)
 
     def _skip_forged(self, scope: RemoteScope, found: dict[str, RemoteState]) -> None:
         """Remove files that fail authentication. The listing shows them as empty."""

@@ -22,7 +22,7 @@ from aeorsync.cli.files.transfer_report import (
     ProgressBar,
     TransferReport,
     progress_bar,
-    run_jobs,
+    run_transfer_jobs,
 )
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.private.checks import PrivateCheck
@@ -116,7 +116,7 @@ class _Uploader:
             target = _destination_path(to.path, sources[0]) if is_into else to.path
             if is_into and not private and await PrivateRootFinder(client).is_root(target):
                 raise ConflictError(f"{target}: {_REMOTE_PRIVATE_REASON}")
-            await run_jobs(
+            await run_transfer_jobs(
                 [self._make_upload_job(client, sources[0], target)],
                 self._report,
                 raise_errors=True,
@@ -171,7 +171,7 @@ class _Uploader:
             await self._upload_contents(
                 client, await blocking.run(SourceFolder, folder, path, self._options, names)
             )
-        await run_jobs(jobs, self._report, raise_errors=False)
+        await run_transfer_jobs(jobs, self._report, raise_errors=False)
 
     # Many files
 
@@ -201,7 +201,7 @@ class _Uploader:
                     contents.problems[path] = (
                         "is a symlink; symlinks in a folder cannot be uploaded to a fork"
                     )
-            await run_jobs(jobs, self._report, raise_errors=False)
+            await run_transfer_jobs(jobs, self._report, raise_errors=False)
         elif contents.uploads:
             if self._options.base is not None:
                 contents.existing_paths = await self._find_existing_paths(client, contents)
