@@ -40,7 +40,7 @@ from aeorsync.runtime.redact import escape_unprintable
 
 TransferJob: TypeAlias = tuple[str, Callable[[], Awaitable[None]]]
 """A path, and the function that transfers it."""
-MAX_CONCURRENT: Final = 8
+MAX_CONCURRENT_TRANSFERS: Final = 8
 _MAX_PROBLEMS_SHOWN: Final = 20
 _RESUME_HINT: Final = "completed files are kept; run the same command to resume"
 
@@ -181,7 +181,7 @@ async def run_transfer_jobs(jobs: Iterable[TransferJob], report: TransferReport,
     Raises:
         AeorError: The server became unreachable or rejects the key.
     """
-    free = asyncio.Semaphore(MAX_CONCURRENT)
+    free = asyncio.Semaphore(MAX_CONCURRENT_TRANSFERS)
 
     async def run_job(path: str, job: Callable[[], Awaitable[None]]) -> None:
         try:
