@@ -33,7 +33,7 @@ from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.runtime.clock import format_exact_time
 from aeorsync.runtime.redact import escape_unprintable
 
-_HINT_PAUSE_MS: Final = 5_000
+_HINT_MAX_GAP_MS: Final = 5_000
 """Replaces `MAX_GAP_MS` for a recommended command, which may undo everything that came later."""
 _MAX_COMMANDS: Final = 5
 _NO_CONTENT_REASON: Final = "no reachable node has the content"
@@ -176,7 +176,7 @@ async def _undelete_emptied_directory(
         return _PathStillExists(error)
     trash = await client.trash(path, None)
     async for _ in client.list(path):
-        return _PathStillExists(error, _latest_deletions(trash, _HINT_PAUSE_MS))
+        return _PathStillExists(error, _latest_deletions(trash, _HINT_MAX_GAP_MS))
     deleted = _latest_deletions(trash, MAX_GAP_MS)
     if not deleted:
         return _PathStillExists(error)
