@@ -37,7 +37,7 @@ def run_prompt(session: Session) -> None:
     )
     while not session.is_over:
         try:
-            text = prompt_session.prompt([("bold", _prompt(session))])
+            text = prompt_session.prompt([("bold", _prompt_text(session))])
         except KeyboardInterrupt:
             continue
         except EOFError:
@@ -48,7 +48,7 @@ def run_prompt(session: Session) -> None:
                 break
 
 
-def _prompt(session: Session) -> str:
+def _prompt_text(session: Session) -> str:
     """Return which server commands go to, and the group that was entered."""
     try:
         where = urlsplit(ServerOptions().node.url).netloc
