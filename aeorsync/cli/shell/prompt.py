@@ -23,7 +23,7 @@ from aeorsync.runtime.disk import durable
 from aeorsync.runtime.redact import redact
 
 MAX_LINES: Final = 1000
-_SECRET: Final = re.compile(r"--[\w-]*(key|token|password|secret)\b")
+_SECRET_FLAG_PATTERN: Final = re.compile(r"--[\w-]*(key|token|password|secret)\b")
 
 
 def run_prompt(session: Session) -> None:
@@ -117,5 +117,5 @@ def is_safe_to_store(line: str) -> bool:
         line.isprintable()
         and redact(line) == line
         and line[:1] != " "
-        and not _SECRET.search(line)
+        and not _SECRET_FLAG_PATTERN.search(line)
     )
