@@ -22,7 +22,7 @@ from aeorsync.errors import StartupError
 from aeorsync.runtime.disk import durable
 from aeorsync.runtime.redact import redact
 
-MAX_LINES: Final = 1000
+MAX_HISTORY_LINES: Final = 1000
 _SECRET_FLAG_PATTERN: Final = re.compile(r"--[\w-]*(key|token|password|secret)\b")
 
 
@@ -90,11 +90,11 @@ class ShellHistory(History):
         """Return the lines, the latest first."""
         try:
             lines = self._file.read_text("utf-8", "replace").splitlines()
-            if len(lines) > 2 * MAX_LINES:
-                durable.write_atomically(self._file, "\n".join([*lines[-MAX_LINES:], ""]).encode())
+            if len(lines) > 2 * MAX_HISTORY_LINES:
+                durable.write_atomically(self._file, "\n".join([*lines[-MAX_HISTORY_LINES:], ""]).encode())
         except OSError:
             return []
-        return reversed(lines[-MAX_LINES:])
+        return reversed(lines[-MAX_HISTORY_LINES:])
 
     def store_string(self, string: str) -> None:
         """Remember a line."""

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.shell.prompt import MAX_LINES, ShellHistory
+from aeorsync.cli.shell.prompt import MAX_HISTORY_LINES, ShellHistory
 
 
 def test_history_is_loaded_newest_first_and_readable_only_by_its_owner(tmp_path: Path) -> None:
@@ -35,10 +35,10 @@ def test_secrets_are_not_remembered(tmp_path: Path, line: str) -> None:
 
 def test_the_history_file_is_truncated_to_the_maximum(tmp_path: Path) -> None:
     file = tmp_path / "history"
-    file.write_text("".join(f"ls /{n}\n" for n in range(2 * MAX_LINES + 1)))
-    assert len(list(ShellHistory(file).load_history_strings())) == MAX_LINES
-    assert file.read_text().splitlines()[-1] == f"ls /{2 * MAX_LINES}"
-    assert len(file.read_text().splitlines()) == MAX_LINES
+    file.write_text("".join(f"ls /{n}\n" for n in range(2 * MAX_HISTORY_LINES + 1)))
+    assert len(list(ShellHistory(file).load_history_strings())) == MAX_HISTORY_LINES
+    assert file.read_text().splitlines()[-1] == f"ls /{2 * MAX_HISTORY_LINES}"
+    assert len(file.read_text().splitlines()) == MAX_HISTORY_LINES
 
 
 def test_an_unwritable_directory_only_disables_the_history(tmp_path: Path) -> None:
