@@ -87,19 +87,19 @@ class Session:
         if words[:1] == ["shell"]:
             return _refuse("this is the shell already; exit leaves it")
         if not is_group(words):
-            return _run(words)
+            return _run_cli_command(words)
         self.current_group = tuple(words)
         return Exit.OK
 
     def _show_help(self, words: list[str]) -> int:
         whole = self._qualify_command(words)
-        code = _run([*whole, "--help"])
+        code = _run_cli_command([*whole, "--help"])
         if not whole:
             print_lines(Text(_HINT))
         return code
 
 
-def _run(words: list[str]) -> int:
+def _run_cli_command(words: list[str]) -> int:
     try:
         return run(words, "aeorsync")
     except SystemExit as stop:
