@@ -66,7 +66,7 @@ class Session:
         try:
             words = shlex.split(line)
         except ValueError:
-            return _refuse("unterminated quote; nothing was done")
+            return _report_usage_error("unterminated quote; nothing was done")
         if not words:
             return Exit.OK
         if words in (["exit"], [".."]):
@@ -85,7 +85,7 @@ class Session:
 
     def _execute_command(self, words: list[str]) -> int:
         if words[:1] == ["shell"]:
-            return _refuse("this is the shell already; exit leaves it")
+            return _report_usage_error("this is the shell already; exit leaves it")
         if not is_group(words):
             return _run_cli_command(words)
         self.current_group = tuple(words)
@@ -110,7 +110,7 @@ def _run_cli_command(words: list[str]) -> int:
         sys.stdout.flush()
 
 
-def _refuse(text: str) -> int:
+def _report_usage_error(text: str) -> int:
     print_lines(Text.assemble(("error:", "bold red"), f" {text}"), err=True)
     return Exit.USAGE
 
