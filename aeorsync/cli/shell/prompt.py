@@ -15,7 +15,7 @@ from prompt_toolkit.history import History
 from prompt_toolkit.output import create_output
 
 from aeorsync.cli.commands import ServerOptions
-from aeorsync.cli.shell.session import Session, complete, split
+from aeorsync.cli.shell.session import Session, complete, split_partial_line
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import StartupError
@@ -68,7 +68,7 @@ class _Completer(Completer):
     ) -> Iterable[Completion]:
         """Yield what may stand at the cursor."""
         del complete_event
-        typed = split(document.text_before_cursor)
+        typed = split_partial_line(document.text_before_cursor)
         back = typed.start - document.cursor_position
         for word, text in complete(self._session.current_group, typed):
             yield Completion(word, back, display_meta=text)

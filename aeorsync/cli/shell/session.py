@@ -177,7 +177,7 @@ def complete(current_group: Sequence[str], typed: PartialLine) -> Iterator[Sugge
     yield from _suggest_flags(own, typed.last) if is_option else _values(own, rest, typed.last)
 
 
-def split(text: str) -> PartialLine:
+def split_partial_line(text: str) -> PartialLine:
     """Split a line up to the cursor into words; its last one may lack a quote."""
     words: list[str] = []
     start, word, quote, is_escaped = 0, "", "", False

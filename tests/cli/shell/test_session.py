@@ -15,18 +15,18 @@ WORDS = st.lists(st.text(alphabet="ab -\"'\\$é?*", max_size=6), max_size=4)
 
 
 def offered(text: str, *inside: str) -> list[str]:
-    return [one.word for one in session.complete(inside, session.split(text))]
+    return [one.word for one in session.complete(inside, session.split_partial_line(text))]
 
 
 @given(WORDS)
 def test_a_quoted_line_is_split_into_the_original_words(words: list[str]) -> None:
     line = shlex.join(words)
-    assert session.split(f"{line} ").words == words
+    assert session.split_partial_line(f"{line} ").words == words
 
 
 @pytest.mark.parametrize("text", ["ls '/a b", 'ls "/a b', r"ls /a\ b", "ls '/a'' b"])
 def test_the_word_at_the_cursor_needs_no_closing_quote(text: str) -> None:
-    assert session.split(text) == (["ls"], "/a b", 3)
+    assert session.split_partial_line(text) == (["ls"], "/a b", 3)
 
 
 def test_completion_offers_the_commands_of_the_cli() -> None:
@@ -46,7 +46,7 @@ def test_completion_offers_the_commands_of_the_cli() -> None:
 
 def test_flags_are_offered_with_their_help() -> None:
     assert offered("ls --rec") == ["--recursive"]
-    assert all(one.help for one in session.complete((), session.split("cluster status --")))
+    assert all(one.help for one in session.complete((), session.split_partial_line("cluster status --")))
     assert offered("ls -- --rec") == []
 
 
