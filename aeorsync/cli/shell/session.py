@@ -174,7 +174,7 @@ def complete(current_group: Sequence[str], typed: PartialLine) -> Iterator[Sugge
         context.info_name, list(rest), parent=context.parent, resilient_parsing=True
     )
     is_option = typed.last.startswith("-") and "--" not in rest
-    yield from _suggest_flags(own, typed.last) if is_option else _values(own, rest, typed.last)
+    yield from _suggest_flags(own, typed.last) if is_option else _suggest_values(own, rest, typed.last)
 
 
 def split_partial_line(text: str) -> PartialLine:
@@ -210,7 +210,7 @@ def _suggest_flags(context: Any, last: str) -> Iterator[Suggestion]:  # noqa: AN
             )
 
 
-def _values(context: Any, rest: Sequence[str], last: str) -> Iterator[Suggestion]:  # noqa: ANN401
+def _suggest_values(context: Any, rest: Sequence[str], last: str) -> Iterator[Suggestion]:  # noqa: ANN401
     """Yield values for the option before the cursor, else for the next argument."""
     params = context.command.get_params(context)
     options = [one for one in params if one.param_type_name == "option" and not one.is_flag]
