@@ -221,11 +221,11 @@ def _suggest_values(context: Any, rest: Sequence[str], last: str) -> Iterator[Su
     if wanted is not None:
         context.meta[CALLER_QUOTES_KEY] = True
         found = [one.value for one in wanted.shell_complete(context, last)]
-        found += _by_kind(context, wanted.metavar or "", last)
+        found += _suggest_from_metavar(context, wanted.metavar or "", last)
         yield from (Suggestion(shlex.quote(value)) for value in found)
 
 
-def _by_kind(context: Any, metavar: str, last: str) -> Iterator[str]:  # noqa: ANN401
+def _suggest_from_metavar(context: Any, metavar: str, last: str) -> Iterator[str]:  # noqa: ANN401
     """Yield completions based on the metavar: fixed choices or local files."""
     if _WORDS.fullmatch(metavar):
         yield from (word for word in metavar.split("|") if word.startswith(last))
