@@ -230,12 +230,12 @@ def _suggest_from_metavar(context: Any, metavar: str, last: str) -> Iterator[str
     if _WORDS.fullmatch(metavar):
         yield from (word for word in metavar.split("|") if word.startswith(last))
     elif _LOCAL.match(metavar):
-        yield from _local_files(last)
+        yield from _complete_local_path(last)
         if "PATH" in metavar:  # the last of these arguments is a path on the server
             yield from complete_path(context, last)
 
 
-def _local_files(last: str) -> list[str]:
+def _complete_local_path(last: str) -> list[str]:
     folder, slash, start = last.rpartition("/")
     try:
         found = [one for one in Path(folder + slash).iterdir() if one.name.startswith(start)]
