@@ -217,7 +217,7 @@ def _suggest_values(context: Any, rest: Sequence[str], last: str) -> Iterator[Su
     wanted = next((one for one in options if rest and rest[-1] in one.opts), None)
     if wanted is None:
         arguments = (one for one in params if one.param_type_name == "argument")
-        wanted = next((one for one in arguments if _is_open(context, one)), None)
+        wanted = next((one for one in arguments if _accepts_more_values(context, one)), None)
     if wanted is not None:
         context.meta[CALLER_QUOTES_KEY] = True
         found = [one.value for one in wanted.shell_complete(context, last)]
@@ -245,7 +245,7 @@ def _complete_local_path(last: str) -> list[str]:
     return sorted(filter(str.isprintable, names))[:_MAX_FILES]
 
 
-def _is_open(context: Any, argument: Any) -> bool:  # noqa: ANN401
+def _accepts_more_values(context: Any, argument: Any) -> bool:  # noqa: ANN401
     """Whether another value of an argument may follow."""
     source = context.get_parameter_source(argument.name)
     return argument.nargs == -1 or source is None or source.name != "COMMANDLINE"
