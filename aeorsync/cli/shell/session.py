@@ -146,7 +146,7 @@ class PartialLine(NamedTuple):
 
 def resolve_command_context(words: Sequence[str]) -> tuple[Any, list[str]]:
     """Return the context of the innermost group or command, and the words after its name."""
-    context, rest = _context(_root(), "aeorsync", None), list(words)
+    context, rest = _context(_root_command(), "aeorsync", None), list(words)
     while rest and rest[0] in getattr(context.command, "commands", {}):
         name = rest.pop(0)
         context = _context(context.command.commands[name], name, context)
@@ -252,7 +252,7 @@ def _accepts_more_values(context: Any, argument: Any) -> bool:  # noqa: ANN401
 
 
 @cache
-def _root() -> Any:  # noqa: ANN401
+def _root_command() -> Any:  # noqa: ANN401
     return typer.main.get_command(app)
 
 
