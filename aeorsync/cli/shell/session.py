@@ -146,10 +146,10 @@ class PartialLine(NamedTuple):
 
 def resolve_command_context(words: Sequence[str]) -> tuple[Any, list[str]]:
     """Return the context of the innermost group or command, and the words after its name."""
-    context, rest = _context(_root_command(), "aeorsync", None), list(words)
+    context, rest = _make_completion_context(_root_command(), "aeorsync", None), list(words)
     while rest and rest[0] in getattr(context.command, "commands", {}):
         name = rest.pop(0)
-        context = _context(context.command.commands[name], name, context)
+        context = _make_completion_context(context.command.commands[name], name, context)
     return context, rest
 
 
@@ -256,7 +256,7 @@ def _root_command() -> Any:  # noqa: ANN401
     return typer.main.get_command(app)
 
 
-def _context(command: Any, name: str, parent: Any) -> Any:  # noqa: ANN401
+def _make_completion_context(command: Any, name: str, parent: Any) -> Any:  # noqa: ANN401
     return command.make_context(name, [], parent=parent, resilient_parsing=True)
 
 
