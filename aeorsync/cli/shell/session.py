@@ -168,7 +168,7 @@ def complete(current_group: Sequence[str], typed: PartialLine) -> Iterator[Sugge
             names = context.command.list_commands(context)
             listed = (context.command.commands[name] for name in names)
             shown = (one for one in listed if not one.hidden and one.name.startswith(typed.last))
-            yield from (Suggestion(one.name, _first_line(one.help)) for one in shown)
+            yield from (Suggestion(one.name, _first_paragraph(one.help)) for one in shown)
         return
     own = context.command.make_context(
         context.info_name, list(rest), parent=context.parent, resilient_parsing=True
@@ -206,7 +206,7 @@ def _suggest_flags(context: Any, last: str) -> Iterator[Suggestion]:  # noqa: AN
         if one.param_type_name == "option" and not one.hidden:
             names = (name for name in (*one.opts, *one.secondary_opts) if name.startswith("--"))
             yield from (
-                Suggestion(name, _first_line(one.help)) for name in names if name.startswith(last)
+                Suggestion(name, _first_paragraph(one.help)) for name in names if name.startswith(last)
             )
 
 
@@ -260,5 +260,5 @@ def _make_completion_context(command: Any, name: str, parent: Any) -> Any:  # no
     return command.make_context(name, [], parent=parent, resilient_parsing=True)
 
 
-def _first_line(text: str | None) -> str:
+def _first_paragraph(text: str | None) -> str:
     return " ".join((text or "").partition("\n\n")[0].split())
