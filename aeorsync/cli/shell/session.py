@@ -34,7 +34,7 @@ _HINT: Final = (
 )
 _COMMENT: Final = re.compile(r"""(?P<quoted>\\.|'[^']*'|"(?:[^"\\]|\\.)*")|^\s*#.*|\s#(?!\S).*""")
 
-_WORDS: Final = re.compile(r"[a-z_]+(\|[a-z_]+)+")
+_CHOICES_METAVAR_PATTERN: Final = re.compile(r"[a-z_]+(\|[a-z_]+)+")
 _LOCAL: Final = re.compile(r"FILE|FOLDER|LOCAL|WHERE")
 _MAX_FILES: Final = 200
 
@@ -227,7 +227,7 @@ def _suggest_values(context: Any, rest: Sequence[str], last: str) -> Iterator[Su
 
 def _suggest_from_metavar(context: Any, metavar: str, last: str) -> Iterator[str]:  # noqa: ANN401
     """Yield completions based on the metavar: fixed choices or local files."""
-    if _WORDS.fullmatch(metavar):
+    if _CHOICES_METAVAR_PATTERN.fullmatch(metavar):
         yield from (word for word in metavar.split("|") if word.startswith(last))
     elif _LOCAL.match(metavar):
         yield from _complete_local_path(last)
