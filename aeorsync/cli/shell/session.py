@@ -35,7 +35,7 @@ _HINT: Final = (
 _COMMENT: Final = re.compile(r"""(?P<quoted>\\.|'[^']*'|"(?:[^"\\]|\\.)*")|^\s*#.*|\s#(?!\S).*""")
 
 _CHOICES_METAVAR_PATTERN: Final = re.compile(r"[a-z_]+(\|[a-z_]+)+")
-_LOCAL: Final = re.compile(r"FILE|FOLDER|LOCAL|WHERE")
+_LOCAL_PATH_METAVAR_PATTERN: Final = re.compile(r"FILE|FOLDER|LOCAL|WHERE")
 _MAX_FILES: Final = 200
 
 
@@ -229,7 +229,7 @@ def _suggest_from_metavar(context: Any, metavar: str, last: str) -> Iterator[str
     """Yield completions based on the metavar: fixed choices or local files."""
     if _CHOICES_METAVAR_PATTERN.fullmatch(metavar):
         yield from (word for word in metavar.split("|") if word.startswith(last))
-    elif _LOCAL.match(metavar):
+    elif _LOCAL_PATH_METAVAR_PATTERN.match(metavar):
         yield from _complete_local_path(last)
         if "PATH" in metavar:  # the last of these arguments is a path on the server
             yield from complete_path(context, last)
