@@ -28,7 +28,7 @@ from aeorsync.cli.run import run
 from aeorsync.config.settings import Exit
 
 MAX_LINE: Final = 1 << 20
-_HELP: Final = {"?", "help"}
+_HELP_WORDS: Final = {"?", "help"}
 _HINT: Final = (
     "\nIn this shell: type a group such as cluster to enter it, .. to leave, exit to quit."
 )
@@ -73,7 +73,7 @@ class Session:
             self.is_over = words == ["exit"] and not self.current_group
             self.current_group = self.current_group[:-1]
             return Exit.OK
-        if words[0] in _HELP:
+        if words[0] in _HELP_WORDS:
             return self._show_help(words[1:])
         if line.rstrip().endswith(" ?"):
             return self._show_help(words[:-1])
