@@ -29,7 +29,7 @@ from aeorsync.config.settings import Exit
 
 MAX_LINE: Final = 1 << 20
 _HELP_WORDS: Final = {"?", "help"}
-_HINT: Final = (
+_NAVIGATION_HINT: Final = (
     "\nIn this shell: type a group such as cluster to enter it, .. to leave, exit to quit."
 )
 _COMMENT: Final = re.compile(r"""(?P<quoted>\\.|'[^']*'|"(?:[^"\\]|\\.)*")|^\s*#.*|\s#(?!\S).*""")
@@ -95,7 +95,7 @@ class Session:
         whole = self._qualify_command(words)
         code = _run_cli_command([*whole, "--help"])
         if not whole:
-            print_lines(Text(_HINT))
+            print_lines(Text(_NAVIGATION_HINT))
         return code
 
 
