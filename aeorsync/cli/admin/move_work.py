@@ -140,7 +140,9 @@ def _load_signing_key(folder: DataFolder, file: Path, source: MovableStore) -> S
         if identity is None
         else SigningKey.from_text(identity.signing_key)
     )
-    _require_accepted_signing_key(source, key, folder.path / "signing.key" if identity is None else file)
+    _require_accepted_signing_key(
+        source, key, folder.path / "signing.key" if identity is None else file
+    )
     return key
 
 

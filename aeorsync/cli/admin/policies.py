@@ -126,7 +126,9 @@ def change(
             "specify --writers, --conflicts, --consistency, --copies, --zones or --keep-versions"
         )
         raise CommandError(text, Exit.USAGE)
-    policy = caller.request("PUT", _POLICIES_ROUTE, {"path": validate_path_argument(folder), **body})
+    policy = caller.request(
+        "PUT", _POLICIES_ROUTE, {"path": validate_path_argument(folder), **body}
+    )
     caller.show(policy, _render_updated_policy)
     warn_of_unmatched_globs(caller.node, "the policy", [policy["path"]])
 
@@ -146,7 +148,9 @@ def diverged(*, caller: RequestOptions) -> None:
 @policies.command("remove")
 def remove(folder: FolderArgument, *, caller: RequestOptions) -> None:
     """Remove a folder's policy. Its files are kept, and parent policies apply."""
-    reply = caller.request("DELETE", f"{_POLICIES_ROUTE}?path={quote(validate_path_argument(folder))}")
+    reply = caller.request(
+        "DELETE", f"{_POLICIES_ROUTE}?path={quote(validate_path_argument(folder))}"
+    )
     caller.show(reply, lambda it: [Text(f"{it['path']} no longer has a policy")])
 
 

@@ -84,7 +84,11 @@ class NodeRow:
             Text(format_lag(node)),
             Text(_format_transfer_speed(connection)),
             Text(
-                escape_unprintable("; ".join(limits)) if limits else "everything" if connection else ""
+                escape_unprintable("; ".join(limits))
+                if limits
+                else "everything"
+                if connection
+                else ""
             ),
         )
         self.note = _format_transfer_progress(connection) or (

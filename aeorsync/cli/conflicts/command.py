@@ -85,7 +85,9 @@ def diff(
     from aeorsync.cli.conflicts import work  # noqa: PLC0415
 
     where = _resolve_path(path, server)
-    work.compare_versions(where, old, new or (work.THIS_VERSION if where.is_conflict_copy else "loser"))
+    work.compare_versions(
+        where, old, new or (work.THIS_VERSION if where.is_conflict_copy else "loser")
+    )
 
 
 @conflicts.command("resolve", epilog=EPILOG)

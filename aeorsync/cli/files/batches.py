@@ -149,7 +149,9 @@ class BatchTransfer:
                     _RETRY_DELAY_S * max((tries[path] for path in left), default=0)
                 )
             if not left and transfers.is_idle:
-                return {path for path, attempts in tries.items() if attempts >= MAX_ATTEMPTS_PER_FILE}
+                return {
+                    path for path, attempts in tries.items() if attempts >= MAX_ATTEMPTS_PER_FILE
+                }
             if not left:
                 # Large files are transferred separately, and put in place when they are complete.
                 await transfers.wait_for_finished()

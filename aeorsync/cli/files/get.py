@@ -17,8 +17,8 @@ from aeorsync.cli.files.folder_at_time import FolderAtTime, fetch_folder_at_time
 from aeorsync.cli.files.hashes import hash_open_file
 from aeorsync.cli.files.target_folder import TargetFolder, create_target_folder
 from aeorsync.cli.files.transfer_report import (
-    TransferJob,
     ProgressBar,
+    TransferJob,
     TransferReport,
     progress_bar,
     run_transfer_jobs,
@@ -85,9 +85,7 @@ def get(  # one parameter per flag
     report = TransferReport()
     with progress_bar(is_quiet=is_quiet) as shown:
         run = _Downloader(state, report, shown, force=force)
-        run_on_paths(
-            paths, lambda client: run.all(client, paths, output, at), PrivateCheck.MARKER
-        )
+        run_on_paths(paths, lambda client: run.all(client, paths, output, at), PrivateCheck.MARKER)
     report.end("fetched", as_json=as_json, is_quiet=is_quiet)
 
 

@@ -107,7 +107,8 @@ async def _list_current_entries(
 def _changed_children(earlier: FolderAtTime) -> set[str]:
     """Return the entries of a folder at or below which something was different."""
     return {
-        _direct_child_path(earlier.path, at) for at in (*earlier.changes, *earlier.unknown, *earlier.private)
+        _direct_child_path(earlier.path, at)
+        for at in (*earlier.changes, *earlier.unknown, *earlier.private)
     }
 
 

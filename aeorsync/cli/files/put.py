@@ -18,8 +18,8 @@ from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_local_root
 from aeorsync.cli.files.source_folder import SourceFolder
 from aeorsync.cli.files.transfer_report import (
-    TransferJob,
     ProgressBar,
+    TransferJob,
     TransferReport,
     progress_bar,
     run_transfer_jobs,

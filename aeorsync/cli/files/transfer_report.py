@@ -173,7 +173,9 @@ def progress_bar(*, is_quiet: bool, resume_hint: str = _RESUME_HINT) -> Iterator
         bar.end()
 
 
-async def run_transfer_jobs(jobs: Iterable[TransferJob], report: TransferReport, *, raise_errors: bool) -> None:
+async def run_transfer_jobs(
+    jobs: Iterable[TransferJob], report: TransferReport, *, raise_errors: bool
+) -> None:
     """Run jobs concurrently, recording failures without stopping the other jobs.
 
     With ``raise_errors``, the error of the single job is raised instead.

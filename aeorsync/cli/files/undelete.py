@@ -67,7 +67,11 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
         )
         failures = RestoreFailures(reasons, private=done.private)
         target.download_missing(failures)
-    hint = [] if isinstance(found, UndeleteResult) else _format_undelete_hint(where, found.latest_deletions)
+    hint = (
+        []
+        if isinstance(found, UndeleteResult)
+        else _format_undelete_hint(where, found.latest_deletions)
+    )
     if isinstance(found, _PathStillExists) and not (target.local_change_count or failures):
         reason = found.error.remote_message or found.error.message
         if hint:

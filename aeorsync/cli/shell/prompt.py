@@ -91,7 +91,9 @@ class ShellHistory(History):
         try:
             lines = self._file.read_text("utf-8", "replace").splitlines()
             if len(lines) > 2 * MAX_HISTORY_LINES:
-                durable.write_atomically(self._file, "\n".join([*lines[-MAX_HISTORY_LINES:], ""]).encode())
+                durable.write_atomically(
+                    self._file, "\n".join([*lines[-MAX_HISTORY_LINES:], ""]).encode()
+                )
         except OSError:
             return []
         return reversed(lines[-MAX_HISTORY_LINES:])

@@ -27,7 +27,7 @@ from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.run import run
 from aeorsync.config.settings import Exit
 
-MAX_LINE: Final = 1 << 20
+MAX_LINE_LENGTH: Final = 1 << 20
 _HELP_WORDS: Final = {"?", "help"}
 _NAVIGATION_HINT: Final = (
     "\nIn this shell: type a group such as cluster to enter it, .. to leave, exit to quit."
@@ -51,9 +51,11 @@ class Session:
         failed = 0
         sys.stdin = io.TextIOWrapper(io.BufferedReader(_UnavailableStdin()))
         try:
-            while not self.is_over and (line := lines.readline(MAX_LINE)):
-                if len(line) == MAX_LINE:
-                    raise CommandError(f"a line is longer than {MAX_LINE} characters", Exit.USAGE)
+            while not self.is_over and (line := lines.readline(MAX_LINE_LENGTH)):
+                if len(line) == MAX_LINE_LENGTH:
+                    raise CommandError(
+                        f"a line is longer than {MAX_LINE_LENGTH} characters", Exit.USAGE
+                    )
                 failed = self.run(line.removeprefix("\N{BYTE ORDER MARK}")) or failed
                 self.is_over |= failed == Exit.INTERRUPTED
         finally:
@@ -174,7 +176,9 @@ def complete(current_group: Sequence[str], typed: PartialLine) -> Iterator[Sugge
         context.info_name, list(rest), parent=context.parent, resilient_parsing=True
     )
     is_option = typed.last.startswith("-") and "--" not in rest
-    yield from _suggest_flags(own, typed.last) if is_option else _suggest_values(own, rest, typed.last)
+    yield from (
+        _suggest_flags(own, typed.last) if is_option else _suggest_values(own, rest, typed.last)
+    )
 
 
 def split_partial_line(text: str) -> PartialLine:
@@ -206,7 +210,9 @@ def _suggest_flags(context: Any, last: str) -> Iterator[Suggestion]:  # noqa: AN
         if one.param_type_name == "option" and not one.hidden:
             names = (name for name in (*one.opts, *one.secondary_opts) if name.startswith("--"))
             yield from (
-                Suggestion(name, _first_paragraph(one.help)) for name in names if name.startswith(last)
+                Suggestion(name, _first_paragraph(one.help))
+                for name in names
+                if name.startswith(last)
             )
 
 

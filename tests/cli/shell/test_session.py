@@ -46,7 +46,9 @@ def test_completion_offers_the_commands_of_the_cli() -> None:
 
 def test_flags_are_offered_with_their_help() -> None:
     assert offered("ls --rec") == ["--recursive"]
-    assert all(one.help for one in session.complete((), session.split_partial_line("cluster status --")))
+    assert all(
+        one.help for one in session.complete((), session.split_partial_line("cluster status --"))
+    )
     assert offered("ls -- --rec") == []
 
 
