@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import typer
 
-from aeorsync.cli.node_call import (
+from aeorsync.cli.node_requests import (
     REQUEST_TIMEOUT_S,
     JsonOption,
     JsonResponse,

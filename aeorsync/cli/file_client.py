@@ -21,7 +21,7 @@ import typer
 from aeorsync.cli.amounts import parse_moment
 from aeorsync.cli.commands import ServerOptions
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
-from aeorsync.cli.node_call import CommandError, error_text, to_command_error
+from aeorsync.cli.node_requests import CommandError, error_text, to_command_error
 from aeorsync.cli.private.name_guard import require_no_private_names
 from aeorsync.config import values
 from aeorsync.config.settings import Exit, TargetNode

@@ -22,7 +22,7 @@ from rich.text import Text
 
 from aeorsync.cli.commands import ServerOptions, shell_server_options
 from aeorsync.cli.file_client import ServerPath, run_with_client, starts_with_dot
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.synced_paths import SyncedPath, find_synced_paths
 from aeorsync.config import target

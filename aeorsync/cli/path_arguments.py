@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from aeorsync.cli.commands import ServerOptions
 from aeorsync.cli.file_client import ServerPath, parse_server_path, starts_with_dot
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.config import values
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory

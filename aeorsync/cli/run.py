@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from aeorsync.cli.main import app
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.streams import discard_stdout
 from aeorsync.config import settings
 from aeorsync.config.settings import Exit

@@ -7,7 +7,7 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands, RequestOptions
-from aeorsync.cli.node_call import JsonResponse
+from aeorsync.cli.node_requests import JsonResponse
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import format_time
 from aeorsync.cli.suggested_commands import node_command

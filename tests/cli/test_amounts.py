@@ -6,7 +6,7 @@ import pytest
 
 from aeorsync.cli import amounts
 from aeorsync.cli.amounts import format_moment, parse_moment, parse_size
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.config.settings import Exit
 from tests.support.clock import FakeClock
 

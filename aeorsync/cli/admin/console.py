@@ -6,7 +6,13 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands, ServerOptions
-from aeorsync.cli.node_call import CommandError, JsonOption, KeyOption, ProfileOption, send_request
+from aeorsync.cli.node_requests import (
+    CommandError,
+    JsonOption,
+    KeyOption,
+    ProfileOption,
+    send_request,
+)
 from aeorsync.cli.output.text import format_time, print_json, print_lines
 from aeorsync.config.settings import DEFAULT_URL, Exit, has_display
 from aeorsync.runtime.redact import escape_unprintable

@@ -4,7 +4,7 @@ from contextlib import suppress
 
 from rich.text import Text
 
-from aeorsync.cli.node_call import CommandError, send_request
+from aeorsync.cli.node_requests import CommandError, send_request
 from aeorsync.cli.output.tables import peer_name
 from aeorsync.cli.output.text import join_printable, print_lines
 from aeorsync.config.settings import TargetNode

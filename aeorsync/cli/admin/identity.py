@@ -18,7 +18,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands
-from aeorsync.cli.node_call import JsonOption, print_response
+from aeorsync.cli.node_requests import JsonOption, print_response
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import format_count
 from aeorsync.cli.setting_option import DataFolderOption, setting_option

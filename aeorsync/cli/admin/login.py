@@ -12,7 +12,7 @@ from rich.text import Text
 from aeorsync.cli.commands import Commands, shell_server_options
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
-from aeorsync.cli.node_call import CommandError, JsonOption, ProfileOption, error_text
+from aeorsync.cli.node_requests import CommandError, JsonOption, ProfileOption, error_text
 from aeorsync.cli.output.text import make_table, print_json, print_lines
 from aeorsync.config import values
 from aeorsync.config.profiles import check_name

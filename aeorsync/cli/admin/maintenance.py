@@ -12,7 +12,7 @@ from typing import Annotated, Final
 import typer
 
 from aeorsync.cli.commands import Commands
-from aeorsync.cli.node_call import JsonOption
+from aeorsync.cli.node_requests import JsonOption
 from aeorsync.config.settings import SETTINGS
 
 GC_EPILOG: Final = """\

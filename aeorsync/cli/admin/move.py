@@ -5,7 +5,7 @@ from typing import Annotated, Final
 import typer
 
 from aeorsync.cli.commands import Commands
-from aeorsync.cli.node_call import JsonOption
+from aeorsync.cli.node_requests import JsonOption
 from aeorsync.cli.setting_option import setting_option
 from aeorsync.config.settings import Exit, load
 from aeorsync.errors import StartupError

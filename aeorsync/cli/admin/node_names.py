@@ -5,7 +5,7 @@ from typing import Annotated, Final
 import typer
 
 from aeorsync.cli.files.completion import is_safe_completion, server_from_context
-from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
+from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.errors import AeorError
 

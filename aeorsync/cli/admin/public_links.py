@@ -21,7 +21,7 @@ from aeorsync.cli.amounts import parse_size
 from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import hint_if_not_synced_yet
 from aeorsync.cli.files.completion import complete_path
-from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
+from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.text import aligned_lines, format_count, print_lines
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import require_plain

@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 from rich.text import Text
 
-from aeorsync.cli.node_call import print_response
+from aeorsync.cli.node_requests import print_response
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cluster.members.join import count_cluster_contents
 from aeorsync.config.settings import Exit, Settings

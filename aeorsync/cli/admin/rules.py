@@ -16,7 +16,7 @@ import typer
 
 from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.file_client import validate_path_argument
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.core.auth.access import subtree_rules
 from aeorsync.core.paths import parse, to_names

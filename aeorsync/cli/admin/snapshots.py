@@ -10,7 +10,7 @@ from rich.text import Text
 
 from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import validate_path_argument
-from aeorsync.cli.node_call import CommandError, JsonResponse
+from aeorsync.cli.node_requests import CommandError, JsonResponse
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
 from aeorsync.cli.output.text import (
     aligned_lines,

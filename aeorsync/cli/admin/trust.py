@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from aeorsync.cli.node_call import CommandError, to_command_error
+from aeorsync.cli.node_requests import CommandError, to_command_error
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.config import values
 from aeorsync.config.profiles import Profiles

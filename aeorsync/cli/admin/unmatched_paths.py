@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from rich.text import Text
 
 from aeorsync.cli.file_client import run_with_client
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import print_lines
 from aeorsync.config.settings import TargetNode
 from aeorsync.core.equivalent_paths import to_nfc

@@ -19,7 +19,7 @@ from aeorsync.cli.cluster import overview
 from aeorsync.cli.cluster.overview import describe_leaving
 from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import run_with_client
-from aeorsync.cli.node_call import CommandError, JsonResponse, print_response, send_request
+from aeorsync.cli.node_requests import CommandError, JsonResponse, print_response, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import make_console

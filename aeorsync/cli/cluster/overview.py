@@ -7,7 +7,7 @@ from typing import Final, TypeAlias
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from aeorsync.cli.node_call import JsonResponse, send_request
+from aeorsync.cli.node_requests import JsonResponse, send_request
 from aeorsync.cli.output.tables import format_duration, peer_name
 from aeorsync.cli.output.text import format_count, format_size, make_table
 from aeorsync.cli.suggested_commands import node_command

@@ -5,7 +5,7 @@ from typing import Final
 
 from aeorsync.cli.cluster import overview
 from aeorsync.cli.commands import Commands, ServerOptions
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.config.settings import Exit, preserve_environment
 
 EPILOG: Final = """\

@@ -30,7 +30,7 @@ from aeorsync.cli.cluster.overview import (
 )
 from aeorsync.cli.conflicts.work import describe_conflict, format_version_line
 from aeorsync.cli.files.events import event_lines
-from aeorsync.cli.node_call import JsonResponse, error_text
+from aeorsync.cli.node_requests import JsonResponse, error_text
 from aeorsync.cli.output.tables import describe_peer_settings
 from aeorsync.cli.output.text import format_count
 from aeorsync.client import AsyncClient

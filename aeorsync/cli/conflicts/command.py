@@ -13,7 +13,7 @@ from aeorsync.cli.commands import Commands, RequestOptions, ServerOptions
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.files.listing import FolderArgument, PathArgument
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.config.settings import Exit
 
 EPILOG: Final = """\

@@ -12,7 +12,7 @@ from rich.text import Text
 from aeorsync.cli.conflicts.local_paths import version_in_local_file
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.diff_output import MAX_DIFF_BYTES, print_diff
-from aeorsync.cli.node_call import CommandError, error_text
+from aeorsync.cli.node_requests import CommandError, error_text
 from aeorsync.cli.output.text import (
     aligned_lines,
     author_name,

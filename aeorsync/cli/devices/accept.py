@@ -8,7 +8,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands
-from aeorsync.cli.node_call import CommandError, JsonOption
+from aeorsync.cli.node_requests import CommandError, JsonOption
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import format_count, print_json, print_lines
 from aeorsync.config.folders import parse_local

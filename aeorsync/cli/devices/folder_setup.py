@@ -29,7 +29,7 @@ from aeorsync.cli.devices.reinstalled_node import (
 )
 from aeorsync.cli.devices.service import SYNC_SERVICE, ServiceManager, install, restart_command
 from aeorsync.cli.devices.service_check import ServiceCheck, find_folder_record
-from aeorsync.cli.node_call import CommandError, send_request
+from aeorsync.cli.node_requests import CommandError, send_request
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.private.local import require_not_private
 from aeorsync.cli.sync import runner

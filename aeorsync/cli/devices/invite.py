@@ -20,7 +20,7 @@ from aeorsync.cli.file_client import (
     run_with_client,
     starts_with_dot,
 )
-from aeorsync.cli.node_call import CommandError, JsonResponse
+from aeorsync.cli.node_requests import CommandError, JsonResponse
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.cli.private.opening import require_plain
@@ -131,7 +131,7 @@ def invite(
 
 
 def _create_invitation(target: TargetNode, body: dict[str, Any]) -> JsonResponse:
-    from aeorsync.cli.node_call import send_request  # noqa: PLC0415
+    from aeorsync.cli.node_requests import send_request  # noqa: PLC0415
     from aeorsync.remote.invitations import is_unsupported_by_node  # noqa: PLC0415
 
     try:

@@ -24,7 +24,7 @@ from aeorsync.cli.devices.service import (
     print_service_limits,
     service_command,
 )
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import print_lines
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, TargetNode, is_loopback

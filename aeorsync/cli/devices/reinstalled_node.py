@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from aeorsync.cli.node_call import CommandError, send_request
+from aeorsync.cli.node_requests import CommandError, send_request
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.sync.overlaps import remove_sync_marker
 from aeorsync.config.folders import SyncFolder

@@ -11,7 +11,7 @@ from typing import Final
 
 from aeorsync.cli.devices import service
 from aeorsync.cli.devices.service import SYNC_SERVICE, ServiceManager
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import format_count, make_console
 from aeorsync.cli.sync.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.config import service_environment

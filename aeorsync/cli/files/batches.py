@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final, TypeAlias
 
 from aeorsync.cli.files.transfer_report import ProgressBar, TransferReport
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import format_count
 from aeorsync.cli.private.opening import as_private
 from aeorsync.client.base import BaseClient

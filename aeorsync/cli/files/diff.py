@@ -8,7 +8,7 @@ from rich.text import Text
 from aeorsync.cli.commands import Commands, ServerOptions
 from aeorsync.cli.file_client import parse_at_option
 from aeorsync.cli.files.listing import PathArgument
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import (
     format_size,
     format_time,

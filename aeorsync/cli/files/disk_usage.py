@@ -9,7 +9,7 @@ from rich.console import RenderableType
 from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import ForkOption, SnapshotOption
 from aeorsync.cli.files.completion import complete_path
-from aeorsync.cli.node_call import JsonResponse
+from aeorsync.cli.node_requests import JsonResponse
 from aeorsync.cli.output.text import aligned_lines, format_size, styled_name
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck

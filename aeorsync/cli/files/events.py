@@ -8,7 +8,7 @@ from rich.text import Text
 
 from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import run_with_client
-from aeorsync.cli.node_call import CommandError, JsonResponse
+from aeorsync.cli.node_requests import CommandError, JsonResponse
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles
 from aeorsync.cli.output.text import format_time, join_printable, print_json, print_lines
 from aeorsync.cli.path_arguments import resolve_path

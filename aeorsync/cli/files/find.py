@@ -19,7 +19,7 @@ from aeorsync.cli.files.listing import (
     require_no_forged_entries,
 )
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import format_time, print_json, print_lines
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck

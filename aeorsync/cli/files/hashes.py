@@ -7,7 +7,7 @@ from typing import Annotated, BinaryIO, Final
 import typer
 
 from aeorsync.cli.commands import Commands
-from aeorsync.cli.node_call import CommandError, JsonOption
+from aeorsync.cli.node_requests import CommandError, JsonOption
 from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.config.values import Exit
 from aeorsync.core.hashing import hasher

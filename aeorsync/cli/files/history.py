@@ -16,7 +16,7 @@ from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import ServerPath, hint_if_not_synced_yet, is_folder
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.files.timeline import timeline_lines
-from aeorsync.cli.node_call import CommandError, JsonResponse, print_response
+from aeorsync.cli.node_requests import CommandError, JsonResponse, print_response
 from aeorsync.cli.output.text import (
     aligned_lines,
     author_name,

@@ -21,7 +21,7 @@ from aeorsync.cli.file_client import (
 )
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import (
     aligned_lines,
     format_count,

@@ -11,7 +11,7 @@ from aeorsync.cli.commands import Commands, RequestOptions, ServerOptions
 from aeorsync.cli.file_client import ForkOption, ServerPath, is_folder
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.files.listing import PATH_HELP, PathArgument
-from aeorsync.cli.node_call import CommandError, error_text
+from aeorsync.cli.node_requests import CommandError, error_text
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import format_count, join_printable, print_json, print_lines
 from aeorsync.cli.partial_results import report_progress_on_error

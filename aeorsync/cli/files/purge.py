@@ -12,7 +12,7 @@ from rich.text import Text
 from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.completion import complete_path
-from aeorsync.cli.node_call import CommandError, JsonResponse, print_response, send_request
+from aeorsync.cli.node_requests import CommandError, JsonResponse, print_response, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import (
     aligned_lines,

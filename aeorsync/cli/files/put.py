@@ -24,7 +24,7 @@ from aeorsync.cli.files.transfer_report import (
     progress_bar,
     run_transfer_jobs,
 )
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.local import private_folder_of, private_folder_test, require_not_private
 from aeorsync.cli.private.opening import as_private, run_on_paths

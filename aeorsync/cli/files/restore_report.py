@@ -11,7 +11,7 @@ from rich.text import Text
 
 from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import (
     aligned_lines,
     format_count,

@@ -9,7 +9,7 @@ from rich.text import Text
 
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.restore_report import RestoreFailures, suggestion_lines
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.suggested_commands import path_command
 from aeorsync.cli.sync.restoring import Comparison, FolderUnusableError, LocalFolder, find_folder

@@ -21,7 +21,7 @@ from aeorsync.cli.files.restore_report import (
     suggestion_lines,
 )
 from aeorsync.cli.files.restore_target import RestoreTarget
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import format_count, join_printable, print_json, print_lines
 from aeorsync.cli.private.checks import PrivateCheck

@@ -20,7 +20,7 @@ from rich.progress import (
 )
 from rich.text import Text
 
-from aeorsync.cli.node_call import CommandError, error_text
+from aeorsync.cli.node_requests import CommandError, error_text
 from aeorsync.cli.output.text import (
     format_count,
     format_size,

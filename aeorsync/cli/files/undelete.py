@@ -18,7 +18,7 @@ from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath, is_folder
 from aeorsync.cli.files.restore_report import RestoreFailures, display_path, suggestion_lines
 from aeorsync.cli.files.restore_target import RestoreTarget
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import aligned_lines, format_count, print_json, print_lines
 from aeorsync.cli.private import whole_folders
 from aeorsync.cli.private.checks import PrivateCheck

@@ -9,7 +9,7 @@ from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import parse_server_path
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.files.listing import PathArgument
-from aeorsync.cli.node_call import JsonOption
+from aeorsync.cli.node_requests import JsonOption
 from aeorsync.cli.output.confirm import YesOption
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.config.values import RawValue

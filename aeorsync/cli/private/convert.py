@@ -16,7 +16,7 @@ from aeorsync.cli.commands import RequestOptions
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files import purge
 from aeorsync.cli.files.transfer_report import progress_bar
-from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
+from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import format_count, print_json, print_lines
 from aeorsync.cli.passphrases import ask_passphrase

@@ -16,7 +16,7 @@ import msgspec
 
 from aeorsync.cli.files.hashes import hash_open_file
 from aeorsync.cli.files.transfer_report import TransferReport
-from aeorsync.cli.node_call import CommandError, error_text, exit_code_of
+from aeorsync.cli.node_requests import CommandError, error_text, exit_code_of
 from aeorsync.cli.passphrases import ask_passphrase
 from aeorsync.client.calls.downloads import PartialDownload
 from aeorsync.client.model import Entry

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from rich.text import Text
 
 from aeorsync.cli.file_client import ServerPath
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.private.checks import PassphraseNeededError, PrivateCheck
 from aeorsync.client.base import BaseClient

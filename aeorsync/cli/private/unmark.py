@@ -5,7 +5,7 @@ from pathlib import Path
 
 from rich.text import Text
 
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.config.settings import Exit

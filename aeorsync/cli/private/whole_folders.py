@@ -9,7 +9,7 @@ import shlex
 from contextlib import suppress
 from itertools import groupby
 
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.private.opening import as_private
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import CopyResult, UndeleteResult

@@ -10,7 +10,7 @@ from rich.text import Text
 
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.transfer_report import progress_bar
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import (
     aligned_lines,

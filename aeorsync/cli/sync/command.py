@@ -19,7 +19,7 @@ import typer
 
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
-from aeorsync.cli.node_call import KeyOption, ProfileOption
+from aeorsync.cli.node_requests import KeyOption, ProfileOption
 from aeorsync.config import folders as table
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit

@@ -18,7 +18,7 @@ from urllib.parse import quote
 from msgspec.structs import replace
 
 from aeorsync.cli.file_client import ServerPath, run_with_client
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import make_console
 from aeorsync.cli.sync.overlaps import refuse_other_users_overlaps, refuse_overlaps
 from aeorsync.cli.sync.runner import prepare_dry_run

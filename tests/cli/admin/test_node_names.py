@@ -3,7 +3,7 @@
 import pytest
 
 from aeorsync.cli.admin import node_names
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.config.settings import TargetNode
 from tests.support.ports import REFUSING_URL
 

@@ -6,7 +6,7 @@ import pytest
 
 from aeorsync.cli.admin import trust
 from aeorsync.cli.admin.trust import establish_trusted_ca
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.config.profiles import Profile, Profiles
 from aeorsync.core.auth.certificates import CertificateAuthority
 from aeorsync.core.auth.fingerprints import fingerprint

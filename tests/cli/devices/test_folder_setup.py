@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.cli.devices import folder_setup
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.config import folders
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles

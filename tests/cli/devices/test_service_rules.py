@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.cli.devices import service, service_check
 from aeorsync.cli.devices.service import SYNC_SERVICE, ServiceManager
-from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.sync.folder_status import ClientState, FolderStatus
 from aeorsync.config import service_environment
 from aeorsync.config.folders import RemoteLocation, SyncFolder

@@ -6,7 +6,7 @@ import pytest
 from rich.console import Console
 from rich.text import Text
 
-from aeorsync.cli import node_call
+from aeorsync.cli import node_requests
 from aeorsync.cli.output import text as words
 
 
@@ -20,7 +20,7 @@ def test_control_characters_in_a_node_response_are_escaped(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     told = {"items": [{"label": "\x1b[2J\x07", "count": 1}]}
-    node_call.print_response(
+    node_requests.print_response(
         told, lambda reply: [Text(str(reply["items"][0]["label"]))], as_json=False
     )
     assert capsys.readouterr().out == "\\x1b[2J\\x07\n"
