@@ -72,7 +72,7 @@ _MTIME_HEADER: Final = header_parameter(
 )
 _CHECKSUM_HEADER: Final = header_parameter("OC-Checksum", "SHA1 or MD5 that the body must have.")
 _EXPECTED_LENGTH_HEADER: Final = header_parameter(
-    "X-Expected-Entity-Length", "Length of a body in chunks, from Finder."
+    "X-Expected-Entity-Length", "Length of a chunked body, as Finder sends it."
 )
 WRITE_ERRORS: Final = (ConflictError, PreconditionError, LockedError)
 _MTIME_PATTERN: Final = re.compile(r"([0-9]{1,11})(?:\.([0-9]{1,9})[0-9]*)?\Z")
@@ -88,9 +88,10 @@ class _PutOperation:
     call: Call
     path: TreePath
     began_ms: int
-    is_new: bool = field(default=True, init=False)  # whether nothing was there
-    # The client's first record of the path. Like that of a download, it waits for the next batch,
-    # which costs less. A later one cannot: after a crash, the stale one would cause a conflict.
+    is_new: bool = field(default=True, init=False)  # whether the PUT created the file
+    # The client's first read record for the path. Like the record of a download, it is stored with
+    # the next batch, which is cheaper. Later records are stored in the write's own commit, because
+    # a stale record would cause a conflict after a crash.
     first_record: ReadRecord | None = field(default=None, init=False)
 
     def write(self, draft: Draft, write: Callable[[Draft], WriteResult]) -> WriteResult:
@@ -135,12 +136,16 @@ def check_conditions(call: Call, path: TreePath, visible: VisibleVersions | None
     headers = request_headers(call)
     if visible is None:
         if b"if-match" in headers:
-            raise PreconditionError("nothing is there; nothing was changed")
+            raise PreconditionError(
+                "If-Match failed: the path does not exist; nothing was changed"
+            )
     elif not call.caller.access.may_know_exists(path):
         if any(one.name.lower().encode() in headers for one in CONDITION_HEADERS):
             raise PreconditionError("this key may not inspect this path; nothing was changed")
     elif resources.validators(visible.winner).check_conditions(headers) is not None:
-        raise PreconditionError("something is there already; nothing was changed")
+        raise PreconditionError(
+            "the existing entry does not satisfy the conditional headers; nothing was changed"
+        )
 
 
 @routes.add(
@@ -327,7 +332,7 @@ def _check_delete(call: Call) -> tuple[TreePath, TreePath, bool]:
 def _must_keep_conflict_copies(
     call: Call, draft: Draft, client: ClientReads, sources: list[SourceFile], path: TreePath
 ) -> bool:
-    """Whether deleting a path has to leave its conflict copies as files: they look separate."""
+    """Whether a deletion must keep the conflict copies, which clients see as separate files."""
     if not conflict_copies_of(call.node.repository, draft, path) or draft.has_inside(to_key(path)):
         return False
     [source] = sources
@@ -339,7 +344,7 @@ def require_infinite_depth(call: Call, draft: Draft, path: TreePath) -> None:
     """Refuse to delete or move a folder that is not empty with a limited depth (RFC 4918, 9.6)."""
     if has_visible_entries(draft, path, call.caller.access) and read_depth(call) is not None:
         raise BadRequestError(
-            "a folder is deleted or moved with all that is in it, so Depth must be infinity;"
+            "a folder is deleted or moved with all its contents, so Depth must be infinity;"
             " nothing was changed"
         )
 

@@ -80,7 +80,7 @@ def read_depth(call: Call) -> int | None:
     """Return the request's depth, or None for infinity, which is the default."""
     text = call.request.headers.get("depth", "infinity").strip().lower()
     if text not in _DEPTHS:
-        raise BadRequestError("Depth is 0, 1 or infinity")
+        raise BadRequestError("the Depth header must be 0, 1 or infinity")
     return _DEPTHS[text]
 
 

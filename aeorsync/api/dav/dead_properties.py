@@ -1,17 +1,21 @@
 """Stores dead properties: those that only WebDAV clients understand.
 
-They are local records of this node, one for each file or folder that has any. The name of a record
-has the path and its creation time. Edits and moves keep that time, and a new file at an old path
-has another one, so it never gets the properties of a deleted file. A move copies the records
-before its commit, and removes the old ones afterwards. Wherever the node is killed, the file has
-its properties and nothing else has them. A temporary file that is saved over a document takes the
-document's creation time, so its properties follow only after the commit.
+The properties of each file or folder are stored in one local record of this node. The name of the
+record contains the path and its creation time. Edits and moves preserve the creation time. A new
+file at an old path has a different creation time, so it never inherits the properties of a deleted
+file.
 
-Other routes delete and move files without removing their records. Each write checks a few records
-for that, and a caller whose quota is used up gets all of its own checked.
+A move copies the records before its commit, and removes the old records afterwards. If the node is
+killed at any point, the file keeps its properties and no other file gets them. A temporary file
+that is saved over a document takes the document's creation time, so its properties are transferred
+only after the commit.
 
-A record counts against the quota of the caller who last made it larger, who is named in a second
-record. Those without one count against root, also those from versions that had no quotas.
+Other routes delete and move files without removing their records. Each write therefore checks
+whether a few records are still in use. When a caller's quota is full, all its records are checked.
+
+A record counts against the quota of the caller who last enlarged it. A second record names that
+caller. Records with no named caller count against root, including records from versions that had
+no quotas.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -76,7 +80,7 @@ class DeadProperties:
 
         Raises:
             QuotaError: The quota is used up; `reclaim_quota` may help.
-            DiskFullError: The path would have too many.
+            DiskFullError: The properties of the path would exceed their size limit.
         """
         self.remove_unused(self._index.next_round_robin(_CHECKED_PER_WRITE))
         with self._index.write_lock:
@@ -93,9 +97,8 @@ class DeadProperties:
                 return
             if sum(len(name) + len(text) for name, text in properties.items()) > MAX_PER_PATH:
                 raise DiskFullError(
-                    f"a file or folder has at most {MAX_PER_PATH // KIB} "
-                    "KiB of properties; nothing"
-                    " was changed"
+                    f"a file or folder may have at most {MAX_PER_PATH // KIB} KiB of properties;"
+                    " nothing was changed"
                 )
             data = _RECORDS.encoding.encode(properties)
             cost = _record_cost(path, data)
@@ -208,7 +211,7 @@ class DeadProperties:
 
 
 def _quota_error() -> QuotaError:
-    return QuotaError("the space for properties is used up; nothing was changed; remove some")
+    return QuotaError("the property quota is full; nothing was changed. Remove some properties")
 
 
 def _record_name(path: TreePath, created: int) -> str:

@@ -24,7 +24,7 @@ MAX_NAMESPACE: Final = 256
 MEDIA_TYPE: Final = 'application/xml; charset="utf-8"'
 XML_DECLARATION: Final = '<?xml version="1.0" encoding="utf-8"?>\n'
 _XML_NAMESPACE: Final = "{http://www.w3.org/XML/1998/namespace"
-"""Only the prefix ``xml`` may stand for it."""
+"""The namespace that may be bound only to the prefix ``xml``."""
 _MAX_INLINE_BODY: Final = 4 * KIB
 """Maximum size in bytes of a body that is parsed on the event loop, without a walk slot."""
 _NODE_MEMORY: Final = KIB
@@ -65,10 +65,10 @@ def _check_limits(body: bytes) -> None:
         nonlocal depth
         depth += 1
         if depth > MAX_DEPTH:
-            raise BadRequestError(f"the XML of a request has at most {MAX_DEPTH} levels")
+            raise BadRequestError(f"the XML body may be nested at most {MAX_DEPTH} levels deep")
         for name, value in attributes.items():
             if name.startswith("xmlns") and len(value) > MAX_NAMESPACE:
-                raise BadRequestError(f"a namespace has at most {MAX_NAMESPACE} characters")
+                raise BadRequestError(f"a namespace may have at most {MAX_NAMESPACE} characters")
 
     def end(_: str) -> None:
         nonlocal depth
@@ -78,7 +78,7 @@ def _check_limits(body: bytes) -> None:
     parser.StartDoctypeDeclHandler = refuse_doctype
     parser.StartElementHandler = start
     parser.EndElementHandler = end
-    parser.Parse(body, True)  # noqa: FBT003 - it takes no names
+    parser.Parse(body, True)  # noqa: FBT003 - the parameter is positional-only
 
 
 def serialize_element(element: Element) -> str:

@@ -47,8 +47,8 @@ T = TypeVar("T")
 class Condition(NamedTuple):
     """One condition about a resource."""
 
-    token: str  # the lock that it has; empty for a condition about its ETag
-    tag: str  # the ETag that it has, quotes included; empty for a condition about a lock
+    token: str  # the expected lock token; empty for an ETag condition
+    tag: str  # the expected ETag, including quotes; empty for a lock condition
     is_negated: bool
 
 
@@ -183,8 +183,8 @@ class WriteGate:
         require_any_op(self._access, path, *ops)
         if root := private_root(self._view, path):
             raise DeniedError(
-                f"{root} is private: only aeorsync changes it, with its passphrase. Nothing was"
-                " changed"
+                f"{root} is private: only an aeorsync client with its passphrase can change it."
+                " Nothing was changed"
             )
 
     def _evaluate_condition(self, address: str, condition: Condition) -> bool:

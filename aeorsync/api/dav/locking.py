@@ -44,8 +44,8 @@ from aeorsync.storage.commit.draft import Draft
 
 MAX_BODY: Final = 16 * 1024
 """Maximum size of a LOCK body in bytes. Its owner information is stored."""
-_TIMEOUT_HEADER: Final = header_parameter("Timeout", "`Second-…`; an hour at most.")
-_LOCK_TOKEN_HEADER: Final = header_parameter("Lock-Token", "The lock, in `<>`.")
+_TIMEOUT_HEADER: Final = header_parameter("Timeout", "`Second-…`; at most one hour.")
+_LOCK_TOKEN_HEADER: Final = header_parameter("Lock-Token", "The lock token, in `<>`.")
 _TIMEOUT_PATTERN: Final = re.compile(r"Second-([0-9]{1,12})", re.IGNORECASE)
 _LOCK_TOKEN_PATTERN: Final = re.compile(r"\s*<([^<>\s]+)>\s*\Z")
 
@@ -159,7 +159,7 @@ def _refresh_lock(call: Call, timeout_s: int) -> Lock:
     for token in gate.tokens:
         if refreshed := gate.locks.refresh(token, path, timeout_s):
             return refreshed
-    raise PreconditionError("a LOCK without a body refreshes the lock that its If header names")
+    raise PreconditionError("to refresh a lock, send its valid token in the If header")
 
 
 @routes.add(
@@ -180,14 +180,14 @@ async def unlock(call: Call) -> Response:
 def _unlock(call: Call) -> None:
     found = _LOCK_TOKEN_PATTERN.match(call.request.headers.get("lock-token", ""))
     if found is None:
-        raise BadRequestError("the Lock-Token header has to name a lock, in <>")
+        raise BadRequestError("the Lock-Token header must contain a lock token enclosed in <>")
     with call.node.tree.view() as view:
         gate = WriteGate(call, view)
         path = gate.content_path(gate.path)
     lock = gate.locks.find_covering(found[1], path)
     may_release = call.caller.is_root or (lock is not None and lock.holder == call.caller.owner)
     if lock is None or not (may_release or call.caller.access.may_know_exists(path)):
-        raise ConflictError("there is no such lock here")
+        raise ConflictError("this path has no lock with that token")
     if not may_release:
-        raise DeniedError("this is the lock of another key; only that key or root can end it")
+        raise DeniedError("this lock belongs to another key; only that key or root can release it")
     gate.locks.remove(lock)

@@ -37,7 +37,7 @@ EXPIRED_RETENTION_MS: Final = 30 * 86_400_000
 
 
 class Lock(msgspec.Struct, frozen=True):
-    """One lock."""
+    """A WebDAV write lock on a file or folder."""
 
     token: str  # the URI that names it
     path: TreePath

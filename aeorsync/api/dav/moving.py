@@ -59,7 +59,7 @@ _PARAMETERS: Final = (
     header_parameter("Destination", "URL of the destination."),
     header_parameter("Overwrite", "With `F`, only if the destination does not exist."),
     *(header_parameter(name, "A proxy may have changed `Host`.") for name in _PROXY_HEADERS),
-    header_parameter("Connection", "`close` can be the sign of a proxy."),
+    header_parameter("Connection", "`close` may indicate a proxy."),
     DEPTH_HEADER,
     IF_HEADER,
     USER_AGENT_HEADER,
@@ -173,7 +173,7 @@ class _Transfer:
             elif not (access.may(path, Op.READ) or access.may_list(path)):
                 raise not_found_error(path)
             if content_path != gate.path and is_inside(content_path, to):
-                raise DeniedError(f"{gate.path} is a symlink, and cannot replace what it leads to")
+                raise DeniedError(f"{gate.path} is a symlink and cannot replace its own target")
             is_respelled = to == path
             gate.require_writable(
                 destination if is_respelled else to, Op.CREATE, Op.UPDATE, is_deep=True
@@ -209,13 +209,13 @@ class _Transfer:
         kind = Kind.DIRECTORY if source is None else source.winner.kind
         exists = is_path_occupied(draft, self.to, access, kind)
         if exists and not self.replaces:
-            raise PreconditionError(f"{self.to} exists already; nothing was changed")
+            raise PreconditionError(f"{self.to} already exists; nothing was changed")
         require_parent_folder(draft, self.to)
         if self.is_move:
             require_infinite_depth(call, draft, self.path)
         client = ClientReads(call, draft)
         sources = client.source_files(draft, self.path) if self.is_move else []
-        # A file over a file can leave a conflict. Anything else deletes what is there.
+        # A file over a file can leave a conflict. Otherwise, the destination is deleted.
         is_overwrite = is_file_or_symlink(source) and not draft.has_inside(to_key(self.to))
         deleted = client.source_files(draft, self.to) if exists and not is_overwrite else []
         before = draft.entry(to_key(self.to))

@@ -117,7 +117,7 @@ class PropertyChange:
 def read_changes(root: Element, kind: str) -> list[PropertyChange]:
     """Return the changes in a ``propertyupdate`` or ``mkcol`` body, in order."""
     if root.tag != f"{DAV}{kind}":
-        raise BadRequestError(f"the body is no {kind}; see RFC 4918, 9.2")
+        raise BadRequestError(f"the body is not a {kind} element; see RFC 4918, 9.2")
     changes = [
         PropertyChange(one.tag, one if part.tag == f"{DAV}set" else None)
         for part in root
@@ -126,7 +126,7 @@ def read_changes(root: Element, kind: str) -> list[PropertyChange]:
         for one in properties
     ]
     if len(changes) > MAX_CHANGES:
-        raise BadRequestError(f"a request changes at most {MAX_CHANGES} properties")
+        raise BadRequestError(f"a request may change at most {MAX_CHANGES} properties")
     return changes
 
 
@@ -210,7 +210,8 @@ async def apply_property_changes(
         except DiskFullError as error:
             if call.request.method != "MKCOL":
                 raise
-            raise DiskFullError(f"{path} was created, but its properties do not fit") from error
+            message = f"{path} was created, but there is no space for its properties"
+            raise DiskFullError(message) from error
     mtime = next((one.mtime for one in reversed(changes) if one.mtime is not None), None)
     executable = next(
         (one.executable for one in reversed(changes) if one.executable is not None), None
@@ -223,7 +224,7 @@ async def apply_property_changes(
         visible = draft.live(path)
         if visible is None:
             return
-        # Versions in conflict with it stay.
+        # Only the winner changes. The losing versions of a conflict are kept.
         old = visible.winner
         date = old.mtime if mtime is None else mtime
         if old.kind != Kind.FILE:

@@ -67,7 +67,7 @@ def parse_address(text: str) -> TreePath:
         address = "/" + address.partition("://")[2].partition("/")[2]
     prefix = DAV_PREFIX.decode()
     if not f"{address}/".startswith(prefix):
-        raise BadRequestError(f"the header names nothing below {prefix}: {text[:200]}")
+        raise BadRequestError(f"the URL in the header is outside {prefix}: {text[:200]}")
     return parse_dav_path(paths.decode(address[len(prefix) :].encode("latin-1", "replace")))
 
 
@@ -88,7 +88,7 @@ def to_tree_path(view: View, requested: TreePath, access: Access) -> TreePath:
 
 
 def symlink_above(view: View, requested: TreePath, access: Access) -> TreePath | None:
-    """Return the first symlink that `to_tree_path` follows on its way to a path; None for none."""
+    """Return the first symlink that `to_tree_path` follows to reach a path, if any."""
     if view.is_folder(parent(requested)):
         return None
     at = ROOT
@@ -104,7 +104,7 @@ def refuse_symlink_above(view: View, requested: TreePath, access: Access) -> Non
     link = symlink_above(view, requested, access)
     if link is not None:
         raise DeniedError(
-            f"{link} is a symlink, and nothing is deleted or moved through one; nothing was"
+            f"{link} is a symlink, and files cannot be deleted or moved through it; nothing was"
             f" changed. Use the real path, {to_tree_path(view, requested, access)}"
         )
 

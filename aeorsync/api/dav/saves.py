@@ -259,7 +259,7 @@ class ClientReads:
         for one in versions:
             if one.content.hash != winner.content.hash:
                 state = state_of(one, deleted=False, author=one.author, created=winner.created)
-                # With its earlier stamp it loses, so the client finds what it has written.
+                # The restored version has an earlier stamp, so the client's write still wins.
                 draft.write(path, state, winner.vector, one)
         if displaced.moved_to:
             self._allow_deletion(displaced.moved_to, self._versions_digest(versions))
