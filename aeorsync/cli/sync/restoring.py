@@ -226,24 +226,24 @@ class LocalFolder:
             try:
                 held.enter_context(pause.request_pause(self._record.folder))
                 run_with_client(self._node, lambda _: self._wait_until_closed())
-                place = f"{self._note.cluster or self._note.url}\0{self._note.path}"
-                held.callback(FolderLock(self.folder.local, place).release)
+                lock_name = f"{self._note.cluster or self._note.url}\0{self._note.path}"
+                held.callback(FolderLock(self.folder.local, lock_name).release)
             except BusyError as error:
                 raise CommandError(error.message, Exit.DATA_LOCKED) from error
             held.enter_context(self._record.mark_running())
             yield
 
-    def save(self, spared: Iterable[str]) -> Outcome:
-        """Upload new and edited files, except ``spared``, so that a restore cannot lose them."""
-        return self._run(RestoreStep.SAVE, spared)
+    def save(self, excluded_paths: Iterable[str]) -> Outcome:
+        """Upload new and edited files, except ``excluded_paths``, so that a restore cannot lose them."""
+        return self._run(RestoreStep.SAVE, excluded_paths)
 
-    def apply(self, spared: Iterable[str]) -> Outcome:
+    def apply(self, excluded_paths: Iterable[str]) -> Outcome:
         """Make the disk equal to the server, except at paths that the server could not restore."""
-        return self._run(RestoreStep.APPLY, spared)
+        return self._run(RestoreStep.APPLY, excluded_paths)
 
-    def refill(self, spared: Iterable[str]) -> Outcome:
-        """Download what is missing on the disk; ``spared`` as for `apply`."""
-        return self._run(RestoreStep.REFILL, spared)
+    def refill(self, excluded_paths: Iterable[str]) -> Outcome:
+        """Download what is missing on the disk; ``excluded_paths`` as for `apply`."""
+        return self._run(RestoreStep.REFILL, excluded_paths)
 
     def check(self) -> dict[str, str]:
         """Return the paths at which the disk still differs from the server, each with a reason."""
@@ -274,9 +274,9 @@ class LocalFolder:
             Exit.DATA_LOCKED,
         )
 
-    def _run(self, step: RestoreStep, spared: Iterable[str] = ()) -> Outcome:
+    def _run(self, step: RestoreStep, excluded_paths: Iterable[str] = ()) -> Outcome:
         async def passes(client: BaseClient) -> Outcome:
-            async with self._sync(client, step, self._record.ledger, spared) as sync:
+            async with self._sync(client, step, self._record.ledger, excluded_paths) as sync:
                 return await sync.run_once()
 
         with make_console(err=True).status(_ACTIVITIES[step]):
@@ -296,7 +296,7 @@ class LocalFolder:
         client: BaseClient,
         step: RestoreStep,
         ledger: Path,
-        spared: Iterable[str] = (),
+        excluded_paths: Iterable[str] = (),
     ) -> FolderSync:
         folder, private = self.folder, None
         if (key := read_key(self._record.folder)) is not None:
@@ -307,7 +307,7 @@ class LocalFolder:
             private = PrivateServer(client, key.root, secret, writer=key.writer, part=part)
         options = replace(
             folder.options(folder.max_delete, dry_run=step is RestoreStep.COMPARE),
-            restore=RestorePass(step, self._inside, frozenset(map(self._relative, spared))),
+            restore=RestorePass(step, self._inside, frozenset(map(self._relative, excluded_paths))),
         )
         return FolderSync(
             folder.local,
