@@ -64,23 +64,23 @@ _WORST_FIRST: Final = (
 
 def show_status(local: str | None, *, as_json: bool) -> int:
     """Print the status of folders, and return the exit code of the worst."""
-    places = FolderRegistry(app_directory("XDG_STATE_HOME"))
-    found = places.all()
+    registry = FolderRegistry(app_directory("XDG_STATE_HOME"))
+    found = registry.all()
     if local is not None:
         path = parse_local(RawValue(local, "LOCAL"))
-        found = places.containing(path)
+        found = registry.containing(path)
         if not found:
             text = f"{path} is not in a synced folder; aeorsync sync status lists them"
             raise StartupError(text, Exit.USAGE)
-    shown = [(status, place) for place, _ in found if (status := read_status(place))]
+    shown = [(status, record) for record, _ in found if (status := read_status(record))]
     if as_json:
-        objects = [_status_to_dict(status, place) for status, place in shown]
+        objects = [_status_to_dict(status, record) for status, record in shown]
         print(json.dumps({"folders": objects}))  # noqa: T201 - this line is the product
     else:
         console = Console(highlight=False, markup=False, emoji=False, soft_wrap=True)
         width = console.width if console.is_terminal else None
-        for status, place in shown:
-            for line in _status_lines(status, _state_code(place), width):
+        for status, record in shown:
+            for line in _status_lines(status, _state_code(record), width):
                 console.print(line)
         if not shown:
             console.print(
@@ -94,23 +94,23 @@ def _severity_rank(status: FolderStatus) -> int:
     return _WORST_FIRST.index(status.note.state)
 
 
-def _state_code(place: FolderRecord) -> str:
+def _state_code(record: FolderRecord) -> str:
     """Return the state code that all in-sync devices of a private folder share."""
     with suppress(AeorError):
-        if (key := read_key(place.folder)) is not None and place.ledger.exists():
-            return compute_state_code(key, place.ledger)
+        if (key := read_key(record.folder)) is not None and record.ledger.exists():
+            return compute_state_code(key, record.ledger)
     return ""
 
 
-def _status_to_dict(status: FolderStatus, place: FolderRecord) -> dict[str, Any]:
-    facts = {
+def _status_to_dict(status: FolderStatus, record: FolderRecord) -> dict[str, Any]:
+    fields = {
         **msgspec.to_builtins(status.note),
-        "is_running": place.is_running or status.client is not ClientState.NONE,
+        "is_running": record.is_running or status.client is not ClientState.NONE,
         "client": status.client.value,
         "advice": status.advice,
-        "held": held_deletions_json(place, status.note),
+        "held": held_deletions_json(record, status.note),
     }
-    return {**facts, "state_code": code} if (code := _state_code(place)) else facts
+    return {**fields, "state_code": code} if (code := _state_code(record)) else fields
 
 
 def _status_lines(status: FolderStatus, code: str, width: int | None) -> Iterator[Text]:
@@ -137,11 +137,11 @@ def _status_lines(status: FolderStatus, code: str, width: int | None) -> Iterato
         beside = ", ".join(map(redact, copies.copies)) or "one side deleted it"
         yield Text.assemble("  ", ("conflict", "yellow"), f" {redact(copies.path)}: {beside}")
     yield from _and_more_line(note.conflict_count, len(note.conflicts[:_MAX_SHOWN]))
-    for trouble in note.problems[:_MAX_SHOWN]:
+    for problem in note.problems[:_MAX_SHOWN]:
         first, *rest = _wrap_message(
-            f"{trouble.why} {prefix_with_path(trouble.path, trouble.message)}", width
+            f"{problem.why} {prefix_with_path(problem.path, problem.message)}", width
         )
-        first.stylize("red", 2, 2 + len(trouble.why))
+        first.stylize("red", 2, 2 + len(problem.why))
         yield from (first, *rest)
     count = max(note.problem_count, len(note.problems))
     yield from _and_more_line(count, len(note.problems[:_MAX_SHOWN]))
