@@ -37,7 +37,7 @@ class StatusWriter:
     """Writes the status note of one folder. Used in one event loop."""
 
     def __init__(
-        self, place: FolderRecord, folder: SyncFolder, cluster: str = "", *, is_real: bool
+        self, record: FolderRecord, folder: SyncFolder, cluster: str = "", *, is_real: bool
     ) -> None:
         """Read the last note; with ``is_real`` false, as for a dry run, none is ever written."""
         self._folder = folder
@@ -46,7 +46,7 @@ class StatusWriter:
         self._status: Callable[[], Status] | None = None
         self._changed = asyncio.Event()
         self._lock = threading.Lock()
-        self.use(place, cluster)
+        self.use(record, cluster)
 
     def use(self, record: FolderRecord, cluster: str = "") -> None:
         """Continue with the last note of a record; call it only while the folder is closed."""
