@@ -269,9 +269,9 @@ class Watcher:
                 self._heartbeat.beat(is_current=self._status.is_saved())
 
 
-async def run_until_first_done(*work: Coroutine[Any, Any, None]) -> None:
+async def run_until_first_done(*coroutines: Coroutine[Any, Any, None]) -> None:
     """Run all until one ends, then cancel the others; raise what it has raised."""
-    tasks = [asyncio.create_task(one) for one in work]
+    tasks = [asyncio.create_task(one) for one in coroutines]
     try:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         for task in done:
