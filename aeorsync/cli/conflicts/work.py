@@ -97,9 +97,9 @@ async def _list_readable_conflicts(
     return found, bool(named)
 
 
-def _opened_private_folder(wanted: Sequence[ServerPath]) -> bool:
+def _opened_private_folder(paths: Sequence[ServerPath]) -> bool:
     """Whether the work on some paths has opened a private folder."""
-    return wanted[0].secrets.key is not None
+    return paths[0].secrets.key is not None
 
 
 def print_conflict(where: ServerPath, *, as_json: bool) -> None:
@@ -137,10 +137,10 @@ class _Resolution(NamedTuple):
 
 
 def resolve(
-    wanted: Sequence[ServerPath], pick: str, *, are_globs: bool, dry_run: bool, as_json: bool
+    paths: Sequence[ServerPath], pick: str, *, are_globs: bool, dry_run: bool, as_json: bool
 ) -> None:
     """Resolve conflicts with the picked version."""
-    node = wanted[0].node
+    node = paths[0].node
 
     async def choose(
         client: BaseClient, conflict: Conflict, where: ServerPath | None
@@ -151,7 +151,7 @@ def resolve(
         result = await client.resolve(conflict.path, chosen.id, if_match=conflict.etag)
         return _Resolution(conflict, chosen, result.kept)
 
-    done, failed = _apply_to_conflicts(wanted, choose, are_globs=are_globs, dry_run=dry_run)
+    done, failed = _apply_to_conflicts(paths, choose, are_globs=are_globs, dry_run=dry_run)
     if as_json:
         resolved = [
             {"path": one.conflict.path, "version": one.chosen.id, "kept": to_json(one.kept)}
@@ -162,7 +162,7 @@ def resolve(
         for one in done:
             print_lines(*_result_lines(node, one, dry_run=dry_run))
         undoable = [one.conflict.path for one in done if not one.chosen.deleted]
-        if undoable and not dry_run and not _opened_private_folder(wanted):
+        if undoable and not dry_run and not _opened_private_folder(paths):
             print_lines(
                 Text("To undo it:"), Text(f"  {undo_resolving_command(node, undoable)}", "cyan")
             )
@@ -172,7 +172,7 @@ def resolve(
 
 
 def keep_both(
-    wanted: Sequence[ServerPath], name: str, pick: str | None, *, are_globs: bool, as_json: bool
+    paths: Sequence[ServerPath], name: str, pick: str | None, *, are_globs: bool, as_json: bool
 ) -> None:
     """Resolve conflicts, saving the other versions as copies."""
 
@@ -182,7 +182,7 @@ def keep_both(
         kept_id = None if pick is None else _chosen_version(conflict, pick, where).id
         return await client.keep_both(conflict.path, name, kept_id, if_match=conflict.etag)
 
-    done, failed = _apply_to_conflicts(wanted, keep, are_globs=are_globs)
+    done, failed = _apply_to_conflicts(paths, keep, are_globs=are_globs)
     if as_json:
         print_json({"resolved": to_json(done), "errors": failed})
     else:
@@ -197,8 +197,8 @@ def keep_both(
             for copy in one.copies:
                 text = f"the other version is now {escape_unprintable(copy.path)}"
                 print_lines(Text(f"{escape_unprintable(one.path)}: {text}"))
-        if done and not _opened_private_folder(wanted):
-            undo = undo_resolving_command(wanted[0].node, [one.path for one in done])
+        if done and not _opened_private_folder(paths):
+            undo = undo_resolving_command(paths[0].node, [one.path for one in done])
             print_lines(Text("To undo it:"), Text(f"  {undo}", "cyan"))
         elif not (done or failed):
             print_lines(Text("no matching conflicts", "green"))
@@ -206,7 +206,7 @@ def keep_both(
 
 
 def _apply_to_conflicts(
-    wanted: Sequence[ServerPath],
+    paths: Sequence[ServerPath],
     act: Callable[[BaseClient, Conflict, ServerPath | None], Awaitable[T]],
     *,
     are_globs: bool,
@@ -217,11 +217,11 @@ def _apply_to_conflicts(
     async def work(client: BaseClient) -> tuple[list[T], _Failures]:
         done: list[T] = []
         failed: _Failures = []
-        for conflict, where in await _select_conflicts(client, wanted, are_globs=are_globs):
+        for conflict, where in await _select_conflicts(client, paths, are_globs=are_globs):
             try:
                 done.append(await act(client, conflict, where))
             except AeorError as error:
-                if error.retry or (len(wanted) == 1 and not are_globs):
+                if error.retry or (len(paths) == 1 and not are_globs):
                     raise
                 failed.append({"path": conflict.path, "error": error_text(error)})
             else:
@@ -230,15 +230,15 @@ def _apply_to_conflicts(
         return done, failed
 
     with report_progress_on_error("resolved") as resolved:
-        return run_on_paths(wanted, work, PrivateCheck.MARKER)
+        return run_on_paths(paths, work, PrivateCheck.MARKER)
 
 
-def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) -> None:
+def undo(paths: Sequence[ServerPath], version: str | None, *, as_json: bool) -> None:
     """Reopen the most recently resolved conflict at each path."""
     with report_progress_on_error("undone") as undone:
         done, failed = run_on_paths(
-            wanted,
-            lambda client: _undo_resolutions(client, wanted, version, undone),
+            paths,
+            lambda client: _undo_resolutions(client, paths, version, undone),
             PrivateCheck.MARKER,
         )
     if as_json:
@@ -257,17 +257,17 @@ def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) ->
 
 
 async def _undo_resolutions(
-    client: BaseClient, wanted: Sequence[ServerPath], version: str | None, undone: list[str]
+    client: BaseClient, paths: Sequence[ServerPath], version: str | None, undone: list[str]
 ) -> tuple[list[ResolveResult], _Failures]:
     done: list[ResolveResult] = []
     failed: _Failures = []
-    for where in wanted:
+    for where in paths:
         try:
             resolving_version = version or await _current_version(client, where)
             done.append(await client.undo_resolve(where.path, resolving_version))
             undone.append(where.path)
         except AeorError as error:
-            if error.retry or len(wanted) == 1:
+            if error.retry or len(paths) == 1:
                 raise
             failed.append({"path": where.path, "error": error_text(error)})
     return done, failed
@@ -335,21 +335,21 @@ def _version_label(conflict: Conflict, version: ConflictVersion) -> str:
 
 
 async def _select_conflicts(
-    client: BaseClient, wanted: Sequence[ServerPath], *, are_globs: bool
+    client: BaseClient, paths: Sequence[ServerPath], *, are_globs: bool
 ) -> list[tuple[Conflict, ServerPath | None]]:
     """Return the conflicts at some paths, each with its argument; or those that globs match."""
     if not are_globs:
-        return [(await client.conflict(one.path), one) for one in wanted]
+        return [(await client.conflict(one.path), one) for one in paths]
     try:
-        globs = [Glob.parse(one.path) for one in wanted]
+        globs = [Glob.parse(one.path) for one in paths]
     except BadRequestError as error:
         raise CommandError(error.message, Exit.USAGE) from error
-    found, _ = await _list_readable_conflicts(client, wanted[0])
+    found, _ = await _list_readable_conflicts(client, paths[0])
     return [
         (conflict, None)
         for conflict in found
         if any(glob.matches(conflict.path) for glob in globs)
-        or any(_is_below(conflict.path, one) for one in wanted)
+        or any(_is_below(conflict.path, one) for one in paths)
     ]
 
 
