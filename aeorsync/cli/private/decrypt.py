@@ -96,9 +96,9 @@ def _open_regular_file(name: str, folder: int | None) -> Iterator[BinaryIO]:
 
 
 @contextmanager
-def _open_folder(name: str | Path, above: int | None = None) -> Iterator[int]:
+def _open_folder(name: str | Path, parent: int | None = None) -> Iterator[int]:
     """Open a folder; one in another folder never through a symlink."""
-    handle = os.open(name, _FOLDER if above is None else _FOLDER | os.O_NOFOLLOW, dir_fd=above)
+    handle = os.open(name, _FOLDER if parent is None else _FOLDER | os.O_NOFOLLOW, dir_fd=parent)
     try:
         yield handle
     finally:
@@ -113,19 +113,19 @@ class _Decryptor:
         self._top = top
         self._report = report
 
-    def walk(self, source: int, above: str) -> None:
-        """Decrypt what is in an open folder, whose encrypted path is ``above``."""
+    def walk(self, source: int, parent: str) -> None:
+        """Decrypt what is in an open folder, whose encrypted path is ``parent``."""
         with os.scandir(source) as entries:
             found = sorted((one.name, one.is_dir(follow_symlinks=False)) for one in entries)
         for name, is_folder in found:
-            if not above and name in {layout.RECORDS_DIR, layout.IGNORE_FILE}:
+            if not parent and name in {layout.RECORDS_DIR, layout.IGNORE_FILE}:
                 continue
-            path = hidden = above + name
+            path = hidden = parent + name
             try:
                 if not (
                     is_folder
                     and name.endswith(NAME_CONTINUATION)
-                    and not above.endswith(f"{NAME_CONTINUATION}/")
+                    and not parent.endswith(f"{NAME_CONTINUATION}/")
                 ):
                     path = self._key.decrypt_path(hidden)
                     self._entry(source, name, path, is_folder=is_folder)
@@ -135,14 +135,14 @@ class _Decryptor:
             except ForgedError as error:
                 self._report.record_forged(path, f"forged: {error.message}")
             except (AeorError, OSError) as error:
-                why = error.strerror if isinstance(error, OSError) else error.message
-                self._report.problems.append((path, why or str(error)))
+                reason = error.strerror if isinstance(error, OSError) else error.message
+                self._report.problems.append((path, reason or str(error)))
 
     def _entry(self, source: int, name: str, path: str, *, is_folder: bool) -> None:
-        if flaw := names.path_error(path):
-            raise ConflictError(flaw)
-        *way, own = path.split("/")
-        with self._made([*way, own] if is_folder else way) as folder:
+        if error_message := names.path_error(path):
+            raise ConflictError(error_message)
+        *parents, own = path.split("/")
+        with self._made([*parents, own] if is_folder else parents) as folder:
             if is_folder:
                 return
             with _open_regular_file(name, source) as file:
@@ -153,19 +153,19 @@ class _Decryptor:
                     return
                 if seal.kind == "file":
                     self._write(Path(f"/proc/self/fd/{folder}", own), seal, pieces)
-                elif flaw := names.link_target_error(seal.target):
-                    raise ConflictError(flaw)
+                elif error_message := names.link_target_error(seal.target):
+                    raise ConflictError(error_message)
                 else:
                     os.symlink(seal.target, own, dir_fd=folder)
         self._report.transferred.append(path)
         self._report.size += seal.size
 
     @contextmanager
-    def _made(self, way: list[str]) -> Iterator[int]:
+    def _made(self, parents: list[str]) -> Iterator[int]:
         """Open a folder of the output, and make those that are missing."""
         with ExitStack() as stack:
             folder = self._top
-            for name in way:
+            for name in parents:
                 with suppress(FileExistsError):
                     os.mkdir(name, dir_fd=folder)
                 try:
