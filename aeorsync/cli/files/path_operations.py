@@ -124,7 +124,7 @@ def mv(
             finished.append(source.path)
 
     with report_progress_on_error("moved") as finished:
-        run_on_paths(sources, move, PrivateCheck.PARENTS, goal=to)
+        run_on_paths(sources, move, PrivateCheck.PARENTS, destination=to)
     warn_if_local_copy_is_stale([to, *sources])
     if caller.as_json:
         print_json({"items": moved})
@@ -189,7 +189,7 @@ def cp(
         with _suggest_replace_on_conflict(replace):
             return await client.copy(sources[0].path, to.path, exact=True, replace=replace)
 
-    done = run_on_paths(sources, copy, PrivateCheck.PARENTS, goal=to)
+    done = run_on_paths(sources, copy, PrivateCheck.PARENTS, destination=to)
     if done.copied:
         warn_if_local_copy_is_stale([to])
     if caller.as_json:

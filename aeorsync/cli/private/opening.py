@@ -24,26 +24,26 @@ T = TypeVar("T")
 
 
 def run_on_paths(
-    wanted: Sequence[ServerPath],
+    paths: Sequence[ServerPath],
     work: "Callable[[BaseClient], Awaitable[T]]",
     check: PrivateCheck,
     *,
-    goal: ServerPath | None = None,
+    destination: ServerPath | None = None,
     consistency: str | None = None,
 ) -> T:
-    """Run ``work`` on paths and their move or copy destination, ``goal``.
+    """Run ``work`` on paths and their move or copy destination, ``destination``.
 
     See `run_with_client`.
 
     Raises:
         CommandError: Only some of the paths are in a given private folder.
     """
-    first = wanted[0]
+    first = paths[0]
 
     async def routed(client: "BaseClient") -> T:
         from aeorsync.cli.private.routing import route  # noqa: PLC0415  # loads HTTP
 
-        return await work(await route(client, wanted, check, goal))
+        return await work(await route(client, paths, check, destination))
 
     with hint_if_not_synced_yet(first):
         try:
@@ -55,28 +55,28 @@ def run_on_paths(
 
 
 def run_unless_private(
-    where: ServerPath, work: "Callable[[BaseClient], Awaitable[T]]", why: str
+    where: ServerPath, work: "Callable[[BaseClient], Awaitable[T]]", reason: str
 ) -> T:
-    """Run work that cannot be done in a private folder; there, say ``why`` not."""
+    """Run work that cannot be done in a private folder; there, say ``reason`` not."""
 
     async def checked(client: "BaseClient") -> T:
         from aeorsync.cli.private.routing import root_of  # noqa: PLC0415  # loads HTTP
         from aeorsync.client.private.roots import PrivateRootFinder  # noqa: PLC0415
 
         if root := await root_of(PrivateRootFinder(client), where, PrivateCheck.MARKER):
-            raise CommandError(f"{root} is private: {why}")
+            raise CommandError(f"{root} is private: {reason}")
         return await work(client)
 
     return run_with_client(where.node, checked)
 
 
-def require_plain(where: ServerPath, why: str) -> None:
+def require_plain(where: ServerPath, reason: str) -> None:
     """Raise `CommandError` if a path is a private folder, or in one."""
 
     async def nothing(_client: "BaseClient") -> None:
         pass
 
-    run_unless_private(where, nothing, why)
+    run_unless_private(where, nothing, reason)
 
 
 def as_private(client: "BaseClient") -> "AsyncPrivateFolder | None":
