@@ -50,7 +50,7 @@ class _StatCachingClient(BaseClient):
 
 
 async def route(
-    client: BaseClient, wanted: Sequence[ServerPath], check: PrivateCheck, goal: ServerPath | None
+    client: BaseClient, paths: Sequence[ServerPath], check: PrivateCheck, destination: ServerPath | None
 ) -> BaseClient:
     """Return the client for some paths: the ordinary one, or that of their private folder.
 
@@ -58,20 +58,20 @@ async def route(
         PassphraseNeededError: The private folder must be unlocked with a passphrase.
     """
     roots = PrivateRootFinder(client)
-    found = {await root_of(roots, one, check) for one in wanted}
-    if goal is not None:
-        found.add(await root_of(roots, goal, PrivateCheck.WRITE))
+    found = {await root_of(roots, one, check) for one in paths}
+    if destination is not None:
+        found.add(await root_of(roots, destination, PrivateCheck.WRITE))
     if len(found) > 1:
-        raise _mixed_paths_error(min(filter(None, found)), has_goal=goal is not None)
+        raise _mixed_paths_error(min(filter(None, found)), has_destination=destination is not None)
     root = found.pop()
     if root is None:
         plain = client.with_same_connection(_StatCachingClient)
-        first = (goal or wanted[0]).path
+        first = (destination or paths[0]).path
         plain.known = {first: roots.cached_entries.get(first)}
         return plain
     from aeorsync.client.private.folder import AsyncPrivateFolder  # noqa: PLC0415  # the ciphers
 
-    folder = AsyncPrivateFolder(client, root, await _key(client, root, wanted[0]))
+    folder = AsyncPrivateFolder(client, root, await _key(client, root, paths[0]))
     if not await roots.is_marker(root):
         for remark in await folder.store.server.collect_warnings(repair=True):
             print_lines(Text(f"note: {escape_unprintable(remark)}", "yellow"), err=True)
@@ -81,18 +81,18 @@ async def route(
 async def root_of(roots: PrivateRootFinder, where: ServerPath, check: PrivateCheck) -> str | None:
     """Return the root of the private folder above a path or, depending on ``check``, at it."""
     path, is_folder = where.path, where.is_folder and check is not PrivateCheck.PARENTS
-    for note, kept in _synced_private_folders():
-        if not note.has_address(where.node.url) or not f"{path}/".startswith(f"{kept.root}/"):
+    for note, stored in _synced_private_folders():
+        if not note.has_address(where.node.url) or not f"{path}/".startswith(f"{stored.root}/"):
             continue
         if (
-            path != kept.root
+            path != stored.root
             or is_folder
             or (check is not PrivateCheck.PARENTS and await roots.is_folder(path))
         ):
-            if await roots.has_key_files(kept.root):
-                return kept.root
+            if await roots.has_key_files(stored.root):
+                return stored.root
             raise FolderMismatchError(
-                f"{kept.root} is private, but the node has no private folder there. Nothing "
+                f"{stored.root} is private, but the node has no private folder there. Nothing "
                 f"was sent. If it was permanently removed: {forget_command(note.local)}"
             )
     root = await roots.containing_root(path, is_folder=is_folder)
@@ -112,7 +112,7 @@ async def unshown_roots(client: BaseClient, folder: str) -> set[str]:
     """
     top = f"{folder.rstrip('/')}/"
     found = {
-        kept.root for note, kept in _synced_private_folders() if note.has_address(client.address)
+        stored.root for note, stored in _synced_private_folders() if note.has_address(client.address)
     }
     tail = f"{SUFFIX}/{KDF_FILE}"
     query: dict[str, str | int] = {"path": folder, "limit": MAX_PAGE}
@@ -137,8 +137,8 @@ async def _key(client: BaseClient, root: str, where: ServerPath) -> "FolderKey":
         secrets.key = (await vault.unlock(client, root, secrets.passphrase))[0].secret
     if secrets.key is None:
         kdf = await vault.read_kdf(client, root)
-        kept = (one.secret for _, one in _synced_private_folders() if one.root == root)
-        secrets.key = next((one for one in kept if FolderKey(one).id == kdf.key), None)
+        stored = (one.secret for _, one in _synced_private_folders() if one.root == root)
+        secrets.key = next((one for one in stored if FolderKey(one).id == kdf.key), None)
     if secrets.key is None:
         raise PassphraseNeededError(root)
     return FolderKey(secrets.key)
@@ -155,13 +155,13 @@ def _synced_private_folders() -> "Iterator[tuple[StatusRecord, PrivateKey]]":
 
     for record, note in FolderRegistry(state).all():
         with suppress(CorruptError):
-            if kept := read_key(record.folder):
-                yield note, kept
+            if stored := read_key(record.folder):
+                yield note, stored
 
 
-def _mixed_paths_error(root: str, *, has_goal: bool) -> CommandError:
+def _mixed_paths_error(root: str, *, has_destination: bool) -> CommandError:
     advice = "use a separate command for its paths"
-    if has_goal:
+    if has_destination:
         advice = (
             "files moved in or out must pass through this machine: aeorsync get, then aeorsync put"
         )
