@@ -36,14 +36,14 @@ async def refuse_marker_overwrite(client: BaseClient, path: str) -> None:
         raise ConflictError(f"{path} is a private folder; nothing was changed")
 
 
-async def move(client: BaseClient, root: str, goal: str) -> int:
+async def move(client: BaseClient, root: str, destination: str) -> int:
     """Give a private folder another path; return how many public links went along."""
-    await _require_room(client, goal)
+    await _require_room(client, destination)
     # Opening the folder writes the marker file.
-    steps = ["mv", root + SUFFIX, goal + SUFFIX], ["rm", root], ["private", "list", goal]
+    steps = ["mv", root + SUFFIX, destination + SUFFIX], ["rm", root], ["private", "list", destination]
     await _require_all_of_it(client, root, "moved", *steps)
-    links = await client.move(root + SUFFIX, goal + SUFFIX)
-    await put_marker(client, goal)
+    links = await client.move(root + SUFFIX, destination + SUFFIX)
+    await put_marker(client, destination)
     if await PrivateRootFinder(client).is_marker(root):
         await client.delete(root)
     return links
@@ -74,12 +74,12 @@ async def require_none_split(client: BaseClient, folder: str, verb: str) -> None
             )
 
 
-async def copy(client: BaseClient, root: str, goal: str) -> CopyResult:
+async def copy(client: BaseClient, root: str, destination: str) -> CopyResult:
     """Make a second private folder with the same key, passphrases and files."""
-    await _require_room(client, goal)
-    await client.copy(root + SUFFIX, goal + SUFFIX, exact=True)
-    await put_marker(client, goal)
-    return CopyResult([goal])
+    await _require_room(client, destination)
+    await client.copy(root + SUFFIX, destination + SUFFIX, exact=True)
+    await put_marker(client, destination)
+    return CopyResult([destination])
 
 
 async def delete(client: BaseClient, root: str, *, recursive: bool) -> None:
@@ -159,8 +159,8 @@ def _depth(path: str) -> int:
     return path.count("/")
 
 
-async def _require_room(client: BaseClient, goal: str) -> None:
-    for path in (goal, goal + SUFFIX):
+async def _require_room(client: BaseClient, destination: str) -> None:
+    for path in (destination, destination + SUFFIX):
         if await client.exists(path):
             raise ConflictError(f"{path} exists; a private folder cannot replace it")
 
