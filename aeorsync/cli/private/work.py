@@ -171,8 +171,8 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
 
     def tell(done: renewal.RenewalResult) -> None:
         if as_json:
-            facts = {"files": done.files, "bytes": done.size, "passphrases": done.passphrases}
-            print_json({"path": root, **facts})
+            fields = {"files": done.files, "bytes": done.size, "passphrases": done.passphrases}
+            print_json({"path": root, **fields})
         else:
             _print_renewed(where, done)
 
