@@ -66,7 +66,7 @@ class RestoreFailures:
         if any(path in self.on_server and folder.has(path) for path in different):
             self.advice += _ONLY_COPY_ADVICE
         own = {path: reason for path, reason in different.items() if path not in self.on_server}
-        self.on_disk |= {str(folder.on_disk(path)): reason for path, reason in own.items()}
+        self.on_disk |= {str(folder.local_path(path)): reason for path, reason in own.items()}
         if own:
             self.advice += _disk_advice(folder)
 

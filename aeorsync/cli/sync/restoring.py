@@ -132,7 +132,7 @@ class LocalFolder:
         self._inside = self._relative(where.path)
         self._problems: dict[str, Problem] = {}
         self._outcome = Outcome()
-        self.path = self.on_disk(where.path)
+        self.path = self.local_path(where.path)
         self.url = note.url + quote(where.path)
         options = note.options or StoredOptions()
         self.folder = SyncFolder(
@@ -146,13 +146,13 @@ class LocalFolder:
             delete_remote=options.delete_remote,
         )
 
-    def on_disk(self, path: str) -> Path:
+    def local_path(self, path: str) -> Path:
         """Return where a path of the server is on this disk."""
         return Path(self._note.local, self._relative(path))
 
     def has(self, path: str) -> bool:
         """Whether anything is at a path on this disk."""
-        return os.path.lexists(self.on_disk(path))
+        return os.path.lexists(self.local_path(path))
 
     def inner_folders(self) -> list[Path]:
         """Return the other synced folders inside the restored path."""
