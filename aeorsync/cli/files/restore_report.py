@@ -63,7 +63,7 @@ class RestoreFailures:
 
     def add_from_disk(self, folder: "LocalFolder", different: Mapping[str, str]) -> None:
         """Add the paths at which the disk differs from the server."""
-        if any(path in self.on_server and folder.has(path) for path in different):
+        if any(path in self.on_server and folder.exists_locally(path) for path in different):
             self.advice += _ONLY_COPY_ADVICE
         own = {path: reason for path, reason in different.items() if path not in self.on_server}
         self.on_disk |= {str(folder.local_path(path)): reason for path, reason in own.items()}

@@ -37,7 +37,7 @@ class RestoreTarget:
         self.local_change_count = 0
         self._synced = find_folder(where)
         self._unusable_reason: str | None = None
-        self._was_on_disk = self._synced is not None and self._synced.has(where.path)
+        self._was_on_disk = self._synced is not None and self._synced.exists_locally(where.path)
         if where.local is None:
             return
         if self._synced is None:
@@ -54,7 +54,7 @@ class RestoreTarget:
     def is_restored_on_disk(self) -> bool:
         """Whether the path itself was missing on the disk, and is there now."""
         folder = self.folder
-        return folder is not None and not self._was_on_disk and folder.has(self.where.path)
+        return folder is not None and not self._was_on_disk and folder.exists_locally(self.where.path)
 
     def locked(self) -> AbstractContextManager[None]:
         """Return a context in which no other process syncs the folder."""
@@ -102,7 +102,7 @@ class RestoreTarget:
             relevant = {
                 path: reason
                 for path, reason in self.folder.check().items()
-                if path in failures.on_server or not self.folder.has(path)
+                if path in failures.on_server or not self.folder.exists_locally(path)
             }
             failures.add_from_disk(self.folder, relevant)
         self.record_unusable_folder(failures)

@@ -158,7 +158,7 @@ def _with_local_changes(
     for path in target.before.planned.keys() - unrestorable.keys():
         local_changes[path] = "gone" if path in target.before.new else "older"
     for path, problem in target.before.problems.items():
-        if problem.why is ProblemReason.LOCAL_CHANGE and not folder.has(path):
+        if problem.why is ProblemReason.LOCAL_CHANGE and not folder.exists_locally(path):
             local_changes[path] = "back"
         elif problem.why is not ProblemReason.REMOTE_CHANGE or path not in changes:
             unrestorable[path] = problem.message
@@ -167,12 +167,12 @@ def _with_local_changes(
         local_changes.setdefault(target.before.copies[copy], "older")
     for path in local_changes.keys() - changes.keys() - failures.on_server.keys():
         changes[path] = PointInTimeChange(
-            path=path, change=local_changes[path] if folder.has(path) else "back"
+            path=path, change=local_changes[path] if folder.exists_locally(path) else "back"
         )
     for path, one in changes.items():
         if options.direction is Direction.PUSH:
             unrestorable[path] = "this folder is upload-only"
-        elif one.change == "gone" and not options.delete_local and folder.has(path):
+        elif one.change == "gone" and not options.delete_local and folder.exists_locally(path):
             unrestorable[path] = "this folder does not delete local files"
     failures.add_from_disk(
         folder,

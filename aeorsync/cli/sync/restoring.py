@@ -150,7 +150,7 @@ class LocalFolder:
         """Return where a path of the server is on this disk."""
         return Path(self._note.local, self._relative(path))
 
-    def has(self, path: str) -> bool:
+    def exists_locally(self, path: str) -> bool:
         """Whether anything is at a path on this disk."""
         return os.path.lexists(self.local_path(path))
 
