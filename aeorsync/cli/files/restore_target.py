@@ -87,7 +87,7 @@ class RestoreTarget:
         """
         if self.folder is not None:
             try:
-                self._count_local_changes(self.folder.apply(failures.on_server))
+                self._count_local_changes(self.folder.apply_server_state(failures.on_server))
                 failures.add_from_disk(self.folder, self.folder.check())
             except CommandError:
                 text = "The server was restored, but not this disk: run this command again."

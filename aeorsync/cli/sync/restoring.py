@@ -237,12 +237,12 @@ class LocalFolder:
         """Upload new and edited files, except ``excluded_paths``, so that a restore cannot lose them."""
         return self._run(RestoreStep.SAVE, excluded_paths)
 
-    def apply(self, excluded_paths: Iterable[str]) -> Outcome:
+    def apply_server_state(self, excluded_paths: Iterable[str]) -> Outcome:
         """Make the disk equal to the server, except at paths that the server could not restore."""
         return self._run(RestoreStep.APPLY, excluded_paths)
 
     def refill(self, excluded_paths: Iterable[str]) -> Outcome:
-        """Download what is missing on the disk; ``excluded_paths`` as for `apply`."""
+        """Download what is missing on the disk; ``excluded_paths`` as for `apply_server_state`."""
         return self._run(RestoreStep.REFILL, excluded_paths)
 
     def check(self) -> dict[str, str]:
