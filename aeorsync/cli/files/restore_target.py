@@ -98,7 +98,7 @@ class RestoreTarget:
     def download_missing(self, failures: RestoreFailures) -> None:
         """Download the files that are missing on the disk, and add the rest to ``failures``."""
         if self.folder is not None:
-            self._count_local_changes(self.folder.refill(failures.on_server))
+            self._count_local_changes(self.folder.download_missing(failures.on_server))
             relevant = {
                 path: reason
                 for path, reason in self.folder.check().items()

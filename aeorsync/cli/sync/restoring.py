@@ -241,7 +241,7 @@ class LocalFolder:
         """Make the disk equal to the server, except at paths that the server could not restore."""
         return self._run(RestoreStep.APPLY, excluded_paths)
 
-    def refill(self, excluded_paths: Iterable[str]) -> Outcome:
+    def download_missing(self, excluded_paths: Iterable[str]) -> Outcome:
         """Download what is missing on the disk; ``excluded_paths`` as for `apply_server_state`."""
         return self._run(RestoreStep.REFILL, excluded_paths)
 
