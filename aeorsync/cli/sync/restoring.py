@@ -235,15 +235,15 @@ class LocalFolder:
 
     def save(self, excluded_paths: Iterable[str]) -> Outcome:
         """Upload new and edited files, except ``excluded_paths``, so that a restore cannot lose them."""
-        return self._run(RestoreStep.SAVE, excluded_paths)
+        return self._run_step(RestoreStep.SAVE, excluded_paths)
 
     def apply_server_state(self, excluded_paths: Iterable[str]) -> Outcome:
         """Make the disk equal to the server, except at paths that the server could not restore."""
-        return self._run(RestoreStep.APPLY, excluded_paths)
+        return self._run_step(RestoreStep.APPLY, excluded_paths)
 
     def download_missing(self, excluded_paths: Iterable[str]) -> Outcome:
         """Download what is missing on the disk; ``excluded_paths`` as for `apply_server_state`."""
-        return self._run(RestoreStep.REFILL, excluded_paths)
+        return self._run_step(RestoreStep.REFILL, excluded_paths)
 
     def check(self) -> dict[str, str]:
         """Return the paths at which the disk still differs from the server, each with a reason."""
@@ -274,7 +274,7 @@ class LocalFolder:
             Exit.DATA_LOCKED,
         )
 
-    def _run(self, step: RestoreStep, excluded_paths: Iterable[str] = ()) -> Outcome:
+    def _run_step(self, step: RestoreStep, excluded_paths: Iterable[str] = ()) -> Outcome:
         async def passes(client: BaseClient) -> Outcome:
             async with self._sync(client, step, self._record.ledger, excluded_paths) as sync:
                 return await sync.run_once()
