@@ -196,7 +196,7 @@ class LocalFolder:
                 real = self.folder.local, self._record.ledger
                 _, ledger = await blocking.run(prepare_dry_run, *real, Path(scratch))
                 try:
-                    async with self._sync(client, RestoreStep.COMPARE, ledger) as sync:
+                    async with self._make_folder_sync(client, RestoreStep.COMPARE, ledger) as sync:
                         outcome = await sync.run_once(collect)
                 except RootGoneError as error:
                     forget = forget_command(self._note.local)
@@ -276,7 +276,7 @@ class LocalFolder:
 
     def _run_step(self, step: RestoreStep, excluded_paths: Iterable[str] = ()) -> Outcome:
         async def passes(client: BaseClient) -> Outcome:
-            async with self._sync(client, step, self._record.ledger, excluded_paths) as sync:
+            async with self._make_folder_sync(client, step, self._record.ledger, excluded_paths) as sync:
                 return await sync.run_once()
 
         with make_console(err=True).status(_ACTIVITIES[step]):
@@ -287,11 +287,11 @@ class LocalFolder:
     async def _update_status(self, client: BaseClient) -> None:
         """Record the last pass for ``sync status``, since it has left nothing undone."""
         writer = StatusWriter(self._record, self.folder, is_real=True)
-        sync = self._sync(client, RestoreStep.APPLY, self._record.ledger)
+        sync = self._make_folder_sync(client, RestoreStep.APPLY, self._record.ledger)
         async with writer.writing(sync.status):
             writer.take(PassEnded(self._outcome))
 
-    def _sync(
+    def _make_folder_sync(
         self,
         client: BaseClient,
         step: RestoreStep,
