@@ -129,7 +129,7 @@ class LocalFolder:
         self._record = record
         self._note = note
         self._scope = RemoteScope.from_path(note.path)
-        self._inside = self._relative(where.path)
+        self._inside = self._relative_path(where.path)
         self._problems: dict[str, Problem] = {}
         self._outcome = Outcome()
         self.path = self.local_path(where.path)
@@ -148,7 +148,7 @@ class LocalFolder:
 
     def local_path(self, path: str) -> Path:
         """Return where a path of the server is on this disk."""
-        return Path(self._note.local, self._relative(path))
+        return Path(self._note.local, self._relative_path(path))
 
     def exists_locally(self, path: str) -> bool:
         """Whether anything is at a path on this disk."""
@@ -184,7 +184,7 @@ class LocalFolder:
         def complete(copy: Path, outcome: Outcome) -> None:
             absolute = self._scope.absolute
             with Ledger(copy) as ledger:
-                found.new = {at for at in found.planned if _is_new(ledger, self._relative(at))}
+                found.new = {at for at in found.planned if _is_new(ledger, self._relative_path(at))}
                 found.copies = {
                     absolute(at): absolute(one.path)
                     for at, one in ledger.conflict_copies().items()
@@ -307,7 +307,7 @@ class LocalFolder:
             private = PrivateServer(client, key.root, secret, writer=key.writer, part=part)
         options = replace(
             folder.options(folder.max_delete, dry_run=step is RestoreStep.COMPARE),
-            restore=RestorePass(step, self._inside, frozenset(map(self._relative, excluded_paths))),
+            restore=RestorePass(step, self._inside, frozenset(map(self._relative_path, excluded_paths))),
         )
         return FolderSync(
             folder.local,
@@ -338,7 +338,7 @@ class LocalFolder:
             )
         }
 
-    def _relative(self, path: str) -> str:
+    def _relative_path(self, path: str) -> str:
         return self._scope.relative(path.rstrip("/")) or ""
 
 
