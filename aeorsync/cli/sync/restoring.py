@@ -129,7 +129,7 @@ class LocalFolder:
         self._record = record
         self._note = note
         self._scope = RemoteScope.from_path(note.path)
-        self._inside = self._relative_path(where.path)
+        self._restored_path = self._relative_path(where.path)
         self._problems: dict[str, Problem] = {}
         self._outcome = Outcome()
         self.path = self.local_path(where.path)
@@ -176,7 +176,7 @@ class LocalFolder:
 
         def collect(event: Event) -> None:
             if isinstance(event, Planned):
-                if local.is_inside(event.path, self._inside):
+                if local.is_inside(event.path, self._restored_path):
                     found.planned[self._scope.absolute(event.path)] = event
                 else:
                     found.is_all_equal = False
@@ -307,7 +307,7 @@ class LocalFolder:
             private = PrivateServer(client, key.root, secret, writer=key.writer, part=part)
         options = replace(
             folder.options(folder.max_delete, dry_run=step is RestoreStep.COMPARE),
-            restore=RestorePass(step, self._inside, frozenset(map(self._relative_path, excluded_paths))),
+            restore=RestorePass(step, self._restored_path, frozenset(map(self._relative_path, excluded_paths))),
         )
         return FolderSync(
             folder.local,
@@ -326,7 +326,7 @@ class LocalFolder:
         # Inner private folders and aeorsync's own data are reported, but never synced.
         own_there = exclusions.find_remote_own_data(ledger, dict(ledger.pending()), is_all=True)
         skipped = {*ledger.journal.exclusions.all(), *own_there} - {
-            *local.path_and_ancestors(self._inside)
+            *local.path_and_ancestors(self._restored_path)
         }
         return {
             self._scope.absolute(one.path): one
@@ -334,7 +334,7 @@ class LocalFolder:
             if one.why not in _NOT_SYNCED
             and not (one.why in EXPECTED_REASONS and one.path in skipped)
             and (
-                local.is_inside(one.path, self._inside) or local.is_inside(self._inside, one.path)
+                local.is_inside(one.path, self._restored_path) or local.is_inside(self._restored_path, one.path)
             )
         }
 
