@@ -46,9 +46,9 @@ class StatusWriter:
         self._status: Callable[[], Status] | None = None
         self._changed = asyncio.Event()
         self._lock = threading.Lock()
-        self.use(record, cluster)
+        self.switch_record(record, cluster)
 
-    def use(self, record: FolderRecord, cluster: str = "") -> None:
+    def switch_record(self, record: FolderRecord, cluster: str = "") -> None:
         """Continue with the last note of a record; call it only while the folder is closed."""
         folder = self._folder
         stored = record.read()

@@ -134,7 +134,7 @@ class Watcher:
     def _select_record(self) -> None:
         """Read the record again: another command may have changed or deleted it. Blocking."""
         remote = self._folder.remote
-        self._status.use(self._registry.find_or_new(self._folder.local, remote.url, remote.path))
+        self._status.switch_record(self._registry.find_or_new(self._folder.local, remote.url, remote.path))
         self._pair.update_from_record(self._status.record, self._status.note)
 
     def _current_node(self) -> TargetNode:
