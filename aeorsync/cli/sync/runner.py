@@ -237,7 +237,7 @@ class FolderRunner:
     def record_interruption(self) -> None:
         """Note that Ctrl-C has ended the sync, so the status reports no dead client. Blocking."""
         if self._watcher is not None:
-            self._status.interrupted()
+            self._status.record_interruption()
 
     @property
     def _record(self) -> FolderRecord:

@@ -98,7 +98,7 @@ class StatusWriter:
             pid=0,
         )
 
-    def interrupted(self) -> None:
+    def record_interruption(self) -> None:
         """Note that the user has stopped this watching client on purpose. Blocking."""
         # The stored note counts: another process may have synced or forgotten the folder.
         with suppress(OSError):
