@@ -289,7 +289,7 @@ class LocalFolder:
         writer = StatusWriter(self._record, self.folder, is_real=True)
         sync = self._make_folder_sync(client, RestoreStep.APPLY, self._record.ledger)
         async with writer.writing(sync.status):
-            writer.take(PassEnded(self._outcome))
+            writer.handle_event(PassEnded(self._outcome))
 
     def _make_folder_sync(
         self,

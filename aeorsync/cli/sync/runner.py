@@ -417,7 +417,7 @@ class FolderRunner:
 
     def _report_event(self, event: Event) -> None:
         # The note is updated first, because a program that gets the event may read the status.
-        self._status.take(event)
+        self._status.handle_event(event)
         self._screen.show_event(self._name, event)
         match event:
             case events.Uploaded() | events.Downloaded() | events.Deleted() | events.Moved():

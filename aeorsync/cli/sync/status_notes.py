@@ -126,7 +126,7 @@ class StatusWriter:
             self._status = None
             await self.write()
 
-    def take(self, event: Event) -> None:
+    def handle_event(self, event: Event) -> None:
         """Update the note by an event."""
         match event:
             case events.PassStarted(_, is_full):

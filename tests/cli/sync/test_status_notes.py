@@ -41,8 +41,8 @@ async def test_a_state_change_is_written_immediately(place: FolderRecord) -> Non
             ((PROBLEM,), FolderState.PROBLEMS),
             ((), FolderState.SYNCED),
         ):
-            keeping.take(PassStarted("start", is_full=True))
-            keeping.take(PassEnded(Outcome(problems=problems)))
+            keeping.handle_event(PassStarted("start", is_full=True))
+            keeping.handle_event(PassEnded(Outcome(problems=problems)))
             assert state(place) is expected
 
 
@@ -55,7 +55,7 @@ async def test_an_older_status_never_overwrites_a_newer_one(
     async with keeping.writing(Status):
         for number in range(50):
             problems = (PROBLEM,) if number % 2 else ()
-            keeping.take(PassEnded(Outcome(problems=problems)))
+            keeping.handle_event(PassEnded(Outcome(problems=problems)))
             await keeping.write()
             assert state(place) is keeping.note.state
 
@@ -68,8 +68,8 @@ async def test_a_disk_problem_of_the_whole_folder_is_not_listed_after_it_has_pas
     keeping = noter(place)
     async with keeping.writing(Status):
         for event in (limited, unreadable, PassEnded(Outcome(problems=(unreadable,)))):
-            keeping.take(event)
-        keeping.take(PassEnded(Outcome()))
+            keeping.handle_event(event)
+        keeping.handle_event(PassEnded(Outcome()))
         assert [problem.message for problem in keeping.note.problems] == [limited.message]
 
 
@@ -78,10 +78,10 @@ async def test_finished_transfers_are_no_longer_pending(place: FolderRecord) -> 
 
     keeping = noter(place)
     async with keeping.writing(lambda: standing):
-        keeping.take(PassStarted("start", is_full=True))
-        keeping.take(PassEnded(Outcome(problems=(PROBLEM,))))
+        keeping.handle_event(PassStarted("start", is_full=True))
+        keeping.handle_event(PassEnded(Outcome(problems=(PROBLEM,))))
         assert keeping.note.waiting == 3
         standing = Status()
-        keeping.take(PassStarted("retry", is_full=False))
-        keeping.take(PassEnded(Outcome(downloaded=3)))
+        keeping.handle_event(PassStarted("retry", is_full=False))
+        keeping.handle_event(PassEnded(Outcome(downloaded=3)))
         assert keeping.note.waiting == 0
