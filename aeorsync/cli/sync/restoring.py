@@ -288,7 +288,7 @@ class LocalFolder:
         """Record the last pass for ``sync status``, since it has left nothing undone."""
         writer = StatusWriter(self._record, self.folder, is_real=True)
         sync = self._make_folder_sync(client, RestoreStep.APPLY, self._record.ledger)
-        async with writer.writing(sync.status):
+        async with writer.write_in_background(sync.status):
             writer.handle_event(PassEnded(self._outcome))
 
     def _make_folder_sync(

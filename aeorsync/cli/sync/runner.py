@@ -367,7 +367,7 @@ class FolderRunner:
             self._report_event(events.Noted("", warning))
 
     async def _run_passes(self, sync: FolderSync) -> int:
-        async with sync, self._status.writing(sync.status):
+        async with sync, self._status.write_in_background(sync.status):
             if watcher := self._watcher:
                 await watcher.opened()
                 await run_until_first_done(

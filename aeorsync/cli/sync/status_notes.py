@@ -113,7 +113,7 @@ class StatusWriter:
         return not self._is_unsaved
 
     @asynccontextmanager
-    async def writing(self, status: Callable[[], Status]) -> AsyncIterator[None]:
+    async def write_in_background(self, status: Callable[[], Status]) -> AsyncIterator[None]:
         """Write changes of the note during the ``async with`` block, and the note at its end."""
         self._status = status
         self._take_status()

@@ -35,7 +35,7 @@ def state(place: FolderRecord) -> FolderState | None:
 
 async def test_a_state_change_is_written_immediately(place: FolderRecord) -> None:
     keeping = noter(place)
-    async with keeping.writing(Status):
+    async with keeping.write_in_background(Status):
         for problems, expected in (
             ((), FolderState.SYNCED),
             ((PROBLEM,), FolderState.PROBLEMS),
@@ -52,7 +52,7 @@ async def test_an_older_status_never_overwrites_a_newer_one(
     monkeypatch.setattr(status_notes, "_EVERY_S", 0.0)
 
     keeping = noter(place)
-    async with keeping.writing(Status):
+    async with keeping.write_in_background(Status):
         for number in range(50):
             problems = (PROBLEM,) if number % 2 else ()
             keeping.handle_event(PassEnded(Outcome(problems=problems)))
@@ -66,7 +66,7 @@ async def test_a_disk_problem_of_the_whole_folder_is_not_listed_after_it_has_pas
     unreadable = Problem("", ProblemReason.DISK, "the folder cannot be read (Too many open files)")
     limited = Problem("", ProblemReason.DISK, f"{NOT_ALL_WATCHED}; scanning every 10 s")
     keeping = noter(place)
-    async with keeping.writing(Status):
+    async with keeping.write_in_background(Status):
         for event in (limited, unreadable, PassEnded(Outcome(problems=(unreadable,)))):
             keeping.handle_event(event)
         keeping.handle_event(PassEnded(Outcome()))
@@ -77,7 +77,7 @@ async def test_finished_transfers_are_no_longer_pending(place: FolderRecord) -> 
     standing = Status(waiting=3)
 
     keeping = noter(place)
-    async with keeping.writing(lambda: standing):
+    async with keeping.write_in_background(lambda: standing):
         keeping.handle_event(PassStarted("start", is_full=True))
         keeping.handle_event(PassEnded(Outcome(problems=(PROBLEM,))))
         assert keeping.note.waiting == 3
