@@ -78,7 +78,7 @@ class StatusWriter:
         The arguments are those of a watching client; see `StatusRecord`.
         """
         if failure is not None:
-            self._take_failure(failure)
+            self._record_failure(failure)
         else:
             self.note = self.note.without_failure()
             self._update(state=FolderState.WAITING if self.note.last_pass else FolderState.NEW)
@@ -149,7 +149,7 @@ class StatusWriter:
             case events.PassEnded(outcome):
                 self._take_outcome(outcome)
             case events.Offline() | events.Blocked():
-                self._take_failure(event)
+                self._record_failure(event)
                 self._changed.set()
             case events.Online() | events.Resumed() if self.note.cause:
                 self.note = self.note.without_failure()
@@ -157,7 +157,7 @@ class StatusWriter:
             case _:
                 pass
 
-    def _take_failure(self, failure: Failure) -> None:
+    def _record_failure(self, failure: Failure) -> None:
         note, now = self.note, self._clock.now_ms()
         is_offline = isinstance(failure, events.Offline)
         self._update(
