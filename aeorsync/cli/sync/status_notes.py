@@ -138,7 +138,7 @@ class StatusWriter:
             case events.Mended(path):
                 self._problems.pop(path, None)
             case events.Waiting():
-                self._take_waiting(event)
+                self._record_waiting(event)
             case events.Problem("", events.ProblemReason.DISK, message) if message.startswith(
                 NOT_ALL_WATCHED
             ):
@@ -169,7 +169,7 @@ class StatusWriter:
             offline_since=(note.offline_since or now) if is_offline else 0,
         )
 
-    def _take_waiting(self, event: events.Waiting) -> None:
+    def _record_waiting(self, event: events.Waiting) -> None:
         self._waiting = event.paths
         self._update_status(
             waiting=event.paths + self._pending,
