@@ -147,7 +147,7 @@ class StatusWriter:
                     "", events.ProblemReason.DISK.value, message
                 )
             case events.PassEnded(outcome):
-                self._take_outcome(outcome)
+                self._record_outcome(outcome)
             case events.Offline() | events.Blocked():
                 self._record_failure(event)
                 self._changed.set()
@@ -202,7 +202,7 @@ class StatusWriter:
             else:
                 self._stored, self._is_unsaved = note, False
 
-    def _take_outcome(self, outcome: Outcome) -> None:
+    def _record_outcome(self, outcome: Outcome) -> None:
         if self._is_full:
             # Only a full pass finds all problems, so only then the old ones are dropped.
             self._problems.clear()
