@@ -116,7 +116,7 @@ class StatusWriter:
     async def write_in_background(self, status: Callable[[], Status]) -> AsyncIterator[None]:
         """Write changes of the note during the ``async with`` block, and the note at its end."""
         self._status = status
-        self._take_status()
+        self._load_ledger_status()
         writer = asyncio.create_task(self._write_on())
         try:
             yield
@@ -207,7 +207,7 @@ class StatusWriter:
             # Only a full pass finds all problems, so only then the old ones are dropped.
             self._problems.clear()
         if self._is_full or self._pending:
-            self._take_status()
+            self._load_ledger_status()
         self._problems.update((problem.path, problem) for problem in outcome.problems)
         listed = sorted(self._conflicts.items())[:MAX_LISTED]
         self.note = self.note.without_failure()
@@ -251,7 +251,7 @@ class StatusWriter:
         if state is not was:
             self._write()
 
-    def _take_status(self) -> None:
+    def _load_ledger_status(self) -> None:
         """Read conflicts and waiting paths from the ledger; too slow for passes over few paths."""
         if self._status is not None:
             status = self._status()
