@@ -216,10 +216,10 @@ class StatusWriter:
             last_pass=self._clock.now_ms(),
             conflict_count=len(self._conflicts),
             conflicts=[events.Conflicted(path, copies) for path, copies in listed],
-            **self._trouble(),
+            **self._problem_fields(),
         )
 
-    def _trouble(self) -> dict[str, Any]:
+    def _problem_fields(self) -> dict[str, Any]:
         """Return the problem-related fields of the status."""
         problems = list(self._problems.values())
         return {
