@@ -117,7 +117,7 @@ class StatusWriter:
         """Write changes of the note during the ``async with`` block, and the note at its end."""
         self._status = status
         self._load_ledger_status()
-        writer = asyncio.create_task(self._write_on())
+        writer = asyncio.create_task(self._write_forever())
         try:
             yield
         finally:
@@ -259,7 +259,7 @@ class StatusWriter:
             self._pending = status.waiting
             self.set(waiting=self._waiting + self._pending)
 
-    async def _write_on(self) -> None:
+    async def _write_forever(self) -> None:
         while True:
             await self._changed.wait()
             self._changed.clear()
