@@ -67,7 +67,7 @@ class StatusWriter:
         self._is_full = True
         self._conflicts: dict[str, tuple[str, ...]] = {}
         self._problems: dict[str, Problem] = {}
-        self._remarks: dict[str, StoredProblem] = {}
+        self._warnings: dict[str, StoredProblem] = {}
         self._waiting = self._pending = 0
 
     def start(
@@ -143,7 +143,7 @@ class StatusWriter:
                 NOT_ALL_WATCHED
             ):
                 # No pass reports this. The folder is synced all the same, so it does not count.
-                self._remarks[message] = StoredProblem(
+                self._warnings[message] = StoredProblem(
                     "", events.ProblemReason.DISK.value, message
                 )
             case events.PassEnded(outcome):
@@ -227,7 +227,7 @@ class StatusWriter:
                 problem.why not in events.EXPECTED_REASONS for problem in problems
             ),
             "problems": [
-                *self._remarks.values(),
+                *self._warnings.values(),
                 *(StoredProblem(p.path, p.why.value, p.message) for p in problems[:MAX_LISTED]),
             ],
         }
