@@ -64,7 +64,7 @@ class StatusWriter:
                 direction=folder.direction.value,
             )
             self._stored, self._is_unsaved = stored, False
-        self._is_full = True
+        self._is_full_pass = True
         self._conflicts: dict[str, tuple[str, ...]] = {}
         self._problems: dict[str, Problem] = {}
         self._warnings: dict[str, StoredProblem] = {}
@@ -130,7 +130,7 @@ class StatusWriter:
         """Update the note by an event."""
         match event:
             case events.PassStarted(_, is_full):
-                self._is_full = is_full
+                self._is_full_pass = is_full
             case events.Conflicted(path, copies):
                 self._conflicts[path] = copies
             case events.Settled(path):
@@ -203,10 +203,10 @@ class StatusWriter:
                 self._stored, self._is_unsaved = note, False
 
     def _record_outcome(self, outcome: Outcome) -> None:
-        if self._is_full:
+        if self._is_full_pass:
             # Only a full pass finds all problems, so only then the old ones are dropped.
             self._problems.clear()
-        if self._is_full or self._pending:
+        if self._is_full_pass or self._pending:
             self._load_ledger_status()
         self._problems.update((problem.path, problem) for problem in outcome.problems)
         listed = sorted(self._conflicts.items())[:MAX_LISTED]
