@@ -233,7 +233,7 @@ def test_a_folder_that_is_forgotten_during_a_retry_is_not_opened(
 
     async def sync(_node: TargetNode) -> None:
         record.forget(dismiss_watchers=True)
-        await watcher.opened()
+        await watcher.on_folder_opened()
         pytest.fail("a pass would start")
 
     async def until_noted() -> None:

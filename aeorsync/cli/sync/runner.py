@@ -369,7 +369,7 @@ class FolderRunner:
     async def _run_passes(self, sync: FolderSync) -> int:
         async with sync, self._status.write_in_background(sync.status):
             if watcher := self._watcher:
-                await watcher.opened()
+                await watcher.on_folder_opened()
                 await run_until_first_done(
                     sync.watch(self._report_event, watcher.retry),
                     self._check_after_each_pass(watcher),

@@ -88,7 +88,7 @@ class Watcher:
             await self._pair.require_cluster(client)
         await blocking.run(self._refuse_forgotten)
 
-    async def opened(self) -> None:
+    async def on_folder_opened(self) -> None:
         """Take over the status note, now that this process has locked the folder."""
         await blocking.run(self._refuse_forgotten)
         await blocking.run(self._take_over_note)
