@@ -382,7 +382,7 @@ class FolderRunner:
         while True:
             await self._pass_ended.wait()
             self._pass_ended.clear()
-            await watcher.pass_ended()
+            await watcher.on_pass_ended()
             # Another user may have begun to sync a folder around this one.
             await blocking.run(self._refuse_other_users_overlaps)
 

@@ -94,7 +94,7 @@ class Watcher:
         await blocking.run(self._take_over_note)
         self.retry.record_opened()
 
-    async def pass_ended(self) -> None:
+    async def on_pass_ended(self) -> None:
         """Remember which folder and cluster were synced."""
         await blocking.run(self._pair.update_from_record, self._status.record, self._status.note)
 
