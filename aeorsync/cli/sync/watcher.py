@@ -105,7 +105,7 @@ class Watcher:
     ) -> None:
         while True:
             try:
-                await run_until_first_done(self._attempt(sync), self._until_paused())
+                await run_until_first_done(self._attempt_sync(sync), self._until_paused())
             except _ForgottenError:
                 await self._until_synced_again()
             except LedgerLostError as error:
@@ -122,7 +122,7 @@ class Watcher:
                 await self.retry.wait(seconds, self._until_user_acts)
             await self._sit_out_pause()
 
-    async def _attempt(self, sync: Callable[[TargetNode], Coroutine[Any, Any, object]]) -> None:
+    async def _attempt_sync(self, sync: Callable[[TargetNode], Coroutine[Any, Any, object]]) -> None:
         await blocking.run(self._refuse_forgotten)
         await blocking.run(self._select_record)
         if not await blocking.run(self._publish):
