@@ -61,7 +61,7 @@ class Watcher:
         report: Report,
     ) -> None:
         """``find_node`` reads the server's address and the key from the current login."""
-        self.retry = Retry(report, self._explain)
+        self.retry = Retry(report, self._explain_failure)
         self._folder = folder
         self._registry = registry
         self._status = status
@@ -146,7 +146,7 @@ class Watcher:
                 raise
             raise DeniedError(error.message) from error
 
-    def _explain(self, error: Exception) -> str:
+    def _explain_failure(self, error: Exception) -> str:
         try:
             return explain_failure(error, self._folder, self._node)
         except (AeorError, OSError):  # the advice depends on the logins, which cannot be read
@@ -223,7 +223,7 @@ class Watcher:
 
     def _start_anew(self) -> None:
         self._was_paused, self._started_at = False, SystemClock().now_ms()
-        self.retry = Retry(self._report, self._explain)
+        self.retry = Retry(self._report, self._explain_failure)
 
     # The status note and the heartbeat
 
