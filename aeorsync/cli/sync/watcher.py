@@ -107,7 +107,7 @@ class Watcher:
             try:
                 await run_until_first_done(self._attempt_sync(sync), self._until_paused())
             except _ForgottenError:
-                await self._until_synced_again()
+                await self._wait_until_synced_again()
             except LedgerLostError as error:
                 self._report(Noted("", error.message))
                 await asyncio.sleep(FIRST_PAUSE_S)
@@ -162,7 +162,7 @@ class Watcher:
         if self._is_forgotten():
             raise _ForgottenError
 
-    async def _until_synced_again(self) -> None:
+    async def _wait_until_synced_again(self) -> None:
         text = "this folder was forgotten, and is no longer synced. To resume, run"
         self._report(Noted("", f"{text} `{sync_command(self._folder)}`"))
         while True:
