@@ -168,11 +168,11 @@ class Watcher:
         while True:
             await asyncio.sleep(heartbeat.INTERVAL_S)
             with suppress(OSError):
-                if await blocking.run(self._take_new_record):
+                if await blocking.run(self._adopt_new_record):
                     break
         self._start_anew()
 
-    def _take_new_record(self) -> bool:
+    def _adopt_new_record(self) -> bool:
         """Return whether the folder was synced again with this client's options. Blocking."""
         folder, pair = self._folder, KnownFolderAndCluster(self._folder)
         record = self._registry.find_or_new(folder.local, folder.remote.url, folder.remote.path)
