@@ -119,7 +119,7 @@ class Watcher:
                 seconds = self.retry.record_failure(error)
                 with suppress(OSError):  # the missing heartbeat shows that the note is not current
                     await blocking.run(self._publish)
-                await self.retry.wait(seconds, self._until_user_acts)
+                await self.retry.wait(seconds, self._wait_for_user_action)
             await self._sit_out_pause()
 
     async def _attempt_sync(self, sync: Callable[[TargetNode], Coroutine[Any, Any, object]]) -> None:
@@ -190,7 +190,7 @@ class Watcher:
 
     # Waiting
 
-    async def _until_user_acts(self) -> None:
+    async def _wait_for_user_action(self) -> None:
         before = await blocking.run(self._user_state)
         while not await self._is_paused():
             await asyncio.sleep(_POLL_S)
