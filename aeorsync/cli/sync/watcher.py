@@ -191,13 +191,13 @@ class Watcher:
     # Waiting
 
     async def _wait_for_user_action(self) -> None:
-        before = await blocking.run(self._user_state)
+        before = await blocking.run(self._read_login_and_start_time)
         while not await self._is_paused():
             await asyncio.sleep(_POLL_S)
-            if await blocking.run(self._user_state) != before:
+            if await blocking.run(self._read_login_and_start_time) != before:
                 return
 
-    def _user_state(self) -> tuple[TargetNode | None, int | None]:
+    def _read_login_and_start_time(self) -> tuple[TargetNode | None, int | None]:
         """Return what a login, a single run and ``sync forget`` change. Blocking."""
         node = note = None
         with suppress(AeorError, OSError):
