@@ -105,7 +105,7 @@ class Watcher:
     ) -> None:
         while True:
             try:
-                await run_until_first_done(self._attempt_sync(sync), self._until_paused())
+                await run_until_first_done(self._attempt_sync(sync), self._wait_until_paused())
             except _ForgottenError:
                 await self._wait_until_synced_again()
             except LedgerLostError as error:
@@ -210,7 +210,7 @@ class Watcher:
         self._was_paused |= is_paused
         return is_paused
 
-    async def _until_paused(self) -> None:
+    async def _wait_until_paused(self) -> None:
         while not await self._is_paused():  # noqa: ASYNC110 - another process asks for it
             await asyncio.sleep(_POLL_S)
 
