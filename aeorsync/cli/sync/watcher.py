@@ -120,7 +120,7 @@ class Watcher:
                 with suppress(OSError):  # the missing heartbeat shows that the note is not current
                     await blocking.run(self._publish)
                 await self.retry.wait(seconds, self._wait_for_user_action)
-            await self._sit_out_pause()
+            await self._wait_for_pause_to_end()
 
     async def _attempt_sync(self, sync: Callable[[TargetNode], Coroutine[Any, Any, object]]) -> None:
         await blocking.run(self._refuse_forgotten)
@@ -214,7 +214,7 @@ class Watcher:
         while not await self._is_paused():  # noqa: ASYNC110 - another process asks for it
             await asyncio.sleep(_POLL_S)
 
-    async def _sit_out_pause(self) -> None:
+    async def _wait_for_pause_to_end(self) -> None:
         """Wait for the end of a pause, if there is one; then start as a new process would."""
         while await self._is_paused():  # noqa: ASYNC110 - another process ends it
             await asyncio.sleep(_POLL_S)
