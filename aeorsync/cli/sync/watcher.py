@@ -170,7 +170,7 @@ class Watcher:
             with suppress(OSError):
                 if await blocking.run(self._adopt_new_record):
                     break
-        self._start_anew()
+        self._reset_retry_state()
 
     def _adopt_new_record(self) -> bool:
         """Return whether the folder was synced again with this client's options. Blocking."""
@@ -219,9 +219,9 @@ class Watcher:
         while await self._is_paused():  # noqa: ASYNC110 - another process ends it
             await asyncio.sleep(_POLL_S)
         if self._was_paused:
-            self._start_anew()
+            self._reset_retry_state()
 
-    def _start_anew(self) -> None:
+    def _reset_retry_state(self) -> None:
         self._was_paused, self._started_at = False, SystemClock().now_ms()
         self.retry = Retry(self._report, self._explain_failure)
 
