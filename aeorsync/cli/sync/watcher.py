@@ -118,14 +118,14 @@ class Watcher:
                     raise
                 seconds = self.retry.record_failure(error)
                 with suppress(OSError):  # the missing heartbeat shows that the note is not current
-                    await blocking.run(self._publish)
+                    await blocking.run(self._publish_waiting_status)
                 await self.retry.wait(seconds, self._wait_for_user_action)
             await self._wait_for_pause_to_end()
 
     async def _attempt_sync(self, sync: Callable[[TargetNode], Coroutine[Any, Any, object]]) -> None:
         await blocking.run(self._refuse_forgotten)
         await blocking.run(self._select_record)
-        if not await blocking.run(self._publish):
+        if not await blocking.run(self._publish_waiting_status):
             raise BusyError("another aeorsync process is syncing this folder")
         self._node = await blocking.run(self._current_node)
         await blocking.run(self._pair.require_folder)
@@ -227,7 +227,7 @@ class Watcher:
 
     # The status note and the heartbeat
 
-    def _publish(self) -> bool:
+    def _publish_waiting_status(self) -> bool:
         """Write why the closed folder is not synced; False if another process has it. Blocking."""
         record = self._status.record
         with self._heartbeat_lock:
