@@ -91,7 +91,7 @@ class Watcher:
     async def on_folder_opened(self) -> None:
         """Take over the status note, now that this process has locked the folder."""
         await blocking.run(self._refuse_forgotten)
-        await blocking.run(self._take_over_note)
+        await blocking.run(self._take_over_status_file)
         self.retry.record_opened()
 
     async def on_pass_ended(self) -> None:
@@ -242,10 +242,10 @@ class Watcher:
                     record.create_directory()
             is_responsible = self._heartbeat.claim(record.folder)
         if is_responsible:
-            self._take_over_note()
+            self._take_over_status_file()
         return True
 
-    def _take_over_note(self) -> None:
+    def _take_over_status_file(self) -> None:
         self._status.start(
             self.retry.failure,
             started_at=self._started_at,
