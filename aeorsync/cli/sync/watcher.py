@@ -78,7 +78,7 @@ class Watcher:
     async def run(self, sync: Callable[[TargetNode], Coroutine[Any, Any, object]]) -> None:
         """Call ``sync`` again whenever it fails, until cancelled; raise only a permanent error."""
         try:
-            await run_until_first_done(self._sync_forever(sync), self._beat_forever())
+            await run_until_first_done(self._sync_forever(sync), self._write_heartbeats_forever())
         finally:
             self._heartbeat.close()
 
@@ -255,7 +255,7 @@ class Watcher:
         self._responsible_for = self._status.record.folder
         self._write_heartbeat()
 
-    async def _beat_forever(self) -> None:
+    async def _write_heartbeats_forever(self) -> None:
         while True:
             await asyncio.sleep(heartbeat.INTERVAL_S)
             # This hangs with the folder's disk, and so stops the heartbeat.
