@@ -86,11 +86,11 @@ class Watcher:
         """Before the folder is opened again, make sure that its cluster responds."""
         if self.retry.failure is not None or self._pair.has_lost_ledger:
             await self._pair.require_cluster(client)
-        await blocking.run(self._refuse_forgotten)
+        await blocking.run(self._raise_if_forgotten)
 
     async def on_folder_opened(self) -> None:
         """Take over the status note, now that this process has locked the folder."""
-        await blocking.run(self._refuse_forgotten)
+        await blocking.run(self._raise_if_forgotten)
         await blocking.run(self._take_over_status_file)
         self.retry.record_opened()
 
@@ -123,7 +123,7 @@ class Watcher:
             await self._wait_for_pause_to_end()
 
     async def _attempt_sync(self, sync: Callable[[TargetNode], Coroutine[Any, Any, object]]) -> None:
-        await blocking.run(self._refuse_forgotten)
+        await blocking.run(self._raise_if_forgotten)
         await blocking.run(self._select_record)
         if not await blocking.run(self._publish_waiting_status):
             raise BusyError("another aeorsync process is syncing this folder")
@@ -158,7 +158,7 @@ class Watcher:
         with self._heartbeat_lock:
             return self._heartbeat.is_dismissed()
 
-    def _refuse_forgotten(self) -> None:
+    def _raise_if_forgotten(self) -> None:
         if self._is_forgotten():
             raise _ForgottenError
 
