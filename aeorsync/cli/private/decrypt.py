@@ -128,7 +128,7 @@ class _Decryptor:
                     and not parent.endswith(f"{NAME_CONTINUATION}/")
                 ):
                     path = self._key.decrypt_path(hidden)
-                    self._entry(source, name, path, is_folder=is_folder)
+                    self._decrypt_entry(source, name, path, is_folder=is_folder)
                 if is_folder:
                     with _open_folder(name, source) as inner:
                         self.walk(inner, f"{hidden}/")
@@ -138,7 +138,7 @@ class _Decryptor:
                 reason = error.strerror if isinstance(error, OSError) else error.message
                 self._report.problems.append((path, reason or str(error)))
 
-    def _entry(self, source: int, name: str, path: str, *, is_folder: bool) -> None:
+    def _decrypt_entry(self, source: int, name: str, path: str, *, is_folder: bool) -> None:
         if error_message := names.path_error(path):
             raise ConflictError(error_message)
         *parents, own = path.split("/")
