@@ -142,7 +142,7 @@ class _Decryptor:
         if error_message := names.path_error(path):
             raise ConflictError(error_message)
         *parents, own = path.split("/")
-        with self._made([*parents, own] if is_folder else parents) as folder:
+        with self._open_output_folder([*parents, own] if is_folder else parents) as folder:
             if is_folder:
                 return
             with _open_regular_file(name, source) as file:
@@ -161,7 +161,7 @@ class _Decryptor:
         self._report.size += seal.size
 
     @contextmanager
-    def _made(self, parents: list[str]) -> Iterator[int]:
+    def _open_output_folder(self, parents: list[str]) -> Iterator[int]:
         """Open a folder of the output, and make those that are missing."""
         with ExitStack() as stack:
             folder = self._top
