@@ -152,7 +152,7 @@ class _Decryptor:
                     self._report.skipped += 1
                     return
                 if seal.kind == "file":
-                    self._write(Path(f"/proc/self/fd/{folder}", own), seal, pieces)
+                    self._write_decrypted_file(Path(f"/proc/self/fd/{folder}", own), seal, pieces)
                 elif error_message := names.link_target_error(seal.target):
                     raise ConflictError(error_message)
                 else:
@@ -176,7 +176,7 @@ class _Decryptor:
                     raise
             yield folder
 
-    def _write(self, to: Path, seal: Seal, pieces: Iterator[bytes]) -> None:
+    def _write_decrypted_file(self, to: Path, seal: Seal, pieces: Iterator[bytes]) -> None:
         entry = Entry(
             path=seal.path,
             size=seal.size,
