@@ -61,7 +61,7 @@ from aeorsync.folder.session import FolderSync
 from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import forget_command
 
-WAIT_S: Final = 60.0
+CLOSE_TIMEOUT_S: Final = 60.0
 """How long another process may take to close the folder."""
 _POLL_S: Final = 0.1
 _ACTIVITIES: Final = {
@@ -264,7 +264,7 @@ class LocalFolder:
         return planned | problems
 
     async def _wait_until_closed(self) -> None:
-        for _ in range(round(WAIT_S / _POLL_S)):
+        for _ in range(round(CLOSE_TIMEOUT_S / _POLL_S)):
             if not self._record.is_running:
                 return
             await asyncio.sleep(_POLL_S)
