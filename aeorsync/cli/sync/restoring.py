@@ -64,7 +64,7 @@ from aeorsync.runtime.command_lines import forget_command
 CLOSE_TIMEOUT_S: Final = 60.0
 """How long another process may take to close the folder."""
 _POLL_S: Final = 0.1
-_ACTIVITIES: Final = {
+_STEP_LABELS: Final = {
     RestoreStep.COMPARE: "Comparing this disk with the server",
     RestoreStep.SAVE: "Uploading local changes",
     RestoreStep.APPLY: "Restoring this disk",
@@ -206,7 +206,7 @@ class LocalFolder:
                     raise FolderUnusableError(error.message) from error
                 await blocking.run(complete, ledger, outcome)
 
-        with make_console(err=True).status(_ACTIVITIES[RestoreStep.COMPARE]):
+        with make_console(err=True).status(_STEP_LABELS[RestoreStep.COMPARE]):
             run_with_client(self._node, dry_run)
         return found
 
@@ -279,7 +279,7 @@ class LocalFolder:
             async with self._make_folder_sync(client, step, self._record.ledger, excluded_paths) as sync:
                 return await sync.run_once()
 
-        with make_console(err=True).status(_ACTIVITIES[step]):
+        with make_console(err=True).status(_STEP_LABELS[step]):
             self._outcome = outcome = run_with_client(self._node, passes)
         self._problems |= {self._scope.absolute(one.path): one for one in outcome.problems}
         return outcome
