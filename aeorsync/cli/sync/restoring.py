@@ -70,7 +70,7 @@ _STEP_LABELS: Final = {
     RestoreStep.APPLY: "Restoring this disk",
     RestoreStep.REFILL: "Downloading missing files",
 }
-_NOT_SYNCED: Final = frozenset(
+_NOT_SYNCED_REASONS: Final = frozenset(
     {ProblemReason.WITHHELD, ProblemReason.SPECIAL, ProblemReason.NOT_EMPTY}
 )
 """Problems about files that take no part in the sync, and so none in a restore."""
@@ -252,7 +252,7 @@ class LocalFolder:
         problems = {
             path: one.message
             for path, one in (found.problems | self._problems).items()
-            if one.why not in _NOT_SYNCED and (path in found.problems or path in found.planned)
+            if one.why not in _NOT_SYNCED_REASONS and (path in found.problems or path in found.planned)
         }
         planned = {
             path: _REASONS[one.act]
@@ -331,7 +331,7 @@ class LocalFolder:
         return {
             self._scope.absolute(one.path): one
             for one in problems
-            if one.why not in _NOT_SYNCED
+            if one.why not in _NOT_SYNCED_REASONS
             and not (one.why in EXPECTED_REASONS and one.path in skipped)
             and (
                 local.is_inside(one.path, self._restored_path) or local.is_inside(self._restored_path, one.path)
