@@ -342,10 +342,10 @@ class LocalFolder:
         return self._scope.relative(path.rstrip("/")) or ""
 
 
-_CHANGED_HERE: Final = "it was changed locally, and the server does not have that change"
+_CHANGED_LOCALLY_REASON: Final = "it was changed locally, and the server does not have that change"
 _REASONS: Final = {
-    PlannedAction.UPLOAD: _CHANGED_HERE,
-    PlannedAction.CONFLICT: _CHANGED_HERE,
+    PlannedAction.UPLOAD: _CHANGED_LOCALLY_REASON,
+    PlannedAction.CONFLICT: _CHANGED_LOCALLY_REASON,
     PlannedAction.DOWNLOAD: "it was not downloaded",
     PlannedAction.DELETE_LOCAL: "it was not deleted locally",
     PlannedAction.DELETE_REMOTE: "it is missing locally",
