@@ -255,7 +255,7 @@ class LocalFolder:
             if one.why not in _NOT_SYNCED_REASONS and (path in found.problems or path in found.planned)
         }
         planned = {
-            path: _REASONS[one.act]
+            path: _DIFFERENCE_REASONS[one.act]
             for path, one in found.planned.items()
             if not (path in kept and one.act is PlannedAction.DELETE_LOCAL)
         }
@@ -343,7 +343,7 @@ class LocalFolder:
 
 
 _CHANGED_LOCALLY_REASON: Final = "it was changed locally, and the server does not have that change"
-_REASONS: Final = {
+_DIFFERENCE_REASONS: Final = {
     PlannedAction.UPLOAD: _CHANGED_LOCALLY_REASON,
     PlannedAction.CONFLICT: _CHANGED_LOCALLY_REASON,
     PlannedAction.DOWNLOAD: "it was not downloaded",
