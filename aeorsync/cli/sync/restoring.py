@@ -81,7 +81,7 @@ class FolderUnusableError(CommandError):
 
 
 @dataclass(slots=True)
-class Comparison:
+class DiskComparison:
     """How the disk differs from the server at the restored path, by paths on the server.
 
     Attributes:
@@ -161,7 +161,7 @@ class LocalFolder:
         }
         return sorted(one for one in known if self.path in one.parents and one.is_dir())
 
-    def compare(self) -> Comparison:
+    def compare(self) -> DiskComparison:
         """Compare the disk with the server. It changes nothing, and a client may be running.
 
         Raises:
@@ -172,7 +172,7 @@ class LocalFolder:
                 "an older aeorsync synced it last, so its options are not known. Sync it with this"
                 " version (restart a watching client), then run this command again"
             )
-        found = Comparison()
+        found = DiskComparison()
 
         def collect(event: Event) -> None:
             if isinstance(event, Planned):
