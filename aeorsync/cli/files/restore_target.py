@@ -12,7 +12,7 @@ from aeorsync.cli.files.restore_report import RestoreFailures, suggestion_lines
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.suggested_commands import path_command
-from aeorsync.cli.sync.restoring import DiskComparison, FolderUnusableError, LocalFolder, find_folder
+from aeorsync.cli.sync.restoring import DiskComparison, FolderUnusableError, LocalFolder, find_local_folder
 from aeorsync.core.paths import TreePath, is_inside
 from aeorsync.folder.model.events import PlannedAction
 
@@ -35,7 +35,7 @@ class RestoreTarget:
         self.folder: LocalFolder | None = None
         self.before = DiskComparison()
         self.local_change_count = 0
-        self._synced = find_folder(where)
+        self._synced = find_local_folder(where)
         self._unusable_reason: str | None = None
         self._was_on_disk = self._synced is not None and self._synced.exists_locally(where.path)
         if where.local is None:

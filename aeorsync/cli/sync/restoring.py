@@ -99,7 +99,7 @@ class DiskComparison:
     is_all_equal: bool = True
 
 
-def find_folder(where: ServerPath) -> "LocalFolder | None":
+def find_local_folder(where: ServerPath) -> "LocalFolder | None":
     """Return a folder of this machine that is synced with a path, or with one above it.
 
     For a local path, that is the innermost folder which contains it.
