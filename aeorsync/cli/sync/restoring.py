@@ -184,7 +184,7 @@ class LocalFolder:
         def complete(copy: Path, outcome: Outcome) -> None:
             absolute = self._scope.absolute
             with Ledger(copy) as ledger:
-                found.new = {at for at in found.planned if _is_new(ledger, self._relative_path(at))}
+                found.new = {at for at in found.planned if _is_absent_on_server(ledger, self._relative_path(at))}
                 found.copies = {
                     absolute(at): absolute(one.path)
                     for at, one in ledger.conflict_copies().items()
@@ -352,7 +352,7 @@ _DIFFERENCE_REASONS: Final = {
 }
 
 
-def _is_new(ledger: Ledger, path: str) -> bool:
+def _is_absent_on_server(ledger: Ledger, path: str) -> bool:
     """Whether the server has nothing at a path."""
     change = ledger.pending_at(path)
     return ledger.synced_state(path) is None if change is None else not change
