@@ -33,7 +33,7 @@ from aeorsync.folder.ledger.registry import (
 from aeorsync.runtime.redact import redact
 
 _MAX_SHOWN: Final = 20
-_CLIENTS: Final = {
+_CLIENT_STATE_LABELS: Final = {
     ClientState.NONE: "no client is running",
     ClientState.RUNNING: "a client is running",
     ClientState.STARTING: "the client is starting",
@@ -121,7 +121,7 @@ def _status_lines(status: FolderStatus, code: str, width: int | None) -> Iterato
     yield Text.assemble(
         "  ",
         (_describe_state(note, status.client), _STYLES[note.state]),
-        f"; {_CLIENTS[status.client]}; last pass {format_time_ago(note.last_pass)}",
+        f"; {_CLIENT_STATE_LABELS[status.client]}; last pass {format_time_ago(note.last_pass)}",
     )
     yield from _wrap_message(note.reason, width)
     yield from _wrap_message(status.advice, width)
