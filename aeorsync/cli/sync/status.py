@@ -42,7 +42,7 @@ _CLIENT_STATE_LABELS: Final = {
     ClientState.PAUSED: "paused by another command",
     ClientState.NOT_RESPONDING: "the client does not respond",
 }
-_STYLES: Final = {
+_STATE_STYLES: Final = {
     FolderState.NEW: "dim",
     FolderState.SYNCED: "green",
     FolderState.WAITING: "yellow",
@@ -120,7 +120,7 @@ def _status_lines(status: FolderStatus, code: str, width: int | None) -> Iterato
     yield Text.assemble((redact(note.local), "bold"), f" {arrow} {remote}")
     yield Text.assemble(
         "  ",
-        (_describe_state(note, status.client), _STYLES[note.state]),
+        (_describe_state(note, status.client), _STATE_STYLES[note.state]),
         f"; {_CLIENT_STATE_LABELS[status.client]}; last pass {format_time_ago(note.last_pass)}",
     )
     yield from _wrap_message(note.reason, width)
