@@ -51,7 +51,7 @@ _STATE_STYLES: Final = {
     FolderState.PROBLEMS: "red",
     FolderState.STOPPED: "red",
 }
-_WORST_FIRST: Final = (
+_STATES_WORST_FIRST: Final = (
     FolderState.STOPPED,
     FolderState.OFFLINE,
     FolderState.PROBLEMS,
@@ -91,7 +91,7 @@ def show_status(local: str | None, *, as_json: bool) -> int:
 
 
 def _severity_rank(status: FolderStatus) -> int:
-    return _WORST_FIRST.index(status.note.state)
+    return _STATES_WORST_FIRST.index(status.note.state)
 
 
 def _state_code(record: FolderRecord) -> str:
