@@ -80,7 +80,7 @@ def show_status(local: str | None, *, as_json: bool) -> int:
         console = Console(highlight=False, markup=False, emoji=False, soft_wrap=True)
         width = console.width if console.is_terminal else None
         for status, record in shown:
-            for line in _status_lines(status, _state_code(record), width):
+            for line in _status_lines(status, _private_state_code(record), width):
                 console.print(line)
         if not shown:
             console.print(
@@ -94,7 +94,7 @@ def _severity_rank(status: FolderStatus) -> int:
     return _STATES_WORST_FIRST.index(status.note.state)
 
 
-def _state_code(record: FolderRecord) -> str:
+def _private_state_code(record: FolderRecord) -> str:
     """Return the state code that all in-sync devices of a private folder share."""
     with suppress(AeorError):
         if (key := read_key(record.folder)) is not None and record.ledger.exists():
@@ -110,7 +110,7 @@ def _status_to_dict(status: FolderStatus, record: FolderRecord) -> dict[str, Any
         "advice": status.advice,
         "held": held_deletions_json(record, status.note),
     }
-    return {**fields, "state_code": code} if (code := _state_code(record)) else fields
+    return {**fields, "state_code": code} if (code := _private_state_code(record)) else fields
 
 
 def _status_lines(status: FolderStatus, code: str, width: int | None) -> Iterator[Text]:
