@@ -179,11 +179,11 @@ def _describe_state(note: StatusRecord, client: ClientState) -> str:
             text = f"not in sync: {note.problem_count} problem{'s' * (note.problem_count != 1)}"
         case FolderState.OFFLINE:
             since = format_time_ago(note.offline_since)
-            text = f"offline for {_duration(since)}" if is_current else f"went offline {since}"
+            text = f"offline for {_strip_ago(since)}" if is_current else f"went offline {since}"
         case FolderState.STOPPED:
             is_waiting = note.cause and is_current
             text = (
-                f"waiting for {_duration(format_time_ago(note.since))}"
+                f"waiting for {_strip_ago(format_time_ago(note.since))}"
                 if is_waiting
                 else "stopped"
             )
@@ -192,7 +192,7 @@ def _describe_state(note: StatusRecord, client: ClientState) -> str:
     return text
 
 
-def _duration(since: str) -> str:
+def _strip_ago(since: str) -> str:
     return since.removesuffix(" ago")
 
 
