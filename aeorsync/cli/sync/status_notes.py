@@ -30,7 +30,7 @@ from aeorsync.folder.watch.watch import NOT_ALL_WATCHED
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 
-_EVERY_S: Final = 1.0
+_WRITE_INTERVAL_S: Final = 1.0
 
 
 class StatusWriter:
@@ -264,4 +264,4 @@ class StatusWriter:
             await self._changed.wait()
             self._changed.clear()
             await self.write()
-            await asyncio.sleep(_EVERY_S)
+            await asyncio.sleep(_WRITE_INTERVAL_S)
