@@ -156,7 +156,7 @@ def convert(
     """
     from aeorsync.cli.private.convert import convert_folder  # noqa: PLC0415
 
-    convert_folder(_local(folder), parse_server_path(root, caller), caller, is_agreed=yes)
+    convert_folder(_local_folder_path(folder), parse_server_path(root, caller), caller, is_agreed=yes)
 
 
 @private.command("unmark")
@@ -168,10 +168,10 @@ def unmark(folder: LocalArgument, *, yes: YesOption = False, as_json: JsonOption
     """
     from aeorsync.cli.private import unmark  # noqa: PLC0415
 
-    unmark.unmark(_local(folder), is_agreed=yes, as_json=as_json)
+    unmark.unmark(_local_folder_path(folder), is_agreed=yes, as_json=as_json)
 
 
-def _local(text: str) -> Path:
+def _local_folder_path(text: str) -> Path:
     from aeorsync.config.folders import parse_local  # noqa: PLC0415
 
     return parse_local(RawValue(text, "FOLDER"))
