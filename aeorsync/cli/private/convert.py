@@ -38,7 +38,7 @@ from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Status
 from aeorsync.runtime import blocking, private_marker, randomness
 from aeorsync.runtime.redact import escape_unprintable
 
-_OUT_OF_REACH: Final = (
+_PURGE_LIMITS_MESSAGE: Final = (
     "The nodes' databases keep the old names in their tombstones until those expire. "
     "Exports, backups, other machines, nodes behind a peer filter and unused disk blocks may "
     "still have contents."
@@ -249,7 +249,7 @@ def _report(
         say_wrapped(f"{root} is private now, with {format_count(files, 'file')}. {verdict}")
         print_lines(*(Text(escape_unprintable(f"  {line}"), "yellow") for line in remaining))
         command = ["aeorsync", "sync", str(local), f"{where.node.url}{root}", "--private"]
-        text = f"{_OUT_OF_REACH} To sync it, here and on other machines:"
+        text = f"{_PURGE_LIMITS_MESSAGE} To sync it, here and on other machines:"
         say_wrapped(text, escape_unprintable(shlex.join(command)))
     if remaining:
         text = f"{root} is private, but plaintext remains on a node"
