@@ -59,7 +59,7 @@ def convert_folder(
     if local.exists() and not local.is_dir():
         raise CommandError(f"{local} is a file, not a folder; nothing was changed", Exit.USAGE)
     is_new = run_with_client(
-        where.node, lambda client: _conversion(client, root).check_convertible()
+        where.node, lambda client: _make_silent_conversion(client, root).check_convertible()
     )
     cluster = run_with_client(where.node, lambda client: client.blob_config()).cluster
     record = _record_of(registry, local, where, cluster)
@@ -67,7 +67,7 @@ def convert_folder(
     _confirm(local, where, before, is_agreed=is_agreed)
     passphrase = ask_passphrase(root, is_new=is_new)
     key, recovery = run_with_client(
-        where.node, lambda client: _conversion(client, root).unlock_or_create(passphrase)
+        where.node, lambda client: _make_silent_conversion(client, root).unlock_or_create(passphrase)
     )
     if recovery is not None:
         print_recovery_passphrase(root, recovery, state="is being converted to a private folder")
@@ -91,7 +91,7 @@ def convert_folder(
     _report(local, where, files, remaining, as_json=caller.as_json)
 
 
-def _conversion(client: BaseClient, root: str) -> Conversion:
+def _make_silent_conversion(client: BaseClient, root: str) -> Conversion:
     return Conversion(client, root, lambda *_: None)
 
 
