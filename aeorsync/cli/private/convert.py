@@ -62,7 +62,7 @@ def convert_folder(
         where.node, lambda client: _make_silent_conversion(client, root).check_convertible()
     )
     cluster = run_with_client(where.node, lambda client: client.blob_config()).cluster
-    record = _record_of(registry, local, where, cluster)
+    record = _find_or_create_record(registry, local, where, cluster)
     before = _preview(where, root)
     _confirm(local, where, before, is_agreed=is_agreed)
     passphrase = ask_passphrase(root, is_new=is_new)
@@ -95,7 +95,7 @@ def _make_silent_conversion(client: BaseClient, root: str) -> Conversion:
     return Conversion(client, root, lambda *_: None)
 
 
-def _record_of(
+def _find_or_create_record(
     registry: FolderRegistry, local: Path, where: ServerPath, cluster: str
 ) -> FolderRecord:
     """Return the sync record of the local folder; refuse one that does not belong to the path."""
