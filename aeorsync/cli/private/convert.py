@@ -63,7 +63,7 @@ def convert_folder(
     )
     cluster = run_with_client(where.node, lambda client: client.blob_config()).cluster
     record = _find_or_create_record(registry, local, where, cluster)
-    before = _preview(where, root)
+    before = _preview_purge(where, root)
     _confirm(local, where, before, is_agreed=is_agreed)
     passphrase = ask_passphrase(root, is_new=is_new)
     key, recovery = run_with_client(
@@ -85,7 +85,7 @@ def convert_folder(
         files = run_with_client(where.node, work)
     # The deleted staging copy would outlive later purges in the private folder.
     for path in (root + STAGING_SUFFIX + SUFFIX, root + STAGING_SUFFIX):
-        if _preview(where, path) is not None:
+        if _preview_purge(where, path) is not None:
             purge.start_purge(where.node, path, None)
     remaining = list(_remaining_plaintext(where, purges))
     _report(local, where, files, remaining, as_json=caller.as_json)
@@ -130,7 +130,7 @@ def _is_another_folder(record: FolderRecord, local: Path) -> bool:
     return not identity.is_ledger_folder_at(record.ledger, local)
 
 
-def _preview(where: ServerPath, path: str) -> JsonResponse | None:
+def _preview_purge(where: ServerPath, path: str) -> JsonResponse | None:
     """Return what a purge of a path would remove; None if nothing is known of it."""
     try:
         return purge.preview_purge(where, path)
@@ -186,7 +186,7 @@ def _make_purge_callbacks(where: ServerPath, purges: list[JsonResponse]) -> Purg
     """Return the requests of a purge; the responses of those that ran go to ``purges``."""
 
     async def preview() -> str | None:
-        found = await blocking.run(_preview, where, where.path)
+        found = await blocking.run(_preview_purge, where, where.path)
         return None if found is None else str(found["seen"])
 
     async def run(seen: str) -> bool:
@@ -212,7 +212,7 @@ def _remaining_plaintext(where: ServerPath, purges: list[JsonResponse]) -> Itera
     ):
         yield from pending
         yield "then run the same command again: it encrypts files that only those nodes had"
-    left = _preview(where, where.path)
+    left = _preview_purge(where, where.path)
     if left is not None and left["files"] > 1:  # one is the marker file
         files = format_count(left["files"] - 1, "unencrypted file")
         yield f"{where.path} has {files} again; run the same command again"
