@@ -64,7 +64,7 @@ def convert_folder(
     cluster = run_with_client(where.node, lambda client: client.blob_config()).cluster
     record = _find_or_create_record(registry, local, where, cluster)
     before = _preview_purge(where, root)
-    _confirm(local, where, before, is_agreed=is_agreed)
+    _confirm_conversion(local, where, before, is_agreed=is_agreed)
     passphrase = ask_passphrase(root, is_new=is_new)
     key, recovery = run_with_client(
         where.node, lambda client: _make_silent_conversion(client, root).unlock_or_create(passphrase)
@@ -143,7 +143,7 @@ def _preview_purge(where: ServerPath, path: str) -> JsonResponse | None:
     return None
 
 
-def _confirm(
+def _confirm_conversion(
     local: Path, where: ServerPath, found: JsonResponse | None, *, is_agreed: bool
 ) -> None:
     snapshots = len(found["snapshots"]) if found else 0
