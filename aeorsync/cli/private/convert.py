@@ -78,7 +78,7 @@ def convert_folder(
             conversion = Conversion(client, root, shown.told(root))
             await conversion.copy_to_new_store(key)
             # Before the purge, which an unencrypted sync would repeat in the local folder.
-            await blocking.run(_switch_local, record, local, where, cluster, key)
+            await blocking.run(_make_local_sync_private, record, local, where, cluster, key)
             await conversion.verify_and_purge(key, _make_purge_callbacks(where, purges))
             return conversion.file_count
 
@@ -157,7 +157,7 @@ def _confirm_conversion(
     confirm(escape_unprintable(question), is_agreed=is_agreed)
 
 
-def _switch_local(
+def _make_local_sync_private(
     record: FolderRecord, local: Path, where: ServerPath, cluster: str, key: FolderKey
 ) -> None:
     """Make the next sync of the local folder an encrypted one. Blocking."""
