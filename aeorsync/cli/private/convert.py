@@ -88,7 +88,7 @@ def convert_folder(
         if _preview_purge(where, path) is not None:
             purge.start_purge(where.node, path, None)
     remaining = list(_remaining_plaintext(where, purges))
-    _report(local, where, files, remaining, as_json=caller.as_json)
+    _print_result(local, where, files, remaining, as_json=caller.as_json)
 
 
 def _make_silent_conversion(client: BaseClient, root: str) -> Conversion:
@@ -238,7 +238,7 @@ async def _without_marker_files(client: BaseClient, paths: Iterable[str]) -> lis
     ]
 
 
-def _report(
+def _print_result(
     local: Path, where: ServerPath, files: int, remaining: list[str], *, as_json: bool
 ) -> None:
     root = where.path
