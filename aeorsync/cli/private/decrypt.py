@@ -31,7 +31,7 @@ from aeorsync.errors import DECODE_ERRORS, AeorError, ConflictError, CorruptErro
 from aeorsync.folder.disk import names
 from aeorsync.wire.limits import MIB
 
-_FOLDER: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
+_OPEN_FOLDER_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 _READ: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _THERE: Final = "another file exists at this path; it was not overwritten"
 
@@ -98,7 +98,7 @@ def _open_regular_file(name: str, folder: int | None) -> Iterator[BinaryIO]:
 @contextmanager
 def _open_folder(name: str | Path, parent: int | None = None) -> Iterator[int]:
     """Open a folder; one in another folder never through a symlink."""
-    handle = os.open(name, _FOLDER if parent is None else _FOLDER | os.O_NOFOLLOW, dir_fd=parent)
+    handle = os.open(name, _OPEN_FOLDER_FLAGS if parent is None else _OPEN_FOLDER_FLAGS | os.O_NOFOLLOW, dir_fd=parent)
     try:
         yield handle
     finally:
