@@ -32,7 +32,7 @@ from aeorsync.folder.disk import names
 from aeorsync.wire.limits import MIB
 
 _OPEN_FOLDER_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
-_READ: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
+_OPEN_FILE_FLAGS: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _THERE: Final = "another file exists at this path; it was not overwritten"
 
 
@@ -91,7 +91,7 @@ def _open_regular_file(name: str, folder: int | None) -> Iterator[BinaryIO]:
     """Open a file to read; nodes have only files in a private folder."""
     if not stat.S_ISREG(os.stat(name, dir_fd=folder, follow_symlinks=False).st_mode):
         raise ForgedError("it was written without the key")
-    with os.fdopen(os.open(name, _READ, dir_fd=folder), "rb") as file:
+    with os.fdopen(os.open(name, _OPEN_FILE_FLAGS, dir_fd=folder), "rb") as file:
         yield file
 
 
