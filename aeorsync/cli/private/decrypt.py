@@ -33,7 +33,7 @@ from aeorsync.wire.limits import MIB
 
 _OPEN_FOLDER_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 _OPEN_FILE_FLAGS: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
-_THERE: Final = "another file exists at this path; it was not overwritten"
+_PATH_TAKEN_MESSAGE: Final = "another file exists at this path; it was not overwritten"
 
 
 def decrypt_folder(folder: Path, output: Path, *, as_json: bool) -> None:
@@ -172,7 +172,7 @@ class _Decryptor:
                     folder = stack.enter_context(_open_folder(name, folder))
                 except OSError as error:
                     if error.errno in {errno.ELOOP, errno.ENOTDIR}:
-                        raise ConflictError(_THERE) from error
+                        raise ConflictError(_PATH_TAKEN_MESSAGE) from error
                     raise
             yield folder
 
@@ -218,4 +218,4 @@ def _is_there(folder: int, name: str, seal: Seal) -> bool:
         with _open_regular_file(name, folder) as file:
             if hash_open_file(file) == seal.content:
                 return True
-    raise ConflictError(_THERE)
+    raise ConflictError(_PATH_TAKEN_MESSAGE)
