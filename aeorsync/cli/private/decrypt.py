@@ -146,7 +146,7 @@ class _Decryptor:
             if is_folder:
                 return
             with _open_regular_file(name, source) as file:
-                pieces = _pieces(file)
+                pieces = _read_encrypted_pieces(file)
                 seal = seals.decrypt_seal(self._key, next(pieces, b""), path, None)
                 if _is_there(folder, own, seal):
                     self._report.skipped += 1
@@ -198,7 +198,7 @@ class _Decryptor:
                 raise
 
 
-def _pieces(file: BinaryIO) -> Iterator[bytes]:
+def _read_encrypted_pieces(file: BinaryIO) -> Iterator[bytes]:
     splitter = PieceSplitter()
     while data := file.read(MIB):
         yield from splitter.feed(data)
