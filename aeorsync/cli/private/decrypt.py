@@ -148,7 +148,7 @@ class _Decryptor:
             with _open_regular_file(name, source) as file:
                 pieces = _read_encrypted_pieces(file)
                 seal = seals.decrypt_seal(self._key, next(pieces, b""), path, None)
-                if _is_there(folder, own, seal):
+                if _is_already_decrypted(folder, own, seal):
                     self._report.skipped += 1
                     return
                 if seal.kind == "file":
@@ -205,7 +205,7 @@ def _read_encrypted_pieces(file: BinaryIO) -> Iterator[bytes]:
     splitter.finish()
 
 
-def _is_there(folder: int, name: str, seal: Seal) -> bool:
+def _is_already_decrypted(folder: int, name: str, seal: Seal) -> bool:
     """Whether the output has that version already; raises `ConflictError` if it has another."""
     try:
         mode = os.stat(name, dir_fd=folder, follow_symlinks=False).st_mode
