@@ -26,7 +26,7 @@ from aeorsync.cli.files.transfer_report import (
 )
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.private.checks import PrivateCheck
-from aeorsync.cli.private.local import private_folder_of, private_folder_test, require_not_private
+from aeorsync.cli.private.local import private_folder_of, make_private_folder_predicate, require_not_private
 from aeorsync.cli.private.opening import as_private, run_on_paths
 from aeorsync.cli.private.routing import unshown_roots
 from aeorsync.client.base import BaseClient
@@ -141,7 +141,7 @@ class _Uploader:
         """Store each source in a folder."""
         beside: dict[Path, list[str]] = defaultdict(list)
         jobs = []
-        is_private = private_folder_test()
+        is_private = make_private_folder_predicate()
         for source in sources:
             if not as_private(client) and private_folder_of(source, is_private):
                 self._report.problems.append(

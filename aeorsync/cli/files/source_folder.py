@@ -4,7 +4,7 @@ from collections.abc import Collection, Container, Iterator, Sequence
 from operator import attrgetter
 from pathlib import Path
 
-from aeorsync.cli.private.local import private_folder_test
+from aeorsync.cli.private.local import make_private_folder_predicate
 from aeorsync.client.calls.writes import WriteOptions
 from aeorsync.core.versions import Kind
 from aeorsync.folder.disk import names, temp_names
@@ -39,7 +39,7 @@ class SourceFolder:
         self.problems: dict[str, str] = {}
         self._options = options
         self._only_names = only_names
-        self._is_private = private_folder_test()
+        self._is_private = make_private_folder_predicate()
         self.uploads = list(self._scan())
 
     def skip_path(self, path: str, reason: str) -> None:

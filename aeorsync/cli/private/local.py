@@ -17,7 +17,7 @@ from aeorsync.runtime import private_marker
 from aeorsync.runtime.redact import escape_unprintable
 
 
-def private_folder_test() -> Callable[[Path], bool]:
+def make_private_folder_predicate() -> Callable[[Path], bool]:
     """Return a function that says whether a directory itself is a private folder."""
     with suppress(StartupError):  # a service has no home directory
         state = app_directory("XDG_STATE_HOME")
@@ -31,7 +31,7 @@ def private_folder_test() -> Callable[[Path], bool]:
 def enclosing_private_folder(path: Path) -> Path | None:
     """Return the private folder that a local path is, or is in; None if there is none."""
     with suppress(FileNotFoundError):  # the working directory was deleted
-        return private_marker.find_private_folder(path, private_folder_test())
+        return private_marker.find_private_folder(path, make_private_folder_predicate())
     return None
 
 
@@ -45,7 +45,7 @@ def private_folder_of(source: Path, is_private: Callable[[Path], bool]) -> Path 
 
 def require_not_private(path: Path, reason: str) -> None:
     """Refuse a local path in a private folder; ``reason`` says why it would not be encrypted."""
-    private = private_folder_of(path, private_folder_test())
+    private = private_folder_of(path, make_private_folder_predicate())
     if private is None:
         return
     is_itself = Path(os.path.realpath(path)) == private
