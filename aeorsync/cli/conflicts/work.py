@@ -25,7 +25,7 @@ from aeorsync.cli.output.text import (
 )
 from aeorsync.cli.partial_results import report_progress_on_error
 from aeorsync.cli.private.checks import PrivateCheck
-from aeorsync.cli.private.opening import as_private, run_on_paths
+from aeorsync.cli.private.opening import as_private_client, run_on_paths
 from aeorsync.cli.suggested_commands import node_command, undo_command, undo_resolving_command
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import (
@@ -84,7 +84,7 @@ async def _list_readable_conflicts(
     found, roots, locked_counts = [], PrivateRootFinder(client), Counter[str]()
     for one in await client.conflicts():
         root, mark, _ = one.path.partition(f"{SUFFIX}/")
-        if mark and not as_private(client) and await roots.has_key_files(root):
+        if mark and not as_private_client(client) and await roots.has_key_files(root):
             locked_counts[root] += 1
         else:
             found.append(one)

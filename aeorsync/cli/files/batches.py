@@ -19,7 +19,7 @@ from typing import Final, TypeAlias
 from aeorsync.cli.files.transfer_report import ProgressBar, TransferReport
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import format_count
-from aeorsync.cli.private.opening import as_private
+from aeorsync.cli.private.opening import as_private_client
 from aeorsync.client.base import BaseClient
 from aeorsync.client.call import RETRY_TIMEOUT_S, Backoff
 from aeorsync.client.calls.changes import diff_pages
@@ -56,7 +56,7 @@ async def open_local_root(folder: Path, tag: str, client: BaseClient) -> AsyncIt
     Raises:
         CommandError: The folder cannot be opened.
     """
-    private = as_private(client)
+    private = as_private_client(client)
     try:
         root = await blocking.run(
             SafeRoot, folder, tag, None, private.store.key if private else PLAIN
@@ -187,7 +187,7 @@ class BatchTransfer:
 
 def _remote_backend(client: BaseClient, scope: RemoteScope) -> Server:
     """Return the folder-client backend for a plain or private folder."""
-    private = as_private(client)
+    private = as_private_client(client)
     return client if private is None else private.store.subfolder_server(scope.prefix)
 
 

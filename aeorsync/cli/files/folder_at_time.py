@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from aeorsync.cli.files.transfer_report import TransferReport
-from aeorsync.cli.private.opening import as_private
+from aeorsync.cli.private.opening import as_private_client
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Entry, PointInTimeChange
 from aeorsync.core.hashing import parse_hash
@@ -60,7 +60,7 @@ class FolderAtTime:
         """Change the current listing ``found`` into the listing of the earlier time."""
         await self.ask(client)  # the listing may include changes made since the first request
         strip_mark: Callable[[str], str] = str
-        if as_private(client):
+        if as_private_client(client):
             from aeorsync.core.private.seals import strip_mark  # noqa: PLC0415  # loads the ciphers
         for listed, state in found.items():
             if state.version:

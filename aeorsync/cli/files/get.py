@@ -26,7 +26,7 @@ from aeorsync.cli.files.transfer_report import (
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.private.checks import PrivateCheck
-from aeorsync.cli.private.opening import as_private, run_on_paths
+from aeorsync.cli.private.opening import as_private_client, run_on_paths
 from aeorsync.client.base import BaseClient
 from aeorsync.client.call import url_path
 from aeorsync.client.model import Entry
@@ -135,7 +135,7 @@ class _Downloader:
         found, scope = await self._list_folder(client, path), RemoteScope.from_path(path)
         if earlier is not None:
             await earlier.rewind_listing(client, scope, found, self._report)
-        if as_private(client):
+        if as_private_client(client):
             self._skip_forged(scope, found)
         sources = earlier.sources if earlier else {}
         own = name(path)
@@ -190,7 +190,7 @@ class _Downloader:
     async def _resolve_real_path(self, client: BaseClient, path: str) -> str:
         """Return the path of a folder after following symlinks, as the server lists it."""
         state = {"snapshot": self._source.snapshot, "fork": self._source.fork}
-        if private := as_private(client):
+        if private := as_private_client(client):
             return await private.real_path(path, **state)
         url = url_path("/files", path) + "/" * bool(path.strip("/"))
         page = await client.call("GET", url, query={**state, "after": "", "limit": 1})

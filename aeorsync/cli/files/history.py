@@ -27,7 +27,7 @@ from aeorsync.cli.output.text import (
 )
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
-from aeorsync.cli.private.opening import as_private, run_on_paths
+from aeorsync.cli.private.opening import as_private_client, run_on_paths
 from aeorsync.cli.suggested_commands import path_command
 from aeorsync.config.settings import Exit
 from aeorsync.core.versions import Kind
@@ -185,7 +185,7 @@ async def _fetch_history(client: "BaseClient", where: ServerPath, limit: int) ->
     from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 
     reply: JsonResponse
-    if as_private(client):
+    if as_private_client(client):
         reply = to_json(await client.history(where.path, limit))
         del reply["versions"]
         return reply

@@ -24,7 +24,7 @@ from aeorsync.cli.output.text import (
 )
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
-from aeorsync.cli.private.opening import as_private, run_on_paths
+from aeorsync.cli.private.opening import as_private_client, run_on_paths
 from aeorsync.cli.suggested_commands import path_command
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.core.paths import TreePath
@@ -208,7 +208,7 @@ def _resolve_stored_path(where: ServerPath) -> tuple[str, bool]:
     from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loads HTTP
 
     async def locate(client: "BaseClient") -> tuple[str, bool]:
-        if private := as_private(client):
+        if private := as_private_client(client):
             return private.store.server.encrypt_path(where.path), False
         return where.path, await whole_folders.is_private_root(client, where.path)
 

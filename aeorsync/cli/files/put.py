@@ -27,7 +27,7 @@ from aeorsync.cli.files.transfer_report import (
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.local import private_folder_of, make_private_folder_predicate, require_not_private
-from aeorsync.cli.private.opening import as_private, run_on_paths
+from aeorsync.cli.private.opening import as_private_client, run_on_paths
 from aeorsync.cli.private.routing import unshown_roots
 from aeorsync.client.base import BaseClient
 from aeorsync.client.calls.writes import WriteOptions
@@ -98,7 +98,7 @@ class _Uploader:
 
     async def all(self, client: BaseClient, sources: Sequence[Path], to: ServerPath) -> None:
         """Upload each source to its destination on the server."""
-        private = as_private(client)
+        private = as_private_client(client)
         if private and (self._options.fork or self._options.content_type):
             text = "--fork and --type cannot be used in it; nothing was changed"
             raise CommandError(f"{private.root} is private: {text}", Exit.USAGE)
@@ -143,7 +143,7 @@ class _Uploader:
         jobs = []
         is_private = make_private_folder_predicate()
         for source in sources:
-            if not as_private(client) and private_folder_of(source, is_private):
+            if not as_private_client(client) and private_folder_of(source, is_private):
                 self._report.problems.append(
                     (_destination_path(path, source), _LOCAL_PRIVATE_REASON)
                 )
@@ -152,7 +152,7 @@ class _Uploader:
             is_plain = source.name not in {"", "..", "-"} and not source.is_symlink()
             if is_plain and (source.is_dir() or source.is_file()):
                 beside[source.parent].append(source.name)
-            elif not as_private(client) and await PrivateRootFinder(client).is_root(
+            elif not as_private_client(client) and await PrivateRootFinder(client).is_root(
                 _destination_path(path, source)
             ):
                 self._report.problems.append(
@@ -160,7 +160,7 @@ class _Uploader:
                 )
             elif source != _STDIN and source.is_dir():
                 target = _destination_path(path, source)
-                if not as_private(client) and target in await unshown_roots(client, path):
+                if not as_private_client(client) and target in await unshown_roots(client, path):
                     self._report.problems.append((target, _HIDDEN_PRIVATE_REASON))
                 else:
                     await self._upload_folder(client, source, target)
@@ -188,7 +188,7 @@ class _Uploader:
 
     async def _upload_contents(self, client: BaseClient, contents: SourceFolder) -> None:
         """Store the contents of a local folder, as far as possible."""
-        if not as_private(client):
+        if not as_private_client(client):
             await self._skip_private_folders(client, contents)
         if self._options.fork is not None:
             # A batch can only be committed to the present state, not to a fork.

@@ -22,7 +22,7 @@ from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import aligned_lines, format_count, print_json, print_lines
 from aeorsync.cli.private import whole_folders
 from aeorsync.cli.private.checks import PrivateCheck
-from aeorsync.cli.private.opening import as_private, run_on_paths
+from aeorsync.cli.private.opening import as_private_client, run_on_paths
 from aeorsync.cli.suggested_commands import path_command
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import TrashEntry, UndeleteResult
@@ -130,7 +130,7 @@ async def _find_deleted_with_path(client: BaseClient, path: str) -> list[TrashEn
             raise
         return deleted_together(path, trash, None, recursive=True)
     # To a node, a directory that exists only through its contents is still deleted.
-    is_implied = path != "/" and not current.created_at and not as_private(client)
+    is_implied = path != "/" and not current.created_at and not as_private_client(client)
     return deleted_together(path, trash, None if is_implied else current, recursive=True)
 
 

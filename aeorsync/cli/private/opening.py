@@ -79,7 +79,7 @@ def require_plain(where: ServerPath, reason: str) -> None:
     run_unless_private(where, nothing, reason)
 
 
-def as_private(client: "BaseClient") -> "AsyncPrivateFolder | None":
+def as_private_client(client: "BaseClient") -> "AsyncPrivateFolder | None":
     """Return the client if it is that of a private folder, or else None."""
     if not client.is_private:
         return None

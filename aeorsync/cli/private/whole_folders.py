@@ -10,7 +10,7 @@ from contextlib import suppress
 from itertools import groupby
 
 from aeorsync.cli.node_requests import CommandError
-from aeorsync.cli.private.opening import as_private
+from aeorsync.cli.private.opening import as_private_client
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import CopyResult, UndeleteResult
 from aeorsync.client.private.roots import PrivateRootFinder, find_roots_below, has_access_rules
@@ -24,7 +24,7 @@ from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, Preco
 
 async def is_private_root(client: BaseClient, path: str) -> bool:
     """Whether a path is the root of a private folder that has its keys."""
-    if path == "/" or as_private(client):
+    if path == "/" or as_private_client(client):
         return False
     roots = PrivateRootFinder(client)
     return await roots.has_key_files(path) and await roots.is_root(path)
@@ -32,7 +32,7 @@ async def is_private_root(client: BaseClient, path: str) -> bool:
 
 async def refuse_marker_overwrite(client: BaseClient, path: str) -> None:
     """Raise `ConflictError` if writing to a path would replace a marker file."""
-    if not as_private(client) and await PrivateRootFinder(client).is_marker(path):
+    if not as_private_client(client) and await PrivateRootFinder(client).is_marker(path):
         raise ConflictError(f"{path} is a private folder; nothing was changed")
 
 
@@ -63,7 +63,7 @@ async def _require_all_of_it(client: BaseClient, root: str, verb: str, *steps: l
 
 async def require_none_split(client: BaseClient, folder: str, verb: str) -> None:
     """Refuse the same for a plain folder with a private one in it."""
-    for root in [] if as_private(client) else await find_roots_below(client, folder):
+    for root in [] if as_private_client(client) else await find_roots_below(client, folder):
         if is_inside(TreePath(root), TreePath(folder)) and await has_access_rules(client, root):
             raise CommandError(
                 f"{folder} was not {verb}: it contains the private folder {root}, and this "
@@ -104,7 +104,7 @@ async def delete(client: BaseClient, root: str, *, recursive: bool) -> None:
 
 async def undelete(client: BaseClient, root: str) -> UndeleteResult | None:
     """Restore a deleted private folder. None if none was deleted at that path."""
-    if root == "/" or as_private(client) or not await PrivateRootFinder(client).was_root(root):
+    if root == "/" or as_private_client(client) or not await PrivateRootFinder(client).was_root(root):
         return None
     if await client.exists(root):
         return None

@@ -22,7 +22,7 @@ from aeorsync.cli.output.text import (
 )
 from aeorsync.cli.passphrases import ask_new_passphrase, ask_passphrase
 from aeorsync.cli.private.checks import PrivateCheck
-from aeorsync.cli.private.opening import as_private, run_on_paths
+from aeorsync.cli.private.opening import as_private_client, run_on_paths
 from aeorsync.cli.private.routing import root_of
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.client.base import BaseClient
@@ -245,7 +245,7 @@ def _run_on_store(
     """Do something with the private folder that a path is, or else is in."""
 
     async def work(client: BaseClient) -> T:
-        folder = as_private(client)
+        folder = as_private_client(client)
         if folder is None or (is_root and folder.root != where.path):
             raise _no_root(where, folder and folder.root)
         return await act(folder.store)
