@@ -24,7 +24,7 @@ from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.text import aligned_lines, format_count, print_lines
 from aeorsync.cli.path_arguments import resolve_path
-from aeorsync.cli.private.opening import require_plain
+from aeorsync.cli.private.opening import require_unencrypted_path
 from aeorsync.config.settings import Exit
 from aeorsync.core.text import decode_text
 from aeorsync.runtime.clock import SystemClock
@@ -132,7 +132,7 @@ def share(
         caller.show({"items": items}, _render_link_list)
         return
     target = resolve_path(path, caller)
-    require_plain(target, "nodes cannot decrypt it for a public link; see aeorsync private invite")
+    require_unencrypted_path(target, "nodes cannot decrypt it for a public link; see aeorsync private invite")
     with hint_if_not_synced_yet(target):
         created = send_request(target.node, "POST", "/auth/keys", wish.request_body(target.path))
     caller.show({name: created[name] for name in _CREATED_LINK_FIELDS}, _render_created_link)

@@ -23,7 +23,7 @@ from aeorsync.cli.file_client import (
 from aeorsync.cli.node_requests import CommandError, JsonResponse
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import print_json, print_lines
-from aeorsync.cli.private.opening import require_plain
+from aeorsync.cli.private.opening import require_unencrypted_path
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.cli.synced_paths import find_local_path
 from aeorsync.config.folders import RemoteLocation, parse_local
@@ -193,7 +193,7 @@ def _reject_private_folder(node: TargetNode, path: TreePath) -> None:
         "an invitation code cannot unlock it. For a passphrase and an API key: aeorsync "
         "private invite"
     )
-    require_plain(ServerPath(node, path, is_folder=False), reason)
+    require_unencrypted_path(ServerPath(node, path, is_folder=False), reason)
 
 
 def _ask_if_local(text: str) -> bool:

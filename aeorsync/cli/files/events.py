@@ -12,7 +12,7 @@ from aeorsync.cli.node_requests import CommandError, JsonResponse
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles
 from aeorsync.cli.output.text import format_time, join_printable, print_json, print_lines
 from aeorsync.cli.path_arguments import resolve_path
-from aeorsync.cli.private.opening import require_plain
+from aeorsync.cli.private.opening import require_unencrypted_path
 from aeorsync.config.settings import Exit
 from aeorsync.core.suggestions import unknown_name_message
 from aeorsync.runtime.redact import escape_unprintable
@@ -77,7 +77,7 @@ def events(
     node, folder = caller.node, None
     if prefix is not None:
         where = resolve_path(prefix, caller)
-        require_plain(where, "nodes report events with encrypted paths; see aeorsync private path")
+        require_unencrypted_path(where, "nodes report events with encrypted paths; see aeorsync private path")
         node, folder = where.node, where.path
 
     async def listen(client: "BaseClient") -> None:

@@ -70,7 +70,7 @@ def run_unless_private(
     return run_with_client(where.node, checked)
 
 
-def require_plain(where: ServerPath, reason: str) -> None:
+def require_unencrypted_path(where: ServerPath, reason: str) -> None:
     """Raise `CommandError` if a path is a private folder, or in one."""
 
     async def nothing(_client: "BaseClient") -> None:
