@@ -41,9 +41,9 @@ def run_on_paths(
     first = paths[0]
 
     async def routed(client: "BaseClient") -> T:
-        from aeorsync.cli.private.routing import route  # noqa: PLC0415  # loads HTTP
+        from aeorsync.cli.private.routing import select_client  # noqa: PLC0415  # loads HTTP
 
-        return await work(await route(client, paths, check, destination))
+        return await work(await select_client(client, paths, check, destination))
 
     with hint_if_not_synced_yet(first):
         try:

@@ -49,7 +49,7 @@ class _StatCachingClient(BaseClient):
         return known
 
 
-async def route(
+async def select_client(
     client: BaseClient, paths: Sequence[ServerPath], check: PrivateCheck, destination: ServerPath | None
 ) -> BaseClient:
     """Return the client for some paths: the ordinary one, or that of their private folder.
