@@ -60,10 +60,10 @@ def run_unless_private(
     """Run work that cannot be done in a private folder; there, say ``reason`` not."""
 
     async def checked(client: "BaseClient") -> T:
-        from aeorsync.cli.private.routing import root_of  # noqa: PLC0415  # loads HTTP
+        from aeorsync.cli.private.routing import find_private_root  # noqa: PLC0415  # loads HTTP
         from aeorsync.client.private.roots import PrivateRootFinder  # noqa: PLC0415
 
-        if root := await root_of(PrivateRootFinder(client), where, PrivateCheck.MARKER):
+        if root := await find_private_root(PrivateRootFinder(client), where, PrivateCheck.MARKER):
             raise CommandError(f"{root} is private: {reason}")
         return await work(client)
 

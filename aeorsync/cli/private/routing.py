@@ -58,9 +58,9 @@ async def select_client(
         PassphraseNeededError: The private folder must be unlocked with a passphrase.
     """
     roots = PrivateRootFinder(client)
-    found = {await root_of(roots, one, check) for one in paths}
+    found = {await find_private_root(roots, one, check) for one in paths}
     if destination is not None:
-        found.add(await root_of(roots, destination, PrivateCheck.WRITE))
+        found.add(await find_private_root(roots, destination, PrivateCheck.WRITE))
     if len(found) > 1:
         raise _mixed_paths_error(min(filter(None, found)), has_destination=destination is not None)
     root = found.pop()
@@ -78,7 +78,7 @@ async def select_client(
     return folder
 
 
-async def root_of(roots: PrivateRootFinder, where: ServerPath, check: PrivateCheck) -> str | None:
+async def find_private_root(roots: PrivateRootFinder, where: ServerPath, check: PrivateCheck) -> str | None:
     """Return the root of the private folder above a path or, depending on ``check``, at it."""
     path, is_folder = where.path, where.is_folder and check is not PrivateCheck.PARENTS
     for note, stored in _synced_private_folders():

@@ -23,7 +23,7 @@ from aeorsync.cli.output.text import (
 from aeorsync.cli.passphrases import ask_new_passphrase, ask_passphrase
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private_client, run_on_paths
-from aeorsync.cli.private.routing import root_of
+from aeorsync.cli.private.routing import find_private_root
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.client.base import BaseClient
 from aeorsync.client.private import renewal, vault
@@ -255,7 +255,7 @@ def _run_on_store(
 
 def _require_root(where: ServerPath) -> None:
     root = run_with_client(
-        where.node, lambda client: root_of(PrivateRootFinder(client), where, PrivateCheck.WRITE)
+        where.node, lambda client: find_private_root(PrivateRootFinder(client), where, PrivateCheck.WRITE)
     )
     if root != where.path:
         raise _no_root(where, root)
