@@ -28,7 +28,7 @@ from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.local import private_folder_of, make_private_folder_predicate, require_not_private
 from aeorsync.cli.private.opening import as_private_client, run_on_paths
-from aeorsync.cli.private.routing import unshown_roots
+from aeorsync.cli.private.routing import find_unlisted_private_roots
 from aeorsync.client.base import BaseClient
 from aeorsync.client.calls.writes import WriteOptions
 from aeorsync.client.private.roots import PrivateRootFinder, find_roots_below
@@ -160,7 +160,7 @@ class _Uploader:
                 )
             elif source != _STDIN and source.is_dir():
                 target = _destination_path(path, source)
-                if not as_private_client(client) and target in await unshown_roots(client, path):
+                if not as_private_client(client) and target in await find_unlisted_private_roots(client, path):
                     self._report.problems.append((target, _HIDDEN_PRIVATE_REASON))
                 else:
                     await self._upload_folder(client, source, target)
@@ -222,7 +222,7 @@ class _Uploader:
         for root in found:
             contents.skip_path(contents.scope.relative(root) or "", _REMOTE_PRIVATE_REASON)
         if has_folders:
-            for root in await unshown_roots(client, absolute("")):
+            for root in await find_unlisted_private_roots(client, absolute("")):
                 contents.skip_path(contents.scope.relative(root) or "", _HIDDEN_PRIVATE_REASON)
 
     async def _find_existing_paths(

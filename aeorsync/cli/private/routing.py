@@ -105,7 +105,7 @@ async def find_private_root(roots: PrivateRootFinder, where: ServerPath, check: 
     )
 
 
-async def unshown_roots(client: BaseClient, folder: str) -> set[str]:
+async def find_unlisted_private_roots(client: BaseClient, folder: str) -> set[str]:
     """Return roots at or below a plain folder that its node may not show.
 
     These are the ones that this machine syncs, and deleted ones whose names nothing has taken.
