@@ -71,7 +71,7 @@ async def select_client(
         return plain
     from aeorsync.client.private.folder import AsyncPrivateFolder  # noqa: PLC0415  # the ciphers
 
-    folder = AsyncPrivateFolder(client, root, await _key(client, root, paths[0]))
+    folder = AsyncPrivateFolder(client, root, await _obtain_folder_key(client, root, paths[0]))
     if not await roots.is_marker(root):
         for remark in await folder.store.server.collect_warnings(repair=True):
             print_lines(Text(f"note: {escape_unprintable(remark)}", "yellow"), err=True)
@@ -128,7 +128,7 @@ async def find_unlisted_private_roots(client: BaseClient, folder: str) -> set[st
     return {root for root in found if f"{root}/".startswith(top)}
 
 
-async def _key(client: BaseClient, root: str, where: ServerPath) -> "FolderKey":
+async def _obtain_folder_key(client: BaseClient, root: str, where: ServerPath) -> "FolderKey":
     from aeorsync.client.private import vault  # noqa: PLC0415  # loads the ciphers
     from aeorsync.core.private.keys import FolderKey  # noqa: PLC0415
 
