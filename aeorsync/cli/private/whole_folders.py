@@ -41,7 +41,7 @@ async def move(client: BaseClient, root: str, destination: str) -> int:
     await _require_room(client, destination)
     # Opening the folder writes the marker file.
     steps = ["mv", root + SUFFIX, destination + SUFFIX], ["rm", root], ["private", "list", destination]
-    await _require_all_of_it(client, root, "moved", *steps)
+    await _require_unrestricted_access(client, root, "moved", *steps)
     links = await client.move(root + SUFFIX, destination + SUFFIX)
     await put_marker(client, destination)
     if await PrivateRootFinder(client).is_marker(root):
@@ -49,7 +49,7 @@ async def move(client: BaseClient, root: str, destination: str) -> int:
     return links
 
 
-async def _require_all_of_it(client: BaseClient, root: str, verb: str, *steps: list[str]) -> None:
+async def _require_unrestricted_access(client: BaseClient, root: str, verb: str, *steps: list[str]) -> None:
     """Refuse a key that may leave a part behind; ``steps`` are the commands that do it anyway."""
     if await has_access_rules(client, root):
         by_hand = " && ".join(shlex.join(["aeorsync", *step]) for step in steps)
@@ -96,7 +96,7 @@ async def delete(client: BaseClient, root: str, *, recursive: bool) -> None:
             f"{shlex.quote(root)}. To delete it anyway: aeorsync rm -r "
             f"{shlex.join([root + SUFFIX, root])}"
         )
-    await _require_all_of_it(client, root, "deleted", ["rm", "-r", root + SUFFIX, root])
+    await _require_unrestricted_access(client, root, "deleted", ["rm", "-r", root + SUFFIX, root])
     with suppress(NotFoundError):
         await client.delete(root)
     await client.delete(root + SUFFIX, recursive=True, confirmed=True)
