@@ -61,7 +61,7 @@ async def _require_unrestricted_access(client: BaseClient, root: str, verb: str,
         )
 
 
-async def require_none_split(client: BaseClient, folder: str, verb: str) -> None:
+async def require_full_access_to_private_subfolders(client: BaseClient, folder: str, verb: str) -> None:
     """Refuse the same for a plain folder with a private one in it."""
     for root in [] if as_private_client(client) else await find_roots_below(client, folder):
         if is_inside(TreePath(root), TreePath(folder)) and await has_access_rules(client, root):
