@@ -111,7 +111,7 @@ async def undelete(client: BaseClient, root: str) -> UndeleteResult | None:
     from aeorsync.client.private.store import map_concurrently  # noqa: PLC0415  # loads the ciphers
 
     done = UndeleteResult(path=root, paths=[root], missing=[], taken=[])
-    steps = await _steps_back(client, root + SUFFIX)
+    steps = await _plan_undelete(client, root + SUFFIX)
 
     async def bring(path: str) -> None:
         try:
@@ -135,7 +135,7 @@ async def undelete(client: BaseClient, root: str) -> UndeleteResult | None:
     return done
 
 
-async def _steps_back(client: BaseClient, store: str) -> dict[str, bool]:
+async def _plan_undelete(client: BaseClient, store: str) -> dict[str, bool]:
     """Return what to restore of a store, and whether with all that was deleted in it.
 
     With a folder a node also brings back what was deleted in it shortly before: here that would be
