@@ -38,7 +38,7 @@ async def refuse_marker_overwrite(client: BaseClient, path: str) -> None:
 
 async def move(client: BaseClient, root: str, destination: str) -> int:
     """Give a private folder another path; return how many public links went along."""
-    await _require_room(client, destination)
+    await _require_unused_destination(client, destination)
     # Opening the folder writes the marker file.
     steps = ["mv", root + SUFFIX, destination + SUFFIX], ["rm", root], ["private", "list", destination]
     await _require_unrestricted_access(client, root, "moved", *steps)
@@ -76,7 +76,7 @@ async def require_full_access_to_private_subfolders(client: BaseClient, folder: 
 
 async def copy(client: BaseClient, root: str, destination: str) -> CopyResult:
     """Make a second private folder with the same key, passphrases and files."""
-    await _require_room(client, destination)
+    await _require_unused_destination(client, destination)
     await client.copy(root + SUFFIX, destination + SUFFIX, exact=True)
     await put_marker(client, destination)
     return CopyResult([destination])
@@ -159,7 +159,7 @@ def _depth(path: str) -> int:
     return path.count("/")
 
 
-async def _require_room(client: BaseClient, destination: str) -> None:
+async def _require_unused_destination(client: BaseClient, destination: str) -> None:
     for path in (destination, destination + SUFFIX):
         if await client.exists(path):
             raise ConflictError(f"{path} exists; a private folder cannot replace it")
