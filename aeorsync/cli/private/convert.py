@@ -20,7 +20,7 @@ from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import format_count, print_json, print_lines
 from aeorsync.cli.passphrases import ask_passphrase
-from aeorsync.cli.private.work import say_wrapped
+from aeorsync.cli.private.work import print_wrapped
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.cli.sync.private import print_recovery_passphrase, store_key
 from aeorsync.client.base import BaseClient
@@ -246,11 +246,11 @@ def _print_result(
         print_json({"path": root, "folder": str(local), "files": files, "remaining": remaining})
     else:
         verdict = "Plaintext remains:" if remaining else "No node has unencrypted files there."
-        say_wrapped(f"{root} is private now, with {format_count(files, 'file')}. {verdict}")
+        print_wrapped(f"{root} is private now, with {format_count(files, 'file')}. {verdict}")
         print_lines(*(Text(escape_unprintable(f"  {line}"), "yellow") for line in remaining))
         command = ["aeorsync", "sync", str(local), f"{where.node.url}{root}", "--private"]
         text = f"{_PURGE_LIMITS_MESSAGE} To sync it, here and on other machines:"
-        say_wrapped(text, escape_unprintable(shlex.join(command)))
+        print_wrapped(text, escape_unprintable(shlex.join(command)))
     if remaining:
         text = f"{root} is private, but plaintext remains on a node"
         raise CommandError(escape_unprintable(text), Exit.PROBLEMS, is_reported=as_json)

@@ -84,11 +84,11 @@ def invite(where: ServerPath, name: str, *, as_json: bool) -> None:
     if as_json:
         print_json({"path": where.path, "name": name, "passphrase": generated, "rules": rules})
         return
-    say_wrapped(
+    print_wrapped(
         f"This passphrase opens {where.path}. It is shown only once; send it to {name} securely:"
     )
     print_lines(Text(f"\n    {generated}\n", "bold"))
-    say_wrapped("They also need an API key. To create one for just this folder:")
+    print_wrapped("They also need an API key. To create one for just this folder:")
     lines = [shlex.join(["aeorsync", "keys", "create", name])]
     lines += [f"    --rule {shlex.quote(rule)}" for rule in rules]
     print_lines(Text(""), *(Text(f"    {escape_unprintable(line)} \\", "cyan") for line in lines))
@@ -115,7 +115,7 @@ def remove(where: ServerPath, name: str, *, is_agreed: bool, as_json: bool) -> N
     if as_json:
         print_json({"path": where.path, "removed": name})
         return
-    say_wrapped(
+    print_wrapped(
         f"The passphrase of {name} no longer opens {where.path}. They keep their copies of "
         "the files and the folder's key, so revoke their API key (aeorsync keys revoke). If "
         "they can access a node or its disks:",
@@ -146,7 +146,7 @@ def change_passphrase(where: ServerPath, name: str | None, *, as_json: bool) -> 
     if as_json:
         print_json({"path": where.path, "name": name})
         return
-    say_wrapped(
+    print_wrapped(
         f'The passphrase "{name}" of {where.path} was changed. Anyone with the old one and an '
         "old copy of the key files, which nodes keep in the trash, can still open the "
         "folder. To prevent that:",
@@ -189,7 +189,7 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
 
 
 def _print_renewed(where: ServerPath, done: renewal.RenewalResult) -> None:
-    say_wrapped(
+    print_wrapped(
         f"{where.path} has a new key; {format_count(done.files, 'file')} re-encrypted, "
         f"{format_size(done.size)}. Your new passphrase opens it, and so "
         "do the following, which are "
@@ -197,18 +197,18 @@ def _print_renewed(where: ServerPath, done: renewal.RenewalResult) -> None:
     )
     rows = [(generated, escape_unprintable(name)) for name, generated in done.passphrases.items()]
     print_lines(Text(""), *aligned_lines(("PASSPHRASE", "NAME"), rows), Text(""))
-    say_wrapped("Machines that sync it stop with exit code 33, and keep their files. On each:")
+    print_wrapped("Machines that sync it stop with exit code 33, and keep their files. On each:")
     url = shlex.quote(f"{where.node.url}{where.path}")
     for line in ("sync forget FOLDER", f"sync FOLDER {url} --private"):
         print_lines(Text(f"    aeorsync {escape_unprintable(line)}", "cyan"))
-    say_wrapped(
+    print_wrapped(
         "Version history was not re-encrypted. The old key still opens the versions in the "
         "trash and in snapshots. Policies and rules for paths in the folder must be set "
         "again."
     )
 
 
-def say_wrapped(text: str, command: str | None = None) -> None:
+def print_wrapped(text: str, command: str | None = None) -> None:
     """Print a paragraph that fits the terminal, and below it a command to copy."""
     width = min(shutil.get_terminal_size().columns, 80) - 1
     lines = textwrap.wrap(
