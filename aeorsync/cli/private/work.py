@@ -99,7 +99,7 @@ def remove(where: ServerPath, name: str, *, is_agreed: bool, as_json: bool) -> N
     """Delete the slots of a name."""
 
     async def chosen(store: EncryptedStore) -> list[StoredSlot]:
-        named, others = await _members(store, name)
+        named, others = await _partition_slots_by_name(store, name)
         if not any(one.label(store.key) for one in others):
             raise CommandError(f"no other passphrase opens {store.root}; nothing was changed")
         return named
@@ -134,7 +134,7 @@ def change_passphrase(where: ServerPath, name: str | None, *, as_json: bool) -> 
         where.secrets.key = key.secret
         name = vault.owner_label(member.label(key))
     else:
-        _run_on_store(where, lambda store: _members(store, name))
+        _run_on_store(where, lambda store: _partition_slots_by_name(store, name))
     new = ask_new_passphrase(where.path)
 
     async def change(store: EncryptedStore) -> None:
@@ -229,7 +229,7 @@ async def _list_member_labels(store: EncryptedStore) -> list[str]:
     return sorted(one.label(store.key) for one in members)
 
 
-async def _members(store: EncryptedStore, name: str) -> tuple[list[StoredSlot], list[StoredSlot]]:
+async def _partition_slots_by_name(store: EncryptedStore, name: str) -> tuple[list[StoredSlot], list[StoredSlot]]:
     """Return the slots of a name, and the others."""
     _, members = await vault.read_keys(store.node, store.root)
     named = [one for one in members if one.label(store.key) == name]
