@@ -42,7 +42,7 @@ _MAX_NAME: Final = 100
 
 def print_passphrase_names(where: ServerPath, *, as_json: bool) -> None:
     """List the slots of a folder."""
-    names = _run_on_store(where, _list_member_labels)
+    names = _run_on_store(where, _list_passphrase_names)
     if as_json:
         print_json({"path": where.path, "items": [{"name": name} for name in names]})
         return
@@ -72,7 +72,7 @@ def invite(where: ServerPath, name: str, *, as_json: bool) -> None:
     generated = vault.generate_passphrase()
 
     async def add(store: EncryptedStore) -> None:
-        if name in await _list_member_labels(store):
+        if name in await _list_passphrase_names(store):
             raise CommandError(
                 f"{name} already has a passphrase for {store.root}; nothing was changed"
             )
@@ -224,7 +224,7 @@ def _path_to_glob(path: str) -> str:
     return path_to_literal_glob(path).replace("\\-", "-")
 
 
-async def _list_member_labels(store: EncryptedStore) -> list[str]:
+async def _list_passphrase_names(store: EncryptedStore) -> list[str]:
     _, members = await vault.read_keys(store.node, store.root)
     return sorted(one.label(store.key) for one in members)
 
