@@ -247,7 +247,7 @@ def _run_on_store(
     async def work(client: BaseClient) -> T:
         folder = as_private_client(client)
         if folder is None or (is_root and folder.root != where.path):
-            raise _no_root(where, folder and folder.root)
+            raise _not_a_root_error(where, folder and folder.root)
         return await act(folder.store)
 
     return run_on_paths([where], work, PrivateCheck.WRITE)
@@ -258,10 +258,10 @@ def _require_root(where: ServerPath) -> None:
         where.node, lambda client: find_private_root(PrivateRootFinder(client), where, PrivateCheck.WRITE)
     )
     if root != where.path:
-        raise _no_root(where, root)
+        raise _not_a_root_error(where, root)
 
 
-def _no_root(where: ServerPath, root: object) -> CommandError:
+def _not_a_root_error(where: ServerPath, root: object) -> CommandError:
     if root:
         return CommandError(
             f"{where.path} is in the private folder {root}; specify that folder", Exit.USAGE
