@@ -37,7 +37,7 @@ from aeorsync.runtime.redact import escape_unprintable
 
 T = TypeVar("T")
 
-_MAX_NAME: Final = 100
+_MAX_NAME_LENGTH: Final = 100
 
 
 def print_passphrase_names(where: ServerPath, *, as_json: bool) -> None:
@@ -67,8 +67,8 @@ def print_encrypted_path(where: ServerPath, *, as_json: bool) -> None:
 
 def invite(where: ServerPath, name: str, *, as_json: bool) -> None:
     """Add a slot with a generated passphrase."""
-    if not (name.strip() and name.isprintable() and len(name) <= _MAX_NAME):
-        raise CommandError(f"--name: 1 to {_MAX_NAME} printable characters", Exit.USAGE)
+    if not (name.strip() and name.isprintable() and len(name) <= _MAX_NAME_LENGTH):
+        raise CommandError(f"--name: 1 to {_MAX_NAME_LENGTH} printable characters", Exit.USAGE)
     generated = vault.generate_passphrase()
 
     async def add(store: EncryptedStore) -> None:
