@@ -119,7 +119,7 @@ def remove(
     """
     from aeorsync.cli.private import work  # noqa: PLC0415
 
-    work.remove(resolve_path(root, caller), name, is_agreed=yes, as_json=caller.as_json)
+    work.remove_passphrase(resolve_path(root, caller), name, is_agreed=yes, as_json=caller.as_json)
 
 
 @private.command("renew")

@@ -95,7 +95,7 @@ def invite(where: ServerPath, name: str, *, as_json: bool) -> None:
     print_lines(Text(f"        --url {shlex.quote(where.node.url)}", "cyan"))
 
 
-def remove(where: ServerPath, name: str, *, is_agreed: bool, as_json: bool) -> None:
+def remove_passphrase(where: ServerPath, name: str, *, is_agreed: bool, as_json: bool) -> None:
     """Delete the slots of a name."""
 
     async def chosen(store: EncryptedStore) -> list[StoredSlot]:
