@@ -131,7 +131,7 @@ def renew(root: RootArgument, *, yes: YesOption = False, caller: RequestOptions)
     """
     from aeorsync.cli.private import work  # noqa: PLC0415
 
-    work.renew(resolve_path(root, caller), is_agreed=yes, as_json=caller.as_json)
+    work.renew_folder_key(resolve_path(root, caller), is_agreed=yes, as_json=caller.as_json)
 
 
 @private.command("convert")

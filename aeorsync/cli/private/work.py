@@ -154,7 +154,7 @@ def change_passphrase(where: ServerPath, name: str | None, *, as_json: bool) -> 
     )
 
 
-def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
+def renew_folder_key(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
     """Give a folder a new key."""
     root = where.path
     _require_root(where)
