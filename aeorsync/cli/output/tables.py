@@ -12,7 +12,7 @@ from aeorsync.runtime.redact import escape_unprintable
 
 _PEER_COLUMNS: Final = ("PEER", "STATE", "SYNCED", "CLOCK")
 _CYCLE_COLUMNS: Final = ("NODE ID", "RESULT", "CHANGED", "CONFLICTS")
-_COLOURS: Final = {"active": "green", "honeymoon": "yellow", "disconnected": "red"}
+_STATE_COLOURS: Final = {"active": "green", "honeymoon": "yellow", "disconnected": "red"}
 _OTHER_SYNC_TIME_FIELDS: Final = ("last_push_at", "last_offer_at")
 _UNITS: Final = (("d", 86_400), ("h", 3_600), ("min", 60))
 
@@ -32,7 +32,7 @@ def peers_table(peers: list[dict[str, Any]]) -> Group:
         name.stylize("bold", 0, len(called))
         rows.add_row(
             name,
-            Text(state, _COLOURS.get(state, "dim")),
+            Text(state, _STATE_COLOURS.get(state, "dim")),
             format_time_ago(
                 max(
                     peer["last_sync_at"] or 0,
