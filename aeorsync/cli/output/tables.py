@@ -14,7 +14,7 @@ _PEER_COLUMNS: Final = ("PEER", "STATE", "SYNCED", "CLOCK")
 _CYCLE_COLUMNS: Final = ("NODE ID", "RESULT", "CHANGED", "CONFLICTS")
 _STATE_COLOURS: Final = {"active": "green", "honeymoon": "yellow", "disconnected": "red"}
 _OTHER_SYNC_TIME_FIELDS: Final = ("last_push_at", "last_offer_at")
-_UNITS: Final = (("d", 86_400), ("h", 3_600), ("min", 60))
+_DURATION_UNITS: Final = (("d", 86_400), ("h", 3_600), ("min", 60))
 
 
 def peers_table(peers: list[dict[str, Any]]) -> Group:
@@ -85,7 +85,7 @@ def format_time_ago(ms: int) -> str:
 
 def format_duration(seconds: int) -> str:
     """Return a length of time in its largest unit."""
-    word, size = next((one for one in _UNITS if seconds >= one[1]), ("s", 1))
+    word, size = next((one for one in _DURATION_UNITS if seconds >= one[1]), ("s", 1))
     return f"{seconds // size} {word}"
 
 
