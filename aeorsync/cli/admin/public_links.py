@@ -132,7 +132,9 @@ def share(
         caller.show({"items": items}, _render_link_list)
         return
     target = resolve_path(path, caller)
-    require_unencrypted_path(target, "nodes cannot decrypt it for a public link; see aeorsync private invite")
+    require_unencrypted_path(
+        target, "nodes cannot decrypt it for a public link; see aeorsync private invite"
+    )
     with hint_if_not_synced_yet(target):
         created = send_request(target.node, "POST", "/auth/keys", wish.request_body(target.path))
     caller.show({name: created[name] for name in _CREATED_LINK_FIELDS}, _render_created_link)

@@ -77,7 +77,9 @@ def events(
     node, folder = caller.node, None
     if prefix is not None:
         where = resolve_path(prefix, caller)
-        require_unencrypted_path(where, "nodes report events with encrypted paths; see aeorsync private path")
+        require_unencrypted_path(
+            where, "nodes report events with encrypted paths; see aeorsync private path"
+        )
         node, folder = where.node, where.path
 
     async def listen(client: "BaseClient") -> None:

@@ -116,7 +116,9 @@ def mv(
             if await whole_folders.is_private_root(client, source.path):
                 links = await whole_folders.move(client, source.path, target)
             else:
-                await whole_folders.require_full_access_to_private_subfolders(client, source.path, "moved")
+                await whole_folders.require_full_access_to_private_subfolders(
+                    client, source.path, "moved"
+                )
                 with _suggest_replace_on_conflict(replace):
                     links = await client.move(source.path, target, replace=replace)
             link_fields: dict[str, str | int] = {"public_links": links} if links else {}
@@ -280,7 +282,9 @@ async def _delete_paths(
                 if one.is_folder and not (await client.stat(one.path, fork=fork)).is_folder:
                     raise NotFoundError(f"{one.path} is not a folder")
                 if recursive and fork is None:
-                    await whole_folders.require_full_access_to_private_subfolders(client, one.path, "deleted")
+                    await whole_folders.require_full_access_to_private_subfolders(
+                        client, one.path, "deleted"
+                    )
                 # Only ``-r`` asks the user, so only that counts as a confirmation.
                 await client.delete(one.path, recursive=recursive, fork=fork, confirmed=recursive)
         except AeorError as error:

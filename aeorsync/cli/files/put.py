@@ -26,7 +26,11 @@ from aeorsync.cli.files.transfer_report import (
 )
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.private.checks import PrivateCheck
-from aeorsync.cli.private.local import private_folder_of, make_private_folder_predicate, require_not_private
+from aeorsync.cli.private.local import (
+    make_private_folder_predicate,
+    private_folder_of,
+    require_not_private,
+)
 from aeorsync.cli.private.opening import as_private_client, run_on_paths
 from aeorsync.cli.private.routing import find_unlisted_private_roots
 from aeorsync.client.base import BaseClient
@@ -160,7 +164,9 @@ class _Uploader:
                 )
             elif source != _STDIN and source.is_dir():
                 target = _destination_path(path, source)
-                if not as_private_client(client) and target in await find_unlisted_private_roots(client, path):
+                if not as_private_client(client) and target in await find_unlisted_private_roots(
+                    client, path
+                ):
                     self._report.problems.append((target, _HIDDEN_PRIVATE_REASON))
                 else:
                     await self._upload_folder(client, source, target)

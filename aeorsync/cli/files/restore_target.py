@@ -12,7 +12,12 @@ from aeorsync.cli.files.restore_report import RestoreFailures, suggestion_lines
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.suggested_commands import path_command
-from aeorsync.cli.sync.restoring import DiskComparison, FolderUnusableError, LocalFolder, find_local_folder
+from aeorsync.cli.sync.restoring import (
+    DiskComparison,
+    FolderUnusableError,
+    LocalFolder,
+    find_local_folder,
+)
 from aeorsync.core.paths import TreePath, is_inside
 from aeorsync.folder.model.events import PlannedAction
 
@@ -54,7 +59,9 @@ class RestoreTarget:
     def is_restored_on_disk(self) -> bool:
         """Whether the path itself was missing on the disk, and is there now."""
         folder = self.folder
-        return folder is not None and not self._was_on_disk and folder.exists_locally(self.where.path)
+        return (
+            folder is not None and not self._was_on_disk and folder.exists_locally(self.where.path)
+        )
 
     def locked(self) -> AbstractContextManager[None]:
         """Return a context in which no other process syncs the folder."""

@@ -16,7 +16,7 @@ from rich.text import Text
 
 from aeorsync.runtime.redact import escape_unprintable
 
-COLOURS: Final = {"directory": "bold blue", "symlink": "cyan", "file": ""}
+KIND_COLOURS: Final = {"directory": "bold blue", "symlink": "cyan", "file": ""}
 _NO_WRAP_COLUMNS: Final = frozenset(
     {"VERSION", "STORED", "MODIFIED", "DELETED", "SINCE", "MADE", "NODE"}
 )
@@ -52,7 +52,7 @@ def print_json(value: Any) -> None:  # noqa: ANN401  # any JSON
 
 def styled_name(text: str, kind: str = "file", *, is_executable: bool = False) -> Text:
     """Return a name in the colour of its kind."""
-    shown = Text(escape_unprintable(text), COLOURS.get(kind, ""))
+    shown = Text(escape_unprintable(text), KIND_COLOURS.get(kind, ""))
     if kind == "file" and is_executable:
         shown.stylize("green")
     return shown

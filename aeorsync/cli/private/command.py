@@ -156,7 +156,9 @@ def convert(
     """
     from aeorsync.cli.private.convert import convert_folder  # noqa: PLC0415
 
-    convert_folder(_local_folder_path(folder), parse_server_path(root, caller), caller, is_agreed=yes)
+    convert_folder(
+        _local_folder_path(folder), parse_server_path(root, caller), caller, is_agreed=yes
+    )
 
 
 @private.command("unmark")

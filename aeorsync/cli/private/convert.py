@@ -67,7 +67,8 @@ def convert_folder(
     _confirm_conversion(local, where, before, is_agreed=is_agreed)
     passphrase = ask_passphrase(root, is_new=is_new)
     key, recovery = run_with_client(
-        where.node, lambda client: _make_silent_conversion(client, root).unlock_or_create(passphrase)
+        where.node,
+        lambda client: _make_silent_conversion(client, root).unlock_or_create(passphrase),
     )
     if recovery is not None:
         print_recovery_passphrase(root, recovery, state="is being converted to a private folder")

@@ -98,7 +98,11 @@ def _open_regular_file(name: str, folder: int | None) -> Iterator[BinaryIO]:
 @contextmanager
 def _open_folder(name: str | Path, parent: int | None = None) -> Iterator[int]:
     """Open a folder; one in another folder never through a symlink."""
-    handle = os.open(name, _OPEN_FOLDER_FLAGS if parent is None else _OPEN_FOLDER_FLAGS | os.O_NOFOLLOW, dir_fd=parent)
+    handle = os.open(
+        name,
+        _OPEN_FOLDER_FLAGS if parent is None else _OPEN_FOLDER_FLAGS | os.O_NOFOLLOW,
+        dir_fd=parent,
+    )
     try:
         yield handle
     finally:

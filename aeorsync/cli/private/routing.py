@@ -50,7 +50,10 @@ class _StatCachingClient(BaseClient):
 
 
 async def select_client(
-    client: BaseClient, paths: Sequence[ServerPath], check: PrivateCheck, destination: ServerPath | None
+    client: BaseClient,
+    paths: Sequence[ServerPath],
+    check: PrivateCheck,
+    destination: ServerPath | None,
 ) -> BaseClient:
     """Return the client for some paths: the ordinary one, or that of their private folder.
 
@@ -78,7 +81,9 @@ async def select_client(
     return folder
 
 
-async def find_private_root(roots: PrivateRootFinder, where: ServerPath, check: PrivateCheck) -> str | None:
+async def find_private_root(
+    roots: PrivateRootFinder, where: ServerPath, check: PrivateCheck
+) -> str | None:
     """Return the root of the private folder above a path or, depending on ``check``, at it."""
     path, is_folder = where.path, where.is_folder and check is not PrivateCheck.PARENTS
     for note, stored in _synced_private_folders():
@@ -112,7 +117,9 @@ async def find_unlisted_private_roots(client: BaseClient, folder: str) -> set[st
     """
     top = f"{folder.rstrip('/')}/"
     found = {
-        stored.root for note, stored in _synced_private_folders() if note.has_address(client.address)
+        stored.root
+        for note, stored in _synced_private_folders()
+        if note.has_address(client.address)
     }
     tail = f"{SUFFIX}/{KDF_FILE}"
     query: dict[str, str | int] = {"path": folder, "limit": MAX_PAGE}

@@ -40,7 +40,11 @@ async def move(client: BaseClient, root: str, destination: str) -> int:
     """Give a private folder another path; return how many public links went along."""
     await _require_unused_destination(client, destination)
     # Opening the folder writes the marker file.
-    steps = ["mv", root + SUFFIX, destination + SUFFIX], ["rm", root], ["private", "list", destination]
+    steps = (
+        ["mv", root + SUFFIX, destination + SUFFIX],
+        ["rm", root],
+        ["private", "list", destination],
+    )
     await _require_unrestricted_access(client, root, "moved", *steps)
     links = await client.move(root + SUFFIX, destination + SUFFIX)
     await put_marker(client, destination)
@@ -49,7 +53,9 @@ async def move(client: BaseClient, root: str, destination: str) -> int:
     return links
 
 
-async def _require_unrestricted_access(client: BaseClient, root: str, verb: str, *steps: list[str]) -> None:
+async def _require_unrestricted_access(
+    client: BaseClient, root: str, verb: str, *steps: list[str]
+) -> None:
     """Refuse a key that may leave a part behind; ``steps`` are the commands that do it anyway."""
     if await has_access_rules(client, root):
         by_hand = " && ".join(shlex.join(["aeorsync", *step]) for step in steps)
@@ -61,7 +67,9 @@ async def _require_unrestricted_access(client: BaseClient, root: str, verb: str,
         )
 
 
-async def require_full_access_to_private_subfolders(client: BaseClient, folder: str, verb: str) -> None:
+async def require_full_access_to_private_subfolders(
+    client: BaseClient, folder: str, verb: str
+) -> None:
     """Refuse the same for a plain folder with a private one in it."""
     for root in [] if as_private_client(client) else await find_roots_below(client, folder):
         if is_inside(TreePath(root), TreePath(folder)) and await has_access_rules(client, root):
@@ -104,7 +112,11 @@ async def delete(client: BaseClient, root: str, *, recursive: bool) -> None:
 
 async def undelete(client: BaseClient, root: str) -> UndeleteResult | None:
     """Restore a deleted private folder. None if none was deleted at that path."""
-    if root == "/" or as_private_client(client) or not await PrivateRootFinder(client).was_root(root):
+    if (
+        root == "/"
+        or as_private_client(client)
+        or not await PrivateRootFinder(client).was_root(root)
+    ):
         return None
     if await client.exists(root):
         return None

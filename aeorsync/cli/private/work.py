@@ -229,7 +229,9 @@ async def _list_passphrase_names(store: EncryptedStore) -> list[str]:
     return sorted(one.label(store.key) for one in members)
 
 
-async def _partition_slots_by_name(store: EncryptedStore, name: str) -> tuple[list[StoredSlot], list[StoredSlot]]:
+async def _partition_slots_by_name(
+    store: EncryptedStore, name: str
+) -> tuple[list[StoredSlot], list[StoredSlot]]:
     """Return the slots of a name, and the others."""
     _, members = await vault.read_keys(store.node, store.root)
     named = [one for one in members if one.label(store.key) == name]
@@ -255,7 +257,8 @@ def _run_on_store(
 
 def _require_root(where: ServerPath) -> None:
     root = run_with_client(
-        where.node, lambda client: find_private_root(PrivateRootFinder(client), where, PrivateCheck.WRITE)
+        where.node,
+        lambda client: find_private_root(PrivateRootFinder(client), where, PrivateCheck.WRITE),
     )
     if root != where.path:
         raise _not_a_root_error(where, root)

@@ -184,7 +184,11 @@ class LocalFolder:
         def complete(copy: Path, outcome: Outcome) -> None:
             absolute = self._scope.absolute
             with Ledger(copy) as ledger:
-                found.new = {at for at in found.planned if _is_absent_on_server(ledger, self._relative_path(at))}
+                found.new = {
+                    at
+                    for at in found.planned
+                    if _is_absent_on_server(ledger, self._relative_path(at))
+                }
                 found.copies = {
                     absolute(at): absolute(one.path)
                     for at, one in ledger.conflict_copies().items()
@@ -252,7 +256,8 @@ class LocalFolder:
         problems = {
             path: one.message
             for path, one in (found.problems | self._problems).items()
-            if one.why not in _NOT_SYNCED_REASONS and (path in found.problems or path in found.planned)
+            if one.why not in _NOT_SYNCED_REASONS
+            and (path in found.problems or path in found.planned)
         }
         planned = {
             path: _DIFFERENCE_REASONS[one.act]
@@ -276,7 +281,9 @@ class LocalFolder:
 
     def _run_step(self, step: RestoreStep, excluded_paths: Iterable[str] = ()) -> Outcome:
         async def passes(client: BaseClient) -> Outcome:
-            async with self._make_folder_sync(client, step, self._record.ledger, excluded_paths) as sync:
+            async with self._make_folder_sync(
+                client, step, self._record.ledger, excluded_paths
+            ) as sync:
                 return await sync.run_once()
 
         with make_console(err=True).status(_STEP_LABELS[step]):
@@ -307,7 +314,9 @@ class LocalFolder:
             private = PrivateServer(client, key.root, secret, writer=key.writer, part=part)
         options = replace(
             folder.options(folder.max_delete, dry_run=step is RestoreStep.COMPARE),
-            restore=RestorePass(step, self._restored_path, frozenset(map(self._relative_path, excluded_paths))),
+            restore=RestorePass(
+                step, self._restored_path, frozenset(map(self._relative_path, excluded_paths))
+            ),
         )
         return FolderSync(
             folder.local,
@@ -334,7 +343,8 @@ class LocalFolder:
             if one.why not in _NOT_SYNCED_REASONS
             and not (one.why in EXPECTED_REASONS and one.path in skipped)
             and (
-                local.is_inside(one.path, self._restored_path) or local.is_inside(self._restored_path, one.path)
+                local.is_inside(one.path, self._restored_path)
+                or local.is_inside(self._restored_path, one.path)
             )
         }
 

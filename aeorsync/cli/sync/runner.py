@@ -272,7 +272,9 @@ class FolderRunner:
             await stack.enter_async_context(client)
             if self._watcher is not None:
                 await self._watcher.check_server(client)
-            self._status.switch_record(*await find_record_and_cluster(self._registry, self._folder, client))
+            self._status.switch_record(
+                *await find_record_and_cluster(self._registry, self._folder, client)
+            )
             private = await self._open_private(client)
             root, ledger = self._folder.local, self._record.ledger
             if self._sync_options.dry_run:

@@ -122,7 +122,9 @@ class Watcher:
                 await self.retry.wait(seconds, self._wait_for_user_action)
             await self._wait_for_pause_to_end()
 
-    async def _attempt_sync(self, sync: Callable[[TargetNode], Coroutine[Any, Any, object]]) -> None:
+    async def _attempt_sync(
+        self, sync: Callable[[TargetNode], Coroutine[Any, Any, object]]
+    ) -> None:
         await blocking.run(self._raise_if_forgotten)
         await blocking.run(self._select_record)
         if not await blocking.run(self._publish_waiting_status):
@@ -134,7 +136,9 @@ class Watcher:
     def _select_record(self) -> None:
         """Read the record again: another command may have changed or deleted it. Blocking."""
         remote = self._folder.remote
-        self._status.switch_record(self._registry.find_or_new(self._folder.local, remote.url, remote.path))
+        self._status.switch_record(
+            self._registry.find_or_new(self._folder.local, remote.url, remote.path)
+        )
         self._pair.update_from_record(self._status.record, self._status.note)
 
     def _current_node(self) -> TargetNode:
