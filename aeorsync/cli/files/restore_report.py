@@ -21,7 +21,7 @@ from aeorsync.cli.output.text import (
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.cli.sync.restoring import LocalFolder
+    from aeorsync.cli.sync.local_restore import LocalFolder
     from aeorsync.client.model import RestoreResult
 
 _CHANGE_LABELS: Final = {"older": "older", "back": "back", "gone": "deleted"}

@@ -12,7 +12,7 @@ from aeorsync.cli.files.restore_report import RestoreFailures, suggestion_lines
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.suggested_commands import path_command
-from aeorsync.cli.sync.restoring import (
+from aeorsync.cli.sync.local_restore import (
     DiskComparison,
     FolderUnusableError,
     LocalFolder,

@@ -15,7 +15,7 @@ import pytest
 from msgspec.structs import replace
 
 from aeorsync import Client
-from aeorsync.cli.sync import restoring
+from aeorsync.cli.sync import local_restore
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import RestoreResult
 from aeorsync.config.settings import Exit
@@ -327,7 +327,7 @@ def test_restore_changes_nothing_while_another_process_keeps_the_folder_open(
     good = now()
     ada.write({"f0.txt": "bad"})
     ada.sync()
-    monkeypatch.setattr(restoring, "CLOSE_TIMEOUT_S", 0.1)
+    monkeypatch.setattr(local_restore, "CLOSE_TIMEOUT_S", 0.1)
     [(record, _)] = FolderRegistry(ada.state / "aeorsync").all()
     with record.mark_running():
         ada.run("restore", ".", "--at", good, code=Exit.DATA_LOCKED)
