@@ -22,7 +22,7 @@ from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import make_console
 from aeorsync.cli.sync.overlaps import refuse_other_users_overlaps, refuse_overlaps
 from aeorsync.cli.sync.runner import prepare_dry_run
-from aeorsync.cli.sync.status_notes import StatusWriter
+from aeorsync.cli.sync.status_writer import StatusWriter
 from aeorsync.cli.synced_paths import find_synced_paths
 from aeorsync.client.base import BaseClient
 from aeorsync.config.folders import RemoteLocation, SyncFolder

@@ -42,7 +42,7 @@ from aeorsync.cli.sync.overlaps import (
 from aeorsync.cli.sync.private_marking import mark_private
 from aeorsync.cli.sync.record_lookup import find_record_and_cluster
 from aeorsync.cli.sync.screen import JsonScreen, LineScreen, Screen
-from aeorsync.cli.sync.status_notes import StatusWriter
+from aeorsync.cli.sync.status_writer import StatusWriter
 from aeorsync.cli.sync.watcher import Watcher, run_until_first_done
 from aeorsync.client.call import RETRY_TIMEOUT_S
 from aeorsync.client.folder_client import FolderClient

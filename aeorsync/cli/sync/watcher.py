@@ -24,7 +24,7 @@ from typing import Any, Final
 
 from aeorsync.cli.sync.failures import explain_failure, is_permanent, sync_command
 from aeorsync.cli.sync.known_pair import KnownFolderAndCluster
-from aeorsync.cli.sync.status_notes import StatusWriter
+from aeorsync.cli.sync.status_writer import StatusWriter
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import TargetNode

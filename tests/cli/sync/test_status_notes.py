@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.sync import status_notes
-from aeorsync.cli.sync.status_notes import StatusWriter
+from aeorsync.cli.sync import status_writer
+from aeorsync.cli.sync.status_writer import StatusWriter
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.core.paths import parse
 from aeorsync.folder.ledger.registry import FolderRecord, FolderState
@@ -49,7 +49,7 @@ async def test_a_state_change_is_written_immediately(place: FolderRecord) -> Non
 async def test_an_older_status_never_overwrites_a_newer_one(
     place: FolderRecord, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(status_notes, "_WRITE_INTERVAL_S", 0.0)
+    monkeypatch.setattr(status_writer, "_WRITE_INTERVAL_S", 0.0)
 
     keeping = noter(place)
     async with keeping.write_in_background(Status):
