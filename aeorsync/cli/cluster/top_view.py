@@ -28,7 +28,7 @@ from aeorsync.cli.cluster.overview import (
     name_cell,
     summarize_nodes,
 )
-from aeorsync.cli.conflicts.work import describe_conflict, format_version_line
+from aeorsync.cli.conflicts.operations import describe_conflict, format_version_line
 from aeorsync.cli.files.events import event_lines
 from aeorsync.cli.node_requests import JsonResponse, error_text
 from aeorsync.cli.output.tables import describe_peer_settings

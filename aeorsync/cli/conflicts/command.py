@@ -55,17 +55,17 @@ def conflicts() -> None:
 @conflicts.command("list")
 def list_conflicts(path: FolderArgument = "/", *, caller: RequestOptions) -> None:
     """List the conflicts at and below a path."""
-    from aeorsync.cli.conflicts import work  # noqa: PLC0415
+    from aeorsync.cli.conflicts import operations  # noqa: PLC0415
 
-    work.print_conflicts(_resolve_path(path, caller), as_json=caller.as_json)
+    operations.print_conflicts(_resolve_path(path, caller), as_json=caller.as_json)
 
 
 @conflicts.command("show", epilog=EPILOG)
 def show(path: PathArgument, *, caller: RequestOptions) -> None:
     """Show the conflicting versions of a path, with author, time and size."""
-    from aeorsync.cli.conflicts import work  # noqa: PLC0415
+    from aeorsync.cli.conflicts import operations  # noqa: PLC0415
 
-    work.print_conflict(_resolve_path(path, caller), as_json=caller.as_json)
+    operations.print_conflict(_resolve_path(path, caller), as_json=caller.as_json)
 
 
 @conflicts.command("diff", epilog=EPILOG)
@@ -82,11 +82,11 @@ def diff(
     server: ServerOptions,
 ) -> None:
     """Compare two conflicting versions, or a version and their common base."""
-    from aeorsync.cli.conflicts import work  # noqa: PLC0415
+    from aeorsync.cli.conflicts import operations  # noqa: PLC0415
 
     where = _resolve_path(path, server)
-    work.compare_versions(
-        where, old, new or (work.THIS_VERSION if where.is_conflict_copy else "loser")
+    operations.compare_versions(
+        where, old, new or (operations.THIS_VERSION if where.is_conflict_copy else "loser")
     )
 
 
@@ -110,12 +110,12 @@ def resolve(
     caller: RequestOptions,
 ) -> None:
     """Resolve conflicts for everyone. aeorsync restore recovers discarded versions."""
-    from aeorsync.cli.conflicts import work  # noqa: PLC0415
+    from aeorsync.cli.conflicts import operations  # noqa: PLC0415
 
-    picked = pick or work.THIS_VERSION
+    picked = pick or operations.THIS_VERSION
     _check_pick(picked, paths, are_globs=all_)
     wanted = _resolve_paths(paths, caller)
-    work.resolve(wanted, picked, are_globs=all_, dry_run=dry_run, as_json=caller.as_json)
+    operations.resolve(wanted, picked, are_globs=all_, dry_run=dry_run, as_json=caller.as_json)
 
 
 @conflicts.command("keep-both", epilog=EPILOG)
@@ -142,14 +142,14 @@ def keep_both(
     caller: RequestOptions,
 ) -> None:
     """Resolve conflicts, saving the other versions as copies in the same folder."""
-    from aeorsync.cli.conflicts import work  # noqa: PLC0415
+    from aeorsync.cli.conflicts import operations  # noqa: PLC0415
 
     if name is not None and (all_ or len(paths) > 1):
         raise CommandError("--name applies to a single conflict; omit it for several", Exit.USAGE)
     if pick is not None:
         _check_pick(pick, paths, are_globs=all_)
     wanted = _resolve_paths(paths, caller)
-    work.keep_both(wanted, name or "", pick, are_globs=all_, as_json=caller.as_json)
+    operations.keep_both(wanted, name or "", pick, are_globs=all_, as_json=caller.as_json)
 
 
 @conflicts.command("undo", epilog=EPILOG)
@@ -167,11 +167,11 @@ def undo(
     caller: RequestOptions,
 ) -> None:
     """Reopen resolved conflicts, unless the files have changed since."""
-    from aeorsync.cli.conflicts import work  # noqa: PLC0415
+    from aeorsync.cli.conflicts import operations  # noqa: PLC0415
 
     if version is not None and len(paths) > 1:
         raise CommandError("--version applies to a single path; omit it for several", Exit.USAGE)
-    work.undo(_resolve_paths(paths, caller), version, as_json=caller.as_json)
+    operations.undo(_resolve_paths(paths, caller), version, as_json=caller.as_json)
 
 
 def _check_pick(pick: str, paths: list[str], *, are_globs: bool) -> None:
