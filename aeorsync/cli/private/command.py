@@ -1,4 +1,4 @@
-"""``aeorsync private``: the arguments and the help; `work` and `decrypt` take a while to load."""
+"""``aeorsync private``: the arguments and the help; `operations` and `decrypt` take a while to load."""
 
 from pathlib import Path
 from typing import Annotated, Final
@@ -52,9 +52,9 @@ def private() -> None:
 @private.command("list")
 def list_passphrases(root: RootArgument, *, caller: RequestOptions) -> None:
     """List the names of a private folder's passphrases."""
-    from aeorsync.cli.private import work  # noqa: PLC0415
+    from aeorsync.cli.private import operations  # noqa: PLC0415
 
-    work.print_passphrase_names(resolve_path(root, caller), as_json=caller.as_json)
+    operations.print_passphrase_names(resolve_path(root, caller), as_json=caller.as_json)
 
 
 @private.command("passphrase")
@@ -78,9 +78,9 @@ def passphrase(
     files, which nodes keep in the trash, can still open the folder. To prevent that, use aeorsync
     private renew.
     """
-    from aeorsync.cli.private import work  # noqa: PLC0415
+    from aeorsync.cli.private import operations  # noqa: PLC0415
 
-    work.change_passphrase(resolve_path(root, caller), name, as_json=caller.as_json)
+    operations.change_passphrase(resolve_path(root, caller), name, as_json=caller.as_json)
 
 
 @private.command("invite")
@@ -96,9 +96,9 @@ def invite(
 
     With the passphrase and an API key for the folder, they can read and change everything in it.
     """
-    from aeorsync.cli.private import work  # noqa: PLC0415
+    from aeorsync.cli.private import operations  # noqa: PLC0415
 
-    work.invite(resolve_path(root, caller), name, as_json=caller.as_json)
+    operations.invite(resolve_path(root, caller), name, as_json=caller.as_json)
 
 
 @private.command("remove")
@@ -117,9 +117,11 @@ def remove(
     They keep their copies of the files and the folder's key. If they can access a node or its
     disks, also run aeorsync private renew.
     """
-    from aeorsync.cli.private import work  # noqa: PLC0415
+    from aeorsync.cli.private import operations  # noqa: PLC0415
 
-    work.remove_passphrase(resolve_path(root, caller), name, is_agreed=yes, as_json=caller.as_json)
+    operations.remove_passphrase(
+        resolve_path(root, caller), name, is_agreed=yes, as_json=caller.as_json
+    )
 
 
 @private.command("renew")
@@ -129,9 +131,9 @@ def renew(root: RootArgument, *, yes: YesOption = False, caller: RequestOptions)
     All files are downloaded and uploaded again. Old versions remain encrypted with the old key for
     as long as nodes keep deleted files. If interrupted, run the same command again.
     """
-    from aeorsync.cli.private import work  # noqa: PLC0415
+    from aeorsync.cli.private import operations  # noqa: PLC0415
 
-    work.renew_folder_key(resolve_path(root, caller), is_agreed=yes, as_json=caller.as_json)
+    operations.renew_folder_key(resolve_path(root, caller), is_agreed=yes, as_json=caller.as_json)
 
 
 @private.command("convert")
@@ -182,9 +184,9 @@ def _local_folder_path(text: str) -> Path:
 @private.command("path")
 def path(path: PathArgument, *, caller: RequestOptions) -> None:
     """Print the encrypted form of a path, for use in policies and key rules."""
-    from aeorsync.cli.private import work  # noqa: PLC0415
+    from aeorsync.cli.private import operations  # noqa: PLC0415
 
-    work.print_encrypted_path(resolve_path(path, caller), as_json=caller.as_json)
+    operations.print_encrypted_path(resolve_path(path, caller), as_json=caller.as_json)
 
 
 @private.command("decrypt")

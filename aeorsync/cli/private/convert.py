@@ -20,7 +20,7 @@ from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import format_count, print_json, print_lines
 from aeorsync.cli.passphrases import ask_passphrase
-from aeorsync.cli.private.work import print_wrapped
+from aeorsync.cli.private.operations import print_wrapped
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.cli.sync.private import print_recovery_passphrase, store_key
 from aeorsync.client.base import BaseClient
