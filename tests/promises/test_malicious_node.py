@@ -212,7 +212,7 @@ def test_node_cannot_change_files_unnoticed_by_lying_about_seen_versions(
 
 
 class Lagging(RandomEditModel):
-    """A model of users on two nodes, which are known to be in sync only during `sync_until_stable`."""
+    """Users on two nodes, which are known to be in sync only during `sync_until_stable`."""
 
     def __init__(self, people, seed, nodes):
         super().__init__(people, seed)
