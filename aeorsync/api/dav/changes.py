@@ -184,17 +184,17 @@ async def put(call: Call) -> Response:
         restricted_mode_bits=0,
         mtime=mtime,
     )
-    writing = _PutOperation(call, path, call.node.wall.now_ms())
+    put_operation = _PutOperation(call, path, call.node.wall.now_ms())
 
     def make_reply(written: WriteResult, _: object) -> Response:
         response_headers = [("ETag", resources.dav_etag(written[0]))]
         if mtime is not None:
             response_headers.append(("X-OC-Mtime", "accepted"))
-        return dav_response(201 if writing.is_new else 204, response_headers)
+        return dav_response(201 if put_operation.is_new else 204, response_headers)
 
-    reply = await uploads.store_upload(call, headers, upload, make_reply, writing.write)
-    if writing.first_record is not None:
-        call.node.files.dav_reads.add(call.caller.owner, writing.first_record)
+    reply = await uploads.store_upload(call, headers, upload, make_reply, put_operation.write)
+    if put_operation.first_record is not None:
+        call.node.files.dav_reads.add(call.caller.owner, put_operation.first_record)
     return reply
 
 
