@@ -34,9 +34,9 @@ DAV_ROUTE_OPTIONS: Final[_DavRouteOptions] = {
 """The route options shared by all WebDAV endpoints."""
 
 
-def header_parameter(name: str, about: str) -> Parameter:
+def header_parameter(name: str, description: str) -> Parameter:
     """Declare a request header that an endpoint reads."""
-    return Parameter(name, {"type": "string"}, about, "header")
+    return Parameter(name, {"type": "string"}, description, "header")
 
 
 DEPTH_HEADER: Final = header_parameter("Depth", "`0`, `1` or `infinity`.")
