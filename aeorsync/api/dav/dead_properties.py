@@ -118,10 +118,10 @@ class DeadProperties:
 
     def reclaim_quota(self) -> None:
         """Remove the caller's unused records, or everyone's if the total quota is nearly full."""
-        is_short = self._index.total_cost + MAX_PER_CALLER > MAX_TOTAL
+        is_nearly_full = self._index.total_cost + MAX_PER_CALLER > MAX_TOTAL
         records = self._index.entries_under(ROOT)
         self.remove_unused(
-            one for one in records if is_short or one.quota_account == self._account
+            one for one in records if is_nearly_full or one.quota_account == self._account
         )
 
     def prepare_move(
