@@ -99,10 +99,10 @@ def format_element(name: str, inner: str = "") -> str:
     return f"<{named}>{inner}</{local}>" if inner else f"<{named}/>"
 
 
-def format_propstat(properties: Iterable[str], status: str, more: str = "") -> str:
+def format_propstat(properties: Iterable[str], status: str, extra_xml: str = "") -> str:
     """Return the ``propstat`` element for serialized properties, or "" if there are none."""
     joined = "".join(properties)
     if not joined:
         return ""
     line = f"<D:status>HTTP/1.1 {status}</D:status>"
-    return f"<D:propstat><D:prop>{joined}</D:prop>{line}{more}</D:propstat>"
+    return f"<D:propstat><D:prop>{joined}</D:prop>{line}{extra_xml}</D:propstat>"
