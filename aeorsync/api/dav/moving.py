@@ -118,15 +118,15 @@ def _read_destination(call: Call) -> TreePath:
     if text.startswith("/") or "host" not in headers or _is_proxied(call, text):
         return path
     try:
-        named, own = urlsplit(text), urlsplit(f"//{headers['host']}")
+        destination_url, request_host = urlsplit(text), urlsplit(f"//{headers['host']}")
         # A proxy that ends TLS changes the scheme, and may drop the port.
-        is_other_port = named.port and own.port and named.port != own.port
+        is_other_port = destination_url.port and request_host.port and destination_url.port != request_host.port
     except ValueError as error:
         raise BadRequestError(f"the Destination header is not a URL: {text[:200]}") from error
-    if named.hostname != own.hostname or is_other_port:
+    if destination_url.hostname != request_host.hostname or is_other_port:
         raise OtherHostError(
-            f"the destination is on {named.netloc[:200]}, but the request is for"
-            f" {own.netloc[:200]}; nothing was changed. A proxy must pass on the Host header, or"
+            f"the destination is on {destination_url.netloc[:200]}, but the request is for"
+            f" {request_host.netloc[:200]}; nothing was changed. A proxy must pass on the Host header, or"
             " set X-Forwarded-For"
         )
     return path
@@ -174,15 +174,15 @@ class _Transfer:
                 raise not_found_error(path)
             if content_path != gate.path and is_inside(content_path, to):
                 raise DeniedError(f"{gate.path} is a symlink and cannot replace its own target")
-            is_respelled = to == path
+            is_same_entry = to == path
             gate.require_writable(
-                destination if is_respelled else to, Op.CREATE, Op.UPDATE, is_deep=True
+                destination if is_same_entry else to, Op.CREATE, Op.UPDATE, is_deep=True
             )
             if is_move or gate.exists(to):
                 refuse_symlink_above(view, destination, access)
         replaces = call.request.headers.get("overwrite", "T").strip().upper() != "F"
         return cls(
-            call, path, content_path, destination if is_respelled else to, replaces, is_move
+            call, path, content_path, destination if is_same_entry else to, replaces, is_move
         )
 
     async def commit(self) -> Response:
