@@ -83,8 +83,8 @@ class PropertyChange:
     @property
     def is_protected(self) -> bool:
         """Whether the node computes the property, so that clients cannot change it."""
-        is_kept = self.name in _DATE_PROPERTIES or self.name == EXECUTABLE
-        return self.name in _PROTECTED_PROPERTIES or (is_kept and self.element is None)
+        is_unremovable = self.name in _DATE_PROPERTIES or self.name == EXECUTABLE
+        return self.name in _PROTECTED_PROPERTIES or (is_unremovable and self.element is None)
 
     @property
     def mtime(self) -> int | None:
