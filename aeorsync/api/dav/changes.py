@@ -92,7 +92,7 @@ class _PutOperation:
     # The client's first read record for the path. Like the record of a download, it is stored with
     # the next batch, which is cheaper. Later records are stored in the write's own commit, because
     # a stale record would cause a conflict after a crash.
-    first_record: ReadRecord | None = field(default=None, init=False)
+    first_read_record: ReadRecord | None = field(default=None, init=False)
 
     def write(self, draft: Draft, write: Callable[[Draft], WriteResult]) -> WriteResult:
         """Run the checks that depend on the tree, then write. Runs in the writer thread."""
@@ -112,10 +112,10 @@ class _PutOperation:
         if client.has_record(self.path):
             version = client.record_write(draft, self.path, version, before)
             client.save(draft)
-            self.first_record = None
+            self.first_read_record = None
         else:
             version = client.preserve_mode(draft, self.path, version, before)
-            self.first_record = client.record_of_read(self.path, version, is_reread=False)
+            self.first_read_record = client.record_of_read(self.path, version, is_reread=False)
         self.is_new = visible is None
         return version, draft.entry(key) or entry
 
@@ -193,8 +193,8 @@ async def put(call: Call) -> Response:
         return dav_response(201 if put_operation.is_new else 204, response_headers)
 
     reply = await uploads.store_upload(call, headers, upload, make_reply, put_operation.write)
-    if put_operation.first_record is not None:
-        call.node.files.dav_reads.add(call.caller.owner, put_operation.first_record)
+    if put_operation.first_read_record is not None:
+        call.node.files.dav_reads.add(call.caller.owner, put_operation.first_read_record)
     return reply
 
 
