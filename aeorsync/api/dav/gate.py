@@ -136,7 +136,7 @@ class WriteGate:
         self._access = call.caller.access
         self._holder = call.caller.owner
         self._is_recursive = call.request.method in {"DELETE", "MOVE"}
-        self._subjects: dict[str, tuple[TreePath, str]] = {}
+        self._resources_by_url: dict[str, tuple[TreePath, str]] = {}
         self.path = to_tree_path(view, parse_dav_path(call.raw_path), self._access)
         self.locks = Locks(call.node, call.caller)
         lines = call.request.headers.getlist("if")  # Finder sends several
@@ -188,9 +188,9 @@ class WriteGate:
             )
 
     def _evaluate_condition(self, address: str, condition: Condition) -> bool:
-        if address not in self._subjects:
-            self._subjects[address] = self._resolve_resource(address)
-        content_path, etag = self._subjects[address]
+        if address not in self._resources_by_url:
+            self._resources_by_url[address] = self._resolve_resource(address)
+        content_path, etag = self._resources_by_url[address]
         if not condition.token:
             return etag == condition.tag
         lock = self.locks.get(condition.token)
