@@ -143,7 +143,7 @@ class WriteGate:
         _check_if_length(sum(map(len, lines)))
         lists = [part for line in lines for part in parse_if(line)]
         named = [one for part in lists for one in part.conditions]
-        self.tokens = {one.token for one in named if one.token}  # the client's lock tokens
+        self.lock_tokens = {one.token for one in named if one.token}  # the client's lock tokens
         self.tags = {one.tag for one in named if one.tag and not one.is_negated}
         if lists and not any(
             all(
@@ -176,7 +176,7 @@ class WriteGate:
         """
         self.require_permission(path, *ops)
         is_new = is_deep or not self.exists(path)
-        self.locks.require_unlocked(path, self.tokens, is_new=is_new, is_deep=is_deep)
+        self.locks.require_unlocked(path, self.lock_tokens, is_new=is_new, is_deep=is_deep)
 
     def require_permission(self, path: TreePath, *ops: Op) -> None:
         """Reject a path on which the key allows none of the operations, or that is private."""

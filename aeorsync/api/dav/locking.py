@@ -156,7 +156,7 @@ def _refresh_lock(call: Call, timeout_s: int) -> Lock:
     with call.node.tree.view() as view:
         gate = WriteGate(call, view)
         path = gate.content_path(gate.path)
-    for token in gate.tokens:
+    for token in gate.lock_tokens:
         if refreshed := gate.locks.refresh(token, path, timeout_s):
             return refreshed
     raise PreconditionError("to refresh a lock, send its valid token in the If header")
