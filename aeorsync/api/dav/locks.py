@@ -73,7 +73,7 @@ class Locks:
         locks = sorted(
             self._locks_covering(path), key=lambda one: one.holder != self._caller.owner
         )
-        return (one for one in locks if not self._is_expired(one) and self._protects(one, path))
+        return (one for one in locks if not self._is_expired(one) and self._protects_path(one, path))
 
     def get(self, token: str) -> Lock | None:
         """Return the lock with a token, even if it has expired."""
@@ -111,7 +111,7 @@ class Locks:
                 continue
             if self._is_expired(lock):
                 self._remove_expired(lock)
-            elif not (lock.is_shared and is_sharing) and self._protects(lock, path):
+            elif not (lock.is_shared and is_sharing) and self._protects_path(lock, path):
                 raise _locked_error(lock, path)
 
     def add(self, lock: Lock) -> None:
@@ -128,7 +128,7 @@ class Locks:
             lock = self.find_covering(token, path)
             if lock is None or lock.holder != self._caller.owner:
                 return None
-            if not self._protects(lock, lock.path):
+            if not self._protects_path(lock, lock.path):
                 return None
             until_ms = self._now_ms + 1000 * timeout_s
             refreshed = msgspec.structs.replace(lock, timeout_s=timeout_s, until_ms=until_ms)
@@ -169,9 +169,9 @@ class Locks:
         )
 
     def _is_expired(self, lock: Lock) -> bool:
-        return lock.until_ms <= self._now_ms or not self._protects(lock, lock.path)
+        return lock.until_ms <= self._now_ms or not self._protects_path(lock, lock.path)
 
-    def _protects(self, lock: Lock, path: TreePath) -> bool:
+    def _protects_path(self, lock: Lock, path: TreePath) -> bool:
         """Whether the key of a lock may change a path, or the locked path if that lies in it."""
         if lock.holder not in self._access_by_holder:
             self._access_by_holder[lock.holder] = self._access_of_key(UUID(bytes=lock.holder))
@@ -197,7 +197,7 @@ class Locks:
         for other in self._locks_overlapping(new.path, is_deep=new.is_deep):
             if self._is_expired(other):
                 expired.append(other)
-            elif not (new.is_shared and other.is_shared) and self._protects(other, new.path):
+            elif not (new.is_shared and other.is_shared) and self._protects_path(other, new.path):
                 raise _locked_error(other, new.path)
         for other in expired:
             self._remove_expired(other)
