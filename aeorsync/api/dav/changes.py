@@ -257,7 +257,7 @@ async def make_folder(call: Call) -> Response:
         lambda by: call.node.tree.commit(operation, by), lambda _: dav_response(201)
     )
     if changes:
-        allowed = [one for one in changes if not (one.is_protected or one.is_invalid)]
+        allowed = [one for one in changes if not (one.is_protected or one.is_invalid_date)]
         await patches.apply_property_changes(call, path, allowed)
     return reply
 

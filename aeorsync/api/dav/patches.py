@@ -103,7 +103,7 @@ class PropertyChange:
         return (self.element.text or "").strip().upper() == "T"
 
     @property
-    def is_invalid(self) -> bool:
+    def is_invalid_date(self) -> bool:
         """Whether the value is an invalid date."""
         return self.name in _DATE_PROPERTIES and self.element is not None and self.mtime is None
 
@@ -164,7 +164,7 @@ async def patch_properties(call: Call) -> Response:
     changes = await documents.read_body(call, MAX_PATCH, parse_proppatch)
     path = await run_path_lookups(call, partial(_check_proppatch, call))
     refused = {one.name: _FORBIDDEN for one in changes if one.is_protected}
-    refused |= {one.name: _CONFLICT for one in changes if one.is_invalid}
+    refused |= {one.name: _CONFLICT for one in changes if one.is_invalid_date}
     if not refused:
         await apply_property_changes(call, path, changes)
     names = dict.fromkeys(one.name for one in changes)
