@@ -80,7 +80,7 @@ class SourceFile:
     """A file before a request deletes, moves or copies it."""
 
     path: TreePath
-    read: ReadRecord | None
+    read_record: ReadRecord | None
     unread: Sequence[Version] = ()
     known: bytes = b""  # digest of the content that the client knows instead of an unread winner
     is_backup: bool = False  # whether a save left it behind; see `ClientReads._is_backup`
@@ -165,9 +165,9 @@ class ClientReads:
 
         The client must have read all its versions, or have been refused the same request before.
         """
-        if source.read is None or not source.unread:
+        if source.read_record is None or not source.unread:
             return True
-        return source.read.deletable == self._versions_digest(source.unread, top)
+        return source.read_record.deletable == self._versions_digest(source.unread, top)
 
     def require_deletable(self, sources: Iterable[SourceFile], top: TreePath) -> None:
         """Raise `UnreadEditError` unless all these files may be deleted; see `is_deletable`."""
@@ -179,7 +179,7 @@ class ClientReads:
 
     def record_removal(self, draft: Draft, source: SourceFile, to: TreePath | None = None) -> None:
         """Record that a file was just deleted, or moved ``to`` another path."""
-        if source.read is None or draft.live(source.path) is not None:
+        if source.read_record is None or draft.live(source.path) is not None:
             return
         displaced, unread = (
             self._displaced_versions(source.path),
@@ -191,9 +191,9 @@ class ClientReads:
             )
             moved_to = b"" if to is None else self._path_digest(to)
             displaced = DisplacedVersions(self._now_ms, tuple(one.dot for one in unread), moved_to)
-        seen = self._known_version(source.read)
+        seen = self._known_version(source.read_record)
         self._table.put(
-            self._new_record(source.read.file, seen, removed_ms=self._now_ms, displaced=displaced)
+            self._new_record(source.read_record.file, seen, removed_ms=self._now_ms, displaced=displaced)
         )
 
     # Writing
