@@ -336,7 +336,7 @@ def _must_keep_conflict_copies(
     if not conflict_copies_of(call.node.repository, draft, path) or draft.has_inside(to_key(path)):
         return False
     [source] = sources
-    is_confirmed = source.is_backup or (source.unread and client.is_deletable(source, path))
+    is_confirmed = source.is_backup or (source.unread_versions and client.is_deletable(source, path))
     return not is_confirmed and call.caller.access.may(path, Op.READ)
 
 

@@ -81,7 +81,7 @@ class SourceFile:
 
     path: TreePath
     read_record: ReadRecord | None
-    unread: Sequence[Version] = ()
+    unread_versions: Sequence[Version] = ()
     known: bytes = b""  # digest of the content that the client knows instead of an unread winner
     is_backup: bool = False  # whether a save left it behind; see `ClientReads._is_backup`
 
@@ -165,16 +165,16 @@ class ClientReads:
 
         The client must have read all its versions, or have been refused the same request before.
         """
-        if source.read_record is None or not source.unread:
+        if source.read_record is None or not source.unread_versions:
             return True
-        return source.read_record.deletable == self._versions_digest(source.unread, top)
+        return source.read_record.deletable == self._versions_digest(source.unread_versions, top)
 
     def require_deletable(self, sources: Iterable[SourceFile], top: TreePath) -> None:
         """Raise `UnreadEditError` unless all these files may be deleted; see `is_deletable`."""
         refused = [one for one in sources if not self.is_deletable(one, top)]
         if refused:
             raise UnreadEditError(
-                {one.path: self._versions_digest(one.unread, top) for one in refused}
+                {one.path: self._versions_digest(one.unread_versions, top) for one in refused}
             )
 
     def record_removal(self, draft: Draft, source: SourceFile, to: TreePath | None = None) -> None:
@@ -183,7 +183,7 @@ class ClientReads:
             return
         displaced, unread = (
             self._displaced_versions(source.path),
-            source.unread[:MAX_OPEN_VERSIONS],
+            source.unread_versions[:MAX_OPEN_VERSIONS],
         )
         if unread:
             draft.write_tombstones(
