@@ -82,7 +82,7 @@ class SourceFile:
     path: TreePath
     read_record: ReadRecord | None
     unread_versions: Sequence[Version] = ()
-    known: bytes = b""  # digest of the content that the client knows instead of an unread winner
+    known_content_digest: bytes = b""  # digest of the content that the client knows instead of an unread winner
     is_backup: bool = False  # whether a save left it behind; see `ClientReads._is_backup`
 
 
@@ -223,8 +223,8 @@ class ClientReads:
     def record_move(self, draft: Draft, source: SourceFile, to: TreePath) -> None:
         """Record that a file was just moved; an unread version stays unread at its new path."""
         self.record_removal(draft, source, to)
-        if source.known:
-            self._table.put(self._new_record(self._path_digest(to), SeenVersion(source.known, ())))
+        if source.known_content_digest:
+            self._table.put(self._new_record(self._path_digest(to), SeenVersion(source.known_content_digest, ())))
 
     def record_warning(self, unread: Mapping[TreePath, bytes]) -> None:
         """Record that the client was warned about unread versions; see `UnreadEditError`."""
