@@ -205,7 +205,7 @@ def _check_put(call: Call, headers: Headers, mtime: int | None) -> tuple[TreePat
         path = gate.content_path(gate.path)
         gate.require_writable(path, Op.CREATE, Op.UPDATE)
         existing = view.visible_at(path)
-        base = ClientReads(call, view).write_base(
+        base = ClientReads(call, view).base_vector_for_write(
             path, names_etag=_is_etag_conditional(headers, gate.tags, existing)
         )
     # A restored file may have this very mtime, and still show another date.

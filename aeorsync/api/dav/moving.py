@@ -230,7 +230,7 @@ class _Transfer:
     def _move_or_copy(
         self, client: ClientReads, conflict_copy: ConflictCopy | None, draft: Draft
     ) -> None:
-        access, seen = self.call.caller.access, client.write_base(self.to)
+        access, seen = self.call.caller.access, client.base_vector_for_write(self.to)
         if self.is_move:
             links = self.call.node.accounts.public_links
             moves.move(draft, links, self.path, self.to, access=access, replaces=True, seen=seen)

@@ -129,7 +129,7 @@ class ClientReads:
         is_same = replace(last, at_ms=read.at_ms) == read
         return None if is_same and self._is_recent(last.at_ms, _REFRESH_MS) else read
 
-    def write_base(self, path: TreePath, *, names_etag: bool = False) -> Vector | None:
+    def base_vector_for_write(self, path: TreePath, *, names_etag: bool = False) -> Vector | None:
         """Return the versions that a write replaces; None for all.
 
         With ``names_etag``, the request names the ETag of the current content.
@@ -302,7 +302,7 @@ class ClientReads:
             return None
         if read is None or not self._call.caller.access.may_know_exists(path):
             return SourceFile(path, read)
-        base = self.write_base(path, names_etag=names_etag)
+        base = self.base_vector_for_write(path, names_etag=names_etag)
         if base is None:
             return SourceFile(path, read, is_backup=self._is_backup(path, read, entry))
         unread = self._unread_versions(path, entry, base)

@@ -340,7 +340,7 @@ def test_a_write_replaces_a_stored_record_in_its_own_commit(call: Browser, dav: 
 def test_a_read_that_is_committed_during_the_next_save_still_counts(
     call: Browser, dav: Dav, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    reads, base = call.here.node.files.dav_reads, ClientReads.write_base
+    reads, base = call.here.node.files.dav_reads, ClientReads.base_vector_for_write
     for text in (b"first", b"ada"):
         call.run(reads.flush())
         put(call, "/doc", text)
@@ -350,7 +350,7 @@ def test_a_read_that_is_committed_during_the_next_save_still_counts(
         asyncio.run(reads.flush())  # the request has opened its view by now
         return base(client, path, names_etag=names_etag)
 
-    monkeypatch.setattr(ClientReads, "write_base", commit_first)
+    monkeypatch.setattr(ClientReads, "base_vector_for_write", commit_first)
     send(dav, [WRITE])
     assert sides(call) == [b"bob"]
 
