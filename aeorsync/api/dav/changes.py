@@ -115,7 +115,7 @@ class _PutOperation:
             self.first_read_record = None
         else:
             version = client.preserve_mode(draft, self.path, version, before)
-            self.first_read_record = client.record_of_read(self.path, version, is_reread=False)
+            self.first_read_record = client.build_read_record(self.path, version, is_reread=False)
         self.is_new = visible is None
         return version, draft.entry(key) or entry
 

@@ -117,7 +117,7 @@ def _response_and_read_record(
         # A key that cannot change the file needs no record of the read.
         if not request.is_head and any(access.may(found.path, op) for op in _WRITE_OPS):
             is_reread = rereads_before_writing(call) and _holds_lock(call, view, found.path)
-            read = client.record_of_read(found.path, version, is_reread=is_reread)
+            read = client.build_read_record(found.path, version, is_reread=is_reread)
     return version_response(node, found, version, resources.validators(version), request), read
 
 

@@ -110,7 +110,7 @@ class ClientReads:
             return False
         return read.seen.content == self._content_digest(version)
 
-    def record_of_read(
+    def build_read_record(
         self, path: TreePath, version: Version, *, is_reread: bool
     ) -> ReadRecord | None:
         """Return the record for a version that is being sent; None if nothing would change.
