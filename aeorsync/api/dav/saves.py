@@ -226,7 +226,7 @@ class ClientReads:
         if source.known_content_digest:
             self._table.put(self._new_record(self._path_digest(to), SeenVersion(source.known_content_digest, ())))
 
-    def record_warning(self, unread: Mapping[TreePath, bytes]) -> None:
+    def record_unread_edit_warning(self, unread: Mapping[TreePath, bytes]) -> None:
         """Record that the client was warned about unread versions; see `UnreadEditError`."""
         for path, contents in unread.items():
             self._allow_deletion(self._path_digest(path), contents)
@@ -377,7 +377,7 @@ async def commit_or_warn_once(call: Call, request: Awaitable[T]) -> T:
 
         def operation(draft: Draft) -> None:
             client = ClientReads(call, draft)
-            client.record_warning(unread)
+            client.record_unread_edit_warning(unread)
             client.save(draft)
 
         await await_result(call.node.repository.commit(operation, call.intent))
