@@ -83,7 +83,7 @@ class SourceFile:
     read_record: ReadRecord | None
     unread_versions: Sequence[Version] = ()
     known_content_digest: bytes = b""  # digest of the content that the client knows instead of an unread winner
-    is_backup: bool = False  # whether a save left it behind; see `ClientReads._is_backup`
+    is_backup: bool = False  # whether a save left it behind; see `ClientReads._is_save_backup`
 
 
 class ClientReads:
@@ -140,7 +140,7 @@ class ClientReads:
             return None
         read = self._last_read(path)
         if read is not None and not (names_etag and self._known_version(read) is read.seen):
-            return None if self._is_backup(path, read, entry) else self._read_context(read, entry)
+            return None if self._is_save_backup(path, read, entry) else self._read_context(read, entry)
         # Conflict copies are files of their own to the client, so they stay.
         has_copies = visible.losers and conflict_copies_of(
             self._call.node.repository, self._entries, path
@@ -304,7 +304,7 @@ class ClientReads:
             return SourceFile(path, read)
         base = self.base_vector_for_write(path, names_etag=names_etag)
         if base is None:
-            return SourceFile(path, read, is_backup=self._is_backup(path, read, entry))
+            return SourceFile(path, read, is_backup=self._is_save_backup(path, read, entry))
         unread = self._unread_versions(path, entry, base)
         known = self._known_version(read).content if visible.winner in unread else b""
         return SourceFile(path, read, unread, known)
@@ -315,7 +315,7 @@ class ClientReads:
         files = (v for v in (shown.winner, *shown.losers) if v.kind == Kind.FILE and not v.deleted)
         return [one for one in files if not covers(base, one.dot)]
 
-    def _is_backup(self, path: TreePath, read: ReadRecord, entry: Entry) -> bool:
+    def _is_save_backup(self, path: TreePath, read: ReadRecord, entry: Entry) -> bool:
         """Whether a save moved a file here, and has since restored its unread versions."""
         if not read.deletable:
             return False
