@@ -140,7 +140,7 @@ class ClientReads:
             return None
         read = self._last_read(path)
         if read is not None and not (names_etag and self._known_version(read) is read.seen):
-            return None if self._is_save_backup(path, read, entry) else self._read_context(read, entry)
+            return None if self._is_save_backup(path, read, entry) else self._vector_of_read(read, entry)
         # Conflict copies are files of their own to the client, so they stay.
         has_copies = visible.losers and conflict_copies_of(
             self._call.node.repository, self._entries, path
@@ -319,7 +319,7 @@ class ClientReads:
         """Whether a save moved a file here, and has since restored its unread versions."""
         if not read.deletable:
             return False
-        unread = self._unread_versions(path, entry, self._read_context(read, entry))
+        unread = self._unread_versions(path, entry, self._vector_of_read(read, entry))
         return read.deletable == self._versions_digest(unread)
 
     def _known_version(self, read: ReadRecord) -> SeenVersion:
@@ -328,7 +328,7 @@ class ClientReads:
             return read.reread.before
         return read.seen
 
-    def _read_context(self, read: ReadRecord, entry: Entry) -> Vector:
+    def _vector_of_read(self, read: ReadRecord, entry: Entry) -> Vector:
         """Return the context of what was read, and of current versions with the same content."""
         known = self._known_version(read)
         context = known.context
