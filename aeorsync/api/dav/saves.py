@@ -121,7 +121,7 @@ class ClientReads:
         last = self._last_read_by_digest(file)
         if last is None:
             return self._new_record(file, seen)
-        if is_reread and (before := self._known_version(last)).content != seen.content:
+        if is_reread and (before := self._version_known_to_client(last)).content != seen.content:
             reread = Reread(self._now_ms, before)
         read = self._new_record(
             file, seen, reread=reread, displaced=self._displaced_versions(path)
@@ -139,7 +139,7 @@ class ClientReads:
         if entry is None or visible is None:
             return None
         read = self._last_read(path)
-        if read is not None and not (names_etag and self._known_version(read) is read.seen):
+        if read is not None and not (names_etag and self._version_known_to_client(read) is read.seen):
             return None if self._is_save_backup(path, read, entry) else self._vector_of_read(read, entry)
         # Conflict copies are files of their own to the client, so they stay.
         has_copies = visible.losers and conflict_copies_of(
@@ -191,7 +191,7 @@ class ClientReads:
             )
             moved_to = b"" if to is None else self._path_digest(to)
             displaced = DisplacedVersions(self._now_ms, tuple(one.dot for one in unread), moved_to)
-        seen = self._known_version(source.read_record)
+        seen = self._version_known_to_client(source.read_record)
         self._table.put(
             self._new_record(source.read_record.file, seen, removed_ms=self._now_ms, displaced=displaced)
         )
@@ -306,7 +306,7 @@ class ClientReads:
         if base is None:
             return SourceFile(path, read, is_backup=self._is_save_backup(path, read, entry))
         unread = self._unread_versions(path, entry, base)
-        known = self._known_version(read).content if visible.winner in unread else b""
+        known = self._version_known_to_client(read).content if visible.winner in unread else b""
         return SourceFile(path, read, unread, known)
 
     def _unread_versions(self, path: TreePath, entry: Entry, base: Vector) -> list[Version]:
@@ -322,7 +322,7 @@ class ClientReads:
         unread = self._unread_versions(path, entry, self._vector_of_read(read, entry))
         return read.deletable == self._versions_digest(unread)
 
-    def _known_version(self, read: ReadRecord) -> SeenVersion:
+    def _version_known_to_client(self, read: ReadRecord) -> SeenVersion:
         """Return the version that the program behind a record has."""
         if read.reread is not None and self._is_recent(read.reread.at_ms, REREAD_WINDOW_MS):
             return read.reread.before
@@ -330,7 +330,7 @@ class ClientReads:
 
     def _vector_of_read(self, read: ReadRecord, entry: Entry) -> Vector:
         """Return the context of what was read, and of current versions with the same content."""
-        known = self._known_version(read)
+        known = self._version_known_to_client(read)
         context = known.context
         for one in entry.versions:
             if not one.deleted and self._content_digest(one) == known.content:
