@@ -18,14 +18,14 @@ from aeorsync.runtime.blocking import run
 async def clear_annotations(call: Call, path: TreePath) -> None:
     """Remove the locks and properties of an entry that was deleted or moved away."""
     await run(lambda: Locks(call.node, call.caller).remove_inside(path))
-    await _remove_unused(call, await run(DeadProperties, call.node, call.caller), path)
+    await _remove_unused_properties(call, await run(DeadProperties, call.node, call.caller), path)
 
 
 @asynccontextmanager
 async def moving_annotations(call: Call, path: TreePath, to: TreePath) -> AsyncIterator[None]:
     """Move properties along with the move that the block commits, and end the locks."""
     dead = await run(DeadProperties, call.node, call.caller)
-    await _remove_unused(call, dead, to)
+    await _remove_unused_properties(call, dead, to)
     try:
         with call.node.limits.dav_properties.reserve_destination(to):
             records = dead.records_under(path)
@@ -34,20 +34,20 @@ async def moving_annotations(call: Call, path: TreePath, to: TreePath) -> AsyncI
             await _run_on_records(call, records, partial(dead.finish_move, path=path, to=to))
         await clear_annotations(call, path)
     finally:
-        await _remove_unused(call, dead, to)
+        await _remove_unused_properties(call, dead, to)
 
 
 async def copy_annotations(call: Call, path: TreePath, to: TreePath) -> None:
     """Give a copy that was just committed the properties of its original."""
     dead = await run(DeadProperties, call.node, call.caller)
-    await _remove_unused(call, dead, to)
+    await _remove_unused_properties(call, dead, to)
     records = dead.records_under(path)
     if records and not dead.fits_quota(sum(one.cost + len(to) for one in records)):
         await call.node.limits.walks.run_continuation(dead.reclaim_quota, call.memory.owner)
     await _run_on_records(call, records, partial(dead.copy, path=path, to=to))
 
 
-async def _remove_unused(call: Call, dead: DeadProperties, path: TreePath) -> None:
+async def _remove_unused_properties(call: Call, dead: DeadProperties, path: TreePath) -> None:
     await _run_on_records(call, dead.records_under(path), dead.remove_unused)
 
 
