@@ -29,9 +29,9 @@ async def moving_annotations(call: Call, path: TreePath, to: TreePath) -> AsyncI
     try:
         with call.node.limits.dav_properties.reserve_destination(to):
             records = dead.records_under(path)
-            await _run_on_records(call, records, partial(dead.prepare_move, path=path, to=to))
+            await _process_property_records(call, records, partial(dead.prepare_move, path=path, to=to))
             yield
-            await _run_on_records(call, records, partial(dead.finish_move, path=path, to=to))
+            await _process_property_records(call, records, partial(dead.finish_move, path=path, to=to))
         await clear_annotations(call, path)
     finally:
         await _remove_unused_properties(call, dead, to)
@@ -44,14 +44,14 @@ async def copy_annotations(call: Call, path: TreePath, to: TreePath) -> None:
     records = dead.records_under(path)
     if records and not dead.fits_quota(sum(one.cost + len(to) for one in records)):
         await call.node.limits.walks.run_continuation(dead.reclaim_quota, call.memory.owner)
-    await _run_on_records(call, records, partial(dead.copy, path=path, to=to))
+    await _process_property_records(call, records, partial(dead.copy, path=path, to=to))
 
 
 async def _remove_unused_properties(call: Call, dead: DeadProperties, path: TreePath) -> None:
-    await _run_on_records(call, dead.records_under(path), dead.remove_unused)
+    await _process_property_records(call, dead.records_under(path), dead.remove_unused)
 
 
-async def _run_on_records(
+async def _process_property_records(
     call: Call, records: Sequence[PropertyRecord], work: Callable[[Sequence[PropertyRecord]], None]
 ) -> None:
     if len(records) > MIN_INLINE_ROWS:
