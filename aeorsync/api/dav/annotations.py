@@ -15,7 +15,7 @@ from aeorsync.core.paths import TreePath
 from aeorsync.runtime.blocking import run
 
 
-async def clear_annotations(call: Call, path: TreePath) -> None:
+async def remove_locks_and_properties(call: Call, path: TreePath) -> None:
     """Remove the locks and properties of an entry that was deleted or moved away."""
     await run(lambda: Locks(call.node, call.caller).remove_inside(path))
     await _remove_unused_properties(call, await run(DeadProperties, call.node, call.caller), path)
@@ -32,7 +32,7 @@ async def moving_annotations(call: Call, path: TreePath, to: TreePath) -> AsyncI
             await _process_property_records(call, records, partial(dead.prepare_move, path=path, to=to))
             yield
             await _process_property_records(call, records, partial(dead.finish_move, path=path, to=to))
-        await clear_annotations(call, path)
+        await remove_locks_and_properties(call, path)
     finally:
         await _remove_unused_properties(call, dead, to)
 

@@ -13,7 +13,7 @@ from typing import Final
 from starlette.responses import Response
 
 from aeorsync.api.dav import patches, resources
-from aeorsync.api.dav.annotations import clear_annotations
+from aeorsync.api.dav.annotations import remove_locks_and_properties
 from aeorsync.api.dav.clients import (
     DAV_ROUTE,
     DAV_ROUTE_OPTIONS,
@@ -313,7 +313,7 @@ async def delete(call: Call) -> Response:
     reply = await commit_or_warn_once(
         call, call.commit(lambda by: call.node.tree.commit(ready, by), lambda _: dav_response(204))
     )
-    await clear_annotations(call, path)
+    await remove_locks_and_properties(call, path)
     return reply
 
 
