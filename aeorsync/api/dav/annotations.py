@@ -22,7 +22,7 @@ async def remove_locks_and_properties(call: Call, path: TreePath) -> None:
 
 
 @asynccontextmanager
-async def moving_annotations(call: Call, path: TreePath, to: TreePath) -> AsyncIterator[None]:
+async def move_properties_with_commit(call: Call, path: TreePath, to: TreePath) -> AsyncIterator[None]:
     """Move properties along with the move that the block commits, and end the locks."""
     dead = await run(DeadProperties, call.node, call.caller)
     await _remove_unused_properties(call, dead, to)

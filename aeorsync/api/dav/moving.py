@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 from starlette.responses import Response
 
-from aeorsync.api.dav.annotations import copy_annotations, moving_annotations
+from aeorsync.api.dav.annotations import copy_annotations, move_properties_with_commit
 from aeorsync.api.dav.changes import (
     CONDITION_HEADERS,
     WRITE_ERRORS,
@@ -87,7 +87,7 @@ class OtherHostError(BadRequestError):
 async def move(call: Call) -> Response:
     """Move an entry to a new path, replacing any existing entry."""
     transfer = await run_path_lookups(call, partial(_Transfer.from_request, call, is_move=True))
-    async with moving_annotations(call, transfer.path, transfer.to):
+    async with move_properties_with_commit(call, transfer.path, transfer.to):
         return await transfer.commit()
 
 
