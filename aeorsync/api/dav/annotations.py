@@ -37,7 +37,7 @@ async def move_properties_with_commit(call: Call, path: TreePath, to: TreePath) 
         await _remove_unused_properties(call, dead, to)
 
 
-async def copy_annotations(call: Call, path: TreePath, to: TreePath) -> None:
+async def copy_dead_properties(call: Call, path: TreePath, to: TreePath) -> None:
     """Give a copy that was just committed the properties of its original."""
     dead = await run(DeadProperties, call.node, call.caller)
     await _remove_unused_properties(call, dead, to)

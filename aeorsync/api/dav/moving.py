@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 from starlette.responses import Response
 
-from aeorsync.api.dav.annotations import copy_annotations, move_properties_with_commit
+from aeorsync.api.dav.annotations import copy_dead_properties, move_properties_with_commit
 from aeorsync.api.dav.changes import (
     CONDITION_HEADERS,
     WRITE_ERRORS,
@@ -104,7 +104,7 @@ async def copy(call: Call) -> Response:
     """Copy an entry to a new path, replacing any existing entry."""
     transfer = await run_path_lookups(call, partial(_Transfer.from_request, call, is_move=False))
     reply = await transfer.commit()
-    await copy_annotations(call, transfer.path, transfer.to)
+    await copy_dead_properties(call, transfer.path, transfer.to)
     return reply
 
 
