@@ -173,7 +173,7 @@ async def put(call: Call) -> Response:
     headers = request_headers(call)
     if b"content-length" not in headers and b"x-expected-entity-length" in headers:
         headers[b"content-length"] = headers[b"x-expected-entity-length"]
-    mtime = _read_mtime(headers)
+    mtime = _read_owncloud_mtime(headers)
     path, conditions = await run_path_lookups(call, partial(_check_put, call, headers, mtime))
     uploads.reject_unsupported_body(headers)
     upload = UploadRequest(
@@ -224,7 +224,7 @@ def _is_etag_conditional(
     return existing is not None and resources.dav_etag(existing.winner) in tags
 
 
-def _read_mtime(headers: Headers) -> int | None:
+def _read_owncloud_mtime(headers: Headers) -> int | None:
     """Return the modification time that ownCloud clients send, in ns, or None."""
     found = _MTIME_PATTERN.match(headers.get(b"x-oc-mtime", b"").decode("latin-1").strip())
     if found is None:
