@@ -292,7 +292,7 @@ async def delete(call: Call) -> Response:
         )
         require_infinite_depth(call, draft, path)
         if copy is None:
-            run_or_deny(call, path, remove, draft)
+            run_with_errors_as_denied(call, path, remove, draft)
         else:
             copy.discard(draft, access)
 
@@ -349,7 +349,7 @@ def require_infinite_depth(call: Call, draft: Draft, path: TreePath) -> None:
         )
 
 
-def run_or_deny(
+def run_with_errors_as_denied(
     call: Call, path: TreePath, operation: Callable[[Draft], None], draft: Draft
 ) -> None:
     """Run an operation, reporting errors as denied if the entry is visible to the client."""

@@ -14,7 +14,7 @@ from aeorsync.api.dav.changes import (
     check_conditions,
     materialize_conflict_copy,
     require_infinite_depth,
-    run_or_deny,
+    run_with_errors_as_denied,
 )
 from aeorsync.api.dav.clients import (
     DAV_ROUTE,
@@ -219,7 +219,7 @@ class _Transfer:
         is_overwrite = is_file_or_symlink(source) and not draft.has_inside(to_key(self.to))
         deleted = client.source_files(draft, self.to) if exists and not is_overwrite else []
         before = draft.entry(to_key(self.to))
-        run_or_deny(call, self.path, partial(self._move_or_copy, client, conflict_copy), draft)
+        run_with_errors_as_denied(call, self.path, partial(self._move_or_copy, client, conflict_copy), draft)
         # Check this last, so that hidden paths appear missing and invalid moves report their own
         # error.
         check_conditions(call, self.content_path, content)
