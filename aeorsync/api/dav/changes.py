@@ -102,7 +102,7 @@ class _PutOperation:
         if (visible and visible.winner.kind == Kind.DIRECTORY) or draft.has_inside(key):
             raise MethodError("PUT", _FOLDER_METHODS)
         require_parent_folder(draft, self.path)
-        check_conditions(self.call, self.path, visible)
+        check_conditional_headers(self.call, self.path, visible)
         version, entry = write(draft)
         if before is not None and not version.content.size:
             for old in before.versions:
@@ -127,7 +127,7 @@ def materialize_conflict_copy(call: Call, draft: Draft, path: TreePath) -> None:
         copy.materialize(draft, call.caller.access)
 
 
-def check_conditions(call: Call, path: TreePath, visible: VisibleVersions | None) -> None:
+def check_conditional_headers(call: Call, path: TreePath, visible: VisibleVersions | None) -> None:
     """Reject a change whose conditional headers do not match the current entry.
 
     No condition matches an entry that is hidden from the key, because an ETag would confirm a
@@ -285,7 +285,7 @@ async def delete(call: Call) -> Response:
 
     def operation(draft: Draft) -> None:
         copy = find_conflict_copy(call.node.repository, draft, path, access)
-        check_conditions(
+        check_conditional_headers(
             call,
             content_path,
             draft.live(content_path) if copy is None else VisibleVersions(copy.version),

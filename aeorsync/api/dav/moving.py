@@ -11,7 +11,7 @@ from aeorsync.api.dav.annotations import copy_dead_properties, move_properties_w
 from aeorsync.api.dav.changes import (
     CONDITION_HEADERS,
     WRITE_ERRORS,
-    check_conditions,
+    check_conditional_headers,
     materialize_conflict_copy,
     require_infinite_depth,
     run_with_errors_as_denied,
@@ -222,7 +222,7 @@ class _Transfer:
         run_with_errors_as_denied(call, self.path, partial(self._move_or_copy, client, conflict_copy), draft)
         # Check this last, so that hidden paths appear missing and invalid moves report their own
         # error.
-        check_conditions(call, self.content_path, content)
+        check_conditional_headers(call, self.content_path, content)
         client.require_deletable(deleted, self.to)
         self._update_read_records(draft, client, sources, before)
         return exists
