@@ -60,7 +60,7 @@ def request_headers(call: Call) -> dict[bytes, bytes]:
     return fields
 
 
-def is_windows(scope: Scope) -> bool:
+def is_windows_client(scope: Scope) -> bool:
     """Whether the WebDAV client of Windows sent a request."""
     agents = (value.lower() for name, value in scope["headers"] if name == b"user-agent")
     return any(agent.startswith(_WINDOWS_AGENTS) for agent in agents)

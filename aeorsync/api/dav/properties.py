@@ -15,7 +15,7 @@ from functools import cached_property, lru_cache
 from typing import Final
 from xml.sax.saxutils import escape
 
-from aeorsync.api.dav.clients import is_windows
+from aeorsync.api.dav.clients import is_windows_client
 from aeorsync.api.dav.dead_properties import DeadProperties, Properties
 from aeorsync.api.dav.documents import DAV, format_element, format_propstat, parse_document
 from aeorsync.api.dav.locks import Lock, Locks
@@ -85,7 +85,7 @@ class PropertySerializer:
         self._node = call.node
         self._caller = call.caller
         self._access = call.caller.access
-        self._has_short_rows = is_windows(call.request.scope)
+        self._has_short_rows = is_windows_client(call.request.scope)
         self._request = request
         self._live_getters: dict[str, Callable[[Resource], str | None]] = {
             f"{DAV}resourcetype": lambda one: "<D:collection/>" if one.is_folder else "",

@@ -14,7 +14,7 @@ from aeorsync.api.dav.clients import (
     DEPTH_HEADER,
     USER_AGENT_HEADER,
     dav_response,
-    is_windows,
+    is_windows_client,
     request_headers,
     rereads_before_writing,
 )
@@ -63,7 +63,7 @@ def respond_to_root_options(scope: Scope) -> Response | None:
         return dav_response(200, _COMPLIANCE_HEADERS)
     if scope["method"] != "OPTIONS" or scope["raw_path"] != b"/":
         return None
-    headers = _COMPLIANCE_HEADERS if is_windows(scope) else [("Allow", "GET, HEAD, OPTIONS")]
+    headers = _COMPLIANCE_HEADERS if is_windows_client(scope) else [("Allow", "GET, HEAD, OPTIONS")]
     return dav_response(200, headers)
 
 
