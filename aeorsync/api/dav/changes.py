@@ -22,7 +22,7 @@ from aeorsync.api.dav.clients import (
     USER_AGENT_HEADER,
     dav_response,
     header_parameter,
-    read_depth,
+    read_depth_header,
     request_headers,
 )
 from aeorsync.api.dav.conflict_copies import conflict_copies_of, find_conflict_copy
@@ -342,7 +342,7 @@ def _must_keep_conflict_copies(
 
 def require_infinite_depth(call: Call, draft: Draft, path: TreePath) -> None:
     """Refuse to delete or move a folder that is not empty with a limited depth (RFC 4918, 9.6)."""
-    if has_visible_entries(draft, path, call.caller.access) and read_depth(call) is not None:
+    if has_visible_entries(draft, path, call.caller.access) and read_depth_header(call) is not None:
         raise BadRequestError(
             "a folder is deleted or moved with all its contents, so Depth must be infinity;"
             " nothing was changed"

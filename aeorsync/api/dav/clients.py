@@ -76,7 +76,7 @@ def rereads_before_writing(call: Call) -> bool:
     return call.headers().get(b"user-agent", b"").lower().startswith(_REREADING_AGENTS)
 
 
-def read_depth(call: Call) -> int | None:
+def read_depth_header(call: Call) -> int | None:
     """Return the request's depth, or None for infinity, which is the default."""
     text = call.request.headers.get("depth", "infinity").strip().lower()
     if text not in _DEPTHS:

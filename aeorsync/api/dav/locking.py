@@ -17,7 +17,7 @@ from aeorsync.api.dav.clients import (
     USER_AGENT_HEADER,
     dav_response,
     header_parameter,
-    read_depth,
+    read_depth_header,
 )
 from aeorsync.api.dav.documents import DAV
 from aeorsync.api.dav.gate import WriteGate, require_parent_folder, run_path_lookups
@@ -70,7 +70,7 @@ async def lock(call: Call) -> Response:
         return _lock_response(
             call, await run_path_lookups(call, partial(_refresh_lock, call, timeout_s))
         )
-    grant = partial(_grant_lock, call, lock_info, timeout_s, is_deep=read_depth(call) is None)
+    grant = partial(_grant_lock, call, lock_info, timeout_s, is_deep=read_depth_header(call) is None)
     granted, is_new = await run_path_lookups(call, grant)
     if is_new:
         try:

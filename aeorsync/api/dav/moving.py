@@ -24,7 +24,7 @@ from aeorsync.api.dav.clients import (
     USER_AGENT_HEADER,
     dav_response,
     header_parameter,
-    read_depth,
+    read_depth_header,
 )
 from aeorsync.api.dav.conflict_copies import ConflictCopy, find_conflict_copy
 from aeorsync.api.dav.gate import WriteGate, require_parent_folder, run_path_lookups
@@ -242,7 +242,7 @@ class _Transfer:
                 access=access,
                 replaces=True,
                 seen=seen,
-                with_contents=read_depth(self.call) is None,
+                with_contents=read_depth_header(self.call) is None,
             )
         else:
             if not all(access.may(one, Op.READ) for one in (self.path, conflict_copy.original)):

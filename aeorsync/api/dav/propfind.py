@@ -14,7 +14,7 @@ from starlette.responses import Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
 
 from aeorsync.api.dav import documents, resources
-from aeorsync.api.dav.clients import read_depth
+from aeorsync.api.dav.clients import read_depth_header
 from aeorsync.api.dav.conflict_copies import find_conflict_copy, with_conflict_copies
 from aeorsync.api.dav.gate import run_path_lookups
 from aeorsync.api.dav.properties import PropertySerializer, PropfindRequest
@@ -37,7 +37,7 @@ _STREAM_MEMORY: Final = _PAGES_IN_MEMORY * _PAGE_BYTES
 
 async def respond(call: Call) -> Response:
     """Return the response to a PROPFIND; a long one is streamed."""
-    depth = read_depth(call)
+    depth = read_depth_header(call)
     request = await documents.read_body(call, MAX_BODY, PropfindRequest.parse)
     listing = _PropfindListing(call, PropertySerializer(call, request), depth)
     start = await run_path_lookups(call, listing.first_page)
