@@ -61,7 +61,7 @@ class ConflictCopy:
 
 
 @dataclass(frozen=True, slots=True)
-class _UsedNames:
+class _ExistingFolderNames:
     entries: EntryReader
     folder: TreePath
 
@@ -77,7 +77,7 @@ def conflict_copies_of(
     if visible is None or visible.winner.kind != Kind.FILE:
         return []
     folder, name = parent(path), paths.name(path)
-    used = _UsedNames(entries, folder)
+    used = _ExistingFolderNames(entries, folder)
     return [
         ConflictCopy(join(folder, conflict_copy_name(name, one.id, one.updated, used)), path, one)
         for one in repository.apply_conflict_policy(path, visible).losers
