@@ -36,7 +36,7 @@ Properties: TypeAlias = dict[str, str]
 PropertyRecord: TypeAlias = IndexEntry[int]
 """A record in the index; its value is the creation time of its path."""
 
-MAX_PER_PATH: Final = 64 * KIB
+MAX_LENGTH_PER_PATH: Final = 64 * KIB
 """Maximum total length of the properties of one path, in characters."""
 MAX_PER_CALLER: Final = 16 * MIB
 """Maximum size of one caller's records in bytes, including their paths."""
@@ -95,9 +95,9 @@ class DeadProperties:
                 if old is not None:
                     self._remove(old)
                 return
-            if sum(len(name) + len(text) for name, text in properties.items()) > MAX_PER_PATH:
+            if sum(len(name) + len(text) for name, text in properties.items()) > MAX_LENGTH_PER_PATH:
                 raise DiskFullError(
-                    f"a file or folder may have at most {MAX_PER_PATH // KIB} KiB of properties;"
+                    f"a file or folder may have at most {MAX_LENGTH_PER_PATH // KIB} KiB of properties;"
                     " nothing was changed"
                 )
             data = _RECORDS.encoding.encode(properties)
