@@ -38,7 +38,7 @@ PropertyRecord: TypeAlias = IndexEntry[int]
 
 MAX_LENGTH_PER_PATH: Final = 64 * KIB
 """Maximum total length of the properties of one path, in characters."""
-MAX_PER_CALLER: Final = 16 * MIB
+MAX_BYTES_PER_CALLER: Final = 16 * MIB
 """Maximum size of one caller's records in bytes, including their paths."""
 MAX_TOTAL: Final = 128 * MIB
 """Maximum size of all records in bytes."""
@@ -113,12 +113,12 @@ class DeadProperties:
 
     def fits_quota(self, cost: int) -> bool:
         """Whether the caller may store this many more bytes."""
-        is_within_quota = self._index.cost_of(self._account) + cost <= MAX_PER_CALLER
+        is_within_quota = self._index.cost_of(self._account) + cost <= MAX_BYTES_PER_CALLER
         return is_within_quota and self._index.total_cost + cost <= MAX_TOTAL
 
     def reclaim_quota(self) -> None:
         """Remove the caller's unused records, or everyone's if the total quota is nearly full."""
-        is_nearly_full = self._index.total_cost + MAX_PER_CALLER > MAX_TOTAL
+        is_nearly_full = self._index.total_cost + MAX_BYTES_PER_CALLER > MAX_TOTAL
         records = self._index.entries_under(ROOT)
         self.remove_unused(
             one for one in records if is_nearly_full or one.quota_account == self._account
@@ -131,7 +131,7 @@ class DeadProperties:
         for record in self._records_in_use(records):
             with self._index.write_lock:
                 used = self._index.cost_of(record.quota_account)
-                if record.quota_account != _ROOT_ACCOUNT and used > _MOVE_FACTOR * MAX_PER_CALLER:
+                if record.quota_account != _ROOT_ACCOUNT and used > _MOVE_FACTOR * MAX_BYTES_PER_CALLER:
                     raise _quota_error()
                 if data := self._store.get_record(_RECORDS.space, record.name):
                     self._write(

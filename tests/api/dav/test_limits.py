@@ -183,7 +183,7 @@ def test_a_request_reads_only_the_properties_and_locks_of_its_paths(
 def test_the_property_quota_is_per_caller_and_survives_a_restart(
     loop: Runner, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(dead_properties, "MAX_PER_CALLER", 2000)
+    monkeypatch.setattr(dead_properties, "MAX_BYTES_PER_CALLER", 2000)
     with browsing(loop, tmp_path) as call:
         fill(call, "/a", "/b")
         key = call.here.key(WRITER)
@@ -199,7 +199,7 @@ def test_the_property_quota_is_per_caller_and_survives_a_restart(
 def test_properties_of_files_deleted_by_other_routes_free_their_quota(
     call: Browser, dav: Dav, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(dead_properties, "MAX_PER_CALLER", 2000)
+    monkeypatch.setattr(dead_properties, "MAX_BYTES_PER_CALLER", 2000)
     monkeypatch.setattr(dead_properties, "_CHECKED_PER_WRITE", 1)
     fill(call, "/a", "/b", "/y", "/z")
     key = call.here.key(WRITER)
