@@ -40,7 +40,7 @@ MAX_LENGTH_PER_PATH: Final = 64 * KIB
 """Maximum total length of the properties of one path, in characters."""
 MAX_BYTES_PER_CALLER: Final = 16 * MIB
 """Maximum size of one caller's records in bytes, including their paths."""
-MAX_TOTAL: Final = 128 * MIB
+MAX_TOTAL_BYTES: Final = 128 * MIB
 """Maximum size of all records in bytes."""
 _RECORD_OVERHEAD: Final = 128
 _MOVE_FACTOR: Final = 3
@@ -114,11 +114,11 @@ class DeadProperties:
     def fits_quota(self, cost: int) -> bool:
         """Whether the caller may store this many more bytes."""
         is_within_quota = self._index.cost_of(self._account) + cost <= MAX_BYTES_PER_CALLER
-        return is_within_quota and self._index.total_cost + cost <= MAX_TOTAL
+        return is_within_quota and self._index.total_cost + cost <= MAX_TOTAL_BYTES
 
     def reclaim_quota(self) -> None:
         """Remove the caller's unused records, or everyone's if the total quota is nearly full."""
-        is_nearly_full = self._index.total_cost + MAX_BYTES_PER_CALLER > MAX_TOTAL
+        is_nearly_full = self._index.total_cost + MAX_BYTES_PER_CALLER > MAX_TOTAL_BYTES
         records = self._index.entries_under(ROOT)
         self.remove_unused(
             one for one in records if is_nearly_full or one.quota_account == self._account

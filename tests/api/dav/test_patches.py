@@ -136,7 +136,7 @@ def test_total_size_of_dead_properties_is_limited(
 ) -> None:
     dav("PUT", "/a", b"1")
     dav("PUT", "/b", b"1")
-    monkeypatch.setattr(dead_properties, "MAX_TOTAL", 300)
+    monkeypatch.setattr(dead_properties, "MAX_TOTAL_BYTES", 300)
     assert dav("PROPPATCH", "/a", update(f"<x:color>{'r' * 40}</x:color>")).status_code == 207
     assert dav("PROPPATCH", "/b", update("<x:color>red</x:color>")).status_code == 507
     assert color(dav, "/b") is None
