@@ -43,7 +43,7 @@ MAX_BYTES_PER_CALLER: Final = 16 * MIB
 MAX_TOTAL_BYTES: Final = 128 * MIB
 """Maximum size of all records in bytes."""
 _RECORD_OVERHEAD: Final = 128
-_MOVE_FACTOR: Final = 3
+_MOVE_QUOTA_FACTOR: Final = 3
 """A move may exceed a quota by this factor: it needs two copies, and may make paths longer."""
 _CHECKED_PER_WRITE: Final = 4
 _ROOT_ACCOUNT: Final = b""
@@ -131,7 +131,7 @@ class DeadProperties:
         for record in self._records_in_use(records):
             with self._index.write_lock:
                 used = self._index.cost_of(record.quota_account)
-                if record.quota_account != _ROOT_ACCOUNT and used > _MOVE_FACTOR * MAX_BYTES_PER_CALLER:
+                if record.quota_account != _ROOT_ACCOUNT and used > _MOVE_QUOTA_FACTOR * MAX_BYTES_PER_CALLER:
                     raise _quota_error()
                 if data := self._store.get_record(_RECORDS.space, record.name):
                     self._write(
