@@ -45,7 +45,7 @@ MAX_TOTAL_BYTES: Final = 128 * MIB
 _RECORD_OVERHEAD: Final = 128
 _MOVE_QUOTA_FACTOR: Final = 3
 """A move may exceed a quota by this factor: it needs two copies, and may make paths longer."""
-_CHECKED_PER_WRITE: Final = 4
+_RECORDS_CHECKED_PER_WRITE: Final = 4
 _ROOT_ACCOUNT: Final = b""
 _RECORDS: Final = LocalRecordMap("webdav properties", as_json(Properties))
 _QUOTA_ACCOUNTS: Final = LocalRecordMap("webdav property payers", RAW)
@@ -82,7 +82,7 @@ class DeadProperties:
             QuotaError: The quota is used up; `reclaim_quota` may help.
             DiskFullError: The properties of the path would exceed their size limit.
         """
-        self.remove_unused(self._index.next_round_robin(_CHECKED_PER_WRITE))
+        self.remove_unused(self._index.next_round_robin(_RECORDS_CHECKED_PER_WRITE))
         with self._index.write_lock:
             with self._node.tree.view() as view:
                 created = _creation_time(view, path)

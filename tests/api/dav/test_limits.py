@@ -200,7 +200,7 @@ def test_properties_of_files_deleted_by_other_routes_free_their_quota(
     call: Browser, dav: Dav, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(dead_properties, "MAX_BYTES_PER_CALLER", 2000)
-    monkeypatch.setattr(dead_properties, "_CHECKED_PER_WRITE", 1)
+    monkeypatch.setattr(dead_properties, "_RECORDS_CHECKED_PER_WRITE", 1)
     fill(call, "/a", "/b", "/y", "/z")
     key = call.here.key(WRITER)
     for path in ("/a", "/b"):
