@@ -19,7 +19,7 @@ from aeorsync.wire.limits import KIB
 DAV: Final = "{DAV:}"
 MAX_DEPTH: Final = 100
 """Maximum nesting of elements. Serializing them is recursive."""
-MAX_NAMESPACE: Final = 256
+MAX_NAMESPACE_LENGTH: Final = 256
 """Maximum length of a namespace, in characters."""
 MEDIA_TYPE: Final = 'application/xml; charset="utf-8"'
 XML_DECLARATION: Final = '<?xml version="1.0" encoding="utf-8"?>\n'
@@ -67,8 +67,8 @@ def _check_limits(body: bytes) -> None:
         if depth > MAX_DEPTH:
             raise BadRequestError(f"the XML body may be nested at most {MAX_DEPTH} levels deep")
         for name, value in attributes.items():
-            if name.startswith("xmlns") and len(value) > MAX_NAMESPACE:
-                raise BadRequestError(f"a namespace may have at most {MAX_NAMESPACE} characters")
+            if name.startswith("xmlns") and len(value) > MAX_NAMESPACE_LENGTH:
+                raise BadRequestError(f"a namespace may have at most {MAX_NAMESPACE_LENGTH} characters")
 
     def end(_: str) -> None:
         nonlocal depth
