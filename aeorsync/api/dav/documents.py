@@ -27,7 +27,7 @@ _XML_NAMESPACE: Final = "{http://www.w3.org/XML/1998/namespace"
 """The namespace that may be bound only to the prefix ``xml``."""
 _MAX_INLINE_BODY: Final = 4 * KIB
 """Maximum size in bytes of a body that is parsed on the event loop, without a walk slot."""
-_NODE_MEMORY: Final = KIB
+_MEMORY_PER_XML_NODE: Final = KIB
 """Estimated memory of a parsed element or attribute with its namespace, in bytes."""
 
 T = TypeVar("T")
@@ -39,7 +39,7 @@ async def read_body(call: Call, limit: int, interpret: Callable[[bytes], T]) -> 
     The parsed tree counts toward the request's memory, and a large body queues for a walk slot.
     """
     body = await call.bytes(limit)
-    call.memory.reserve(_NODE_MEMORY * (body.count(b"<") + body.count(b"=")))
+    call.memory.reserve(_MEMORY_PER_XML_NODE * (body.count(b"<") + body.count(b"=")))
     if len(body) > _MAX_INLINE_BODY:
         return await call.run_queued(lambda: interpret(body))
     return interpret(body)
