@@ -44,7 +44,7 @@ T = TypeVar("T")
 # The If header
 
 
-class Condition(NamedTuple):
+class IfCondition(NamedTuple):
     """One condition about a resource."""
 
     token: str  # the expected lock token; empty for an ETag condition
@@ -56,7 +56,7 @@ class ConditionList(NamedTuple):
     """Conditions that must all be true."""
 
     address: str  # the URL of the resource; empty for that of the request
-    conditions: tuple[Condition, ...]  # at least one
+    conditions: tuple[IfCondition, ...]  # at least one
 
 
 def parse_if(text: str) -> tuple[ConditionList, ...]:
@@ -68,7 +68,7 @@ def parse_if(text: str) -> tuple[ConditionList, ...]:
     _check_if_length(len(text))
     lists: list[ConditionList] = []
     address, is_negated = "", False
-    open_list: list[Condition] | None = None
+    open_list: list[IfCondition] | None = None
     for part in _if_header_tokens(text):
         kind, value = part.lastgroup, part[part.lastgroup or 0]
         if open_list is None:
@@ -85,7 +85,7 @@ def parse_if(text: str) -> tuple[ConditionList, ...]:
             is_negated = True
         elif kind in {"uri", "tag"}:
             token, tag = (value, "") if kind == "uri" else ("", value)
-            open_list.append(Condition(token, tag, is_negated))
+            open_list.append(IfCondition(token, tag, is_negated))
             is_negated = False
         else:
             break
@@ -187,7 +187,7 @@ class WriteGate:
                 " Nothing was changed"
             )
 
-    def _evaluate_condition(self, address: str, condition: Condition) -> bool:
+    def _evaluate_condition(self, address: str, condition: IfCondition) -> bool:
         if address not in self._resources_by_url:
             self._resources_by_url[address] = self._resolve_resource(address)
         content_path, etag = self._resources_by_url[address]
