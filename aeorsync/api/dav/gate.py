@@ -52,21 +52,21 @@ class IfCondition(NamedTuple):
     is_negated: bool
 
 
-class ConditionList(NamedTuple):
+class IfConditionList(NamedTuple):
     """Conditions that must all be true."""
 
     address: str  # the URL of the resource; empty for that of the request
     conditions: tuple[IfCondition, ...]  # at least one
 
 
-def parse_if(text: str) -> tuple[ConditionList, ...]:
+def parse_if(text: str) -> tuple[IfConditionList, ...]:
     """Return the lists of an ``If`` header.
 
     If: (<urn:uuid:1> ["tag"]) (Not <DAV:no-lock>)        about the path of the request
     If: </dav/a.txt> (<urn:uuid:1>) </dav/b.txt> ([W/"x"])
     """
     _check_if_length(len(text))
-    lists: list[ConditionList] = []
+    lists: list[IfConditionList] = []
     address, is_negated = "", False
     open_list: list[IfCondition] | None = None
     for part in _if_header_tokens(text):
@@ -79,7 +79,7 @@ def parse_if(text: str) -> tuple[ConditionList, ...]:
             else:
                 break
         elif kind == "close" and open_list and not is_negated:
-            lists.append(ConditionList(address, tuple(open_list)))
+            lists.append(IfConditionList(address, tuple(open_list)))
             open_list = None
         elif kind == "not" and not is_negated:
             is_negated = True
