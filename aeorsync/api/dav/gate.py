@@ -32,7 +32,7 @@ _IF_TOKEN: Final = re.compile(
     r"\s*(?:(?P<open>\()|(?P<close>\))|(?P<not>[Nn][Oo][Tt])\b"
     r"|<(?P<uri>[^<>\s]*)>|\[(?P<tag>(?:W/)?\"[^\"\]]*\")\])"
 )
-_IF_END: Final = re.compile(r"\s*\Z")
+_IF_END_PATTERN: Final = re.compile(r"\s*\Z")
 _MAX_INLINE_IF_LENGTH: Final = 256
 """Maximum length of an If header that is checked without a walk slot."""
 _MAX_INLINE_DEPTH: Final = 64
@@ -102,7 +102,7 @@ def _check_if_length(length: int) -> None:
 
 def _if_header_tokens(text: str) -> Iterator[re.Match[str]]:
     at = 0
-    while not _IF_END.match(text, at):
+    while not _IF_END_PATTERN.match(text, at):
         found = _IF_TOKEN.match(text, at)
         if found is None:
             raise BadRequestError("the If header is malformed")
