@@ -28,7 +28,7 @@ from aeorsync.storage.tree.private_folders import private_root
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import MAX_HEADER
 
-_IF_TOKEN: Final = re.compile(
+_IF_TOKEN_PATTERN: Final = re.compile(
     r"\s*(?:(?P<open>\()|(?P<close>\))|(?P<not>[Nn][Oo][Tt])\b"
     r"|<(?P<uri>[^<>\s]*)>|\[(?P<tag>(?:W/)?\"[^\"\]]*\")\])"
 )
@@ -103,7 +103,7 @@ def _check_if_length(length: int) -> None:
 def _if_header_tokens(text: str) -> Iterator[re.Match[str]]:
     at = 0
     while not _IF_END_PATTERN.match(text, at):
-        found = _IF_TOKEN.match(text, at)
+        found = _IF_TOKEN_PATTERN.match(text, at)
         if found is None:
             raise BadRequestError("the If header is malformed")
         yield found
