@@ -26,7 +26,7 @@ from aeorsync.api.dav.clients import (
     request_headers,
 )
 from aeorsync.api.dav.conflict_copies import conflict_copies_of, find_conflict_copy
-from aeorsync.api.dav.gate import WriteGate, require_parent_folder, run_path_lookups
+from aeorsync.api.dav.gate import WritePreconditions, require_parent_folder, run_path_lookups
 from aeorsync.api.dav.resources import parse_dav_path, refuse_symlink_above
 from aeorsync.api.dav.saves import ClientReads, SourceFile, commit_or_warn_once
 from aeorsync.api.files import uploads
@@ -201,7 +201,7 @@ async def put(call: Call) -> Response:
 def _check_put(call: Call, headers: Headers, mtime: int | None) -> tuple[TreePath, Conditions]:
     """Return the path that a PUT may write, and the versions that it replaces there."""
     with call.node.tree.view() as view:
-        gate = WriteGate(call, view)
+        gate = WritePreconditions(call, view)
         path = gate.content_path(gate.path)
         gate.require_writable(path, Op.CREATE, Op.UPDATE)
         existing = view.visible_at(path)
@@ -264,7 +264,7 @@ async def make_folder(call: Call) -> Response:
 
 def _check_mkcol(call: Call) -> TreePath:
     with call.node.tree.view() as view:
-        gate = WriteGate(call, view)
+        gate = WritePreconditions(call, view)
         path = gate.content_path(gate.path)
         gate.require_writable(path, Op.CREATE)
         return path
@@ -318,9 +318,9 @@ async def delete(call: Call) -> Response:
 
 
 def _check_delete(call: Call) -> tuple[TreePath, TreePath, bool]:
-    """Return the path to delete, its `WriteGate.content_path`, and `_is_etag_conditional`."""
+    """Return the path to delete, its `WritePreconditions.content_path`, and `_is_etag_conditional`."""
     with call.node.tree.view() as view:
-        gate = WriteGate(call, view)
+        gate = WritePreconditions(call, view)
         refuse_symlink_above(view, parse_dav_path(call.raw_path), call.caller.access)
         gate.require_writable(gate.path, Op.DELETE, is_deep=True)
         names_etag = _is_etag_conditional(

@@ -114,7 +114,7 @@ def _if_header_tokens(text: str) -> Iterator[re.Match[str]]:
 
 
 async def run_path_lookups(call: Call, work: Callable[[], T]) -> T:
-    """Run blocking work that looks up the paths of a request, such as creating its `WriteGate`.
+    """Run blocking work that looks up the paths of a request, such as creating its `WritePreconditions`.
 
     A request with a long If header or very deep paths queues for one of its caller's walk slots.
     """
@@ -126,7 +126,7 @@ async def run_path_lookups(call: Call, work: Callable[[], T]) -> T:
     return await blocking.run(work)
 
 
-class WriteGate:
+class WritePreconditions:
     """The conditions and the lock tokens of one request. Blocking."""
 
     def __init__(self, call: Call, view: View) -> None:

@@ -20,7 +20,7 @@ from aeorsync.api.dav.clients import (
     read_depth_header,
 )
 from aeorsync.api.dav.documents import DAV
-from aeorsync.api.dav.gate import WriteGate, require_parent_folder, run_path_lookups
+from aeorsync.api.dav.gate import WritePreconditions, require_parent_folder, run_path_lookups
 from aeorsync.api.dav.locks import MAX_TIMEOUT_S, Lock, Locks
 from aeorsync.api.dav.properties import format_lock
 from aeorsync.api.dav.saves import ClientReads
@@ -117,7 +117,7 @@ def _grant_lock(
         raise BadRequestError("the body is not a lock request; see RFC 4918, 9.10")
     owner = lock_info.find(f"{DAV}owner")
     with call.node.tree.view() as view:
-        gate = WriteGate(call, view)
+        gate = WritePreconditions(call, view)
         path = gate.content_path(gate.path)
         is_new = not gate.exists(path)
         if is_new:
@@ -154,7 +154,7 @@ def _create_empty_file(call: Call, path: TreePath, draft: Draft) -> None:
 def _refresh_lock(call: Call, timeout_s: int) -> Lock:
     """Extend one of the client's locks."""
     with call.node.tree.view() as view:
-        gate = WriteGate(call, view)
+        gate = WritePreconditions(call, view)
         path = gate.content_path(gate.path)
     for token in gate.lock_tokens:
         if refreshed := gate.locks.refresh(token, path, timeout_s):
@@ -182,7 +182,7 @@ def _unlock(call: Call) -> None:
     if found is None:
         raise BadRequestError("the Lock-Token header must contain a lock token enclosed in <>")
     with call.node.tree.view() as view:
-        gate = WriteGate(call, view)
+        gate = WritePreconditions(call, view)
         path = gate.content_path(gate.path)
     lock = gate.locks.find_covering(found[1], path)
     may_release = call.caller.is_root or (lock is not None and lock.holder == call.caller.owner)

@@ -27,7 +27,7 @@ from aeorsync.api.dav.clients import (
     read_depth_header,
 )
 from aeorsync.api.dav.conflict_copies import ConflictCopy, find_conflict_copy
-from aeorsync.api.dav.gate import WriteGate, require_parent_folder, run_path_lookups
+from aeorsync.api.dav.gate import WritePreconditions, require_parent_folder, run_path_lookups
 from aeorsync.api.dav.resources import parse_address, parse_dav_path, refuse_symlink_above
 from aeorsync.api.dav.saves import ClientReads, SourceFile, commit_or_warn_once
 from aeorsync.api.files.change_groups import prepare_if_large
@@ -153,7 +153,7 @@ class _Transfer:
 
     call: Call
     path: TreePath
-    content_path: TreePath  # where its content is; see `WriteGate.content_path`
+    content_path: TreePath  # where its content is; see `WritePreconditions.content_path`
     to: TreePath
     replaces: bool  # whether it may replace an existing entry
     is_move: bool
@@ -163,7 +163,7 @@ class _Transfer:
         """Return the requested transfer, if it is allowed. Blocking."""
         access, destination = call.caller.access, _read_destination(call)
         with call.node.tree.view() as view:
-            gate = WriteGate(call, view)
+            gate = WritePreconditions(call, view)
             content_path, to = gate.content_path(gate.path), gate.tree_path(destination)
             # Clients are unaware of symlinks. Editing a copied symlink would change the original.
             path = gate.path if is_move else content_path

@@ -26,7 +26,7 @@ from aeorsync.api.dav.clients import (
 )
 from aeorsync.api.dav.dead_properties import DeadProperties, QuotaError
 from aeorsync.api.dav.documents import DAV, format_element, format_propstat
-from aeorsync.api.dav.gate import WriteGate, run_path_lookups
+from aeorsync.api.dav.gate import WritePreconditions, run_path_lookups
 from aeorsync.api.dav.properties import EXECUTABLE, STATUS_OK
 from aeorsync.api.dav.resources import NS_PER_S, format_href, parse_dav_path
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Routes
@@ -188,7 +188,7 @@ async def patch_properties(call: Call) -> Response:
 def _check_proppatch(call: Call) -> TreePath:
     """Check the request and return the path to change, following a symlink."""
     with call.node.tree.view() as view:
-        gate = WriteGate(call, view)
+        gate = WritePreconditions(call, view)
         path = gate.content_path(gate.path)
         gate.require_writable(path, Op.UPDATE)
         if resources.resource_at(view, path, EVERYTHING) is None:

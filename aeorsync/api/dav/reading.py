@@ -19,7 +19,7 @@ from aeorsync.api.dav.clients import (
     rereads_before_writing,
 )
 from aeorsync.api.dav.conflict_copies import find_conflict_copy
-from aeorsync.api.dav.gate import WriteGate
+from aeorsync.api.dav.gate import WritePreconditions
 from aeorsync.api.dav.resources import parse_dav_path, to_tree_path
 from aeorsync.api.dav.saves import ClientReads
 from aeorsync.api.files import resolve
@@ -140,7 +140,7 @@ def _without_dates(headers: Headers) -> Headers:
 
 def _holds_lock(call: Call, view: View, path: TreePath) -> bool:
     return any(
-        lock.holder == call.caller.owner for lock in WriteGate(call, view).locks.active_at(path)
+        lock.holder == call.caller.owner for lock in WritePreconditions(call, view).locks.active_at(path)
     )
 
 
