@@ -30,7 +30,7 @@ from aeorsync.wire.limits import KIB
 
 MAX_TIMEOUT_S: Final = 3600
 MAX_LOCKS: Final = 20_000
-MAX_PER_CALLER: Final = 2_500
+MAX_LOCKS_PER_CALLER: Final = 2_500
 """Both limits count a lock once more for each KiB of its path and owner."""
 EXPIRED_RETENTION_MS: Final = 30 * 86_400_000
 """How long an expired lock is kept across restarts."""
@@ -207,7 +207,7 @@ class Locks:
         index = self._index
 
         def is_over_quota() -> bool:
-            return index.cost_of(new.quota_account) + new.cost > MAX_PER_CALLER
+            return index.cost_of(new.quota_account) + new.cost > MAX_LOCKS_PER_CALLER
 
         def fits() -> bool:
             return not is_over_quota() and index.total_cost + new.cost <= MAX_LOCKS

@@ -158,7 +158,7 @@ def test_a_lock_protects_only_what_its_key_may_change(call: Browser, dav: Dav) -
 def test_one_caller_cannot_use_up_the_locks_of_others(
     call: Browser, dav: Dav, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(locks, "MAX_PER_CALLER", 2)
+    monkeypatch.setattr(locks, "MAX_LOCKS_PER_CALLER", 2)
     key = call.here.key(("**", "crudl---"))
     statuses = [dav("LOCK", path, LOCK, token=key).status_code for path in ("/a", "/b", "/c")]
     assert statuses == [201, 201, 507]
