@@ -64,7 +64,7 @@ routes = Routes()
 )
 async def lock(call: Call) -> Response:
     """Lock a file or folder, or refresh a lock. A missing path becomes an empty file."""
-    lock_info = await documents.read_body(call, MAX_BODY, _optional_document)
+    lock_info = await documents.read_body(call, MAX_BODY, _xml_root_if_present)
     timeout_s = _read_timeout(call)
     if lock_info is None:
         return _lock_response(
@@ -83,7 +83,7 @@ async def lock(call: Call) -> Response:
     return _lock_response(call, granted, is_new=is_new)
 
 
-def _optional_document(body: bytes) -> Element | None:
+def _xml_root_if_present(body: bytes) -> Element | None:
     return documents.parse_document(body) if body.strip() else None
 
 
