@@ -86,7 +86,7 @@ class OtherHostError(BadRequestError):
 )
 async def move(call: Call) -> Response:
     """Move an entry to a new path, replacing any existing entry."""
-    transfer = await run_path_lookups(call, partial(_Transfer.from_request, call, is_move=True))
+    transfer = await run_path_lookups(call, partial(_MoveOrCopy.from_request, call, is_move=True))
     async with move_properties_with_commit(call, transfer.path, transfer.to):
         return await transfer.commit()
 
@@ -102,7 +102,7 @@ async def move(call: Call) -> Response:
 )
 async def copy(call: Call) -> Response:
     """Copy an entry to a new path, replacing any existing entry."""
-    transfer = await run_path_lookups(call, partial(_Transfer.from_request, call, is_move=False))
+    transfer = await run_path_lookups(call, partial(_MoveOrCopy.from_request, call, is_move=False))
     reply = await transfer.commit()
     await copy_dead_properties(call, transfer.path, transfer.to)
     return reply
@@ -148,7 +148,7 @@ def _is_proxied(call: Call, destination: str) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class _Transfer:
+class _MoveOrCopy:
     """One move or copy."""
 
     call: Call
@@ -159,7 +159,7 @@ class _Transfer:
     is_move: bool
 
     @classmethod
-    def from_request(cls, call: Call, *, is_move: bool) -> "_Transfer":
+    def from_request(cls, call: Call, *, is_move: bool) -> "_MoveOrCopy":
         """Return the requested transfer, if it is allowed. Blocking."""
         access, destination = call.caller.access, _read_destination(call)
         with call.node.tree.view() as view:
