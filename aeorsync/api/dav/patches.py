@@ -45,7 +45,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import state_of
 from aeorsync.wire.dates import parse_date
 
-MAX_PATCH: Final = 256 * 1024
+MAX_PROPPATCH_BODY: Final = 256 * 1024
 """Maximum size of a PROPPATCH body in bytes."""
 MAX_CHANGES: Final = 1000
 """Maximum number of properties that one request sets or removes."""
@@ -137,7 +137,7 @@ def parse_proppatch(body: bytes) -> list[PropertyChange]:
 
 async def read_mkcol(call: Call) -> list[PropertyChange]:
     """Return the properties that the body of a MKCOL sets (RFC 5689)."""
-    return await documents.read_body(call, MAX_PATCH, _mkcol_changes)
+    return await documents.read_body(call, MAX_PROPPATCH_BODY, _mkcol_changes)
 
 
 def _mkcol_changes(body: bytes) -> list[PropertyChange]:
@@ -161,7 +161,7 @@ def _mkcol_changes(body: bytes) -> list[PropertyChange]:
 )
 async def patch_properties(call: Call) -> Response:
     """Set and remove properties."""
-    changes = await documents.read_body(call, MAX_PATCH, parse_proppatch)
+    changes = await documents.read_body(call, MAX_PROPPATCH_BODY, parse_proppatch)
     path = await run_path_lookups(call, partial(_check_proppatch, call))
     refused = {one.name: _FORBIDDEN for one in changes if one.is_protected}
     refused |= {one.name: _CONFLICT for one in changes if one.is_invalid_date}
