@@ -47,7 +47,7 @@ from aeorsync.wire.dates import parse_date
 
 MAX_PROPPATCH_BODY: Final = 256 * 1024
 """Maximum size of a PROPPATCH body in bytes."""
-MAX_CHANGES: Final = 1000
+MAX_PROPERTY_CHANGES: Final = 1000
 """Maximum number of properties that one request sets or removes."""
 _MAX_INLINE_ELEMENTS: Final = 200
 """Maximum number of elements that are serialized and stored without a walk slot."""
@@ -125,8 +125,8 @@ def read_changes(root: Element, kind: str) -> list[PropertyChange]:
         for properties in part.findall(f"{DAV}prop")
         for one in properties
     ]
-    if len(changes) > MAX_CHANGES:
-        raise BadRequestError(f"a request may change at most {MAX_CHANGES} properties")
+    if len(changes) > MAX_PROPERTY_CHANGES:
+        raise BadRequestError(f"a request may change at most {MAX_PROPERTY_CHANGES} properties")
     return changes
 
 
