@@ -114,7 +114,7 @@ class PropertyChange:
         return not is_live and not self.name.startswith(_WIN32_PREFIX)
 
 
-def read_changes(root: Element, kind: str) -> list[PropertyChange]:
+def read_property_changes(root: Element, kind: str) -> list[PropertyChange]:
     """Return the changes in a ``propertyupdate`` or ``mkcol`` body, in order."""
     if root.tag != f"{DAV}{kind}":
         raise BadRequestError(f"the body is not a {kind} element; see RFC 4918, 9.2")
@@ -132,7 +132,7 @@ def read_changes(root: Element, kind: str) -> list[PropertyChange]:
 
 def parse_proppatch(body: bytes) -> list[PropertyChange]:
     """Return the changes in the body of a PROPPATCH."""
-    return read_changes(documents.parse_document(body), "propertyupdate")
+    return read_property_changes(documents.parse_document(body), "propertyupdate")
 
 
 async def read_mkcol(call: Call) -> list[PropertyChange]:
@@ -147,7 +147,7 @@ def _mkcol_changes(body: bytes) -> list[PropertyChange]:
         root = documents.parse_document(body)
     except BadRequestError as error:
         raise MediaTypeError(error.message) from error
-    return read_changes(root, "mkcol")
+    return read_property_changes(root, "mkcol")
 
 
 @routes.add(
