@@ -42,7 +42,7 @@ _MAX_LOCK_TEXT: Final = 64 * KIB
 """Characters of ``lockdiscovery`` after which further locks are left out."""
 _EXTRA_PROPERTIES: Final = (f"{DAV}getcontenttype", f"{DAV}supportedlock", f"{DAV}lockdiscovery")
 """The properties of ``allprop`` that `_default_properties` does not serialize."""
-_UNLIMITED: Final = 1 << 62
+_UNLIMITED_DISK_BYTES: Final = 1 << 62
 _MAX_TIMESTAMP_S: Final = 253_402_300_799
 """The last second of the year 9999."""
 
@@ -164,7 +164,7 @@ class PropertySerializer:
             return None
         return (
             None
-            if self._disk_free_and_used[0] > _UNLIMITED
+            if self._disk_free_and_used[0] > _UNLIMITED_DISK_BYTES
             else str(self._disk_free_and_used[which])
         )
 
