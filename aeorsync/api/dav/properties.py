@@ -38,7 +38,7 @@ _SUPPORTED_LOCKS_XML: Final = "".join(
 )
 _MAX_NAMES_LENGTH: Final = 16 * KIB
 """Maximum total length of the requested names, which every row of the response repeats."""
-_MAX_LOCK_TEXT: Final = 64 * KIB
+_MAX_LOCKDISCOVERY_LENGTH: Final = 64 * KIB
 """Characters of ``lockdiscovery`` after which further locks are left out."""
 _EXTRA_PROPERTIES: Final = (f"{DAV}getcontenttype", f"{DAV}supportedlock", f"{DAV}lockdiscovery")
 """The properties of ``allprop`` that `_default_properties` does not serialize."""
@@ -176,7 +176,7 @@ class PropertySerializer:
         for lock in self._locks.active_at(resource.content_path):
             with_owner = self._access.may(resource.content_path, Op.READ)
             text += format_lock(lock, self._node.wall.now_ms(), with_owner=with_owner)
-            if len(text) >= _MAX_LOCK_TEXT:
+            if len(text) >= _MAX_LOCKDISCOVERY_LENGTH:
                 break
         return text
 
