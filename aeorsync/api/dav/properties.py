@@ -116,9 +116,9 @@ class PropertySerializer:
             }
         if not request.wants_values:
             return _format_response(
-                resource, path, map(format_element, [*_default_names(resource), *found])
+                resource, path, map(format_element, [*_default_property_names(resource), *found])
             )
-        defaults = _default_names(resource) if request.is_allprop and request.names else ()
+        defaults = _default_property_names(resource) if request.is_allprop and request.names else ()
         missing = []
         for name in request.names:
             if name in found or name in defaults:
@@ -204,7 +204,7 @@ def _format_response(
     return f"<D:response><D:href>{address}</D:href>{body}</D:response>"
 
 
-def _default_names(resource: Resource) -> list[str]:
+def _default_property_names(resource: Resource) -> list[str]:
     """Return the names of the default properties."""
     names = ["resourcetype"]
     if resource.version is not None:
