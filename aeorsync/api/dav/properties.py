@@ -41,7 +41,7 @@ _MAX_NAMES_LENGTH: Final = 16 * KIB
 _MAX_LOCKDISCOVERY_LENGTH: Final = 64 * KIB
 """Characters of ``lockdiscovery`` after which further locks are left out."""
 _EXTRA_PROPERTIES: Final = (f"{DAV}getcontenttype", f"{DAV}supportedlock", f"{DAV}lockdiscovery")
-"""The properties of ``allprop`` that `_default_properties` does not serialize."""
+"""The properties of ``allprop`` that `_serialize_default_properties` does not serialize."""
 _UNLIMITED_DISK_BYTES: Final = 1 << 62
 _MAX_TIMESTAMP_S: Final = 253_402_300_799
 """The last second of the year 9999."""
@@ -130,7 +130,7 @@ class PropertySerializer:
                 found[name] = dead[name]
             else:
                 missing.append(format_element(name))
-        first = _default_properties(resource) if request.is_allprop else ""
+        first = _serialize_default_properties(resource) if request.is_allprop else ""
         return _format_response(resource, path, [first, *found.values()], missing)
 
     def _dead_properties_of(self, resource: Resource) -> Properties:
@@ -213,7 +213,7 @@ def _default_property_names(resource: Resource) -> list[str]:
     return [f"{DAV}{name}" for name in names]
 
 
-def _default_properties(resource: Resource) -> str:
+def _serialize_default_properties(resource: Resource) -> str:
     """Serialize the default properties. This runs for every row of a large folder."""
     version = resource.version
     if version is None:
