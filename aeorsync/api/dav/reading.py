@@ -109,7 +109,7 @@ def _response_and_read_record(
             return _folder_page(), None
         version, client = found.visible.winner, ClientReads(call, view)
         headers: Headers = request_headers(call)
-        undated = _without_dates(headers)
+        undated = _without_date_conditions(headers)
         if undated != headers and version.vector and not client.has_read(found.path, version):
             headers = undated
         request = replace(ReadRequest.read(call, path), headers=headers)
@@ -130,7 +130,7 @@ def _find_entry_or_copy(call: Call, view: View, path: TreePath) -> ResolvedEntry
     return ResolvedEntry(path, path, None, VisibleVersions(copy.version))
 
 
-def _without_dates(headers: Headers) -> Headers:
+def _without_date_conditions(headers: Headers) -> Headers:
     """Drop the conditions that rely on a date: other content may have had the same second."""
     dropped = {b"if-modified-since"}
     if b"if-range" in headers and parse_date(headers[b"if-range"].decode("latin-1")) is not None:
