@@ -39,7 +39,7 @@ from aeorsync.storage.tree.views import Child, View
 from aeorsync.wire.headers import format_etag
 
 NS_PER_S: Final = 1_000_000_000
-_TAG_BYTES: Final = 15
+_ETAG_HASH_BYTES: Final = 15
 
 
 _UNICODE_FORMS: Final = ("NFC", "NFD")
@@ -181,7 +181,7 @@ def is_walkable(resource: Resource, *, is_behind_symlink: bool) -> bool:
 
 def dav_etag(version: Version) -> str:
     """Return the ETag of a file, quotes included."""
-    return format_etag(urlsafe_b64encode(version.content.hash[:_TAG_BYTES]).decode())
+    return format_etag(urlsafe_b64encode(version.content.hash[:_ETAG_HASH_BYTES]).decode())
 
 
 def validators(version: Version) -> Validators:
