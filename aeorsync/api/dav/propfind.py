@@ -74,7 +74,7 @@ class _PropfindListing:
             path = to_tree_path(view, self._requested, access)
             copy = find_conflict_copy(node.repository, view, path, access)
             top = resources.resource_at(view, path, access) if copy is None else copy.resource
-            link = resources.symlink_above(view, self._requested, access)
+            link = resources.find_symlink_ancestor(view, self._requested, access)
         if top is None:
             raise not_found_error(self._requested)
         self._folder = top.content_path

@@ -87,7 +87,7 @@ def to_tree_path(view: View, requested: TreePath, access: Access) -> TreePath:
     return at
 
 
-def symlink_above(view: View, requested: TreePath, access: Access) -> TreePath | None:
+def find_symlink_ancestor(view: View, requested: TreePath, access: Access) -> TreePath | None:
     """Return the first symlink that `to_tree_path` follows to reach a path, if any."""
     if view.is_folder(parent(requested)):
         return None
@@ -101,7 +101,7 @@ def symlink_above(view: View, requested: TreePath, access: Access) -> TreePath |
 
 def refuse_symlink_above(view: View, requested: TreePath, access: Access) -> None:
     """Refuse to delete, move or replace something by a path that goes through a symlink."""
-    link = symlink_above(view, requested, access)
+    link = find_symlink_ancestor(view, requested, access)
     if link is not None:
         raise DeniedError(
             f"{link} is a symlink, and files cannot be deleted or moved through it; nothing was"
