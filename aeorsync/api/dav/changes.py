@@ -27,7 +27,7 @@ from aeorsync.api.dav.clients import (
 )
 from aeorsync.api.dav.conflict_copies import conflict_copies_of, find_conflict_copy
 from aeorsync.api.dav.gate import WritePreconditions, require_parent_folder, run_path_lookups
-from aeorsync.api.dav.resources import parse_dav_path, refuse_symlink_above
+from aeorsync.api.dav.resources import parse_dav_path, reject_symlink_ancestor
 from aeorsync.api.dav.saves import ClientReads, SourceFile, commit_or_warn_once
 from aeorsync.api.files import uploads
 from aeorsync.api.files.change_groups import prepare_if_large
@@ -321,7 +321,7 @@ def _check_delete(call: Call) -> tuple[TreePath, TreePath, bool]:
     """Return the path to delete, its `WritePreconditions.content_path`, and `_is_etag_conditional`."""
     with call.node.tree.view() as view:
         gate = WritePreconditions(call, view)
-        refuse_symlink_above(view, parse_dav_path(call.raw_path), call.caller.access)
+        reject_symlink_ancestor(view, parse_dav_path(call.raw_path), call.caller.access)
         gate.require_writable(gate.path, Op.DELETE, is_deep=True)
         names_etag = _is_etag_conditional(
             request_headers(call), gate.tags, view.visible_at(gate.path)

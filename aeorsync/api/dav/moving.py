@@ -28,7 +28,7 @@ from aeorsync.api.dav.clients import (
 )
 from aeorsync.api.dav.conflict_copies import ConflictCopy, find_conflict_copy
 from aeorsync.api.dav.gate import WritePreconditions, require_parent_folder, run_path_lookups
-from aeorsync.api.dav.resources import parse_address, parse_dav_path, refuse_symlink_above
+from aeorsync.api.dav.resources import parse_address, parse_dav_path, reject_symlink_ancestor
 from aeorsync.api.dav.saves import ClientReads, SourceFile, commit_or_warn_once
 from aeorsync.api.files.change_groups import prepare_if_large
 from aeorsync.api.files.changes import snapshot_before_delete
@@ -168,7 +168,7 @@ class _MoveOrCopy:
             # Clients are unaware of symlinks. Editing a copied symlink would change the original.
             path = gate.path if is_move else content_path
             if is_move:
-                refuse_symlink_above(view, parse_dav_path(call.raw_path), access)
+                reject_symlink_ancestor(view, parse_dav_path(call.raw_path), access)
                 gate.require_writable(path, Op.UPDATE, is_deep=True)
             elif not (access.may(path, Op.READ) or access.may_list(path)):
                 raise not_found_error(path)
@@ -179,7 +179,7 @@ class _MoveOrCopy:
                 destination if is_same_entry else to, Op.CREATE, Op.UPDATE, is_deep=True
             )
             if is_move or gate.exists(to):
-                refuse_symlink_above(view, destination, access)
+                reject_symlink_ancestor(view, destination, access)
         replaces = call.request.headers.get("overwrite", "T").strip().upper() != "F"
         return cls(
             call, path, content_path, destination if is_same_entry else to, replaces, is_move

@@ -6,7 +6,7 @@
     hidden from the key     nothing
 
 A path may therefore pass through a symlink to a folder. Clients cannot distinguish such a symlink
-from a folder, so nothing is deleted or moved through it (`refuse_symlink_above`). Listings omit
+from a folder, so nothing is deleted or moved through it (`reject_symlink_ancestor`). Listings omit
 symlinks that could make a walk endless (`is_walkable`).
 
 Clients differ in Unicode normalization: ``é`` is one code point for some and two for others. A
@@ -99,7 +99,7 @@ def find_symlink_ancestor(view: View, requested: TreePath, access: Access) -> Tr
     return None
 
 
-def refuse_symlink_above(view: View, requested: TreePath, access: Access) -> None:
+def reject_symlink_ancestor(view: View, requested: TreePath, access: Access) -> None:
     """Refuse to delete, move or replace something by a path that goes through a symlink."""
     link = find_symlink_ancestor(view, requested, access)
     if link is not None:
