@@ -142,7 +142,7 @@ def check_conditional_headers(call: Call, path: TreePath, visible: VisibleVersio
     elif not call.caller.access.may_know_exists(path):
         if any(one.name.lower().encode() in headers for one in CONDITION_HEADERS):
             raise PreconditionError("this key may not inspect this path; nothing was changed")
-    elif resources.validators(visible.winner).check_conditions(headers) is not None:
+    elif resources.cache_validators(visible.winner).check_conditions(headers) is not None:
         raise PreconditionError(
             "the existing entry does not satisfy the conditional headers; nothing was changed"
         )

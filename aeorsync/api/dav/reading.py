@@ -118,7 +118,7 @@ def _response_and_read_record(
         if not request.is_head and any(access.may(found.path, op) for op in _WRITE_OPS):
             is_reread = rereads_before_writing(call) and _holds_lock(call, view, found.path)
             read = client.build_read_record(found.path, version, is_reread=is_reread)
-    return version_response(node, found, version, resources.validators(version), request), read
+    return version_response(node, found, version, resources.cache_validators(version), request), read
 
 
 def _find_entry_or_copy(call: Call, view: View, path: TreePath) -> ResolvedEntry:

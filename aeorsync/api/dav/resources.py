@@ -184,7 +184,7 @@ def dav_etag(version: Version) -> str:
     return format_etag(urlsafe_b64encode(version.content.hash[:_ETAG_HASH_BYTES]).decode())
 
 
-def validators(version: Version) -> Validators:
+def cache_validators(version: Version) -> Validators:
     """Return the ETag and date with which a client validates its copy of a file."""
     return Validators(dav_etag(version), effective_mtime_s(version), is_date_user_supplied=True)
 
