@@ -18,7 +18,7 @@ from aeorsync.api.dav.clients import read_depth_header
 from aeorsync.api.dav.conflict_copies import find_conflict_copy, with_conflict_copies
 from aeorsync.api.dav.gate import run_path_lookups
 from aeorsync.api.dav.properties import PropertySerializer, PropfindRequest
-from aeorsync.api.dav.resources import Resource, is_walkable, parse_dav_path, to_tree_path
+from aeorsync.api.dav.resources import Resource, is_safe_to_walk, parse_dav_path, to_tree_path
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import not_found_error
 from aeorsync.core.paths import TreePath
@@ -102,7 +102,7 @@ class _PropfindListing:
             for count, (path, resource) in enumerate(rows, 1):
                 raise_if_cancelled()
                 self._last = path
-                if resource and is_walkable(resource, is_behind_symlink=self._is_behind_symlink):
+                if resource and is_safe_to_walk(resource, is_behind_symlink=self._is_behind_symlink):
                     for one in with_conflict_copies(
                         self._call.node.repository, view, resource, access
                     ):

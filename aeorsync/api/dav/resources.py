@@ -7,7 +7,7 @@
 
 A path may therefore pass through a symlink to a folder. Clients cannot distinguish such a symlink
 from a folder, so nothing is deleted or moved through it (`reject_symlink_ancestor`). Listings omit
-symlinks that could make a walk endless (`is_walkable`).
+symlinks that could make a walk endless (`is_safe_to_walk`).
 
 Clients differ in Unicode normalization: ``é`` is one code point for some and two for others. A
 name therefore also matches an existing name in the other form.
@@ -169,7 +169,7 @@ class Resource:
         return 0 if self.version is None else self.version.created
 
 
-def is_walkable(resource: Resource, *, is_behind_symlink: bool) -> bool:
+def is_safe_to_walk(resource: Resource, *, is_behind_symlink: bool) -> bool:
     """Whether a listing may show a resource without making a walk of the tree endless.
 
     A walk passes at most one symlink to a folder, and none to a folder above that symlink.
