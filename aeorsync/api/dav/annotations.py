@@ -22,16 +22,22 @@ async def remove_locks_and_properties(call: Call, path: TreePath) -> None:
 
 
 @asynccontextmanager
-async def move_properties_with_commit(call: Call, path: TreePath, to: TreePath) -> AsyncIterator[None]:
+async def move_properties_with_commit(
+    call: Call, path: TreePath, to: TreePath
+) -> AsyncIterator[None]:
     """Move properties along with the move that the block commits, and end the locks."""
     dead = await run(DeadProperties, call.node, call.caller)
     await _remove_unused_properties(call, dead, to)
     try:
         with call.node.limits.dav_properties.reserve_destination(to):
             records = dead.records_under(path)
-            await _process_property_records(call, records, partial(dead.prepare_move, path=path, to=to))
+            await _process_property_records(
+                call, records, partial(dead.prepare_move, path=path, to=to)
+            )
             yield
-            await _process_property_records(call, records, partial(dead.finish_move, path=path, to=to))
+            await _process_property_records(
+                call, records, partial(dead.finish_move, path=path, to=to)
+            )
         await remove_locks_and_properties(call, path)
     finally:
         await _remove_unused_properties(call, dead, to)

@@ -336,13 +336,18 @@ def _must_keep_conflict_copies(
     if not conflict_copies_of(call.node.repository, draft, path) or draft.has_inside(to_key(path)):
         return False
     [source] = sources
-    is_confirmed = source.is_backup or (source.unread_versions and client.is_deletable(source, path))
+    is_confirmed = source.is_backup or (
+        source.unread_versions and client.is_deletable(source, path)
+    )
     return not is_confirmed and call.caller.access.may(path, Op.READ)
 
 
 def require_infinite_depth(call: Call, draft: Draft, path: TreePath) -> None:
     """Refuse to delete or move a folder that is not empty with a limited depth (RFC 4918, 9.6)."""
-    if has_visible_entries(draft, path, call.caller.access) and read_depth_header(call) is not None:
+    if (
+        has_visible_entries(draft, path, call.caller.access)
+        and read_depth_header(call) is not None
+    ):
         raise BadRequestError(
             "a folder is deleted or moved with all its contents, so Depth must be infinity;"
             " nothing was changed"

@@ -95,7 +95,10 @@ class DeadProperties:
                 if old is not None:
                     self._remove(old)
                 return
-            if sum(len(name) + len(text) for name, text in properties.items()) > MAX_LENGTH_PER_PATH:
+            if (
+                sum(len(name) + len(text) for name, text in properties.items())
+                > MAX_LENGTH_PER_PATH
+            ):
                 raise DiskFullError(
                     f"a file or folder may have at most {MAX_LENGTH_PER_PATH // KIB} KiB of properties;"
                     " nothing was changed"
@@ -131,7 +134,10 @@ class DeadProperties:
         for record in self._records_in_use(records):
             with self._index.write_lock:
                 used = self._index.cost_of(record.quota_account)
-                if record.quota_account != _ROOT_ACCOUNT and used > _MOVE_QUOTA_FACTOR * MAX_BYTES_PER_CALLER:
+                if (
+                    record.quota_account != _ROOT_ACCOUNT
+                    and used > _MOVE_QUOTA_FACTOR * MAX_BYTES_PER_CALLER
+                ):
                     raise _quota_error()
                 if data := self._store.get_record(_RECORDS.space, record.name):
                     self._write(

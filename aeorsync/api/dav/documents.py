@@ -68,7 +68,9 @@ def _check_limits(body: bytes) -> None:
             raise BadRequestError(f"the XML body may be nested at most {MAX_DEPTH} levels deep")
         for name, value in attributes.items():
             if name.startswith("xmlns") and len(value) > MAX_NAMESPACE_LENGTH:
-                raise BadRequestError(f"a namespace may have at most {MAX_NAMESPACE_LENGTH} characters")
+                raise BadRequestError(
+                    f"a namespace may have at most {MAX_NAMESPACE_LENGTH} characters"
+                )
 
     def end(_: str) -> None:
         nonlocal depth

@@ -70,7 +70,9 @@ async def lock(call: Call) -> Response:
         return _lock_response(
             call, await run_path_lookups(call, partial(_refresh_lock, call, timeout_s))
         )
-    grant = partial(_grant_lock, call, lock_info, timeout_s, is_deep=read_depth_header(call) is None)
+    grant = partial(
+        _grant_lock, call, lock_info, timeout_s, is_deep=read_depth_header(call) is None
+    )
     granted, is_new = await run_path_lookups(call, grant)
     if is_new:
         try:

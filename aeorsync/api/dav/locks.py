@@ -73,7 +73,9 @@ class Locks:
         locks = sorted(
             self._locks_covering(path), key=lambda one: one.holder != self._caller.owner
         )
-        return (one for one in locks if not self._is_expired(one) and self._protects_path(one, path))
+        return (
+            one for one in locks if not self._is_expired(one) and self._protects_path(one, path)
+        )
 
     def get(self, token: str) -> Lock | None:
         """Return the lock with a token, even if it has expired."""

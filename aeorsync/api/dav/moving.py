@@ -120,7 +120,11 @@ def _read_destination(call: Call) -> TreePath:
     try:
         destination_url, request_host = urlsplit(text), urlsplit(f"//{headers['host']}")
         # A proxy that ends TLS changes the scheme, and may drop the port.
-        is_other_port = destination_url.port and request_host.port and destination_url.port != request_host.port
+        is_other_port = (
+            destination_url.port
+            and request_host.port
+            and destination_url.port != request_host.port
+        )
     except ValueError as error:
         raise BadRequestError(f"the Destination header is not a URL: {text[:200]}") from error
     if destination_url.hostname != request_host.hostname or is_other_port:
@@ -219,7 +223,9 @@ class _MoveOrCopy:
         is_overwrite = is_file_or_symlink(source) and not draft.has_inside(to_key(self.to))
         deleted = client.source_files(draft, self.to) if exists and not is_overwrite else []
         before = draft.entry(to_key(self.to))
-        run_with_errors_as_denied(call, self.path, partial(self._move_or_copy, client, conflict_copy), draft)
+        run_with_errors_as_denied(
+            call, self.path, partial(self._move_or_copy, client, conflict_copy), draft
+        )
         # Check this last, so that hidden paths appear missing and invalid moves report their own
         # error.
         check_conditional_headers(call, self.content_path, content)

@@ -118,7 +118,9 @@ class PropertySerializer:
             return _format_response(
                 resource, path, map(format_element, [*_default_property_names(resource), *found])
             )
-        defaults = _default_property_names(resource) if request.is_allprop and request.names else ()
+        defaults = (
+            _default_property_names(resource) if request.is_allprop and request.names else ()
+        )
         missing = []
         for name in request.names:
             if name in found or name in defaults:

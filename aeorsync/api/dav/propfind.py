@@ -102,7 +102,9 @@ class _PropfindListing:
             for count, (path, resource) in enumerate(rows, 1):
                 raise_if_cancelled()
                 self._last = path
-                if resource and is_safe_to_walk(resource, is_behind_symlink=self._is_behind_symlink):
+                if resource and is_safe_to_walk(
+                    resource, is_behind_symlink=self._is_behind_symlink
+                ):
                     for one in with_conflict_copies(
                         self._call.node.repository, view, resource, access
                     ):

@@ -63,7 +63,9 @@ def respond_to_root_options(scope: Scope) -> Response | None:
         return dav_response(200, _COMPLIANCE_HEADERS)
     if scope["method"] != "OPTIONS" or scope["raw_path"] != b"/":
         return None
-    headers = _COMPLIANCE_HEADERS if is_windows_client(scope) else [("Allow", "GET, HEAD, OPTIONS")]
+    headers = (
+        _COMPLIANCE_HEADERS if is_windows_client(scope) else [("Allow", "GET, HEAD, OPTIONS")]
+    )
     return dav_response(200, headers)
 
 
@@ -118,7 +120,9 @@ def _response_and_read_record(
         if not request.is_head and any(access.may(found.path, op) for op in _WRITE_OPS):
             is_reread = rereads_before_writing(call) and _holds_lock(call, view, found.path)
             read = client.build_read_record(found.path, version, is_reread=is_reread)
-    return version_response(node, found, version, resources.cache_validators(version), request), read
+    return version_response(
+        node, found, version, resources.cache_validators(version), request
+    ), read
 
 
 def _find_entry_or_copy(call: Call, view: View, path: TreePath) -> ResolvedEntry:
@@ -140,7 +144,8 @@ def _without_date_conditions(headers: Headers) -> Headers:
 
 def _holds_lock(call: Call, view: View, path: TreePath) -> bool:
     return any(
-        lock.holder == call.caller.owner for lock in WritePreconditions(call, view).locks.active_at(path)
+        lock.holder == call.caller.owner
+        for lock in WritePreconditions(call, view).locks.active_at(path)
     )
 
 

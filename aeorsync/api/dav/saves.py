@@ -58,7 +58,7 @@ SAVE_WINDOW_MS: Final = 15 * 60_000
 """Longest time between the removal of a file and the write that completes its save."""
 REREAD_WINDOW_MS: Final = 60_000
 """A write that follows a `Reread` within this time is not based on it."""
-_REFRESH_MS: Final = 86_400_000
+_RECORD_REFRESH_MS: Final = 86_400_000
 """Age at which an unchanged record is written again, so that it does not expire."""
 
 
@@ -82,7 +82,9 @@ class SourceFile:
     path: TreePath
     read_record: ReadRecord | None
     unread_versions: Sequence[Version] = ()
-    known_content_digest: bytes = b""  # digest of the content that the client knows instead of an unread winner
+    known_content_digest: bytes = (
+        b""  # digest of the content that the client knows instead of an unread winner
+    )
     is_backup: bool = False  # whether a save left it behind; see `ClientReads._is_save_backup`
 
 
@@ -127,7 +129,7 @@ class ClientReads:
             file, seen, reread=reread, displaced=self._displaced_versions(path)
         )
         is_same = replace(last, at_ms=read.at_ms) == read
-        return None if is_same and self._is_recent(last.at_ms, _REFRESH_MS) else read
+        return None if is_same and self._is_recent(last.at_ms, _RECORD_REFRESH_MS) else read
 
     def base_vector_for_write(self, path: TreePath, *, names_etag: bool = False) -> Vector | None:
         """Return the versions that a write replaces; None for all.
@@ -139,8 +141,14 @@ class ClientReads:
         if entry is None or visible is None:
             return None
         read = self._last_read(path)
-        if read is not None and not (names_etag and self._version_known_to_client(read) is read.seen):
-            return None if self._is_save_backup(path, read, entry) else self._vector_of_read(read, entry)
+        if read is not None and not (
+            names_etag and self._version_known_to_client(read) is read.seen
+        ):
+            return (
+                None
+                if self._is_save_backup(path, read, entry)
+                else self._vector_of_read(read, entry)
+            )
         # Conflict copies are files of their own to the client, so they stay.
         has_copies = visible.losers and conflict_copies_of(
             self._call.node.repository, self._entries, path
@@ -193,7 +201,9 @@ class ClientReads:
             displaced = DisplacedVersions(self._now_ms, tuple(one.dot for one in unread), moved_to)
         seen = self._version_known_to_client(source.read_record)
         self._table.put(
-            self._new_record(source.read_record.file, seen, removed_ms=self._now_ms, displaced=displaced)
+            self._new_record(
+                source.read_record.file, seen, removed_ms=self._now_ms, displaced=displaced
+            )
         )
 
     # Writing
@@ -224,7 +234,11 @@ class ClientReads:
         """Record that a file was just moved; an unread version stays unread at its new path."""
         self.record_removal(draft, source, to)
         if source.known_content_digest:
-            self._table.put(self._new_record(self._path_digest(to), SeenVersion(source.known_content_digest, ())))
+            self._table.put(
+                self._new_record(
+                    self._path_digest(to), SeenVersion(source.known_content_digest, ())
+                )
+            )
 
     def record_unread_edit_warning(self, unread: Mapping[TreePath, bytes]) -> None:
         """Record that the client was warned about unread versions; see `UnreadEditError`."""
