@@ -7,7 +7,6 @@ from urllib.parse import urlsplit
 
 from starlette.responses import Response
 
-from aeorsync.api.dav.annotations import copy_dead_properties, move_properties_with_commit
 from aeorsync.api.dav.changes import (
     CONDITION_HEADERS,
     WRITE_ERRORS,
@@ -28,6 +27,7 @@ from aeorsync.api.dav.clients import (
 )
 from aeorsync.api.dav.conflict_copies import ConflictCopy, find_conflict_copy
 from aeorsync.api.dav.gate import WritePreconditions, require_parent_folder, run_path_lookups
+from aeorsync.api.dav.locks_and_properties import copy_dead_properties, move_properties_with_commit
 from aeorsync.api.dav.resources import parse_address, parse_dav_path, reject_symlink_ancestor
 from aeorsync.api.dav.saves import ClientReads, SourceFile, commit_or_warn_once
 from aeorsync.api.files.change_groups import prepare_if_large
