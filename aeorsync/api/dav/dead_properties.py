@@ -32,7 +32,7 @@ from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import KIB, MIB
 
 Properties: TypeAlias = dict[str, str]
-"""Properties by name (`documents`), each serialized as XML."""
+"""Properties by name (`xml_documents`), each serialized as XML."""
 PropertyRecord: TypeAlias = IndexEntry[int]
 """A record in the index; its value is the creation time of its path."""
 

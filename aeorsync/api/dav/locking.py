@@ -8,7 +8,7 @@ from xml.etree.ElementTree import Element
 from starlette.responses import Response
 
 from aeorsync.api.bodies.media_types import content_type
-from aeorsync.api.dav import documents
+from aeorsync.api.dav import xml_documents
 from aeorsync.api.dav.clients import (
     DAV_ROUTE,
     DAV_ROUTE_OPTIONS,
@@ -19,11 +19,11 @@ from aeorsync.api.dav.clients import (
     header_parameter,
     read_depth_header,
 )
-from aeorsync.api.dav.documents import DAV
 from aeorsync.api.dav.gate import WritePreconditions, require_parent_folder, run_path_lookups
 from aeorsync.api.dav.locks import MAX_TIMEOUT_S, Lock, Locks
 from aeorsync.api.dav.properties import format_lock
 from aeorsync.api.dav.saves import ClientReads
+from aeorsync.api.dav.xml_documents import DAV
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Routes
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Op
@@ -64,7 +64,7 @@ routes = Routes()
 )
 async def lock(call: Call) -> Response:
     """Lock a file or folder, or refresh a lock. A missing path becomes an empty file."""
-    lock_info = await documents.read_body(call, MAX_BODY, _xml_root_if_present)
+    lock_info = await xml_documents.read_body(call, MAX_BODY, _xml_root_if_present)
     timeout_s = _read_timeout(call)
     if lock_info is None:
         return _lock_response(
@@ -86,14 +86,14 @@ async def lock(call: Call) -> Response:
 
 
 def _xml_root_if_present(body: bytes) -> Element | None:
-    return documents.parse_document(body) if body.strip() else None
+    return xml_documents.parse_document(body) if body.strip() else None
 
 
 def _lock_response(call: Call, granted: Lock, *, is_new: bool | None = None) -> Response:
     """Return the response for a lock. ``is_new`` is None if it was only refreshed."""
     lock_xml = format_lock(granted, call.node.wall.now_ms())
     body = (
-        f'{documents.XML_DECLARATION}<D:prop xmlns:D="DAV:">'
+        f'{xml_documents.XML_DECLARATION}<D:prop xmlns:D="DAV:">'
         f"<D:lockdiscovery>{lock_xml}</D:lockdiscovery></D:prop>"
     )
     fields = [] if is_new is None else [("Lock-Token", f"<{granted.token}>")]
@@ -130,7 +130,7 @@ def _grant_lock(
         token=f"urn:uuid:{randomness.uuid()}",
         path=path,
         holder=call.caller.owner,
-        owner="" if owner is None else documents.serialize_element(owner),
+        owner="" if owner is None else xml_documents.serialize_element(owner),
         is_shared=scope.find(f"{DAV}shared") is not None,
         is_deep=is_deep,
         timeout_s=timeout_s,

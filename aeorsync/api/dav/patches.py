@@ -16,7 +16,7 @@ from xml.etree.ElementTree import Element
 
 from starlette.responses import Response
 
-from aeorsync.api.dav import documents, resources
+from aeorsync.api.dav import resources, xml_documents
 from aeorsync.api.dav.clients import (
     DAV_ROUTE,
     DAV_ROUTE_OPTIONS,
@@ -25,10 +25,10 @@ from aeorsync.api.dav.clients import (
     dav_response,
 )
 from aeorsync.api.dav.dead_properties import DeadProperties, QuotaError
-from aeorsync.api.dav.documents import DAV, format_element, format_propstat
 from aeorsync.api.dav.gate import WritePreconditions, run_path_lookups
 from aeorsync.api.dav.properties import EXECUTABLE, STATUS_OK
 from aeorsync.api.dav.resources import NS_PER_S, format_href, parse_dav_path
+from aeorsync.api.dav.xml_documents import DAV, format_element, format_propstat
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Routes
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.core.auth.access import EVERYTHING, Op, not_found_error
@@ -132,19 +132,19 @@ def read_property_changes(root: Element, kind: str) -> list[PropertyChange]:
 
 def parse_proppatch(body: bytes) -> list[PropertyChange]:
     """Return the changes in the body of a PROPPATCH."""
-    return read_property_changes(documents.parse_document(body), "propertyupdate")
+    return read_property_changes(xml_documents.parse_document(body), "propertyupdate")
 
 
 async def read_mkcol(call: Call) -> list[PropertyChange]:
     """Return the properties that the body of a MKCOL sets (RFC 5689)."""
-    return await documents.read_body(call, MAX_PROPPATCH_BODY, _mkcol_changes)
+    return await xml_documents.read_body(call, MAX_PROPPATCH_BODY, _mkcol_changes)
 
 
 def _mkcol_changes(body: bytes) -> list[PropertyChange]:
     if not body.strip():
         return []
     try:
-        root = documents.parse_document(body)
+        root = xml_documents.parse_document(body)
     except BadRequestError as error:
         raise MediaTypeError(error.message) from error
     return read_property_changes(root, "mkcol")
@@ -161,7 +161,7 @@ def _mkcol_changes(body: bytes) -> list[PropertyChange]:
 )
 async def patch_properties(call: Call) -> Response:
     """Set and remove properties."""
-    changes = await documents.read_body(call, MAX_PROPPATCH_BODY, parse_proppatch)
+    changes = await xml_documents.read_body(call, MAX_PROPPATCH_BODY, parse_proppatch)
     path = await run_path_lookups(call, partial(_check_proppatch, call))
     refused = {one.name: _FORBIDDEN for one in changes if one.is_protected}
     refused |= {one.name: _CONFLICT for one in changes if one.is_invalid_date}
@@ -179,7 +179,7 @@ async def patch_properties(call: Call) -> Response:
     )
     address = format_href(parse_dav_path(call.raw_path), is_folder=call.raw_path.endswith("/"))
     body = (
-        f'{documents.XML_DECLARATION}<D:multistatus xmlns:D="DAV:">'
+        f'{xml_documents.XML_DECLARATION}<D:multistatus xmlns:D="DAV:">'
         f"<D:response><D:href>{address}</D:href>{statuses}</D:response></D:multistatus>"
     )
     return dav_response(207, body=body)
@@ -247,7 +247,7 @@ async def _store_dead_properties(
 
     def store() -> None:
         texts = {
-            name: None if element is None else documents.serialize_element(element)
+            name: None if element is None else xml_documents.serialize_element(element)
             for name, element in changes.items()
         }
         DeadProperties(call.node, call.caller).update(path, texts)

@@ -17,9 +17,9 @@ from xml.sax.saxutils import escape
 
 from aeorsync.api.dav.clients import is_windows_client
 from aeorsync.api.dav.dead_properties import DeadProperties, Properties
-from aeorsync.api.dav.documents import DAV, format_element, format_propstat, parse_document
 from aeorsync.api.dav.locks import Lock, Locks
 from aeorsync.api.dav.resources import Resource, dav_etag, format_href
+from aeorsync.api.dav.xml_documents import DAV, format_element, format_propstat, parse_document
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import ROOT, TreePath

@@ -13,7 +13,7 @@ from typing import Final
 from starlette.responses import Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
 
-from aeorsync.api.dav import documents, resources
+from aeorsync.api.dav import resources, xml_documents
 from aeorsync.api.dav.clients import read_depth_header
 from aeorsync.api.dav.conflict_copies import find_conflict_copy, with_conflict_copies
 from aeorsync.api.dav.gate import run_path_lookups
@@ -38,7 +38,7 @@ _STREAM_MEMORY: Final = _PAGES_IN_MEMORY * _PAGE_BYTES
 async def respond(call: Call) -> Response:
     """Return the response to a PROPFIND; a long one is streamed."""
     depth = read_depth_header(call)
-    request = await documents.read_body(call, MAX_BODY, PropfindRequest.parse)
+    request = await xml_documents.read_body(call, MAX_BODY, PropfindRequest.parse)
     listing = _PropfindListing(call, PropertySerializer(call, request), depth)
     start = await run_path_lookups(call, listing.first_page)
     call.memory.reserve(len(start))
@@ -48,7 +48,7 @@ async def respond(call: Call) -> Response:
         call.memory.reserve(len(page))
         start += page
     if listing.is_complete:
-        return Response(start, 207, media_type=documents.MEDIA_TYPE)
+        return Response(start, 207, media_type=xml_documents.MEDIA_TYPE)
     call.memory.reserve(_STREAM_MEMORY)
     return _StreamedListing(call, start, listing)
 
@@ -80,7 +80,7 @@ class _PropfindListing:
         self._folder = top.content_path
         self._is_behind_symlink = link is not None or top.content_path != top.path
         row = self._serializer.serialize_row(top, self._requested)
-        start = f'{documents.XML_DECLARATION}<D:multistatus xmlns:D="DAV:">{row}'.encode()
+        start = f'{xml_documents.XML_DECLARATION}<D:multistatus xmlns:D="DAV:">{row}'.encode()
         if self._depth == 0 or not top.is_folder:
             return start + self._finish_document()
         with node.limits.walks.inline_row_limit(
@@ -135,7 +135,7 @@ class _StreamedListing(Response):
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Send all pages."""
         async with aclosing(self._pages()) as pages:
-            response = StreamingResponse(pages, 207, media_type=documents.MEDIA_TYPE)
+            response = StreamingResponse(pages, 207, media_type=xml_documents.MEDIA_TYPE)
             await response(scope, receive, send)
 
     async def _pages(self) -> AsyncGenerator[bytes, None]:

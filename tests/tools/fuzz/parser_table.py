@@ -24,7 +24,7 @@ from aeorsync.api import events
 from aeorsync.api.cluster import diff, peers
 from aeorsync.api.commits import CommitChunks
 from aeorsync.api.commits import _parse_header as parse_commit
-from aeorsync.api.dav import documents, gate, patches, properties, resources
+from aeorsync.api.dav import gate, patches, properties, resources, xml_documents
 from aeorsync.api.files import change_groups
 from aeorsync.api.files.listing import parse_glob
 from aeorsync.api.request import credentials, parameters, positions
@@ -577,7 +577,7 @@ def etags(value: headers.ETags) -> bytes:
 
 def well_formed(names: Sequence[str]) -> Sequence[str]:
     """Check that a client reads the names of WebDAV properties in a response as it sent them."""
-    text = f'<a xmlns:D="DAV:">{"".join(map(documents.format_element, names))}</a>'
+    text = f'<a xmlns:D="DAV:">{"".join(map(xml_documents.format_element, names))}</a>'
     assert [one.tag for one in ET.fromstring(text)] == list(names)  # noqa: S314 - our own text
     return names
 
@@ -1222,7 +1222,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     # headers and queries
     Parser(
         "WebDAV document",
-        lambda data: documents.serialize_element(documents.parse_document(data)),
+        lambda data: xml_documents.serialize_element(xml_documents.parse_document(data)),
         [
             b'<prop xmlns="DAV:"><getetag/><x xmlns="urn:x" a="b">t</x></prop>',
             b'<!DOCTYPE a [<!ENTITY b "c"><!ENTITY d "&b;&b;">]><a>&d;</a>',
