@@ -25,8 +25,12 @@ from aeorsync.api.dav.clients import (
     request_headers,
 )
 from aeorsync.api.dav.conflict_copies import conflict_copies_of, find_conflict_copy
-from aeorsync.api.dav.gate import WritePreconditions, require_parent_folder, run_path_lookups
 from aeorsync.api.dav.locks_and_properties import remove_locks_and_properties
+from aeorsync.api.dav.preconditions import (
+    WritePreconditions,
+    require_parent_folder,
+    run_path_lookups,
+)
 from aeorsync.api.dav.resources import parse_dav_path, reject_symlink_ancestor
 from aeorsync.api.dav.saves import ClientReads, SourceFile, commit_or_warn_once
 from aeorsync.api.files import uploads

@@ -19,8 +19,12 @@ from aeorsync.api.dav.clients import (
     header_parameter,
     read_depth_header,
 )
-from aeorsync.api.dav.gate import WritePreconditions, require_parent_folder, run_path_lookups
 from aeorsync.api.dav.locks import MAX_TIMEOUT_S, Lock, Locks
+from aeorsync.api.dav.preconditions import (
+    WritePreconditions,
+    require_parent_folder,
+    run_path_lookups,
+)
 from aeorsync.api.dav.properties import format_lock
 from aeorsync.api.dav.saves import ClientReads
 from aeorsync.api.dav.xml_documents import DAV

@@ -26,8 +26,12 @@ from aeorsync.api.dav.clients import (
     read_depth_header,
 )
 from aeorsync.api.dav.conflict_copies import ConflictCopy, find_conflict_copy
-from aeorsync.api.dav.gate import WritePreconditions, require_parent_folder, run_path_lookups
 from aeorsync.api.dav.locks_and_properties import copy_dead_properties, move_properties_with_commit
+from aeorsync.api.dav.preconditions import (
+    WritePreconditions,
+    require_parent_folder,
+    run_path_lookups,
+)
 from aeorsync.api.dav.resources import parse_address, parse_dav_path, reject_symlink_ancestor
 from aeorsync.api.dav.saves import ClientReads, SourceFile, commit_or_warn_once
 from aeorsync.api.files.change_groups import prepare_if_large

@@ -25,7 +25,7 @@ from aeorsync.api.dav.clients import (
     dav_response,
 )
 from aeorsync.api.dav.dead_properties import DeadProperties, QuotaError
-from aeorsync.api.dav.gate import WritePreconditions, run_path_lookups
+from aeorsync.api.dav.preconditions import WritePreconditions, run_path_lookups
 from aeorsync.api.dav.properties import EXECUTABLE, STATUS_OK
 from aeorsync.api.dav.resources import NS_PER_S, format_href, parse_dav_path
 from aeorsync.api.dav.xml_documents import DAV, format_element, format_propstat

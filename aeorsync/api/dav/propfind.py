@@ -16,7 +16,7 @@ from starlette.types import Receive, Scope, Send
 from aeorsync.api.dav import resources, xml_documents
 from aeorsync.api.dav.clients import read_depth_header
 from aeorsync.api.dav.conflict_copies import find_conflict_copy, with_conflict_copies
-from aeorsync.api.dav.gate import run_path_lookups
+from aeorsync.api.dav.preconditions import run_path_lookups
 from aeorsync.api.dav.properties import PropertySerializer, PropfindRequest
 from aeorsync.api.dav.resources import Resource, is_safe_to_walk, parse_dav_path, to_tree_path
 from aeorsync.api.web.endpoint import Call

@@ -19,7 +19,7 @@ from aeorsync.api.dav.clients import (
     rereads_before_writing,
 )
 from aeorsync.api.dav.conflict_copies import find_conflict_copy
-from aeorsync.api.dav.gate import WritePreconditions
+from aeorsync.api.dav.preconditions import WritePreconditions
 from aeorsync.api.dav.resources import parse_dav_path, to_tree_path
 from aeorsync.api.dav.saves import ClientReads
 from aeorsync.api.files import resolve

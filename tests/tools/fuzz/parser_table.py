@@ -24,7 +24,7 @@ from aeorsync.api import events
 from aeorsync.api.cluster import diff, peers
 from aeorsync.api.commits import CommitChunks
 from aeorsync.api.commits import _parse_header as parse_commit
-from aeorsync.api.dav import gate, patches, properties, resources, xml_documents
+from aeorsync.api.dav import patches, preconditions, properties, resources, xml_documents
 from aeorsync.api.files import change_groups
 from aeorsync.api.files.listing import parse_glob
 from aeorsync.api.request import credentials, parameters, positions
@@ -1260,7 +1260,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "If",
-        latin(gate.parse_if),
+        latin(preconditions.parse_if),
         lines('(<urn:a> ["b"]) (Not <DAV:no-lock>)', "<http://a/dav/b> (<urn:a>)"),
         ("api.dav.gate:parse_if",),
     ),
