@@ -55,7 +55,7 @@ from aeorsync.api.cluster import (
 from aeorsync.api.console import archives, links, qr_codes, sessions
 from aeorsync.api.console.pages import ConsolePages
 from aeorsync.api.dav import changes as dav_changes
-from aeorsync.api.dav import locking, moving, patches, reading
+from aeorsync.api.dav import locking, moving, proppatch, reading
 from aeorsync.api.files import (
     batch,
     changes,
@@ -118,7 +118,7 @@ API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
         *(diff, seen_versions, chunks, push, comparisons, peers, cycles, status),
         *(members, certificates, policies, joining, roles, placement, diverged),
         *(deleted_paths, absence, orphans, conflicts, events, peer_events),
-        *(reading, dav_changes, moving, patches, locking),
+        *(reading, dav_changes, moving, proppatch, locking),
         *(metrics, stats, gc_endpoint, tasks, retention, sessions, links, qr_codes, archives),
         *(link_pages, link_uploads),
     )

@@ -12,7 +12,7 @@ from typing import Final
 
 from starlette.responses import Response
 
-from aeorsync.api.dav import patches, resources
+from aeorsync.api.dav import proppatch, resources
 from aeorsync.api.dav.clients import (
     DAV_ROUTE,
     DAV_ROUTE_OPTIONS,
@@ -247,7 +247,7 @@ def _read_owncloud_mtime(headers: Headers) -> int | None:
 )
 async def make_folder(call: Call) -> Response:
     """Create a folder in an existing folder. A body may set its properties (RFC 5689)."""
-    changes = await patches.read_mkcol(call)
+    changes = await proppatch.read_mkcol(call)
     path = await run_path_lookups(call, partial(_check_mkcol, call))
 
     def operation(draft: Draft) -> None:
@@ -262,7 +262,7 @@ async def make_folder(call: Call) -> Response:
     )
     if changes:
         allowed = [one for one in changes if not (one.is_protected or one.is_invalid_date)]
-        await patches.apply_property_changes(call, path, allowed)
+        await proppatch.apply_property_changes(call, path, allowed)
     return reply
 
 

@@ -24,7 +24,7 @@ from aeorsync.api import events
 from aeorsync.api.cluster import diff, peers
 from aeorsync.api.commits import CommitChunks
 from aeorsync.api.commits import _parse_header as parse_commit
-from aeorsync.api.dav import patches, preconditions, properties, resources, xml_documents
+from aeorsync.api.dav import preconditions, properties, proppatch, resources, xml_documents
 from aeorsync.api.files import change_groups
 from aeorsync.api.files.listing import parse_glob
 from aeorsync.api.request import credentials, parameters, positions
@@ -1247,7 +1247,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "PROPPATCH body",
-        lambda data: well_formed([one.name for one in patches.parse_proppatch(data)]),
+        lambda data: well_formed([one.name for one in proppatch.parse_proppatch(data)]),
         [
             (
                 b'<propertyupdate xmlns="DAV:"><set><prop><xml:note>a</xml:note></prop></set>'
