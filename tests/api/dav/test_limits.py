@@ -20,7 +20,7 @@ from aeorsync.wire.limits import KIB, MIB
 from tests.api.asking import fill, put
 from tests.api.conftest import EACH_STORE, Browser, browsing
 from tests.api.dav.conftest import DAV, LOCK, Dav, rows
-from tests.api.dav.test_patches import ASK, COLOR, color, update
+from tests.api.dav.test_proppatch import ASK, COLOR, color, update
 
 WRITER = ("**", "crudl---")
 RED = update("<x:color>red</x:color>")
