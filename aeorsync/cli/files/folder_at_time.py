@@ -35,7 +35,7 @@ class FolderAtTime:
     private: list[str] = field(default_factory=list)
     sources: dict[str, tuple[str, str]] = field(default_factory=dict)
 
-    async def ask(self, client: BaseClient) -> None:
+    async def fetch_differences(self, client: BaseClient) -> None:
         """Fetch the current differences. Stops early if the path was not a folder."""
         after, inside = None, f"{self.path.rstrip('/')}/"
         while True:
@@ -58,7 +58,7 @@ class FolderAtTime:
         report: TransferReport,
     ) -> None:
         """Change the current listing ``found`` into the listing of the earlier time."""
-        await self.ask(client)  # the listing may include changes made since the first request
+        await self.fetch_differences(client)  # the listing may include changes made since the first request
         strip_mark: Callable[[str], str] = str
         if as_private_client(client):
             from aeorsync.core.private.seals import strip_mark  # noqa: PLC0415  # loads the ciphers
@@ -95,7 +95,7 @@ class FolderAtTime:
 async def fetch_folder_at_time(client: BaseClient, path: str, at: int) -> FolderAtTime | None:
     """Return a folder's differences from an earlier time, or None if it was not a folder."""
     earlier = FolderAtTime(path, at)
-    await earlier.ask(client)
+    await earlier.fetch_differences(client)
     if path in earlier.changes:
         return earlier if earlier.changes[path].kind == "directory" else None
     try:
