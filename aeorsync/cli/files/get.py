@@ -85,7 +85,7 @@ def get(  # one parameter per flag
     report = TransferReport()
     with progress_bar(is_quiet=is_quiet) as shown:
         run = _Downloader(state, report, shown, force=force)
-        run_on_paths(paths, lambda client: run.all(client, paths, output, at), PrivateCheck.MARKER)
+        run_on_paths(paths, lambda client: run.download_all(client, paths, output, at), PrivateCheck.MARKER)
     report.end("fetched", as_json=as_json, is_quiet=is_quiet)
 
 
@@ -100,7 +100,7 @@ class _Downloader:
         self._progress = shown
         self._force = force
 
-    async def all(
+    async def download_all(
         self,
         client: BaseClient,
         paths: Sequence[ServerPath],
