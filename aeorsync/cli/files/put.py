@@ -83,7 +83,7 @@ def put(  # one parameter per flag
         is_into = to.is_folder or len(sources) > 1 or sources[0].is_dir()
         run_on_paths(
             [replace(to, is_folder=is_into)],
-            lambda client: run.all(client, sources, to),
+            lambda client: run.upload_all(client, sources, to),
             PrivateCheck.WRITE,
             consistency=consistency,
         )
@@ -100,7 +100,7 @@ class _Uploader:
         self._report = report
         self._progress = progress
 
-    async def all(self, client: BaseClient, sources: Sequence[Path], to: ServerPath) -> None:
+    async def upload_all(self, client: BaseClient, sources: Sequence[Path], to: ServerPath) -> None:
         """Upload each source to its destination on the server."""
         private = as_private_client(client)
         if private and (self._options.fork or self._options.content_type):
