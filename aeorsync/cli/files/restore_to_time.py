@@ -67,7 +67,7 @@ def restore_to_time(
     if plan.changed and not is_agreed:
         _confirm_restore(target, moment, plan, expected)
     with target.locked():
-        target.save(on_server.unversioned)
+        target.upload_local_changes(on_server.unversioned)
         done, after = on_server, on_server
         if on_server.changed or target.folder is not None:
             done, after = run_on_paths(

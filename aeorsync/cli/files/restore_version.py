@@ -40,7 +40,7 @@ def restore_version(
             PrivateCheck.MARKER,
         )
     with target.locked():
-        target.save()
+        target.upload_local_changes()
         done, existed = run_on_paths([where], restore, PrivateCheck.MARKER)
         failures = RestoreFailures(private=done.private)
         undo = _undo_lines(where, done) if existed else []
