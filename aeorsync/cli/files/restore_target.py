@@ -38,7 +38,7 @@ class RestoreTarget:
         """Find the synced folder, and compare it with the server."""
         self.where = where
         self.folder: LocalFolder | None = None
-        self.before = DiskComparison()
+        self.initial_comparison = DiskComparison()
         self.local_change_count = 0
         self._synced = find_local_folder(where)
         self._unusable_reason: str | None = None
@@ -49,7 +49,7 @@ class RestoreTarget:
             self._unusable_reason = "it was never synced. Sync it, then run this command again"
             return
         try:
-            self.before = self._synced.compare()
+            self.initial_comparison = self._synced.compare()
         except FolderUnusableError as error:
             self._unusable_reason = error.message
         else:
@@ -71,7 +71,7 @@ class RestoreTarget:
         """Return the local changes in some folders of the server that a sync would upload."""
         return {
             path
-            for path, one in self.before.planned.items()
+            for path, one in self.initial_comparison.planned.items()
             if one.act in {PlannedAction.UPLOAD, PlannedAction.CONFLICT}
             and any(is_inside(TreePath(path), TreePath(folder)) for folder in folders)
         }
@@ -84,7 +84,7 @@ class RestoreTarget:
         """
         if self.folder is not None:
             if unversioned:  # the user may have changed files during the confirmation prompt
-                self.before = self.folder.compare()
+                self.initial_comparison = self.folder.compare()
             self.folder.save(self.local_changes_in(unversioned))
 
     def apply_to_disk(self, failures: RestoreFailures, undo: Sequence[Text]) -> None:

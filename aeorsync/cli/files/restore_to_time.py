@@ -155,16 +155,16 @@ def _with_local_changes(
     options, changes = folder.folder, {one.path: one for one in plan.changes}
     local_changes: dict[str, str] = {}
     unrestorable = dict.fromkeys(target.local_changes_in(plan.unversioned), _NO_VERSIONS_REASON)
-    for path in target.before.planned.keys() - unrestorable.keys():
-        local_changes[path] = "gone" if path in target.before.new else "older"
-    for path, problem in target.before.problems.items():
+    for path in target.initial_comparison.planned.keys() - unrestorable.keys():
+        local_changes[path] = "gone" if path in target.initial_comparison.new else "older"
+    for path, problem in target.initial_comparison.problems.items():
         if problem.why is ProblemReason.LOCAL_CHANGE and not folder.exists_locally(path):
             local_changes[path] = "back"
         elif problem.why is not ProblemReason.REMOTE_CHANGE or path not in changes:
             unrestorable[path] = problem.message
-    for copy in local_changes.keys() & target.before.copies.keys():  # it counts for its file
+    for copy in local_changes.keys() & target.initial_comparison.copies.keys():  # it counts for its file
         del local_changes[copy]
-        local_changes.setdefault(target.before.copies[copy], "older")
+        local_changes.setdefault(target.initial_comparison.copies[copy], "older")
     for path in local_changes.keys() - changes.keys() - failures.on_server.keys():
         changes[path] = PointInTimeChange(
             path=path, change=local_changes[path] if folder.exists_locally(path) else "back"
