@@ -236,7 +236,7 @@ class _Downloader:
         """Fetch one file that the user named."""
         if await blocking.run(_has_same_content, to, entry):
             self._report.skipped += 1
-            self._progress.told(entry.path)(entry.size, entry.size)
+            self._progress.file_callback(entry.path)(entry.size, entry.size)
             return
         await self._download_file(client, entry.path, state, to, to)
 
@@ -244,7 +244,7 @@ class _Downloader:
         self, client: BaseClient, path: str, state: ReadSource, to: Path, shown: Path
     ) -> None:
         """Download one file to ``to``. Messages refer to that path as ``shown``."""
-        on_progress = self._progress.told(path)
+        on_progress = self._progress.file_callback(path)
         try:
             got = await client.get(
                 path, to, overwrite=self._force, progress=on_progress, **asdict(state)

@@ -261,7 +261,7 @@ class _Uploader:
                 base=options.base,
                 on_conflict="keep" if options.base is None else "refuse",
                 fork=options.fork,
-                progress=self._progress.told(path),
+                progress=self._progress.file_callback(path),
             )
         except PreconditionError as error:
             raise PreconditionError(f"{path} exists on the server; it was left alone") from error

@@ -133,7 +133,7 @@ class ProgressBar:
         self._progress.update(self._task, advance=done - self._batch_bytes, description=text)
         self._batch_bytes = done
 
-    def told(self, name: str) -> Callable[[int, int | None], None]:
+    def file_callback(self, name: str) -> Callable[[int, int | None], None]:
         """Return a callback for the progress of one file."""
 
         def update(done: int, _total: int | None) -> None:

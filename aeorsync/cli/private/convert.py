@@ -76,7 +76,7 @@ def convert_folder(
     with progress_bar(is_quiet=caller.as_json, resume_hint="the same command continues") as shown:
 
         async def work(client: BaseClient) -> int:
-            conversion = Conversion(client, root, shown.told(root))
+            conversion = Conversion(client, root, shown.file_callback(root))
             await conversion.copy_to_new_store(key)
             # Before the purge, which an unencrypted sync would repeat in the local folder.
             await blocking.run(_make_local_sync_private, record, local, where, cluster, key)
