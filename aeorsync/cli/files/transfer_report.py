@@ -144,7 +144,7 @@ class ProgressBar:
 
         return update
 
-    def end(self) -> None:
+    def close(self) -> None:
         """Remove the bar from the screen."""
         if self._progress.live.is_started:
             self._progress.stop()
@@ -170,7 +170,7 @@ def progress_bar(*, is_quiet: bool, resume_hint: str = _RESUME_HINT) -> Iterator
             raise
         raise CommandError(f"interrupted; {resume_hint}", Exit.INTERRUPTED) from error
     finally:
-        bar.end()
+        bar.close()
 
 
 async def run_transfer_jobs(

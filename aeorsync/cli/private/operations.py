@@ -179,7 +179,7 @@ def renew_folder_key(where: ServerPath, *, is_agreed: bool, as_json: bool) -> No
     with progress_bar(is_quiet=as_json, resume_hint="run the same command to start over") as shown:
 
         def finish(done: renewal.RenewalResult) -> None:
-            shown.end()
+            shown.close()
             tell(done)
 
         run_with_client(
