@@ -86,7 +86,7 @@ def get(  # one parameter per flag
     with progress_bar(is_quiet=is_quiet) as shown:
         run = _Downloader(state, report, shown, force=force)
         run_on_paths(paths, lambda client: run.download_all(client, paths, output, at), PrivateCheck.MARKER)
-    report.end("fetched", as_json=as_json, is_quiet=is_quiet)
+    report.print_summary("fetched", as_json=as_json, is_quiet=is_quiet)
 
 
 class _Downloader:

@@ -87,7 +87,7 @@ def put(  # one parameter per flag
             PrivateCheck.WRITE,
             consistency=consistency,
         )
-    report.end("stored", as_json=as_json, is_quiet=is_quiet)
+    report.print_summary("stored", as_json=as_json, is_quiet=is_quiet)
 
 
 class _Uploader:

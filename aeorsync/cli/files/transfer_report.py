@@ -79,7 +79,7 @@ class TransferReport:
         )
         self.notes.append(escape_unprintable(text))
 
-    def end(self, verb: str, *, as_json: bool, is_quiet: bool) -> None:
+    def print_summary(self, verb: str, *, as_json: bool, is_quiet: bool) -> None:
         """Print the summary.
 
         Raises:

@@ -55,7 +55,7 @@ def decrypt_folder(folder: Path, output: Path, *, as_json: bool) -> None:
     except KeyboardInterrupt as error:
         text = "interrupted; run the same command to resume"
         raise CommandError(text, Exit.INTERRUPTED) from error
-    report.end("decrypted", as_json=as_json, is_quiet=False)
+    report.print_summary("decrypted", as_json=as_json, is_quiet=False)
 
 
 def _find_encrypted_store(folder: Path) -> Path:
