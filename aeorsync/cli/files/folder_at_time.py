@@ -58,7 +58,9 @@ class FolderAtTime:
         report: TransferReport,
     ) -> None:
         """Change the current listing ``found`` into the listing of the earlier time."""
-        await self.fetch_differences(client)  # the listing may include changes made since the first request
+        await self.fetch_differences(
+            client
+        )  # the listing may include changes made since the first request
         strip_mark: Callable[[str], str] = str
         if as_private_client(client):
             from aeorsync.core.private.seals import strip_mark  # noqa: PLC0415  # loads the ciphers

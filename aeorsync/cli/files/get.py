@@ -85,7 +85,9 @@ def get(  # one parameter per flag
     report = TransferReport()
     with progress_bar(is_quiet=is_quiet) as shown:
         run = _Downloader(state, report, shown, force=force)
-        run_on_paths(paths, lambda client: run.download_all(client, paths, output, at), PrivateCheck.MARKER)
+        run_on_paths(
+            paths, lambda client: run.download_all(client, paths, output, at), PrivateCheck.MARKER
+        )
     report.print_summary("fetched", as_json=as_json, is_quiet=is_quiet)
 
 

@@ -47,7 +47,9 @@ async def list_at_time(
     }
     # A folder without an entry of its own existed only while it had contents.
     implied = {at for at, one in found.items() if one.is_folder and not one.created_at}
-    await earlier.fetch_differences(client)  # the walk may include changes made since the first request
+    await earlier.fetch_differences(
+        client
+    )  # the walk may include changes made since the first request
 
     def is_listed(at: str) -> bool:
         return recursive or at == _direct_child_path(path, at)

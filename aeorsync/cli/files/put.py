@@ -100,7 +100,9 @@ class _Uploader:
         self._report = report
         self._progress = progress
 
-    async def upload_all(self, client: BaseClient, sources: Sequence[Path], to: ServerPath) -> None:
+    async def upload_all(
+        self, client: BaseClient, sources: Sequence[Path], to: ServerPath
+    ) -> None:
         """Upload each source to its destination on the server."""
         private = as_private_client(client)
         if private and (self._options.fork or self._options.content_type):

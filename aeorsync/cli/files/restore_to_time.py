@@ -162,7 +162,9 @@ def _with_local_changes(
             local_changes[path] = "back"
         elif problem.why is not ProblemReason.REMOTE_CHANGE or path not in changes:
             unrestorable[path] = problem.message
-    for copy in local_changes.keys() & target.initial_comparison.copies.keys():  # it counts for its file
+    for copy in (
+        local_changes.keys() & target.initial_comparison.copies.keys()
+    ):  # it counts for its file
         del local_changes[copy]
         local_changes.setdefault(target.initial_comparison.copies[copy], "older")
     for path in local_changes.keys() - changes.keys() - failures.on_server.keys():

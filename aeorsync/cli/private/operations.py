@@ -184,7 +184,9 @@ def renew_folder_key(where: ServerPath, *, is_agreed: bool, as_json: bool) -> No
 
         run_with_client(
             where.node,
-            lambda client: renewal.renew_key(client, begun, new, shown.file_callback(root), finish),
+            lambda client: renewal.renew_key(
+                client, begun, new, shown.file_callback(root), finish
+            ),
         )
 
 

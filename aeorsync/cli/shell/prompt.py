@@ -35,7 +35,7 @@ def run_prompt(session: Session) -> None:
         complete_in_thread=True,
         output=create_output(always_prefer_tty=True),
     )
-    while not session.is_over:
+    while not session.should_exit:
         try:
             text = prompt_session.prompt([("bold", _prompt_text(session))])
         except KeyboardInterrupt:
@@ -44,7 +44,7 @@ def run_prompt(session: Session) -> None:
             return
         # Somebody may paste several lines at once.
         for line in text.split("\n"):
-            if session.run(line) == Exit.INTERRUPTED or session.is_over:
+            if session.run(line) == Exit.INTERRUPTED or session.should_exit:
                 break
 
 

@@ -44,20 +44,20 @@ class Session:
 
     def __init__(self) -> None:
         self.current_group: tuple[str, ...] = ()
-        self.is_over = False
+        self.should_exit = False
 
     def run_script(self, lines: TextIO) -> int:
         """Run all lines of a pipe or file; return the exit code of the last that failed."""
         failed = 0
         sys.stdin = io.TextIOWrapper(io.BufferedReader(_UnavailableStdin()))
         try:
-            while not self.is_over and (line := lines.readline(MAX_LINE_LENGTH)):
+            while not self.should_exit and (line := lines.readline(MAX_LINE_LENGTH)):
                 if len(line) == MAX_LINE_LENGTH:
                     raise CommandError(
                         f"a line is longer than {MAX_LINE_LENGTH} characters", Exit.USAGE
                     )
                 failed = self.run(line.removeprefix("\N{BYTE ORDER MARK}")) or failed
-                self.is_over |= failed == Exit.INTERRUPTED
+                self.should_exit |= failed == Exit.INTERRUPTED
         finally:
             sys.stdin = lines
         return failed
@@ -72,7 +72,7 @@ class Session:
         if not words:
             return Exit.OK
         if words in (["exit"], [".."]):
-            self.is_over = words == ["exit"] and not self.current_group
+            self.should_exit = words == ["exit"] and not self.current_group
             self.current_group = self.current_group[:-1]
             return Exit.OK
         if words[0] in _HELP_WORDS:
