@@ -1,6 +1,6 @@
-"""The arithmetic of measuring: medians and their spread, ratios, exponents, what became worse.
+"""Benchmark statistics: medians, spread, ratios, growth exponents and regressions.
 
-Nothing here measures or prints; `tests/scripts/test_bench_parts.py` says what holds.
+This module neither measures nor prints. `tests/scripts/test_bench_parts.py` tests it.
 """
 
 import math

@@ -1,4 +1,4 @@
-"""Measures what nodes do together: settling, chains, frames against JSON, very large trees."""
+"""Cluster benchmarks: convergence, chains of nodes, binary frames versus JSON, large trees."""
 
 import asyncio
 import base64

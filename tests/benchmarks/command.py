@@ -1,6 +1,6 @@
-"""Measures aeorsync on this machine; see docs/performance.md.
+"""Benchmark aeorsync on this machine. See docs/performance.md.
 
-Prints each figure beside its target and what changed since the last recorded run
+Prints each result next to its target, with the change since the last recorded run
 (docs/benchmarks/record.json).
 """
 
@@ -61,32 +61,41 @@ WORKS: dict[str, Callable[[Path, Figures], None]] = {
 def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/bench", description=__doc__)
     usual = Wanted()
-    parser.add_argument("work", nargs="*", choices=[*WORKS, []], help="what to measure (all)")
-    parser.add_argument("--json", type=Path, help="write the figures here too")
     parser.add_argument(
-        "--record", action="store_true", help="record them and fill in docs/performance.md"
+        "work", nargs="*", choices=[*WORKS, []], help="benchmarks to run (default: all)"
     )
-    parser.add_argument("--markdown", action="store_true", help="print the tables as markdown")
+    parser.add_argument("--json", type=Path, help="also write the results to this file")
     parser.add_argument(
-        "--rounds", type=int, default=usual.rounds, help=f"of what is compared ({usual.rounds})"
+        "--record", action="store_true", help="record the results and update docs/performance.md"
+    )
+    parser.add_argument("--markdown", action="store_true", help="print the tables as Markdown")
+    parser.add_argument(
+        "--rounds",
+        type=int,
+        default=usual.rounds,
+        help=f"rounds per comparison (default: {usual.rounds})",
     )
     parser.add_argument(
         "--minutes",
         type=float,
         default=usual.minutes,
-        help=f"begin no further round after so many ({usual.minutes:.0f})",
+        help=f"start no new round after this many minutes (default: {usual.minutes:.0f})",
     )
     parser.add_argument(
         "--sizes",
         type=lambda text: tuple(int(size) for size in text.split(",")),
         default=usual.sizes,
-        help="of growing trees (10000,100000,1000000)",
+        help="tree sizes for the growth benchmark (default: 10000,100000,1000000)",
     )
     words = {"type": lambda text: tuple(text.split(",")), "default": ()}
-    parser.add_argument("--rows", **words, help="of peers: big,small,write,tiny (all)")
-    parser.add_argument("--tools", **words, help="of peers: nodes,rsync,... (all)")
     parser.add_argument(
-        "--scale", type=float, default=1.0, help="of data: 0.01 only tries the bench out"
+        "--rows", **words, help="workloads for `peers`: big,small,write,tiny (default: all)"
+    )
+    parser.add_argument(
+        "--tools", **words, help="tools for `peers`: nodes,rsync,... (default: all)"
+    )
+    parser.add_argument(
+        "--scale", type=float, default=1.0, help="data size factor; use 0.01 for a smoke test"
     )
     options = parser.parse_args()
     if options.record and options.scale != 1:

@@ -1,9 +1,9 @@
-"""`./scripts/bench peers`: our tools and others at the same work, in turns, in one run.
+"""`./scripts/bench peers`: compares aeorsync with other tools on the same workloads.
 
-Each round gives every tool the same data in fresh folders, one tool after the other and each round
-beginning with another one. The disk is synced before each figure, so that nobody pays for what
-another left to be written, and what came out is compared with what went in after each step. A tool
-that took several times as long as the best at a step is not asked for that step again.
+In each round, every tool gets the same data in new folders. The tools run one after the other, and
+each round starts with a different tool. The disk is flushed before each measurement, so that no
+tool pays for another tool's pending writes. The output is compared with the input after each step.
+A tool that took several times as long as the fastest tool skips that step in later rounds.
 """
 
 import math

@@ -1,4 +1,4 @@
-"""What a contest gave, judged against its targets, as figures and as tables."""
+"""Checks the results of the tool comparison against their targets and formats them as tables."""
 
 import statistics
 from collections.abc import Mapping, Sequence

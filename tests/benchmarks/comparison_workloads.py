@@ -1,6 +1,6 @@
-"""The work of `./scripts/bench peers`: what lies in the folder, and what happens to it.
+"""Workloads for `./scripts/bench peers`: the initial files and the changes made to them.
 
-The data are made once; each tool gets a copy of its own, in a folder of its own.
+The data is generated once. Each tool gets its own copy in a separate folder.
 """
 
 import random

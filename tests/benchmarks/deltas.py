@@ -1,6 +1,6 @@
-"""Measures what small edits of a large file put on the wire: nodes, and folder clients.
+"""Measures the network traffic of small edits to a large file, for nodes and folder clients.
 
-Every byte of TCP counts, in both directions, requests and their headers included.
+All TCP bytes are counted in both directions, including requests and their headers.
 
     measure(folder)   {edit: {"nodes": bytes, "up": bytes, "down": bytes}}
 """

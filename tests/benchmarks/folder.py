@@ -1,4 +1,4 @@
-"""Measures the folder client beside its server: first passes, passes over nothing, watching."""
+"""Folder client benchmarks: the first sync pass, passes without changes, and watch mode."""
 
 import json
 import os

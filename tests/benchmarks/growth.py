@@ -1,8 +1,8 @@
-"""How cost grows with the tree: two nodes that hold 10 000, 100 000 and 1 000 000 small files.
+"""Measures how cost grows with tree size: two nodes with 10 000 to 1 000 000 small files.
 
-Trees are wide (all files in one folder) or deep (folders nested by the digits of a number, ten
-names in each). They are made below HTTP, in groups of commits as a restored archive would be; what
-is measured runs over real nodes and real sockets.
+A tree is either wide (all files in one folder) or deep (folders nested by the digits of a number,
+with ten names in each). Trees are created without HTTP, in groups of commits, like a restored
+archive. The measurements use real nodes and real sockets.
 """
 
 import os

@@ -1,7 +1,7 @@
-"""What past versions cost: one file that is saved again and again, and many that are saved often.
+"""Measures the cost of version history, for one file and for many frequently saved files.
 
-The saves are made below HTTP, in groups of commits, by a clock that begins in the past and ends
-now. What is measured afterwards runs over real nodes and real sockets.
+The versions are created without HTTP, in groups of commits, with a clock that runs from the past
+to the present. The measurements use real nodes and real sockets.
 """
 
 import shutil

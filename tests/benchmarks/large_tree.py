@@ -1,4 +1,4 @@
-"""Measures two nodes that hold a million entries: cycles, repair, start-up, collection."""
+"""Measures two nodes with a million entries: sync cycles, repair, startup, garbage collection."""
 
 import os
 import shutil

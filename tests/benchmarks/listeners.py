@@ -1,4 +1,4 @@
-"""How cost grows with those who listen: 2, 5 and 10 nodes; 1, 100 and 1 000 event streams."""
+"""Measures how cost grows with listeners: 2, 5 and 10 nodes, and 1, 100 and 1 000 streams."""
 
 import contextlib
 import selectors

@@ -1,7 +1,7 @@
-"""What a page of a listing costs: one folder of many names, read from its first to its last.
+"""Measures the cost of each page when a large folder is listed from start to end.
 
-By name each page begins where the one before it ended. By number (`offset`) the rows before it
-have to be counted anew, in a folder that changes.
+With pagination by name, each page starts where the previous page ended. With pagination by
+`offset`, the preceding rows must be counted again if the folder changes.
 """
 
 import json

@@ -1,7 +1,7 @@
-"""Load: requests per second and how long they take, beside other servers on the same machine.
+"""Measures requests per second and latency, compared with other servers on the same machine.
 
-`wrk` asks from a process of its own, with 32 connections on one thread. Client and server share
-the cores, so a fast server is measured with what the client leaves it.
+`wrk` sends the requests from a separate process, with 32 connections on one thread. The client and
+the server share the cores, so a fast server is limited by the CPU time that the client leaves.
 """
 
 import contextlib

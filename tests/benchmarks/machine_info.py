@@ -1,4 +1,4 @@
-"""What the machine is, and what it does at the moment: the yardstick of every run."""
+"""Describes the machine and its current load, as the baseline of every benchmark run."""
 
 import os
 import platform

@@ -1,7 +1,7 @@
-"""What the machine itself can do: the floor below every other figure.
+"""Measures the limits of the machine itself, which bound every other result.
 
-Each is the best of a few tries, since the question is what would be possible; nothing of ours is
-in it but the cutter and the hash that the format prescribes.
+Each result is the best of a few attempts, because it represents the best case. The only aeorsync
+code involved is the chunker and the hash function that the format requires.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""What the measurements share: nodes to measure, files to send, figures to show."""
+"""Shared benchmark code: starting nodes, generating files and formatting results."""
 
 import asyncio
 import http.client

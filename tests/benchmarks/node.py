@@ -1,4 +1,4 @@
-"""Measures one node and a pair of them: large and small writes, transfer, latency, idling."""
+"""Benchmarks for one node and a pair: large and small writes, transfer, latency, idle cost."""
 
 import asyncio
 import random

@@ -1,15 +1,15 @@
-"""Other programs that make one folder like another, each through its own network protocol.
+"""Other sync tools for the comparison. Each tool uses its own network protocol.
 
-| program | how |
+| program | setup |
 | --- | --- |
 | rsync | a daemon on loopback |
-| rsync-fsync | the same, told to make durable what it writes, as ours always do |
+| rsync-fsync | the same, with durable writes, which aeorsync always makes |
 | unison | a server on a socket |
-| rclone | its WebDAV server, with eight transfers at once |
-| rclone-local | from folder to folder, without a network, likewise |
-| syncthing | two daemons that know each other by address; no discovery, no relays |
+| rclone | its WebDAV server, with eight concurrent transfers |
+| rclone-local | folder to folder without a network, with eight concurrent transfers |
+| syncthing | two daemons with fixed addresses, without discovery or relays |
 
-What is not installed is left out and said so. All listen on loopback only.
+A tool that is not installed is skipped and reported. All tools listen on loopback only.
 """
 
 import contextlib

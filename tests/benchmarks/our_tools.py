@@ -1,14 +1,14 @@
-"""Our own tools at the work of `./scripts/bench peers`.
+"""The aeorsync configurations that `./scripts/bench peers` measures.
 
-| tool | measures |
+| tool | measured time |
 | --- | --- |
-| folder | `aeorsync sync FOLDER URL`, one command, from its start to its end, up to node A |
-| nodes | from the moment node B may take what A has until all of it is durable and readable on B |
-| folder-down | `aeorsync sync FOLDER URL`, one command, down from B |
-| folder-watch | a client that runs: from the change until it is readable on its server |
+| folder | one run of `aeorsync sync FOLDER URL` that uploads to node A |
+| nodes | from the moment node B may pull from A until all data is durable and readable on B |
+| folder-down | one run of `aeorsync sync FOLDER URL` that downloads from B |
+| folder-watch | from a change in a watched folder until the change is readable on the server |
 
-The first three are one chain, so that what arrives at its end is compared with what was at its
-beginning. B's link is paused while A is filled.
+The first three form a chain, and the output of the chain is compared with its input. Node B's peer
+connection is paused during the upload to A.
 """
 
 import contextlib

@@ -1,4 +1,4 @@
-"""Measures folders that two of three nodes keep: their disk space, reading, and a death."""
+"""Measures folders stored on two of three nodes: disk space, reads, and a node failure."""
 
 import json
 import os

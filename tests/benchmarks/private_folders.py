@@ -1,4 +1,4 @@
-"""What a private folder costs beside a plain one: bytes on the line, time, processor time."""
+"""Compares a private folder with a plain one: network traffic, elapsed time and CPU time."""
 
 import random
 import shutil

@@ -1,7 +1,7 @@
-"""The last recorded run, what differs from it, and the tables that docs/performance.md shows.
+"""Records benchmark results, compares runs, and writes the tables in docs/performance.md.
 
-The record (`docs/benchmarks/record.json`) holds for each work when and where it was measured, and
-its figures. A run replaces the works it measured and leaves the others.
+For each benchmark, `docs/benchmarks/record.json` stores the results and when and where they were
+measured. A run replaces the records of the benchmarks that it ran and keeps the others.
 """
 
 import json

@@ -1,7 +1,7 @@
-"""What searches cost: questions to a large index, and writes while an index is being made.
+"""Measures search: queries against a large index, and writes while an index is being built.
 
-The words are drawn as in languages: few are in nearly every text, most in few. So the common ones
-show the worst that a question can cost.
+Word frequencies resemble natural language: a few words occur in nearly every text, and most words
+are rare. The common words therefore show the worst-case cost of a query.
 """
 
 import random

@@ -1,6 +1,7 @@
-"""Measures a node of several processes on a shared store beside one with a data folder, in turns.
+"""Compares a multi-process node on a shared store with a node that uses a data folder.
 
-PostgreSQL and the server of the bucket run on the same machine, and take a part of it.
+The two are measured alternately. PostgreSQL and the S3 server run on the same machine and use some
+of its resources.
 """
 
 import asyncio

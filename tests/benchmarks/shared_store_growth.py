@@ -1,6 +1,7 @@
-"""Measures how the cost of a shared store grows with its files.
+"""Measures how the cost of a shared store grows with the number of files.
 
-A data folder is filled below HTTP, as `growth.py` does, then `aeorsync move` brings it in.
+A data folder is filled without HTTP, as in `growth.py`. `aeorsync move` then moves its content to
+the shared store.
 """
 
 import json

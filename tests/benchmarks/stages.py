@@ -1,8 +1,8 @@
-"""Where the time of a file goes: processor time of each stage, alone.
+"""Measures the CPU time of each stage of a file transfer in isolation.
 
-Stages run here, in one process, without a network between them; what they cost inside a node or a
-client is this and what lies between them (threads, waiting, HTTP). Processor time says nearly the
-same on a busy machine as on a quiet one.
+The stages run in this process, without a network between them. In a real node or client, threads,
+waiting and HTTP add to these costs. CPU time is nearly the same on a busy machine as on an idle
+one.
 """
 
 import os

@@ -1,7 +1,7 @@
-"""How long the timeline of a directory takes, for 100,000 files with ten versions each.
+"""Measures the timeline request for a directory of 100,000 files with ten versions each.
 
-The versions are written below HTTP, a day apart, and share ten contents. Each request is the first
-one of a node that has just started.
+The versions are written without HTTP, one day apart, and share ten distinct contents. Each
+measured request is the first request to a newly started node.
 """
 
 import json

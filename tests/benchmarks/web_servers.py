@@ -1,6 +1,7 @@
-"""Servers that answer HTTP with files: ours, nginx, rclone. All on loopback, in temporary folders.
+"""HTTP file servers for the comparison: aeorsync, nginx and rclone.
 
-What is not installed, or lacks what a figure needs, is left out and told.
+All servers listen on loopback and use temporary folders. A server that is not installed, or that
+lacks a required feature, is skipped and reported.
 """
 
 import contextlib

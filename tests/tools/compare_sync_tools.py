@@ -1,12 +1,15 @@
-"""The same work through our folder client and through others: the trees have to be the same.
+"""Sync the same changes with aeorsync and with other tools, and compare the resulting trees.
 
 usage: try-peers [--runs N] [--seed S] [--rounds N]
 
-Two folders for each program, and the same things done to each pair: files written, appended to,
-deleted, moved, made executable, given times; folders made, moved, deleted; links. Either in turns
-(one side works, then both are made equal), or apart (both work, in folders of their own). rsync
-goes one way, so it is there only for turns. A program that is not installed is left out, and told
-so. In the end contents, links, executable bits and times of all pairs are compared.
+Each tool gets a pair of folders, and the same changes are applied to every pair. Files are
+written, appended to, deleted, moved, made executable and given modification times. Directories are
+created, moved and deleted. Symlinks are created.
+
+The two sides either alternate (one side changes, then the pair is synced) or work concurrently in
+separate directories. rsync syncs in one direction, so it runs only in the alternating mode. A tool
+that is not installed is skipped and reported. At the end, the contents, symlinks, executable bits
+and modification times of all pairs are compared.
 """
 
 import argparse
@@ -197,9 +200,11 @@ def main() -> int:
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--runs", type=int, default=20, help="how many scripts (20)")
-    parser.add_argument("--seed", type=int, help="of the first; the others follow (random)")
-    parser.add_argument("--rounds", type=int, default=8, help="of work and syncing (8)")
+    parser.add_argument("--runs", type=int, default=20, help="number of runs (default: 20)")
+    parser.add_argument("--seed", type=int, help="first of consecutive seeds (default: random)")
+    parser.add_argument(
+        "--rounds", type=int, default=8, help="rounds of changes per run (default: 8)"
+    )
     options = parser.parse_args()
     first = options.seed if options.seed is not None else random.randrange(10**6)
     missing = [name for name in ("rsync", "unison") if shutil.which(name) is None]

@@ -1,6 +1,6 @@
-"""Gathers the texts of the console in ``texts/en.json``; ``--check`` says if that file is old.
+"""Collects the console's texts in ``texts/en.json``. ``--check`` reports if it is outdated.
 
-It also names sentences that do not go through ``t``, which no translation would reach.
+The script also lists sentences that are not passed to ``t`` and therefore cannot be translated.
 """
 
 import json

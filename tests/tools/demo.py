@@ -1,4 +1,4 @@
-"""Two nodes on this machine: a folder copied in, a conflict made and resolved, all cleaned up."""
+"""Start two local nodes, copy a folder in, create and resolve a conflict, and clean up."""
 
 import argparse
 import hashlib

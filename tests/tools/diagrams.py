@@ -1,4 +1,4 @@
-"""Draws the diagrams of ``docs/`` from the tables they show; ``--check`` says if one is old."""
+"""Generates the diagrams in ``docs/`` from their tables. ``--check`` reports outdated ones."""
 
 import re
 import sys

@@ -1,4 +1,4 @@
-"""How long the tests are that go through cases by chance and have no script of their own."""
+"""Sets the number of cases for randomized tests that have no long-run script."""
 
 import os
 from typing import Final

@@ -1,4 +1,4 @@
-"""Gives the worlds of a long run their seeds and folders, one after the other."""
+"""Assigns a seed and a folder to each successive run of a long test."""
 
 import random
 import shutil

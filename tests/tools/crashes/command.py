@@ -1,13 +1,18 @@
-"""Cuts the power at every operation on a disk, or refuses the operation, and judges what is left.
+"""Simulate a power failure or an I/O error at every disk operation, and check the result.
 
 usage: try-crashes [--seed S] [--rounds N] [--only NAME ...] [--no-refusals] [--json]
 
-Each story (tests/tools/crashes/) is played once on a recorded disk. Then for every operation
-of it, and every way in which a disk may lose what was not synced (all of it, none, names without
-bytes, bytes without names, zeros, torn, any), the folder is built as it would be found, opened by
-the real code, and compared with what had been promised. After that each story is played again for
-every operation, which the disk refuses: once, for a while, or for it is full. Exit code 1, and a
-report, when something is wrong; the same seed makes the same choices.
+Each scenario ("story") in tests/tools/crashes/ runs once on a recorded disk. For every operation,
+the script then reconstructs the folder as a power failure would have left it. It does so for each
+way in which a disk can lose unflushed data: everything, nothing, names without data, data without
+names, zeroed data, torn writes, or any mix. The real code opens the folder, and the content is
+compared with what had been acknowledged.
+
+Each scenario then runs again for every operation, and that operation fails: once, for a while, or
+because the disk is full.
+
+If a check fails, the script prints a report and exits with code 1. The same seed produces the same
+random choices.
 """
 
 import argparse
@@ -93,11 +98,13 @@ def main() -> int:
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--seed", type=int, default=1, help="of all choices (1)")
-    parser.add_argument("--rounds", type=int, default=1, help="of what is left to chance (1)")
-    parser.add_argument("--only", nargs="+", default=[], help="stories of these names")
-    parser.add_argument("--no-refusals", action="store_true", help="only power cuts")
-    parser.add_argument("--json", action="store_true", help="a summary for programs")
+    parser.add_argument("--seed", type=int, default=1, help="random seed (default: 1)")
+    parser.add_argument(
+        "--rounds", type=int, default=1, help="rounds of random cases (default: 1)"
+    )
+    parser.add_argument("--only", nargs="+", default=[], help="run only the named scenarios")
+    parser.add_argument("--no-refusals", action="store_true", help="skip the I/O errors")
+    parser.add_argument("--json", action="store_true", help="print a summary as JSON")
     options = parser.parse_args()
     teller = Teller(as_json=options.json)
     if not options.json:

@@ -1,15 +1,16 @@
-"""Stories of a folder client: the power goes while it makes a folder equal to a server.
+"""Crash scenarios for the folder client: the power fails during a sync pass.
 
-The server stays up and is in memory; what it had at each moment is known. Before the pass that is
-cut, folder and server had agreed on everything, and then both were changed. After the cut
+The server stays up and stores its data in memory. Its state at each moment is known. Before the
+interrupted pass, the folder and the server were in sync, and then both were changed. After the
+power failure:
 
-- each path holds one of the contents that it had or was to have, whole (old or new);
-- the client goes on, and both sides come to just what they had come to without the cut: nothing
-  is deleted, sent back, doubled or in conflict that was not so before;
-- the server has no version that the pass without a cut did not make.
+- Each path has either its complete old content or its complete new content.
+- The client continues, and both sides reach the same state as without the failure. There are no
+  additional deletions, uploads, duplicates or conflicts.
+- The server has no version that an uninterrupted pass would not have created.
 
-What the system says of files is as it was before the cut, inodes and times of change included: a
-ledger that believes them is judged by that.
+File metadata, including inodes and change times, is the same as before the failure. This tests a
+ledger that trusts the metadata.
 """
 
 import copy

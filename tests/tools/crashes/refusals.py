@@ -1,11 +1,12 @@
-"""The disk refuses one operation, or all from one on; then it works again.
+"""I/O error injection: the disk fails one operation, or all from one on, and then recovers.
 
-for every k     the story is played, and its k-th operation is refused
-told            whoever asked for something gets an error of ours
-seen            nothing half-made: what there was before, or a whole commit
-goes on         what was refused is asked for again, in the same process, and done; where
-                the disk may have lost what it had taken, after a pause or a start
-in the end      everything is as it would have been, and sound
+For every k, the scenario runs and its k-th operation fails. The following must then be true:
+
+- The caller receives an aeorsync error.
+- No partial change is visible, only the previous state or a complete commit.
+- The failed request succeeds when it is retried in the same process. If the disk may have lost
+  accepted data, the retry follows a pause or a restart.
+- The final state is undamaged and the same as without the error.
 """
 
 import errno

@@ -1,8 +1,9 @@
-"""Stories of the small files: first start, joining, an identity file, a login, notes of folders.
+"""Crash scenarios for small files: first start, joining, identity, login and folder status.
 
-After a cut at any operation the node starts by itself. What it had told somebody holds: its id,
-the key that tokens are signed with, the root key that was shown, and that it was let into a
-cluster; before that it may begin afresh, but for good.
+After a power failure at any operation, the node must start without manual repair. Everything that
+it has revealed must stay valid: its ID, its token signing key, the root key that it printed, and
+its cluster membership. Until then, the node may initialize itself again, but that result must be
+permanent.
 """
 
 from collections.abc import Callable

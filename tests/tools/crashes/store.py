@@ -1,8 +1,9 @@
-"""Stories of one node's store; see `crashes`.
+"""Crash scenarios for the store of one node. See `tests.tools.crashes.stories`.
 
-What is seen of a store: every entry, of files, of graves and of the system's own, and the notes
-that replication and tasks live by. After a cut it is as at one of the marks, whole, every byte of
-it can be read, and it goes on: what is written then has a name that nothing ever had.
+The observed state consists of all entries (files, tombstones and system entries) and the records
+that replication and background tasks depend on. After a power failure, the store must match one of
+the marked states exactly, and every byte must be readable. The store must also accept new writes,
+and give them version IDs that were never used before.
 """
 
 from collections.abc import Callable, Sequence

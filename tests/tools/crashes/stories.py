@@ -1,11 +1,12 @@
-"""A story is played once on a recorded disk; then the power goes at every operation of it.
+"""Runs a crash scenario ("story") once, then simulates a power failure at every operation.
 
-    play      the real code does something; marks say what is promised, and what is merely possible
-    cut       after k operations, for every k; what was not synced is there in some way
-    judge     the real code opens what is left, and must find what was promised
+1. The real code runs on a recorded disk. Marks record which states are guaranteed and which are
+   only possible.
+2. For every k, the power fails after k operations. Unflushed data survives in various ways.
+3. The real code opens the remaining data and must find an allowed state.
 
-What may be found is what was promised last before the cut, or anything that was marked after it,
-up to the first mark behind the cut: that is what was under way.
+The allowed states are the last guaranteed state before the failure and all states marked after it,
+up to the first mark after the failure. That last mark covers the work that was in progress.
 """
 
 import hashlib

@@ -1,4 +1,4 @@
-"""The disk that is recorded: nothing is missed, and a cut leaves what the rules of disks allow."""
+"""Tests that the recorded disk misses no operation and produces only valid crash states."""
 
 import os
 import sqlite3

@@ -1,4 +1,4 @@
-"""What stands in for the calls of `os`, and for those that are no part of it."""
+"""Recording replacements for the `os` functions and for system calls outside of `os`."""
 
 import ctypes
 import errno

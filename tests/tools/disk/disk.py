@@ -1,15 +1,15 @@
-"""A folder on a disk that remembers what was done to it, or refuses to do it.
+"""A folder on a disk that records every operation and can make operations fail.
 
-Within ``with RecordedDisk(folder) as disk`` every change of the folder that this process makes, by
-`os`, by files that are opened for writing, by the system calls that the package looks up itself,
-and by SQLite, happens and is noted, in its order. Nothing is really synced by `os`: that would
-only cost time. `crashes` tells what a power cut would have left of it.
+Inside ``with RecordedDisk(folder) as disk``, every change that this process makes to the folder is
+performed and recorded in order. This covers `os`, files opened for writing, system calls that the
+package looks up itself, and SQLite. The sync functions of `os` are recorded but not performed, to
+save time. `crashes` computes the states that a power failure could have left.
 
-    disk_model       operations, and what may be left of them: values only
-    disk_recording   what was noted; folders made of it
-    disk_notes       taking notes, refusing
-    disk_calls       what stands in for the calls of `os`
-    disk_sqlite      what stands in for the file system that SQLite sees
+    model       disk operations and the crash states that they allow (values only)
+    recording   the recorded operations, and folders rebuilt from them
+    notes       recording operations and injecting errors
+    calls       replacements for the `os` functions
+    sqlite      a replacement for the file system that SQLite sees
 """
 
 import io

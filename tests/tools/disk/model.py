@@ -1,16 +1,16 @@
-"""What a disk may hold after a power cut: operations that were seen, and the states they allow.
+"""Models the states that a disk can be in after a power failure, given its operations.
 
-    operation              survives the cut
-    ---------              ----------------
-    write, cut, mode,      once its file was synced; until then all of it, none of it, or any of
-    times, attribute       its sectors, in any order
-    link, unlink           once its folder was synced
-    move, swap             as a whole or not at all, surely once both folders were synced
-    anything               once the whole file system was synced
+    operation              survives a power failure
+    ---------              ------------------------
+    write, truncate,       once its file was synced; until then entirely, not at all, or in any
+    mode, times, xattr     subset of its sectors, in any order
+    link, unlink           once its directory was synced
+    move, swap             entirely or not at all; always once both directories were synced
+    any operation          once the whole file system was synced
 
-Syncing a file makes no name durable, syncing a folder no byte of its files. A file may be as long
-as it was made while the bytes are zeros. What happened to one name is kept in order; everything
-else may be reordered. No real file system is allowed more.
+Syncing a file does not make its name durable. Syncing a directory does not make the content of its
+files durable. A file may have its new length but contain zeros. Operations on the same name keep
+their order, and all others may be reordered. No real file system is allowed to do worse.
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,4 +1,4 @@
-"""Taking notes of what is done to one folder, and refusing to have it done."""
+"""Records the operations on one folder, and injects errors into them."""
 
 import errno
 import os

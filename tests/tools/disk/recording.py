@@ -1,4 +1,4 @@
-"""What was done to a disk, as it was noted, and folders made of it."""
+"""A recording of disk operations, from which folders can be rebuilt."""
 
 import os
 import stat

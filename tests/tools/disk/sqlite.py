@@ -1,8 +1,8 @@
-"""What SQLite does to its files, seen one layer above the system: a VFS that tells first.
+"""A SQLite VFS that reports each file operation before performing it.
 
-It stands in front of the one that SQLite brings along, inside of the very library that Python's
-`sqlite3` uses. Only what changes files passes through here; reads, locks and the shared memory
-beside a write-ahead log, which is nothing but a cache of it, do not.
+The VFS wraps SQLite's default VFS, inside the same library that Python's `sqlite3` uses. It
+intercepts only operations that change files. It does not intercept reads, locks or the shared
+memory of a write-ahead log, which is only a cache of that log.
 """
 
 import _sqlite3

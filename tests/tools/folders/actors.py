@@ -1,7 +1,8 @@
-"""People and programs who work in synced folders; what they do is told to the model.
+"""Simulated users and programs that change synced folders and report each change to the model.
 
-Whatever is overwritten, deleted or moved away is taken out in one step (`renameat2`), so the model
-knows exactly what its writer ended, also while a folder client writes to the same path.
+A file that is overwritten, deleted or moved is removed atomically with `renameat2`. The model
+therefore knows exactly which content the writer replaced, even while a folder client writes to the
+same path.
 """
 
 import itertools

@@ -1,4 +1,4 @@
-"""Real folder clients: `aeorsync sync --watch` processes, started and ended like a user would."""
+"""Starts and stops real `aeorsync sync --watch` processes, as a user would."""
 
 import json
 import os

@@ -1,12 +1,14 @@
-"""Works in several synced folders at once, for long, and judges what came of it.
+"""Change several synced folders concurrently for a long time, and check the result.
 
 usage: try-folders [--minutes N] [--seed S] [--folders N] [--servers N] [--acts N] [--keep FOLDER]
 
-Real servers and real `aeorsync sync --watch` processes; editors, git checkout, tar x, renames,
-deletions, links, conflicts, kill -9 of either side. A model knows every content that was ever
-written and says after each round what is lost, resurrected or foreign. Exit code 1, and a report,
-when something is; then everything stays on disk. The same seed makes the same choices; timing is
-the machine's.
+The test uses real servers and real `aeorsync sync --watch` processes. The workload includes
+editors, git checkout, tar x, renames, deletions, symlinks, conflicts, and kill -9 of clients and
+servers. A model records every content that was written. After each round, it reports lost,
+resurrected and unknown content.
+
+If a check fails, the script prints a report, keeps all data on disk and exits with code 1. The
+same seed produces the same random choices, but timing depends on the machine.
 """
 
 import argparse
@@ -30,12 +32,14 @@ def main() -> int:
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--minutes", type=float, default=5.0, help="how long (5)")
-    parser.add_argument("--seed", type=int, help="of the first world (random)")
+    parser.add_argument("--minutes", type=float, default=5.0, help="duration (default: 5)")
+    parser.add_argument("--seed", type=int, help="seed of the first run (default: random)")
     parser.add_argument("--folders", type=int, default=3, choices=(2, 3, 4))
     parser.add_argument("--servers", type=int, default=2, choices=(1, 2, 3))
-    parser.add_argument("--acts", type=int, default=150, help="of editors in a round (150)")
-    parser.add_argument("--keep", type=Path, help="where everything lies (a temporary folder)")
+    parser.add_argument(
+        "--acts", type=int, default=150, help="editor actions per round (default: 150)"
+    )
+    parser.add_argument("--keep", type=Path, help="working folder (default: a temporary one)")
     options = parser.parse_args()
     size = Size(folders=options.folders, servers=options.servers, acts=options.acts)
     end = time.monotonic() + options.minutes * 60

@@ -1,16 +1,16 @@
-"""What must be where after people and programs worked in several synced folders at once.
+"""The expected content of several synced folders after concurrent changes.
 
-Every content that somebody writes is unique and known here with the path it was written to. A
-writer *ends* what it saw there: what it overwrote, deleted or moved away. When all is quiet:
+Every written content is unique, and the model records it with its path. A writer *ends* the
+content that it overwrites, deletes or moves away. Once all folders are idle:
 
-    alive     was written and ended by nobody: it must be somewhere, as a file or as a copy
-    ended     written once at a path, then ended there: it must not be there again, unless as
-              one version of a conflict
-    foreign   bytes that nobody wrote, or at a path that nobody brought them to: never
+    alive     content that nobody ended must exist, as a file or as a conflict copy
+    ended     content that was written once at a path and ended there must not reappear there,
+              except as one version of a conflict
+    foreign   content that nobody wrote, or that nobody put at that path, must never exist
 
-What two people do at once to one path is not ordered, so what both may be right about is not
-judged: a content that was written twice at one path, or whose times or bits somebody touched,
-may be there or not.
+Concurrent changes to one path have no order, so the model does not check cases with two valid
+outcomes. Content may be present or absent if it was written twice at one path, or if someone
+changed its modification time or mode.
 """
 
 import re

@@ -1,16 +1,16 @@
-"""Rounds of work in several synced folders, with what goes wrong meanwhile, and the judgement.
+"""Runs rounds of changes and faults in several synced folders, and checks each round.
 
-    round    editors, git, tar in all folders at once; clients and servers killed and frozen
-    quiet    everybody stops; all folders and servers become equal, or the round failed; what only
-             a look at everything mends, which comes every five minutes by itself, is said
-    judge    the model says what must be there, what must not, and what nobody wrote
+1. Editors, git and tar change all folders concurrently. Clients and servers are killed and frozen.
+2. All changes stop. The folders and servers must converge, or the round fails. Differences that
+   only a full scan fixes are reported. That scan runs automatically every five minutes.
+3. The model checks for lost, resurrected and unknown content.
 
-| path | who works there | what must hold |
+| path | writers | expected result |
 | --- | --- | --- |
-| ``shared/`` | editors in all folders, at once | the model |
-| ``own-<folder>/`` | an editor in one folder | exactly as left, no conflict at all |
-| ``git-<folder>/`` | ``git checkout`` in one folder | the same, and git finds nothing to say |
-| ``tar-<folder>/`` | ``tar x`` in one folder | the same |
+| ``shared/`` | editors in all folders, concurrently | as the model predicts |
+| ``own-<folder>/`` | an editor in one folder | exactly as written, without conflicts |
+| ``git-<folder>/`` | ``git checkout`` in one folder | the same, and git reports no changes |
+| ``tar-<folder>/`` | ``tar x`` in one folder | exactly as written, without conflicts |
 """
 
 import contextlib

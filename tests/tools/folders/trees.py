@@ -1,4 +1,4 @@
-"""What is in a folder or on a server, in one form, so that both can be compared."""
+"""Reads a local folder or a server's tree into a common form for comparison."""
 
 import ctypes
 import os

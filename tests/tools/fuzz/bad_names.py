@@ -1,12 +1,13 @@
-r"""Names and paths that have hurt others, in one list, and what becomes of each, everywhere.
+"""Names and paths that have caused bugs in other software, with the expected handling of each.
 
-    KEPT       accepted, and given back byte for byte
-    TIDIED     slashes at its ends, which carry no name: what people give is the path without
-               them; a peer, an archive or a disk has no such names, so there it is refused
-    REFUSED    400
-    HIDDEN     404: another spelling of the system namespace, which nobody is to learn of
+    KEPT       accepted and returned byte for byte
+    TIDIED     leading and trailing slashes are removed from user input; in a name from a peer,
+               an archive or a disk they are invalid, so the name is rejected
+    REFUSED    rejected with 400
+    HIDDEN     rejected with 404: another spelling of the system namespace, which must stay hidden
 
-`as_key` is how a peer would have it in its tree, `on_disk` whether a Linux disk can hold it.
+`as_key` is the name as it would appear in a peer's tree. `on_disk` is whether a Linux file system
+can store the name.
 """
 
 from collections.abc import Iterator

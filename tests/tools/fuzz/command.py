@@ -1,16 +1,17 @@
-"""Feeds every parser what was made to break it.
+"""Fuzz every parser.
 
 usage: fuzz [--only NAME] [--minutes N] [--seed S] [--keep FOLDER] [--json] [--guided | --blind]
 
-The parsers, their seeds and promises are the table in tests/tools/fuzz/parser_table.py. Each gets
-an equal share of the time, in a process of its own whose memory is limited (1 GiB). Two ways:
+tests/tools/fuzz/parser_table.py lists the parsers with their seed inputs and invariants. Each
+parser gets an equal share of the time, in a separate process limited to 1 GiB of memory. There are
+two modes:
 
-    guided   atheris (libFuzzer) changes inputs and keeps those that reach new code
-    blind    tests/tools/fuzz/mutations.py changes seeds, knowing msgpack and JSON
+    guided   atheris (libFuzzer) mutates inputs and keeps those that reach new code
+    blind    tests/tools/fuzz/mutations.py mutates the seeds, with knowledge of msgpack and JSON
 
-Without either option half of the time goes to each, if atheris is installed (`pip install
-atheris`), or all of it to the second. What broke a promise is written to --keep (a temporary
-folder). The same seed makes the same inputs in the blind way.
+By default, each mode gets half of the time if atheris is installed (`pip install atheris`).
+Otherwise, blind mode gets all of it. Inputs that violate an invariant are written to the --keep
+folder. In blind mode, the same seed produces the same inputs.
 """
 
 import argparse
@@ -139,13 +140,15 @@ def main() -> int:
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--only", action="append", help="parsers whose name holds this")
-    parser.add_argument("--minutes", type=float, default=5.0, help="how long, in all (5)")
-    parser.add_argument("--seed", type=int, help="of the blind way (random)")
-    parser.add_argument("--keep", type=Path, help="where findings lie (a temporary folder)")
+    parser.add_argument(
+        "--only", action="append", help="only parsers whose name contains this text"
+    )
+    parser.add_argument("--minutes", type=float, default=5.0, help="total duration (default: 5)")
+    parser.add_argument("--seed", type=int, help="seed for blind mode (default: random)")
+    parser.add_argument("--keep", type=Path, help="folder for findings (default: a temporary one)")
     parser.add_argument("--json", action="store_true", help="print the result as JSON")
-    parser.add_argument("--guided", action="store_true", help="only with atheris")
-    parser.add_argument("--blind", action="store_true", help="only without")
+    parser.add_argument("--guided", action="store_true", help="use only guided mode (atheris)")
+    parser.add_argument("--blind", action="store_true", help="use only blind mode")
     parser.add_argument("--one", choices=("blind", "guided"), help=argparse.SUPPRESS)
     parser.add_argument("--seconds", type=float, default=1.0, help=argparse.SUPPRESS)
     options = parser.parse_args()

@@ -1,14 +1,14 @@
-"""Inputs made to break parsers: seeds, changed at random, where their structure allows it.
+"""Generates fuzzing inputs by mutating seed inputs, using their structure where possible.
 
-    way            what it changes
-    ---            ---------------
-    bytes          flips, cuts, doubles, drops, inserts; numbers at the edges; words that hurt
-    splice         the head of one seed and the tail of another
-    msgpack        decodes, changes one value or the spelling of one, encodes again
-    JSON           the same for JSON, with repeated members and numbers no float can hold
-    nesting        something in very many brackets, of JSON or of msgpack
+    mutation       change
+    --------       ------
+    bytes          flips, truncates, repeats, drops or inserts bytes, edge values and tricky words
+    splice         joins the start of one seed with the end of another
+    msgpack        decodes the input, changes one value or its encoding, and encodes it again
+    JSON           the same for JSON, with duplicate members and numbers too large for a float
+    nesting        wraps a value in deeply nested JSON or msgpack containers
 
-One `Random` decides everything, so a seed and a number name an input for ever.
+One `Random` instance makes all choices, so a seed and an index always identify the same input.
 """
 
 import json

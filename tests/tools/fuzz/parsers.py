@@ -1,12 +1,12 @@
-"""Every parser of the package, in one table, and what all of them promise.
+"""Describes the parsers to fuzz and the invariants that all of them must satisfy.
 
-1. Only errors of our own: whatever the bytes are, `Parser.errors` or a value.
-2. Bounded: a second of processor time for an input of at most `MAX_INPUT` bytes.
-3. What was accepted and is encoded again is accepted again, as the same value.
-4. Where bytes are hashed or compared (`is_canonical`), a value has one spelling: encoding what was
-   accepted gives the very bytes that were read.
+1. For any input, a parser returns a value or raises one of `Parser.errors`.
+2. A parser needs at most one second of CPU time for an input of up to `MAX_INPUT` bytes.
+3. Encoding an accepted value and parsing it again yields the same value.
+4. If the bytes are hashed or compared (`is_canonical`), each value has exactly one encoding.
+   Encoding an accepted value then yields the original bytes.
 
-`tests/house/test_parsers.py` finds the parsers that are missing here.
+`tests/house/test_parsers.py` detects parsers that are missing from the table.
 """
 
 import time

@@ -1,13 +1,14 @@
-"""Plays random histories of a few files in three folders and two servers, explains each.
+"""Run random histories of a few files in three folders and two servers, and check each result.
 
 usage: try-histories [--runs N] [--minutes N] [--seed S] [--files N] [--back] [--large]
 
-See tests/tools/histories/histories.py for what a history is, and when it is explained. Half of the
-runs have one file, half of them five, unless --files says otherwise. With --back servers are put
-back to older copies now and then; what was deleted or replaced may return then, nothing may be
-lost. With --large every file travels beside the passes, as large ones do. A history that is not
-explained is shortened and printed, and the exit code is 1: put it into tests/promises/histories,
-and the suite plays it for ever.
+tests/tools/histories/histories.py defines a history and its expected result. Unless --files is
+given, half of the runs use one file and half use five. With --back, servers are occasionally
+restored from backups. Deleted or replaced versions may then reappear, but no version may be lost.
+With --large, every file is transferred outside the sync passes, as large files are.
+
+A failing history is shrunk and printed, and the exit code is 1. Add it to tests/promises/histories
+to make it a regression test.
 """
 
 import argparse
@@ -47,13 +48,13 @@ def main() -> int:
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--runs", type=int, default=200, help="how many (200)")
-    parser.add_argument("--minutes", type=float, default=60.0, help="how long at most (60)")
-    parser.add_argument("--seed", type=int, help="of the first; the others follow (random)")
-    parser.add_argument("--files", type=int, help="how many files (1 and 5 by turns)")
-    parser.add_argument("--length", type=int, default=24, help="steps of a history (24)")
-    parser.add_argument("--back", action="store_true", help="put servers back to older copies")
-    parser.add_argument("--large", action="store_true", help="let all files travel as large ones")
+    parser.add_argument("--runs", type=int, default=200, help="number of runs (default: 200)")
+    parser.add_argument("--minutes", type=float, default=60.0, help="time limit (default: 60)")
+    parser.add_argument("--seed", type=int, help="first of consecutive seeds (default: random)")
+    parser.add_argument("--files", type=int, help="number of files (default: 1 and 5 alternately)")
+    parser.add_argument("--length", type=int, default=24, help="steps per history (default: 24)")
+    parser.add_argument("--back", action="store_true", help="restore servers from backups")
+    parser.add_argument("--large", action="store_true", help="transfer all files as large files")
     parser.add_argument("--json", action="store_true", help="print the result as JSON")
     options = parser.parse_args()
     if options.large:

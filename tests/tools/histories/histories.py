@@ -1,28 +1,29 @@
-"""Histories of a few files in three folders, two servers and a bad world: each is explained.
+"""Runs and checks histories of a few files in three folders and two servers, with faults.
 
-Folders 0 and 1 are kept equal to server 0, folder 2 to server 1, until they turn to the other one.
-All is the real engine; only wires, and the moment of death, are ours. A history is a list of
-steps, so that it can be told, repeated, shortened and kept:
+Folders 0 and 1 sync with server 0, and folder 2 syncs with server 1, until they switch servers.
+The real sync engine is used. Only the network and the crashes are simulated. A history is a list
+of steps, so it can be printed, replayed, shrunk and saved:
 
-    write F P, delete F P       somebody writes a new content to path P of folder F, or deletes it
-    rename F P Q, drop F P      renames it over Q; deletes a conflict copy of it
-    sync F                      a pass
-    kill F N                    a pass that is killed at its N-th moment
-    lose F N                    a pass whose answer is lost if that is its N-th moment
-    turn F                      folder F goes on with the other server
-    during F N [step]           a pass, and somebody works in the same folder at its N-th moment
-    cut, heal, exchange         the servers cannot meet, can again, do
-    restart S                   server S is started anew
-    save S, back S              a backup is made of server S, is put back
+    write F P, delete F P       a user writes new content to path P of folder F, or deletes it
+    rename F P Q, drop F P      a user renames P over Q, or deletes a conflict copy of P
+    sync F                      a sync pass
+    kill F N                    a pass that is killed at its N-th interruption point
+    lose F N                    a pass that loses a response, if its N-th point is a response
+    turn F                      folder F switches to the other server
+    during F N [step]           a pass during which a user changes the folder at the N-th point
+    cut, heal, exchange         the servers are disconnected, are reconnected, or sync
+    restart S                   server S restarts
+    save S, back S              server S is backed up, or is restored from the backup
 
-Every content is written once, so what somebody saw of a path is known. The *explanation*:
-each write, deletion or rename is a version that has seen the one that was in that folder, and
-nothing else. When all is quiet, what is shown has to be just those versions that no other has
-seen: one that is missing is lost, one more came back, or is a false conflict.
+Every content is written only once, so the test knows which version a user saw. Each write,
+deletion or rename is a version that has seen only the version that was in that folder. A history
+is *explained* if, once everything is idle, exactly those versions are visible that no other
+version has seen. A missing version was lost. An extra version was resurrected or is a false
+conflict.
 
-What a server had and does not show any more was replaced, deleted or given up. All of that is less
-than an hour old, so it can be read again on every server. Then hours pass, and of each ten minutes
-the last version stays.
+A version that a server no longer shows was replaced, deleted or discarded. All such versions are
+less than an hour old, so they must be readable on every server. The clock then advances by several
+hours, and the last version of each ten-minute interval must remain.
 """
 
 import asyncio

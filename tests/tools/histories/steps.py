@@ -1,4 +1,4 @@
-"""The steps of histories (`histories`): making them by chance, and making them shorter."""
+"""Generates random steps for `histories`, and shrinks failing histories."""
 
 import random
 from collections.abc import Callable

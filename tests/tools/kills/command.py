@@ -1,12 +1,14 @@
-"""Kills real nodes under load with `kill -9`, and judges what is left.
+"""Kill real nodes under load with `kill -9`, and check that no acknowledged write is lost.
 
 usage: try-kills [--times N] [--seed S] [--minutes M] [--nodes N] [--json] [--keep FOLDER]
 
-One to three linked nodes; writers, readers and event streams at all of them; kills at random
-moments, also during starts, collections, snapshots and shutdowns. An oracle knows every write that
-was acknowledged and every one of which nobody knows; see `tests/tools/kills/rounds.py`. Exit code
-1 when anything is wrong; then everything stays on disk. The same seed makes the same choices;
-timing is the machine's.
+The test runs one to three connected nodes, each with writers, readers and event streams. Nodes are
+killed at random times, including during startup, garbage collection, snapshots and shutdown. An
+oracle tracks every acknowledged write and every write with an unknown outcome. See
+`tests/tools/kills/rounds.py`.
+
+If a check fails, the script keeps all data on disk and exits with code 1. The same seed produces
+the same random choices, but timing depends on the machine.
 """
 
 import argparse
@@ -31,12 +33,14 @@ def main() -> int:
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--times", type=int, default=60, help="kills (60)")
-    parser.add_argument("--seed", type=int, help="of the first world (random)")
-    parser.add_argument("--minutes", type=float, default=60.0, help="at most (60)")
-    parser.add_argument("--nodes", type=int, choices=(1, 2, 3), help="(1, 2, 3 in turn)")
-    parser.add_argument("--json", action="store_true", help="one JSON object a world")
-    parser.add_argument("--keep", type=Path, help="where everything lies (a temporary folder)")
+    parser.add_argument("--times", type=int, default=60, help="number of kills (default: 60)")
+    parser.add_argument("--seed", type=int, help="seed of the first run (default: random)")
+    parser.add_argument("--minutes", type=float, default=60.0, help="time limit (default: 60)")
+    parser.add_argument(
+        "--nodes", type=int, choices=(1, 2, 3), help="number of nodes (default: 1, 2, 3 in turn)"
+    )
+    parser.add_argument("--json", action="store_true", help="print one JSON object per run")
+    parser.add_argument("--keep", type=Path, help="working folder (default: a temporary one)")
     options = parser.parse_args()
     # Whoever ends the script ends its nodes with it.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(130))

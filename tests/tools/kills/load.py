@@ -1,7 +1,8 @@
-"""Who works at nodes that are killed: writers of their own paths, of shared ones, readers, ears.
+"""The clients of the kill test: writers of own and shared paths, readers and event listeners.
 
-Each is a thread that goes on when a node comes back, looks first whether all is as the oracle
-(`tests.tools.kills.oracle`) says, and never assumes anything of what was not answered.
+Each client is a thread that continues when its node has restarted. It first checks the node
+against the oracle (`tests.tools.kills.oracle`). It makes no assumption about a request that got no
+response.
 """
 
 import json

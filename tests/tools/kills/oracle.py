@@ -1,14 +1,14 @@
-"""What must be true of files after any number of kills, from what was acknowledged.
+"""The expected state of files after any number of kills, based on the acknowledged writes.
 
-    own       paths that one writer writes at one node: what was acknowledged last is there, or,
-              if the last write was cut off, what was before or what it wrote; once it was read
-              it stays so
-    shared    paths that all write at all nodes, each from what it has read: every content that
-              was acknowledged is there, as a winner or a loser, until somebody who has seen it
-              writes; then it is not
+    own       Paths with one writer on one node. The last acknowledged write is present. If the
+              last write was interrupted, either the old or the new content is present, and it
+              does not change after it has been read.
+    shared    Paths that all writers write on all nodes, each based on the version that it read.
+              Every acknowledged content is present, as a winning or losing version, until a
+              writer that has seen it replaces it. After that, it is absent.
 
-A version id names one content of one path for ever, and nobody ever reads what nobody wrote.
-Contents are told by their BLAKE3; None stands for "nothing is there".
+A version ID always identifies the same content of the same path. A read never returns content that
+nobody wrote. Contents are identified by their BLAKE3 hash, and None means that no file exists.
 """
 
 import threading

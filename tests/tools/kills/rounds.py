@@ -1,14 +1,14 @@
-"""`kill -9` of real nodes under load, again and again, and the judgement.
+"""Repeatedly kills real nodes under load with `kill -9`, and checks the result.
 
-    load      while writers write (a moment after the last start)
-    start     before it is ready
-    gc        while garbage is collected
-    snapshot  while a snapshot is made
-    drain     after SIGTERM, while it finishes what is under way
+    load      during writes, shortly after the last start
+    start     before the node is ready
+    gc        during garbage collection
+    snapshot  while a snapshot is being created
+    drain     after SIGTERM, while the node finishes its work in progress
 
-After each start its writers read all they ever wrote there before they go on
-(`tests.tools.kills.oracle`); now and then `aeorsync verify` looks at the folder before the start.
-In the end all nodes must become equal, with everything on each of them.
+After each restart, the node's writers read back everything that they wrote there before they
+continue (`tests.tools.kills.oracle`). `aeorsync verify` occasionally checks the data folder before
+the restart. At the end, all nodes must converge and have all data.
 """
 
 import contextlib

@@ -1,4 +1,4 @@
-"""Clients that write and read a few files at the level `quorum`, at any node, and note it all."""
+"""Clients that make `quorum` reads and writes on any node and record every request."""
 
 import json
 import random

@@ -1,4 +1,4 @@
-"""Three real nodes of one cluster: all on this host, or each on one of its own."""
+"""A cluster of three real nodes, either on this host or on one simulated host each."""
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack, nullcontext

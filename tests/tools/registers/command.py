@@ -1,10 +1,11 @@
-"""Writes and reads a few files at the level `quorum` while nodes are frozen, killed and restarted.
+"""Check that `quorum` reads and writes are linearizable while nodes freeze, crash and restart.
 
 usage: try-registers [--runs N] [--seed S] [--faults N] [--cuts]
 
-Three nodes of one cluster, five clients. What they saw must look as if there were one copy of each
-file; see `tests/tools/registers/rounds.py`. Exit code 1 when it does not; then all requests are
-printed. The same seed makes the same choices; timing is the machine's.
+Five clients use a cluster of three nodes. Their results must be consistent with a single copy of
+each file. See `tests/tools/registers/rounds.py`. If they are not, the script prints all requests
+and exits with code 1. The same seed produces the same random choices, but timing depends on the
+machine.
 """
 
 import argparse
@@ -29,10 +30,10 @@ def main() -> int:
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--runs", type=int, default=3, help="clusters (3)")
-    parser.add_argument("--seed", type=int, help="of the first one (random)")
-    parser.add_argument("--faults", type=int, default=15, help="in each (15)")
-    text = "cut wires, too: hosts are network namespaces, which needs root"
+    parser.add_argument("--runs", type=int, default=3, help="number of runs (default: 3)")
+    parser.add_argument("--seed", type=int, help="seed of the first run (default: random)")
+    parser.add_argument("--faults", type=int, default=15, help="faults per run (default: 15)")
+    text = "also partition the network (uses network namespaces, which requires root)"
     parser.add_argument("--cuts", action="store_true", help=text)
     options = parser.parse_args()
     # Whoever ends the script ends its nodes with it.

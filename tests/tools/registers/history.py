@@ -1,17 +1,17 @@
-"""Judges what clients wrote to a file and read from it: as if there were one copy, or not.
+"""Checks whether the reads and writes of a file are linearizable.
 
-A history is *explained* if each request can be given a moment between its beginning and its end
-at which it happened, so that each read shows what was written last before it.
+A history is linearizable (*explained*) if each request can be assigned an instant between its
+start and its end such that every read returns the latest earlier write.
 
-Every value is written once, so no search is needed (Gibbons and Korach, Testing shared memories,
-1997). The write of a value and all its reads must be next to each other in any explanation. Let
-``first`` be the earliest end of them, and ``last`` the latest beginning:
+Every value is written only once, so no search is needed (Gibbons and Korach, Testing shared
+memories, 1997). In any valid order, the write of a value and all its reads are adjacent. Let
+``first`` be the earliest end of those requests, and ``last`` their latest start:
 
-    first < last     the file had this value from ``first`` to ``last``, whatever else is chosen
-    else             it can have had it for a moment between ``last`` and ``first``
+    first < last     the file had this value from ``first`` to ``last`` in every valid order
+    otherwise        the file can have had this value at any instant from ``last`` to ``first``
 
-So it is explained unless a read ended before its value was written, two values were there at one
-time, or all the moments that a value may have had belong to another.
+The history is therefore linearizable unless a read ended before its value was written, two values
+were current at the same time, or all possible instants of one value belong to another value.
 """
 
 import math

@@ -1,7 +1,7 @@
-"""Three real nodes that are frozen, killed and cut apart while clients use a few files.
+"""Freezes, kills and partitions three real nodes while clients use a few files.
 
-The clients write and read at the level `quorum`, each time at another node, and what they saw has
-to look as if there were one copy of each file (`tests.tools.registers.history`).
+The clients read and write at the `quorum` level, on a different node each time. Their results must
+be consistent with a single copy of each file (`tests.tools.registers.history`).
 """
 
 import itertools

@@ -1,11 +1,11 @@
-"""Writes the man pages and the shell completion, made from the commands themselves.
+"""Generates the man pages and shell completion scripts from the command definitions.
 
-The build of a wheel calls this, so an installed aeorsync has the pages of its own commands:
+The wheel build runs this module, so the installed pages match the installed commands:
 
     share/man/man1/aeorsync.1, aeorsync-ls.1, ...
     share/{bash-completion/completions,fish/vendor_completions.d,zsh/site-functions}/...
 
-By hand: ``.venv/bin/python -m tests.tools.release.man_pages FOLDER``, then
+To run it manually, use ``.venv/bin/python -m tests.tools.release.man_pages FOLDER``, then
 ``man -M FOLDER/man aeorsync``.
 """
 

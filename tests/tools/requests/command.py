@@ -1,12 +1,18 @@
-"""Makes requests from the document of the API, as every kind of caller, and judges the answers.
+"""Generate requests from the OpenAPI document for every kind of caller, and check the responses.
 
 usage: try-http [--minutes N] [--seed S] [--json]
 
-Root, peers, keys bound by all sorts of rules, and strangers, against a node in this process with a
-folder of its own; every round begins anew. An answer is wrong if it is a 500, is not in the
-document, does not fit it, tells of the inside or of what is hidden, or goes to who may not have
-it; or if nothing comes. Exit code 1, and the requests, when something is. The same seed makes the
-same requests; what is put into them depends on what was answered.
+The callers are root, peers, API keys with various rules, and unauthenticated callers. The node
+runs in this process with its own data folder, and every round starts with a new node. A request
+fails the check if it gets no response, or if the response:
+
+- has status 500,
+- is missing from the OpenAPI document or does not match it,
+- reveals internal details or hidden paths, or
+- goes to a caller who is not allowed to receive it.
+
+If a check fails, the script prints the requests and exits with code 1. The same seed produces the
+same requests, but their values depend on earlier responses.
 """
 
 import argparse
@@ -32,9 +38,9 @@ def main() -> int:
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--minutes", type=float, default=5.0, help="how long (5)")
-    parser.add_argument("--seed", type=int, help="of the first round (random)")
-    parser.add_argument("--json", action="store_true", help="the outcome as JSON")
+    parser.add_argument("--minutes", type=float, default=5.0, help="duration (default: 5)")
+    parser.add_argument("--seed", type=int, help="seed of the first round (default: random)")
+    parser.add_argument("--json", action="store_true", help="print the result as JSON")
     options = parser.parse_args()
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.ERROR))
     seed = options.seed if options.seed is not None else random.randrange(10**6)

@@ -1,10 +1,10 @@
-"""Requests made from our OpenAPI document, by every kind of caller, and what must hold of each.
+"""Generates requests from the OpenAPI document and checks their responses.
 
-    Maker     draws cases of every operation from the document, good ones and bad ones, and puts
-              what earlier answers told (paths, ids, hashes, names) into half of their fields
-    judge     says what is wrong with an answer; nothing, if nothing is
+    Maker     generates valid and invalid cases for every operation, and fills half of their
+              fields with values from earlier responses (paths, IDs, hashes, names)
+    judge     returns the problems of a response, if there are any
 
-Seeded: the same seed makes the same cases. What is put into them depends on what was answered.
+The same seed produces the same cases, but their values depend on earlier responses.
 """
 
 import json

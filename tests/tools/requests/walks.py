@@ -1,8 +1,9 @@
-"""A walk over the whole API with requests made from its document, as everybody in turn.
+"""Sends generated requests to every API operation, as each kind of caller in turn.
 
-masters    root, and a peer: nothing is hidden from them; all is allowed
-limited    keys bound by rules: /secret stays as it is, and nothing of it is told
-(both)     strangers: no bearer, an expired one, a foreign one, a revoked key, noise
+masters    root and a peer, who may see and do everything
+limited    API keys with rules, which must neither change /secret nor learn anything about it
+(both)     unauthenticated callers: no token, an expired token, another cluster's token, a
+           revoked key, or random bytes
 """
 
 import asyncio

@@ -1,12 +1,13 @@
-"""Who works at a node that is several processes; each request goes to any of them.
+"""Clients of a multi-process node. Each request can go to any of the processes.
 
-    Writer     its own paths: puts, deletes and moves, each read at once through another process
-    Carrier    large files, which go to the bucket, while others write small ones
-    Locksmith  makes keys and revokes them: from then on, every process refuses them
-    Ear        one event stream, which goes on at another process where it broke off
+    Writer     writes, deletes and moves its own paths, and immediately reads each change back
+               through another process
+    Carrier    uploads large files, which go to the bucket, while others write small files
+    Locksmith  creates and revokes API keys, and checks that every process then rejects them
+    Ear        follows one event stream, and resumes it on another process after a disconnect
 
-A request without an answer is sent again under its id, until there is one. So everybody knows what
-must be there. Only after a failover may it be what it was before (`State`).
+A request without a response is retried with the same request ID until a response arrives. Each
+client therefore knows the expected state. Only a failover may restore an earlier state (`State`).
 """
 
 import json

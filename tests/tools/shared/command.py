@@ -1,10 +1,10 @@
-"""Breaks what a node of three processes stands on, again and again: processes, PostgreSQL, S3.
+"""Inject faults into a three-process node: into its processes, PostgreSQL and S3.
 
 usage: try-shared [--minutes M] [--seed S] [--keep FOLDER]
 
-Writers, readers and event streams ask any of the processes, and know what must be there; see
-`tests/tools/shared/rounds.py`. Exit code 1 when anything is wrong; then the logs stay. The same
-seed makes the same choices; timing is the machine's.
+Writers, readers and event streams send requests to any of the processes and check the results. See
+`tests/tools/shared/rounds.py`. If a check fails, the script keeps the logs and exits with code 1.
+The same seed produces the same random choices, but timing depends on the machine.
 """
 
 import argparse
@@ -31,9 +31,11 @@ def main() -> int:
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--minutes", type=float, default=10.0, help="about (10)")
-    parser.add_argument("--seed", type=int, help="of the first world (random)")
-    parser.add_argument("--keep", type=Path, help="where everything lies (a temporary folder)")
+    parser.add_argument(
+        "--minutes", type=float, default=10.0, help="approximate duration (default: 10)"
+    )
+    parser.add_argument("--seed", type=int, help="seed of the first run (default: random)")
+    parser.add_argument("--keep", type=Path, help="working folder (default: a temporary one)")
     options = parser.parse_args()
     # Whoever ends the script ends its processes with it.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(130))

@@ -1,14 +1,15 @@
-"""Three processes that are one node, while everything they stand on breaks again and again.
+"""Repeatedly injects faults into a three-process node and the services that it depends on.
 
-    kill        `kill -9` of a process, which starts again
-    stop        the same with SIGTERM, as for an upgrade
-    freeze      a process stands still for a moment
-    database    PostgreSQL crashes and comes back
-    bucket      S3 is slow, refuses, breaks off, sends wrong bytes, or never answers
-    failover    PostgreSQL goes back to where it was a moment ago: the last commits are lost
+    kill        a process is killed with `kill -9` and restarted
+    stop        a process is stopped with SIGTERM and restarted, as in an upgrade
+    freeze      a process is suspended briefly
+    database    PostgreSQL crashes and restarts
+    bucket      S3 is slow, rejects requests, disconnects, sends wrong bytes, or never responds
+    failover    PostgreSQL reverts to a slightly earlier state and loses its last commits
 
-After each, writes go on. In the end every process shows every file as it was acknowledged, the
-feed has no gap, and each event stream told of each new file once (`tests.tools.shared.clients`).
+Writes must continue after each fault. At the end, every process must show every file as it was
+acknowledged, and the change feed must have no gap. Each event stream must have reported each new
+file exactly once (`tests.tools.shared.clients`).
 """
 
 import random

@@ -1,4 +1,4 @@
-"""One node that is three processes: their database, their bucket, and nginx before them."""
+"""Runs a three-process node with its database, its bucket and an nginx load balancer."""
 
 import os
 import subprocess

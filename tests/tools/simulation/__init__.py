@@ -1,14 +1,14 @@
-"""Whole clusters in one process and one thread, on a clock, disks and a network of our own.
+"""Simulates entire clusters in one thread, with a simulated clock, disks and network.
 
-a schedule (data)  ->  a run  ->  what the history says must be, against what is
+A schedule is plain data. Running it produces a cluster state, which is compared with the state
+that the oracle expects. Every random number comes from the schedule's seed.
 
-chance      every random number of the package comes from the schedule's seed
-loop        the event loop: virtual time, and nothing else decides what runs next
-crew        blocking work, done by the one thread there is
-disk        a store that dies where it is told to, and keeps what was durable
-history     the oracle: remembers every version and what its writer had really seen
-wire        one node's face to another, with faults
-small       little clusters, driven step by step
-making      schedules out of a seed
-shrinking   the smallest part of a schedule that still fails
+    loop        a deterministic event loop with virtual time
+    crew        runs blocking work on the only thread
+    disk        a store that crashes at a chosen operation and keeps only durable data
+    history     the oracle, which records every version and what its writer had seen
+    wire        direct calls between nodes, with fault injection
+    small       small clusters, driven step by step
+    making      generates schedules from a seed
+    shrinking   reduces a failing schedule to a minimal one
 """

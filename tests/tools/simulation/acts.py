@@ -1,6 +1,6 @@
-"""What people and programs do in a cluster, one function for each kind of step.
+"""The actions of users and programs in a cluster, with one function for each kind of step.
 
-Nodes and clients are numbers, modulo how many there are.
+Nodes and clients are identified by an index, modulo their number.
 """
 
 from collections.abc import Callable

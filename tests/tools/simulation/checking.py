@@ -1,4 +1,4 @@
-"""What must be true of a cluster that was healed and left alone."""
+"""Checks the invariants of a cluster after all faults are repaired and the cluster is idle."""
 
 from typing import TYPE_CHECKING
 

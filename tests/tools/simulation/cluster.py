@@ -1,8 +1,8 @@
-"""A cluster in one process: nodes that write, lag, restart, join and leave, under one fake clock.
+"""An in-process cluster on a fake clock, whose nodes write, lag, restart, join and leave.
 
-Every node really pulls (`cluster.pull.cycle`) out of what the others really answer
-(`api.cluster.diff`), and really tends its graves. Beside them a record is kept that forgets
-nothing: what each node has ever held, and every version that was ever written.
+Every node runs the real code to pull (`cluster.pull.cycle`), to respond to pulls
+(`api.cluster.diff`) and to remove tombstones. A separate record keeps every version that was ever
+written and everything that each node has ever stored.
 """
 
 from collections.abc import Sequence

@@ -1,11 +1,11 @@
-"""Plays whole clusters in one thread, from a seed each, and checks what must hold.
+"""Simulate entire clusters in one thread, each from a seed, and check their invariants.
 
 usage: simulate [--runs N] [--seed S] [--size SIZE] [--jobs J] [--minutes M] [--json]
        simulate --replay FILE
 
-Run i is made from seed S + i. A run that fails is made as small as it can be, printed as a
-schedule that can be kept in a file and replayed, and ends the whole with exit code 1. The same
-seed gives the same run, everywhere and always, as long as the code is the same.
+Run i uses seed S + i. If a run fails, the script shrinks it, prints it as a schedule that can be
+saved and replayed, and exits with code 1. The same code and seed produce the same run on every
+machine.
 """
 
 import argparse
@@ -86,14 +86,18 @@ def main() -> int:
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--runs", type=int, default=2000, help="how many (2000)")
-    parser.add_argument("--seed", type=int, default=0, help="of the first run (0)")
+    parser.add_argument("--runs", type=int, default=2000, help="number of runs (default: 2000)")
+    parser.add_argument("--seed", type=int, default=0, help="seed of the first run (default: 0)")
     parser.add_argument("--size", choices=sorted(BATCH), default="small")
     parser.add_argument("--jobs", type=int, default=min(2, os.cpu_count() or 1))
-    parser.add_argument("--minutes", type=float, default=0.0, help="at most so long; 0: no end")
+    parser.add_argument("--minutes", type=float, default=0.0, help="time limit; 0 means no limit")
     parser.add_argument("--json", action="store_true", help="print a summary as JSON")
-    parser.add_argument("--replay", type=Path, metavar="FILE", help="play a schedule in a file")
-    parser.add_argument("--keep", type=Path, metavar="FILE", help="write the smallest one there")
+    parser.add_argument(
+        "--replay", type=Path, metavar="FILE", help="replay the schedule in this file"
+    )
+    parser.add_argument(
+        "--keep", type=Path, metavar="FILE", help="write the shrunk schedule to this file"
+    )
     arguments = parser.parse_args()
     log.set_up("json", level=logging.CRITICAL)
     if arguments.replay is not None:

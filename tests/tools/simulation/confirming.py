@@ -1,7 +1,7 @@
-"""Clients of a whole cluster that ask for a quorum, and what they may rely on.
+"""Simulated clients that request a quorum, and the checks of their guarantees.
 
-an answered write    a majority holds it at that moment, durably, or what replaced it
-a later read         at any node, shows it or what replaced it
+- When a write is acknowledged, a majority has durably stored it or a version that replaced it.
+- A later read on any node returns that write or a version that replaced it.
 """
 
 import asyncio

@@ -1,8 +1,8 @@
-"""Blocking work without threads.
+"""Runs blocking work without threads.
 
-InlineCrew      each call is made where it is handed over
-DelayedCrew     each call is made a little later, as if a thread had had to wake up; who
-                waits for a result all the same, in blocking code, does the work meanwhile
+InlineCrew      runs each call immediately when it is submitted
+DelayedCrew     runs each call slightly later, as if a thread had to wake up; blocking code
+                that waits for a result runs the pending calls itself
 """
 
 import asyncio

@@ -1,7 +1,9 @@
-"""Deliberate defects, to see that the simulation finds them; each is on for as long as it is held.
+"""Deliberate defects that the simulation must detect.
 
-with broken("forgets a loser"):
-    ...
+A defect is active inside its `with` block:
+
+    with broken("forgets a loser"):
+        ...
 """
 
 from collections.abc import Callable, Iterator, Sequence

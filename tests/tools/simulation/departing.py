@@ -1,4 +1,4 @@
-"""Nodes that leave a little cluster, and are switched off as soon as they say that they may be."""
+"""Simulates nodes that leave a small cluster and shut down once they report that it is safe."""
 
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final

@@ -1,8 +1,8 @@
-"""A store that dies when it is told to, and has afterwards what was durable.
+"""A store that crashes at a chosen operation and then keeps only its durable data.
 
-Every change is an operation of the disk. A *fuse* is how many of them go well; at its end the
-disk dies, either before that operation did anything or after all of it was done but before
-anybody heard of it. From then on every operation, and every commit, raises `CrashedError`.
+Every change is a disk operation. The *fuse* is the number of operations that succeed before the
+crash. The crash happens either before the next operation has any effect, or after it has completed
+but before it returns. After the crash, every operation and commit raises `CrashedError`.
 """
 
 from collections.abc import Callable, Collection, Sequence

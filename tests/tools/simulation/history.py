@@ -1,14 +1,14 @@
-"""What has happened, kept by somebody who forgets nothing and believes no vector.
+"""The simulation's oracle: a complete record of all versions, independent of version vectors.
 
-Each version that ever became durable is known here with what its writer had *really* seen: the
-versions that were at the path when they wrote, or when they read what they edited, and all that
-the writers of those had seen. From that follows, without a look at any vector,
+For each version that became durable, the oracle records what its writer had actually seen. That
+includes the versions at the path when the writer wrote it or read it for editing, and everything
+that the writers of those versions had seen. The oracle derives these checks:
 
-    at each commit    nothing that was there went, unless a version that has seen it is there now;
-                      no number names two versions; stamps grow; no vector claims to have seen
-                      what its writer has not (`over`), nor lacks what they have (`under`)
-    in the end        at each path are exactly those versions that nobody has seen and written
-                      over, on every node; graves that were forgotten in time may be missing
+- At each commit, a version disappears only if a version that has seen it is present. No dot
+  identifies two versions, and timestamps increase. No version vector claims more than its writer
+  had seen (`over`) or less (`under`).
+- At the end, each path on every node has exactly the versions that no writer saw and overwrote.
+  Tombstones that have expired may be missing.
 """
 
 from collections.abc import Iterable

@@ -1,4 +1,4 @@
-"""A node as it runs: links, event streams, the application that answers. One life of it."""
+"""One running instance of a simulated node: peer connections, event streams and the HTTP app."""
 
 import asyncio
 from collections.abc import Callable, Coroutine

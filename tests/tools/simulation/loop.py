@@ -1,8 +1,8 @@
-"""An event loop without a world: time passes only when nothing else can happen.
+"""An event loop with virtual time, which advances only when no callback is ready.
 
-Whatever is ready runs in the order in which it became so; of timers that are due together, chance
-picks the next. When nothing is ready the clock jumps to the next timer. When there is none either,
-nothing will ever happen again, and who still waits has been forgotten by everybody: `StuckError`.
+Callbacks run in the order in which they became ready. Timers that are due at the same time run in
+random order. When no callback is ready, the clock jumps to the next timer. If there is no timer
+either, no waiting task can ever continue, and the loop raises `StuckError`.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Schedules out of a seed."""
+"""Generates schedules from a seed."""
 
 from collections.abc import Callable
 from random import Random

@@ -1,4 +1,4 @@
-"""Schedules out of a seed, for clusters in which a folder limits its copies."""
+"""Generates schedules from a seed, for clusters with a folder that has limited copies."""
 
 from collections.abc import Callable
 from random import Random

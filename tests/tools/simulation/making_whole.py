@@ -1,4 +1,4 @@
-"""Schedules of whole clusters out of a seed."""
+"""Generates schedules from a seed, for clusters of complete nodes."""
 
 from collections.abc import Callable
 from random import Random

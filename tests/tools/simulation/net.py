@@ -1,15 +1,16 @@
-"""A network between nodes: real HTTP clients in front, the real application behind, no sockets.
+"""A simulated network that connects real HTTP clients to the real application, without sockets.
 
-What may happen to a request, each by chance or because somebody asked for it:
+These faults can affect a request, either at random or on demand:
 
-    late        every piece takes its time, so what was sent first may come last
-    lost        it never arrives; the asker hears nothing, or that the connection broke
-    unheard     it is carried out, and the answer is lost in one of these ways
-    twice       it is carried out a second time, later, and nobody hears that answer
-    torn        the answer breaks off in the middle
-    cut         nothing passes from one node to another, in this direction
+    late        each piece is delayed, so data can arrive out of order
+    lost        the request never arrives; the client gets no response or a connection error
+    unheard     the request is executed, but the response is lost in one of those ways
+    twice       the request is executed again later, and the second response is discarded
+    torn        the response is truncated
+    cut         no data passes from one node to another, in one direction
 
-A node that dies takes its connections along: the other side hears of it, or (half-open) does not.
+A node's connections end when it crashes. The other side is either notified or is left with a
+half-open connection.
 """
 
 import asyncio

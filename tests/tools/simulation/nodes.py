@@ -1,4 +1,4 @@
-"""A node of a simulated cluster, and the time it lives in."""
+"""A node of a simulated cluster and its clock."""
 
 from collections.abc import Callable
 from copy import copy

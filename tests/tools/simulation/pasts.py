@@ -1,4 +1,4 @@
-"""Snapshots and forks, one function for each kind of step."""
+"""Simulation steps for snapshots and forks, with one function for each kind of step."""
 
 from typing import Any, cast
 

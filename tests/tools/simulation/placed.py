@@ -1,13 +1,12 @@
-"""Little clusters in which a folder limits its copies: who keeps a file, borrows it, drops it.
+"""Simulates small clusters whose nodes store, borrow and drop files with limited copies.
 
-Each node has what a running one has (`cluster.placement`), and a collector. What goes on between
-two steps of a node's work is a part of the schedule: at each *moment*, such as between the
-question whether others keep a file and their answer, or between two steps of a sweep, another
-step may happen, of any node.
+Each node has the real `cluster.placement` code and a garbage collector. The schedule also controls
+interleaving: a step of any node can run at each *moment* in another node's work. Examples are the
+time between a confirmation request and its response, and between two steps of a sweep.
 
-No bytes may be lost: whatever a tree of any node refers to is on the disks of the others, too, as
-soon as a node burns down, is put back to an older copy, or finds its disk damaged; but only one at
-a time, after all files had found their places, and where a folder asks for two copies.
+No content may be lost. When a node is destroyed, is restored from a backup or has a damaged disk,
+all content that any tree refers to must still exist on the other nodes. This applies only to one
+failure at a time, after placement has completed, and in folders that require two copies.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
-"""Runs schedules, and says of each how it ended.
+"""Runs schedules and reports the outcome of each.
 
-Whatever a run depends on comes from its schedule, so a schedule that is run twice ends in the
-same way, with the same *trace*: a hash of every commit of every node, in their order.
+A run depends only on its schedule. Running a schedule twice therefore gives the same outcome and
+the same *trace*, which is a hash of all commits of all nodes in order.
 """
 
 import gc

@@ -1,7 +1,7 @@
-"""The smallest part of a schedule that still fails in the same way.
+"""Reduces a failing schedule to the smallest one that fails in the same way.
 
-First steps are left out, many at a time and then one by one (delta debugging), then what is left
-is made simpler: no fault in a conversation, no death in a step, fewer nodes. Until nothing helps.
+Steps are removed first, in groups and then one by one (delta debugging). The rest is then
+simplified by removing network faults, crashes and nodes. This repeats until no reduction succeeds.
 """
 
 from collections.abc import Callable, Iterator

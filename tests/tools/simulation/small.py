@@ -1,11 +1,11 @@
-"""Little clusters that are driven step by step: the many cheap runs.
+"""Simulates small clusters step by step. These runs are cheap enough to do in large numbers.
 
-A schedule is data: how many nodes, and a list of steps, each a name and what belongs to it (see
-`STEPS`, one function each). A step that has no place, or that the node refuses, does nothing; so
-any part of a schedule is a schedule, and it can be cut down.
+A schedule consists of the number of nodes and a list of steps. Each step is a name with arguments,
+and `STEPS` has one function for each name. A step does nothing if it does not apply or if the node
+rejects it. Any subset of a schedule is therefore valid, which allows shrinking.
 
-Then everything is healed (clocks right, no filters, no faults), everybody pulls from everybody
-until nothing moves any more, and the history says what must be everywhere (`check`).
+After the last step, the clocks are corrected and all filters and faults are removed. All nodes
+pull from each other until nothing changes. `check` then compares every node with the oracle.
 """
 
 from collections.abc import Callable, Coroutine, Sequence

@@ -1,8 +1,7 @@
-"""All that may happen in a little cluster: what people do, what nodes do with each other, and what
-befalls them.
+"""All steps of a small cluster: user actions, exchanges between nodes, and faults.
 
-A fault of a conversation is its name and the number of the message it hits, see `wire`; of one who
-dies: how many operations of the disk go well, and whether the last one is done.
+A network fault consists of its name and the number of the affected message (see `wire`). A crash
+consists of the number of disk operations that succeed, and whether the last operation completes.
 """
 
 from collections.abc import Awaitable, Callable

@@ -1,9 +1,9 @@
-"""Whole clusters: real links, event streams, requests and tokens, over a network that misbehaves.
+"""Simulates complete nodes with real peer connections, streams and tokens on a faulty network.
 
-Nodes live in one event loop, each in a context of its own by which the loop knows what belongs to
-whom: a node that dies stops in the middle of whatever it was doing, and its disk has what was
-durable. Steps are those of little clusters (`steps`) but for what goes on between nodes, which
-they do by themselves, and those of `WHOLE`.
+All nodes share one event loop. Each node has its own context, which tells the loop which tasks
+belong to it. A crashed node stops in the middle of its work, and its disk keeps only durable data.
+The steps are those of `WHOLE` and those of small clusters (`steps`). Exchanges between nodes are
+not steps, because the nodes start them automatically.
 """
 
 import asyncio

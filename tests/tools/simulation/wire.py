@@ -1,12 +1,12 @@
-"""One node's face to another, without a network; stands in for `PeerClient`.
+"""A replacement for `PeerClient` that calls another node directly, without a network.
 
-What is asked is answered by the functions that the API answers by. One message of a conversation
-may have a fault:
+Requests are handled by the same functions that the API uses. One message of an exchange can have a
+fault:
 
-    lost        it never arrives, and the asker hears so
-    unheard     it is carried out, and the answer is lost
-    twice       it is carried out twice, and answered once
-    asker       whoever asks dies in that moment, the message is on its way
+    lost        the request never arrives, and the caller gets an error
+    unheard     the request is executed, but the response is lost
+    twice       the request is executed twice, with one response
+    asker       the caller crashes while the request is in transit
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence

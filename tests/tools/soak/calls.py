@@ -1,8 +1,8 @@
-"""Requests of a long run: each is timed, and whatever comes that must not is written down.
+"""Sends and times the soak test's requests, and records invalid responses as violations.
 
-| what came | when the node was there all the time | when it went or came meanwhile |
+| response | if the node was up the whole time | if the node stopped or started meanwhile |
 | --- | --- | --- |
-| an answer below 500 | timed, and judged by who asked | judged by who asked |
+| status below 500 | timed, and checked by the caller | checked by the caller |
 | 503, 507 | a violation | as documented; a write may have happened |
 | another 5xx | a violation | a violation |
 | none | a violation | a write may have happened |

@@ -1,4 +1,4 @@
-"""A pause in which everything must become equal, and everything is compared with what was done."""
+"""Pauses the load, waits for convergence, and compares all state with the recorded writes."""
 
 import asyncio
 import random

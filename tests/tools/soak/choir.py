@@ -1,4 +1,4 @@
-"""The process that holds all event streams, seen from the one who started it."""
+"""Starts and controls the subprocess that holds all event streams."""
 
 import asyncio
 import json

@@ -1,15 +1,16 @@
-"""Holds a ring of nodes under load for long, and says what it did and whether anything was wrong.
+"""Run a ring of nodes under sustained load, and report statistics and violations.
 
 usage: soak [--minutes M] [--seed S] [--nodes N] [--streams N] [--clients N] [--rate R] [--files N]
             [--latency-limit S] [--json FILE] [--keep FOLDER]
        soak --report FILE...
 
-Real nodes in a ring of wires that are cut now and then, `aeorsync sync --watch` clients with
-people who edit, writers and readers over HTTP who know every byte, event streams, keys that are
-revoked, garbage collection, kill -9 and restarts. Every few minutes everything stops, must become
-equal, and is compared with what was acknowledged. Exit code 1 when anything is not as it must be;
-then the data and logs stay. `--report` prints the tables of earlier runs from files written with
-`--json`. See tests/tools/soak.md.
+Real nodes are connected in a ring, and the connections are occasionally cut. The load consists of
+`aeorsync sync --watch` clients with simulated users, HTTP writers and readers that verify every
+byte, event streams, key revocations, garbage collection, kill -9 and restarts. Every few minutes,
+the load stops. All nodes must then converge and match the acknowledged writes.
+
+If a check fails, the script keeps the data and logs and exits with code 1. `--report` prints the
+tables of earlier runs from files written with `--json`. See tests/tools/soak.md.
 """
 
 import argparse
@@ -44,16 +45,27 @@ def parse() -> argparse.Namespace:
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--minutes", type=float, default=5.0, help="how long (5, at most 1440)")
-    parser.add_argument("--seed", type=int, help="of all choices (random)")
-    parser.add_argument("--nodes", type=int, default=3, help="in the ring (3)")
-    parser.add_argument("--streams", type=int, default=1000, help="event streams (1000)")
-    parser.add_argument("--clients", type=int, default=2, help="folder clients (2)")
-    parser.add_argument("--rate", type=float, default=10.0, help="requests a second (10)")
-    parser.add_argument("--files", type=int, default=400, help="paths written over HTTP (400)")
-    parser.add_argument("--latency-limit", type=float, default=10.0, help="seconds (10)")
-    parser.add_argument("--json", type=Path, help="write the whole report there")
-    parser.add_argument("--keep", type=Path, help="where everything lies (a temporary folder)")
+    parser.add_argument(
+        "--minutes", type=float, default=5.0, help="duration (default: 5, maximum: 1440)"
+    )
+    parser.add_argument("--seed", type=int, help="random seed (default: random)")
+    parser.add_argument("--nodes", type=int, default=3, help="nodes in the ring (default: 3)")
+    parser.add_argument("--streams", type=int, default=1000, help="event streams (default: 1000)")
+    parser.add_argument("--clients", type=int, default=2, help="folder clients (default: 2)")
+    parser.add_argument(
+        "--rate", type=float, default=10.0, help="requests per second (default: 10)"
+    )
+    parser.add_argument(
+        "--files", type=int, default=400, help="paths written over HTTP (default: 400)"
+    )
+    parser.add_argument(
+        "--latency-limit",
+        type=float,
+        default=10.0,
+        help="maximum latency in seconds (default: 10)",
+    )
+    parser.add_argument("--json", type=Path, help="write the full report to this file")
+    parser.add_argument("--keep", type=Path, help="working folder (default: a temporary one)")
     parser.add_argument("--report", type=Path, nargs="+", help="print tables of earlier reports")
     return parser.parse_args()
 

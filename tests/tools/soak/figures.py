@@ -1,4 +1,4 @@
-"""Figures of a long run in little memory: how long things took, and whether anything grows."""
+"""Latency and growth statistics for the soak test, computed in little memory."""
 
 import itertools
 import math

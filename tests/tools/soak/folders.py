@@ -1,10 +1,10 @@
-"""Folders kept by real clients on several nodes of a ring, and people who edit them.
+"""Synced folders on several nodes of the ring, with real clients and simulated users.
 
-    shared/        editors in all folders at once: judged by the model of `folder_model`
-    own-<name>/    an editor in one folder: exactly as left, without any conflict
-    http/          written over HTTP; nobody edits it here, all folders have it in the end
+    shared/        edited in all folders concurrently, and checked by `tests.tools.folders.model`
+    own-<name>/    edited in one folder, and must end exactly as written, without conflicts
+    http/          written only over HTTP, and must end up in all folders
 
-The first client stays up for the whole run, so that growth shows over all of it.
+The first client stays up for the whole run, so that its growth is measured over the full duration.
 """
 
 import contextlib

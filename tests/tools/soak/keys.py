@@ -1,8 +1,9 @@
-"""Keys that are made, used on all nodes, and revoked: then they open nothing any more.
+"""Creates API keys, uses them on all nodes, revokes them, and checks that they are rejected.
 
-A key that was revoked on one node is refused there with the next request; on the others as soon
-as they hear of it, which is timed as any other change. An event stream with it ends within five
-seconds after that. Amid trouble (a node or a wire is away) only the node that revoked is judged.
+The revoking node must reject the key from the next request on. The other nodes must reject it once
+the revocation reaches them, which is timed like any other change. An event stream that uses the
+key must end within five seconds after that. While a node or connection is down, only the revoking
+node is checked.
 """
 
 import asyncio

@@ -1,17 +1,18 @@
-"""What a long run over HTTP must find: who wrote what, and what its writer had seen.
+"""The soak test's oracle, which records every HTTP write and what its writer had seen.
 
-Each write has a number and a content that nobody else writes. It states a base; the numbers that
-the base covers are ended by it once it is acknowledged. What was written and ended by nobody is
-*alive*: when all is quiet, the versions of a path are exactly those, on every node.
+Each write has a number, a unique content and a base. Once the write is acknowledged, it *ends* the
+writes that its base covers. A write that has not been ended is *alive*. When the cluster is idle,
+each path on every node must have exactly the alive versions.
 
-| a write | until it is known to be durable |
+| state of a write | meaning |
 | --- | --- |
-| sent | in doubt: it may be read, and may have ended what it covers |
-| acknowledged | alive; what it covers is ended, and this node must not show that again |
-| refused | never was |
-| broken off | stays in doubt until somebody has seen it, or all is quiet |
+| sent | in doubt: it may be visible, and may have ended the writes that it covers |
+| acknowledged | alive: the writes that it covers are ended, and must not reappear on this node |
+| rejected | it never happened |
+| interrupted | in doubt until a client has seen it or the cluster is idle |
 
-Memory is bounded by the number of paths: of what was ended, the last `REMEMBERED` are known.
+Memory use is bounded by the number of paths, because only the last `REMEMBERED` ended writes are
+kept.
 """
 
 import random

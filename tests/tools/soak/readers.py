@@ -1,11 +1,11 @@
-"""Readers over HTTP who check every byte they get.
+"""HTTP readers that verify every byte that they receive.
 
-| who | checks |
+| action | check |
 | --- | --- |
-| read | the bytes against the hash that came with them, and that against what was written |
-| read a range | the part against what was written |
-| read if changed | 304 only for what is there |
-| list | that every file was written by somebody, and what this node acknowledged is there |
+| read | the bytes match the hash in the response, and that hash matches a write |
+| read a range | the range matches the written content |
+| read if changed | 304 is returned only for the current content |
+| list | every listed file was written, and every write that this node acknowledged is listed |
 """
 
 import random

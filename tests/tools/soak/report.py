@@ -1,4 +1,4 @@
-"""The report of a long run, for a terminal and for the docs."""
+"""Formats the soak test's report for the terminal and for the documentation."""
 
 from collections.abc import Iterable, Sequence
 from typing import Any, Final

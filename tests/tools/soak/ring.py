@@ -1,8 +1,8 @@
-"""A ring of real nodes, linked through wires that can be cut, and what goes wrong with it.
+"""A ring of real nodes, connected through relays that can be cut, with fault injection.
 
-The first node stays up for the whole run, so that growth shows over all of it; the others are
-killed and restarted. Whoever asks a node something has to know whether it was there all the time:
-`Ring.epoch` of a node moves on whenever it goes and comes.
+The first node stays up for the whole run, so that its growth is measured over the full duration.
+The other nodes are killed and restarted. `Ring.epoch` of a node increases whenever the node stops
+or starts, so a client can tell whether the node was up during an entire request.
 """
 
 import contextlib

@@ -1,11 +1,13 @@
-"""A long run: a ring of nodes, folders, writers, readers, event streams, and trouble.
+"""Runs the soak test: a ring of nodes with folders, writers, readers, event streams and faults.
 
-    load        a fixed number of requests a second, whoever has to wait; people edit folders;
-                keys come and go; streams break; troubles one after the other
-    checkpoint  everybody stops, everything is mended; all nodes and folders become equal and are
-                compared with what was done; then the load goes on
+Two phases alternate:
 
-One seed makes all choices; timing is the machine's.
+    load        Requests start at a fixed rate, even if earlier ones are still waiting. Users edit
+                folders, keys are created and revoked, streams are cut, and faults occur in turn.
+    checkpoint  The load stops and all faults are repaired. All nodes and folders must converge,
+                and are compared with the recorded writes.
+
+One seed determines all random choices, but timing depends on the machine.
 """
 
 import asyncio

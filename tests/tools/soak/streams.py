@@ -1,15 +1,16 @@
-"""Very many event streams held by one process, each of which checks what it is told.
+"""Holds many event streams in one process, and checks the events that each one receives.
 
-    python -m tests.tools.soak.streams PLAN      talks in lines of JSON on its standard streams
+    python -m tests.tools.soak.streams PLAN      exchanges JSON lines over stdin and stdout
 
-A stream keeps what it was last told of each path since the last check. When all is quiet, that
-must be what is there; and what changed since the check before must have been told. Ids never go
-back, also not when a stream broke, or was broken off here, and went on with ``Last-Event-ID``.
+Each stream records the latest event for each path since the previous check. When the cluster is
+idle, those events must match the current state, and every change since the previous check must
+have been reported. Event IDs must never decrease, even if a stream was disconnected and resumed
+with ``Last-Event-ID``.
 
-| stream | hears of |
+| stream | receives events for |
 | --- | --- |
-| one of `EARS` | everything |
-| the others | one folder of those that are written to |
+| one of `EARS` | all paths |
+| any other | one of the folders that are written to |
 """
 
 import asyncio

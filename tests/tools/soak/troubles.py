@@ -1,11 +1,11 @@
-"""What goes wrong during a long run, one thing after the other, and what is looked after.
+"""The faults and maintenance tasks of the soak test, which run one at a time.
 
-| what | how often |
+| event | frequency |
 | --- | --- |
-| a wire is cut for some seconds, in one direction or both | often |
-| a node is killed, and started again | sometimes; never the first |
-| a node is stopped, its data verified, and started | sometimes; never the first |
-| a folder client is killed, stopped or stands still | sometimes; never the first |
+| a connection is cut for a few seconds, in one or both directions | often |
+| a node is killed and restarted | sometimes, never the first node |
+| a node is stopped, verified and restarted | sometimes, never the first node |
+| a folder client is killed, stopped or frozen | sometimes, never the first client |
 | garbage is collected | often |
 """
 

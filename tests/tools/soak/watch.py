@@ -1,11 +1,12 @@
-"""What processes use, sampled from /proc every few seconds, and whether it grows.
+"""Samples the resource use of processes from /proc every few seconds, and detects growth.
 
-Each start of a process is a life of its own. The slope is fitted to the second half of a run, over
-all lives, without the first `WARM_UP_S` of each; it is judged only where that leaves `JUDGED_S` of
-one life: a process that is killed every few minutes is always filling its caches.
+Each start of a process begins a new lifetime. The slope is fitted to all lifetimes in the second
+half of a run, without the first `WARM_UP_S` of each. It is checked only if one lifetime still
+provides `JUDGED_S` of samples, because a process that is killed every few minutes is always
+filling its caches.
 
-Limits in seconds are those of a machine that has time. Where more wants to run than there are
-processors, they are as much longer (`slack_of`).
+Time limits assume an idle machine. If the load exceeds the number of cores, the limits are
+extended in proportion (`slack_of`).
 """
 
 import asyncio

@@ -1,14 +1,14 @@
-"""Writers over HTTP who say what they have seen, so that the oracle knows what each write ends.
+"""HTTP writers that send their base, so that the oracle knows which versions a write replaces.
 
-| who | does |
+| action | description |
 | --- | --- |
-| put, put large | a new content, by its base or by If-Match, through any node |
-| delete | by its base |
-| commit | many files and deletions in one step |
-| contest | two writers with one base on two nodes at once: a conflict |
-| resolve | picks a version of a conflict, or gives one up |
-| refresh | reads, to have a base again |
-| probe | puts, and waits until another node shows it |
+| put, put large | writes new content with a base or If-Match, through any node |
+| delete | deletes a file with a base |
+| commit | writes and deletes many files in one commit |
+| contest | creates a conflict by writing with the same base on two nodes concurrently |
+| resolve | chooses or discards a version of a conflict |
+| refresh | reads a file to obtain a current base |
+| probe | writes a file and waits until another node shows it |
 """
 
 import asyncio

@@ -1,14 +1,17 @@
-"""Lets people sync in small worlds, each disturbed by two things of different kinds.
+"""Run small sync scenarios ("worlds"), each with two faults of different kinds.
 
 usage: try-worlds [--runs N] [--seed S] [--kind NAME]... [--pairs] [--list] [--jobs N]
 
-Three people keep a folder each by the real client and two real nodes. They write, edit, rename,
-delete and settle conflicts, while a disk is not mounted, a listing is torn, records come from a
-backup: `--list` names all kinds. Nobody may lose what nobody deleted, and nothing may travel that
-is not theirs. Exit code 1 when it does, after the history of what everybody did and saw, without
-the steps that do not matter. The same seed and kinds give the same world.
+Three simulated users each sync a folder, using the real client and two real nodes. They write,
+edit, rename and delete files and resolve conflicts while faults occur. For example, a disk is
+unmounted, a directory listing is incomplete, or records are restored from a backup. `--list` names
+all kinds of faults.
 
-With --pairs each kind meets each other one.
+No file may be lost unless a user deleted it, and no file may be synced that does not belong to the
+user. If a check fails, the script prints what each user did and saw, without the irrelevant steps,
+and exits with code 1. The same seed and kinds produce the same scenario.
+
+--pairs tests every pair of kinds.
 """
 
 import argparse
@@ -45,13 +48,23 @@ def main() -> int:
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--runs", type=int, default=100, help="how many (100); with --pairs, each")
-    parser.add_argument("--seed", type=int, help="of the first; the others follow (random)")
+    parser.add_argument(
+        "--runs",
+        type=int,
+        default=100,
+        help="number of runs, per pair with --pairs (default: 100)",
+    )
+    parser.add_argument("--seed", type=int, help="first of consecutive seeds (default: random)")
     parser.add_argument("--kind", action="append", default=[], choices=KINDS, metavar="NAME")
-    parser.add_argument("--pairs", action="store_true", help="let each kind meet each other one")
-    parser.add_argument("--list", action="store_true", help="name the kinds, and play nothing")
-    parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="processes (one a core)")
-    parser.add_argument("--whole", action="store_true", help="do not shorten what fails")
+    parser.add_argument("--pairs", action="store_true", help="test every pair of fault kinds")
+    parser.add_argument("--list", action="store_true", help="list the fault kinds and exit")
+    parser.add_argument(
+        "--jobs",
+        type=int,
+        default=os.cpu_count(),
+        help="number of processes (default: one per core)",
+    )
+    parser.add_argument("--whole", action="store_true", help="do not shrink failing scenarios")
     options = parser.parse_args()
     if options.list:
         for one in KINDS.values():

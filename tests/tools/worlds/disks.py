@@ -1,8 +1,8 @@
-"""Disks that tell less than the truth, as the folder client sees them during a pass.
+"""Simulates faulty file systems that mislead the folder client during a sync pass.
 
-What stands in for `os` does so in the modules of the folder client alone: people, and nodes, which
-run in the same process, see the disk as it is. A client in a process of its own (`own_process`)
-gets the disk sent, so each can be pickled.
+The replacements for `os` apply only in the folder client's modules. Simulated users and nodes run
+in the same process but see the real disk. Each faulty disk can be pickled, so that it can be
+passed to a client in a separate process (`own_process`).
 """
 
 import os

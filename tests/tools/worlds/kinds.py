@@ -1,10 +1,10 @@
-"""What disturbs a world: one function for each kind, in the table `KINDS`.
+"""The kinds of faults in a scenario. The table `KINDS` has one function for each kind.
 
-A disturbance happens to one person. It is a generator: at each ``yield`` time passes, in which
-people go on working and syncing. What it does with `Person.write`, `delete` and the like is an act
-that counts. What it does to a disk, or by `Person.lose`, is nobody's.
+A fault affects one user. Its function is a generator, and at each ``yield`` the users continue to
+work and sync. Calls to `Person.write`, `delete` and similar methods count as user actions. Direct
+changes to a disk and calls to `Person.lose` do not.
 
-A new kind is a new function below `kind`.
+To add a kind, write a function and decorate it with `kind`.
 """
 
 import inspect

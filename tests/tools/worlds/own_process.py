@@ -1,8 +1,8 @@
-"""Runs `aeorsync` in a process of its own, on a disk that tells less than the truth.
+"""Runs `aeorsync` in a separate process, on a simulated faulty file system.
 
     python -m tests.tools.worlds.own_process DISKS WORDS...
 
-DISKS are contexts in which it runs, pickled, in hex.
+DISKS is a hex-encoded pickle of the context managers in which the command runs.
 """
 
 import pickle

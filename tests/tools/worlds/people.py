@@ -1,4 +1,4 @@
-"""People with a folder each, which `aeorsync sync` keeps: the command, in this process."""
+"""Simulated users, who each sync a folder by running `aeorsync sync` in this process."""
 
 import json
 import os

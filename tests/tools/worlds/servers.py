@@ -1,7 +1,7 @@
-"""Real nodes in a thread of this process, each behind an address that stays from world to world.
+"""Runs real nodes in a thread of this process, at addresses that persist across scenarios.
 
-`aeorsync sync` runs in the main thread and calls them through loopback, as everybody does. A world
-gets empty nodes behind the same addresses, which takes a few milliseconds.
+`aeorsync sync` runs in the main thread and connects to the nodes over loopback, like any other
+client. Each scenario gets empty nodes at the same addresses, which takes a few milliseconds.
 """
 
 import asyncio

@@ -1,9 +1,9 @@
-"""What people did, and what follows from it: independent of all that the product knows.
+"""The oracle, which derives the expected files from user actions alone.
 
-Whoever writes a file makes a *version* of a path. It ends when somebody who saw it deletes,
-replaces or renames that file. What no such person ended has to be there: on the server, and in
-each folder that may have it. What vanishes from a disk because the disk is away, because a listing
-is torn or because somebody put a backup in its place, is nobody's act, and ends nothing.
+Writing a file creates a *version* of a path. The version ends when a user who saw it deletes,
+replaces or renames that file. Every version that has not ended must exist on the server and in
+each folder that may have it. A version does not end if its file disappears because a disk is
+unmounted, a listing is incomplete or a backup was restored, since those are not user actions.
 """
 
 from collections.abc import Collection, Iterable

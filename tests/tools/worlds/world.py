@@ -1,4 +1,4 @@
-"""A few people with a folder each, two nodes, and what has to hold at any moment."""
+"""The state of one scenario (a few users with a folder each, and two nodes) and its invariants."""
 
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, field

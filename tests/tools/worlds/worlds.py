@@ -1,17 +1,17 @@
-"""Worlds: a few people, a few files, and two things that disturb them, of different kinds.
+"""Generates and runs scenarios ("worlds") with a few users, a few files and two kinds of faults.
 
-    drawn     who does what, in which order; a list, so that it can be told, repeated, shortened
-    played    by the real client and real nodes; after each pass nothing may be gone from the
-              server that nobody ended
-    undone    whatever disturbs ends: the disk is mounted again, rights are back
-    judged    when everybody has synced until nothing changes, by `truth`
+1. A list of steps is generated at random. The list can be printed, replayed and shrunk.
+2. The steps run with the real client and real nodes. After each sync pass, the server must still
+   have every version that no user ended.
+3. All faults end. For example, the disk is mounted again and permissions are restored.
+4. All users sync until nothing changes, and `truth` checks the result.
 
-The steps, where numbers say who, and which of the files that they have:
+In these steps, P is the index of a user and F is the index of one of that user's files:
 
-    sync P, write P, edit P F, delete P F, rename P F     somebody does something
-    settle P F                                            ends a conflict, with a pass around it
-    exchange                                              the servers meet
-    next KIND                                             that disturbance goes on
+    sync P, write P, edit P F, delete P F, rename P F     a user action
+    settle P F                                            resolves a conflict, between sync passes
+    exchange                                              the servers sync with each other
+    next KIND                                             that fault advances by one step
 """
 
 import random
