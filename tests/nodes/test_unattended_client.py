@@ -502,7 +502,7 @@ def test_after_ctrl_c_the_status_is_that_of_the_last_pass(
     uploads(node, laptop, "one")
     laptop.await_state("in-sync")
     assert laptop.interrupt() == Exit.INTERRUPTED
-    assert "nothing was left to sync; no client is running" in status_text(laptop, Exit.OK)
+    assert "in sync at the last pass; no client is running" in status_text(laptop, Exit.OK)
     facts = laptop.status()
     assert (facts["state"], facts["is_running"]) == ("in-sync", False)
 
