@@ -95,7 +95,7 @@ def test_ledger_without_a_cluster_name_is_recognized_at_another_address(
     (folder.root / "edited").write_text("2")
     (folder.root / "deleted").unlink()
     told = sync(folder, nodes[0].url.replace("127.0.0.1", "localhost"))
-    assert "deleted there deleted" in told
+    assert "deleted on the server deleted" in told
     assert {path.name for path in folder.root.iterdir()} == {"edited"}
 
 
