@@ -67,7 +67,7 @@ def test_two_devices_sync_a_private_folder_that_the_node_cannot_read(node, tmp_p
         wait_until((one.root / f"{NAME}-2").exists)
         (one.root / NAME).unlink()
         wait_until(lambda: any(event.get("event") == "deleted" for event in one.events()))
-    assert "deleted here" in other.once().stdout
+    assert "deleted locally" in other.once().stdout
     assert not is_on_the_node(node, NAME)
     assert not is_on_the_node(node, TEXT)
 
