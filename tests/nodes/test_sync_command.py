@@ -60,7 +60,7 @@ def test_two_sync_commands_bring_two_folders_in_sync(two: Two) -> None:
 
     (one.root / "d0/f0.txt").unlink()
     assert "deleted on the server d0/f0.txt" in one.once().stdout
-    assert "deleted here d0/f0.txt" in other.once().stdout
+    assert "deleted locally d0/f0.txt" in other.once().stdout
     assert not (other.root / "d0/f0.txt").exists()
 
 
