@@ -118,7 +118,7 @@ def test_conflict_is_reported_and_resolved_by_deleting_the_conflict_copy(two: Tw
     next(one.root.glob("a (conflict *).txt")).unlink()
     assert one.once().returncode == 0
     done = other.once()
-    assert (done.returncode, "settled a.txt" in done.stdout) == (0, True), done.stdout
+    assert (done.returncode, "resolved a.txt" in done.stdout) == (0, True), done.stdout
     assert [path.name for path in other.root.iterdir()] == ["a.txt"]
     assert (other.root / "a.txt").read_text() == kept
 
