@@ -173,7 +173,8 @@ def test_confirmation_covers_only_the_deletions_that_were_listed(
     monkeypatch.setattr(runner, "ask_yes_no", answer)
     for name in ("d0", "d1", "d2"):
         shutil.rmtree(name)
-    assert b"deleted there" not in run(*words, code=Exit.MASS_DELETION).stdout
+    output = run(*words, code=Exit.MASS_DELETION).stdout
+    assert not any(line.startswith(b"deleted on the server") for line in output.splitlines())
     assert run(*words).stdout.count(b".txt") == 40
     assert asked == ["30 of 40", "40 of 40", "40 of 40"]
 
