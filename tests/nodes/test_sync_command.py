@@ -341,7 +341,7 @@ def test_full_state_disk_is_reported_and_waited_for(
         fill_disk(small / "others")
         for number in range(300):
             (kept.root / f"{number:0200}").write_text(str(number))
-        wait_until(lambda: "aeorsync's own records" in kept.log_file.read_text())
+        wait_until(lambda: "aeorsync's state database" in kept.log_file.read_text())
         assert '"offline"' not in kept.log_file.read_text()
         (small / "others").unlink()
         arrives(node, kept, "two")
