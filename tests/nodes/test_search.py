@@ -53,7 +53,7 @@ def test_node_with_search_disabled_is_reported_as_unanswered(tmp_path: Path) -> 
         wait_until(lambda: find(a, "word", nodes="all")["unanswered"][0]["name"] == "b")
         [silent] = find(a, "word", nodes="all")["unanswered"]
         assert silent["node_id"] == b.node_id
-        assert "does not search" in silent["reason"]
+        assert "search is unavailable" in silent["reason"]
         guest = a.post("/auth/keys", rules=[{"/**": "-r--l---"}, {"/x": "--------"}])["key"]
         [silent] = find(a, "word", guest, nodes="all")["unanswered"]
         assert (silent["name"], silent["reason"]) == (None, "it did not respond")
