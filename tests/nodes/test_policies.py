@@ -119,7 +119,7 @@ def test_policies_are_set_listed_and_removed_by_commands(run: Run, node: NodePro
     assert b"all nodes" in run("policies", "list").stdout
     run("policies", "set", "/photos", "--copies", "2", "--zones", "attic")
     assert b"2 in attic" in run("policies", "list").stdout
-    assert b"if its disk breaks" in run("policies", "set", "/photos", "--copies", "1").stdout
+    assert b"node's disk fails" in run("policies", "set", "/photos", "--copies", "1").stdout
     run("policies", "set", "/photos", "--copies", "all", "--zones", "all")
     [made] = told(run("policies", "list", "--json"))["items"]
     assert (made["copies"], made["zones"]) == ("all", [])
