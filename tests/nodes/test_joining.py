@@ -288,7 +288,7 @@ def test_duplicate_node_name_is_refused_on_join_but_gets_a_suffix_on_restart(
 ) -> None:
     with NodeProcess(tmp_path / "a", *SOON, "--name", "nas") as a:
         joining = (*a.join_flags, *SOON, "--name")
-        with pytest.raises(NodeFailedError, match="is called nas already") as refused:
+        with pytest.raises(NodeFailedError, match="is already named nas") as refused:
             NodeProcess(tmp_path / "b", *joining, "nas")
         assert refused.value.code == Exit.JOIN_REFUSED
         assert not (tmp_path / "b").exists()
