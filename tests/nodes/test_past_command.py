@@ -219,7 +219,7 @@ def test_the_history_of_a_deleted_folder_tells_how_to_get_it_back(
     empty.put("/recipes/soup")
     run("rm", "-r", "--yes", "/recipes")
     assert b"aeorsync restore /recipes" in run("history", "/recipes", code=Exit.NOT_FOUND).stderr
-    assert b"nothing is known" in run("history", "/never", code=Exit.NOT_FOUND).stderr
+    assert b"no history was found" in run("history", "/never", code=Exit.NOT_FOUND).stderr
 
 
 def test_snapshots_are_created_listed_restored_and_deleted(run: Run, empty: NodeProcess) -> None:
