@@ -273,7 +273,9 @@ class Endpoint:
             object.__setattr__(
                 self, "parameters", (*self.parameters, *WRITE_CONSISTENCY_PARAMETERS)
             )
-            object.__setattr__(self, "tells", (*self.response_headers, ACKNOWLEDGED_BY_HEADER))
+            object.__setattr__(
+                self, "response_headers", (*self.response_headers, ACKNOWLEDGED_BY_HEADER)
+            )
         elif IDEMPOTENCY_KEY not in self.parameters and self.revisions is not Revisions.UNUSED:
             object.__setattr__(
                 self, "parameters", (*self.parameters, *READ_CONSISTENCY_PARAMETERS)
@@ -292,17 +294,17 @@ class EndpointOptions(TypedDict, total=False):
     parameters: tuple[Parameter, ...]
     needs_ready: bool
     takes_bytes: bool
-    parts: tuple[Any, ...]
+    extra_schemas: tuple[Any, ...]
     may_be_empty: bool
     media: tuple[str, ...]
-    also: tuple[int, ...]
-    sees: Revisions
-    is_watched: bool
-    is_for_pages: bool
-    tells: tuple[Parameter, ...]
-    needs: str
+    extra_statuses: tuple[int, ...]
+    revisions: Revisions
+    ignores_unknown_parameters: bool
+    is_event_source: bool
+    response_headers: tuple[Parameter, ...]
+    required_parameter: str
     is_local: bool
-    is_described: bool
+    is_in_openapi: bool
 
 
 class Routes(list[Endpoint]):
