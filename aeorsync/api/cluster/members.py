@@ -99,10 +99,10 @@ async def list_members(call: Call) -> Json[MembersReply]:
     """List the members of the cluster."""
     node = call.node
     known = await node.member.roster.members()
-    links = _peer_states_by_id(node)
-    reports = await blocking.run(_collect_reports, node, links)
+    peer_states = _peer_states_by_id(node)
+    reports = await blocking.run(_collect_reports, node, peer_states)
     reply = MembersReply(
-        [_member_state(node, member, links, reports) for member in known.values()]
+        [_member_state(node, member, peer_states, reports) for member in known.values()]
     )
     return list_response(call, reply, lambda one: one.node_id)
 
@@ -126,9 +126,9 @@ async def remove_member(call: Call) -> Json[MemberState]:
         response = await node.member.departure.request_removal()
         return json_response(msgspec.json.decode(response, type=MemberState))
     member = await node.member.remove_member(node_id, call.intent)
-    links = _peer_states_by_id(node)
+    peer_states = _peer_states_by_id(node)
     return json_response(
-        _member_state(node, member, links, await blocking.run(_collect_reports, node, links))
+        _member_state(node, member, peer_states, await blocking.run(_collect_reports, node, peer_states))
     )
 
 
@@ -184,12 +184,12 @@ class _MemberReports(NamedTuple):
     progress: Mapping[int, PeerLag | None]
 
 
-def _collect_reports(node: Node, links: Iterable[int]) -> _MemberReports:
+def _collect_reports(node: Node, peer_states: Iterable[int]) -> _MemberReports:
     """Collect the reports of all members. Blocking."""
     metadata = node.member.roster.facts
     with node.repository.view() as view:
         acks = Members(node.repository).acks(view)
-    progress = {at: node.member.guarantees.peer_lag(at) for at in links}
+    progress = {at: node.member.guarantees.peer_lag(at) for at in peer_states}
     return _MemberReports(
         acks, metadata.all(), metadata.names(), node.member.roles.all(), progress
     )
@@ -200,9 +200,9 @@ def _peer_states_by_id(node: Node) -> dict[int, PeerState]:
 
 
 def _member_state(
-    node: Node, member: Membership, links: Mapping[int, PeerState], reports: _MemberReports
+    node: Node, member: Membership, peer_states: Mapping[int, PeerState], reports: _MemberReports
 ) -> MemberState:
-    link, ack = links.get(member.node_id), reports.acks.get(member.node_id)
+    peer, ack = peer_states.get(member.node_id), reports.acks.get(member.node_id)
     metadata, role = (
         reports.metadata.get(member.node_id),
         reports.roles.get(member.node_id, DEFAULT_ROLE),
@@ -211,8 +211,8 @@ def _member_state(
     return MemberState(
         node_id=member.node_id,
         is_self=member.node_id == node.member.node_id,
-        address=None if link is None else link.address,
-        label=None if link is None else link.label,
+        address=None if peer is None else peer.address,
+        label=None if peer is None else peer.label,
         joined_at=member.joined_at,
         removed_at=member.removed_at,
         acknowledged_at=None if ack is None else ack.at,
@@ -221,9 +221,9 @@ def _member_state(
         version=None if metadata is None else metadata.version,
         zone=None if metadata is None else metadata.zone,
         topology=None if metadata is None else metadata.topology,
-        is_linked=link is not None,
-        presence=_presence(node, member, link),
-        phi=None if link is None else link.phi,
+        is_linked=peer is not None,
+        presence=_presence(node, member, peer),
+        phi=None if peer is None else peer.phi,
         replica_only=role.replica_only,
         reject_local_writes=role.reject_local_writes,
         leaving=role.leaving,
@@ -232,9 +232,9 @@ def _member_state(
     )
 
 
-def _presence(node: Node, member: Membership, link: PeerState | None) -> Presence | None:
+def _presence(node: Node, member: Membership, peer: PeerState | None) -> Presence | None:
     if member.is_removed:
         return Presence.REMOVED
     if member.node_id == node.member.node_id:
         return Presence.ACTIVE
-    return None if link is None else link.presence
+    return None if peer is None else peer.presence
