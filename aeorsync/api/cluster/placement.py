@@ -162,12 +162,12 @@ async def show_placement(call: Call) -> Json[PlacementReply]:
     """Get which nodes store the content of which files."""
     text = Query.from_call(call).text("path")
     path = None if text is None else parse(text)
-    present = await call.node.member.roster.current_ids()
-    reply = await blocking.run(_placement_reply, call.node, present, path)
+    member_ids = await call.node.member.roster.current_ids()
+    reply = await blocking.run(_placement_reply, call.node, member_ids, path)
     return list_response(call, reply, lambda one: one.folders[0])
 
 
-def _placement_reply(node: Node, present: frozenset[int], path: TreePath | None) -> PlacementReply:
+def _placement_reply(node: Node, member_ids: frozenset[int], path: TreePath | None) -> PlacementReply:
     """Build the response. Blocking."""
     names = node.member.node_names()
     placement = node.repository.placement
@@ -179,7 +179,7 @@ def _placement_reply(node: Node, present: frozenset[int], path: TreePath | None)
         policy = node.repository.policies.at(path)
         rule, partition = (policy.copies, policy.zones), partition_of(path)
         folders, partitions = {rule: folders[rule]}, range(partition, partition + 1)
-    complete = (present | {node.member.node_id}) - placement.nodes
+    complete = (member_ids | {node.member.node_id}) - placement.nodes
     failed = sorted(placement.failed)  # read before the moves, which must not be older
     return PlacementReply(
         [
@@ -199,7 +199,7 @@ def _folder_placement(
     rule: PlacementRule,
     folders: list[str],
     names: Mapping[int, str],
-    chosen: range,
+    partition_numbers: range,
 ) -> FolderPlacement:
     found = placement.placement_map(rule)
     shares = [
@@ -208,7 +208,7 @@ def _folder_placement(
     ]
     partitions = [
         PartitionState(one, next(iter(found.holders(one)), None), list(found.holders(one)))
-        for one in chosen
+        for one in partition_numbers
     ]
     copies, zones = rule
     return FolderPlacement(folders, copies or "all", list(zones), found.digest, shares, partitions)
@@ -246,8 +246,8 @@ async def show_placement_progress(call: Call) -> Json[WorkReply]:
 
 async def progress_of_all_nodes(node: Node) -> list[NodeWork]:
     """Return the placement progress of all reachable nodes that support placement."""
-    links = active_aeorsync_connections(node.member.links.all.values())
-    reported = await asyncio.gather(*map(_query_peer_progress, links))
+    connections = active_aeorsync_connections(node.member.links.all.values())
+    reported = await asyncio.gather(*map(_query_peer_progress, connections))
     return [_local_progress(node), *(one for some in reported for one in some)]
 
 
@@ -255,12 +255,12 @@ def _local_progress(node: Node) -> NodeWork:
     return NodeWork(node.member.node_id, node.member.rebalancer.moves, node.member.departure.state)
 
 
-async def _query_peer_progress(link: PeerConnection) -> list[NodeWork]:
+async def _query_peer_progress(connection: PeerConnection) -> list[NodeWork]:
     """Return another node's progress, or nothing if it times out or runs an older version."""
-    if link.remote is None:
+    if connection.remote is None:
         return []
     try:
-        reported = await link.remote.connection.call(
+        reported = await connection.remote.connection.call(
             "GET", "/sync/placement/nodes?own=true", deadline_s=_PEER_TIMEOUT_S
         )
         return msgspec.json.decode(reported, type=WorkReply).items
