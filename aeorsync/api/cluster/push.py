@@ -45,9 +45,9 @@ async def accept_offer(call: Call) -> Json[OfferReply]:
     policy = node.member.push_policy(sender)
     await node.member.links.record_peer_filters(offer.header)
     reply = await node.push_receiver.receive_offer(node.repository, offer, policy)
-    link = node.member.links.by_node_id(sender)
-    if link is not None and reply.receipt is not None and not reply.problem_count:
-        link.status.record_received_push()
+    connection = node.member.links.by_node_id(sender)
+    if connection is not None and reply.receipt is not None and not reply.problem_count:
+        connection.status.record_received_push()
     return json_response(
         msgspec.structs.replace(reply, standing=await node.member.guarantees.vote.voting_status())
     )
