@@ -204,20 +204,20 @@ async def admit_joining_node(call: Call) -> Json[JoinReply]:
     )
     # The record is written first, so that no node gets the key without one.
     await _write_join_record(call, record)
-    left = tuple(sorted(await blocking.run(Members(node.repository).former_cluster_members)))
-    reply = JoinReply(node.signing_key.to_text(), node.member.node_id, peer.node_id, left)
+    former_members = tuple(sorted(await blocking.run(Members(node.repository).former_cluster_members)))
+    reply = JoinReply(node.signing_key.to_text(), node.member.node_id, peer.node_id, former_members)
     return json_response(reply, headers=NO_STORE)
 
 
-async def _reject_duplicate_name(node: Node, name: str, joining: int | None) -> None:
+async def _reject_duplicate_name(node: Node, name: str, joining_id: int | None) -> None:
     """Check that no other active node has this name.
 
     An offline node with the name may be the one that is now starting over, so it does not count.
     """
-    facts = await blocking.run(node.member.roster.facts.all)
+    metadata = await blocking.run(node.member.roster.facts.all)
     active = {peer.node_id for peer in node.member.peers() if peer.state == "active"}
-    for node_id in (active | {node.member.node_id}) & facts.keys() - {joining}:
-        if facts[node_id].name == name:
+    for node_id in (active | {node.member.node_id}) & metadata.keys() - {joining_id}:
+        if metadata[node_id].name == name:
             text = f"node {node_id} of this cluster is already named {name}"
             raise ConflictError(f"{text}; choose another --name. Nothing was changed")
 
@@ -280,8 +280,8 @@ async def handle_wakeup(call: Call) -> Json[WakeReply]:
     request = await call.body(WakeRequest)
     address = _caller_address(call) if call.caller.is_peer else None
     call.node.member.wake_peer_connection(request.node_id, repair=request.repair, address=address)
-    linked = call.node.member.push_policy(request.node_id).pulls_from_peer
-    return json_response(WakeReply(accepted=True, linked=linked), 202)
+    is_connected = call.node.member.push_policy(request.node_id).pulls_from_peer
+    return json_response(WakeReply(accepted=True, linked=is_connected), 202)
 
 
 def _caller_address(call: Call) -> str | None:
