@@ -146,8 +146,8 @@ async def change_policy(call: Call) -> Json[PolicyState]:
     if request.conflicts is not UNSET:
         settings["conflicts"] = _conflict_policy_value(request.conflicts)
     if request.writers is not UNSET:
-        present = sorted(await call.node.member.roster.current_ids())
-        known = {node: nodes.names.get(node) for node in (call.node.member.node_id, *present)}
+        member_ids = sorted(await call.node.member.roster.current_ids())
+        known = {node: nodes.names.get(node) for node in (call.node.member.node_id, *member_ids)}
         settings["writers"] = _resolve_writer_ids(request.writers, known)
     if request.copies is not UNSET:
         copies = request.copies
@@ -222,9 +222,9 @@ def _resolve_writer_ids(
     for one in requested:
         matches = [node for node, name in known.items() if str(one) in {str(node), name}]
         if len(matches) != 1:
-            what = "no node of the cluster is" if not matches else f"{len(matches)} nodes are"
+            subject = "no node of the cluster is" if not matches else f"{len(matches)} nodes are"
             nodes = ", ".join(str(name or node) for node, name in known.items())
-            text = f"{what} called {one!r:.100}; the nodes are {nodes:.500}; nothing was changed"
+            text = f"{subject} called {one!r:.100}; the nodes are {nodes:.500}; nothing was changed"
             raise BadRequestError(text)
         found += matches
     return tuple(sorted(set(found)))
