@@ -60,8 +60,8 @@ class CertificatesReply(ListReply, frozen=True):
 @routes.add("GET", CA_CERTIFICATE_PATH, access=Access.OPEN, media=(CA_MEDIA_TYPE,))
 async def download_ca_certificate(call: Call) -> Response:
     """Download the cluster's CA certificate, for clients to trust."""
-    authority = await blocking.run(get_cluster_ca, call.node.signing_key)
-    return Response(authority.certificate, media_type=CA_MEDIA_TYPE)
+    ca = await blocking.run(get_cluster_ca, call.node.signing_key)
+    return Response(ca.certificate, media_type=CA_MEDIA_TYPE)
 
 
 @routes.add("GET", "/sync/certificates", parameters=PAGING_PARAMETERS)
