@@ -143,9 +143,9 @@ async def download_chunks(call: Call) -> Json[ChunksReply] | Response:
         )
         bases = {name: [one for one in some if one in allowed] for name, some in bases.items()}
         allowed = allowed.intersection(names)
-    elif not (given := scope_of_caller(call)).is_everything:
+    elif not (peer_scope := scope_of_caller(call)).is_everything:
         # Bases need no check: a node may name any, and a delta has only bytes of allowed chunks.
-        readable = await call.node.files.chunk_access.filter_readable(given.access, names)
+        readable = await call.node.files.chunk_access.filter_readable(peer_scope.access, names)
         allowed = readable.union(
             (await call.node.files.chunk_access.system_only_chunks()).intersection(names)
         )
@@ -163,8 +163,8 @@ async def download_chunks(call: Call) -> Json[ChunksReply] | Response:
             is_held_only=call.request.headers.get(CHUNKS_HEADER, "") in {_HELD_MODE, _OWN_MODE},
         )
         return await framed_response(call.request, frames)
-    shown = set(allowed)
-    pairs = [(text, name) for text, name in wanted.items() if name in shown]
+    allowed_ids = set(allowed)
+    pairs = [(text, name) for text, name in wanted.items() if name in allowed_ids]
     # A versionless peer requests all chunks at once, and would retry a rejection forever.
     is_bounded = not call.caller.is_peer
     if is_bounded and len(pairs) * projected_json_size(limits.MAX_CHUNK) > MAX_CHUNKS_JSON_BYTES:
@@ -178,11 +178,11 @@ async def download_chunks(call: Call) -> Json[ChunksReply] | Response:
 
 async def _read_chunk_request(call: Call) -> tuple[dict[str, bytes], DeltaBases]:
     """Read the request: chunk ids keyed by their text, and delta bases for some of them."""
-    given = call.request.headers.get("content-type", "")
+    content_type = call.request.headers.get("content-type", "")
     read: Callable[[bytes], tuple[dict[str, bytes], DeltaBases]] = partial(_hex_ids, call)
-    if given.startswith(WANTS_TYPE):
+    if content_type.startswith(WANTS_TYPE):
         read = _ids_with_delta_bases
-    elif given.startswith(IDS_TYPE):
+    elif content_type.startswith(IDS_TYPE):
         read = _raw_ids
     if call.caller.is_peer:
         # Not counted in the memory budget, so that large uploads do not stop nodes from syncing.
@@ -302,10 +302,10 @@ async def _stream_frames(
 ) -> AsyncIterator[bytes]:
     repository = node.repository
     missing: list[bytes] = []
-    shown = names
+    allowed_ids = names
     if len(allowed) < len(names):
         missing = [name for name in names if name not in allowed]
-        shown = [name for name in names if name in allowed]
+        allowed_ids = [name for name in names if name in allowed]
     absent: list[bytes] = []
 
     def read_joined(part: Sequence[bytes]) -> list[Buffer]:
@@ -313,12 +313,12 @@ async def _stream_frames(
 
     yield HEADER_FRAME
     try:
-        async for (frames,) in _read_in_batches(shown, read_joined):
+        async for (frames,) in _read_in_batches(allowed_ids, read_joined):
             yield bytes(frames)
         should_fetch = absent and not is_held_only
         lost = await blocking.run(_recoverable_chunks, repository, absent) if should_fetch else []
-        sought = set(lost)
-        absent = [name for name in absent if name not in sought]
+        lost_ids = set(lost)
+        absent = [name for name in absent if name not in lost_ids]
         for at in range(0, len(lost), _FETCH_BATCH_SIZE):
             # Even if this fails for some chunks, others may have arrived.
             part, ahead = (
