@@ -168,9 +168,9 @@ async def confirm_stored_files(call: Call) -> Json[HoldingReply]:
         raise TooLargeError(
             f"a request may list at most {MAX_PER_REQUEST} files, and as many trees"
         )
-    holdings = call.node.member.confirmations
-    whole = await blocking.run(holdings.complete_trees, request.trees)
-    reply = await holdings.confirm_stored_files(request.files)
+    confirmations = call.node.member.confirmations
+    whole = await blocking.run(confirmations.complete_trees, request.trees)
+    reply = await confirmations.confirm_stored_files(request.files)
     return json_response(HoldingReply(reply.held, whole, reply.lost, reply.cuts))
 
 
