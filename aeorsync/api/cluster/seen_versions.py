@@ -119,10 +119,10 @@ async def get_version_statuses(call: Call) -> Json[VersionStatusReply]:
     stands, past, _, ahead = (
         [path for path in statuses if statuses[path] is status] for status in VersionStatus
     )
-    waits = pending_paths(behind, node.member.peers(), node.wall.now_ms(), ahead)
+    pending = pending_paths(behind, node.member.peers(), node.wall.now_ms(), ahead)
     if not call.is_from_node:  # nodes querying each other would loop forever
-        left = {path: request.versions[path] for path in behind if path not in waits}
-        waits += await _paths_withheld_by_peers(node, left)
+        left = {path: request.versions[path] for path in behind if path not in pending}
+        pending += await _paths_withheld_by_peers(node, left)
     unknown = (path for path in request.versions if path not in statuses)
     hidden = [path for path in unknown if not _has_any_permission(access, path)]
     diverged = await blocking.run(_diverged_paths, node, (*stands, *past))
@@ -130,7 +130,7 @@ async def get_version_statuses(call: Call) -> Json[VersionStatusReply]:
     ended = {path: request.versions[path] for path in past}
     confirmed = await blocking.run(_confirmed_deletions, node, ended, access) if ended else []
     return json_response(
-        VersionStatusReply(stands, past, waits, hidden, diverged, older, confirmed)
+        VersionStatusReply(stands, past, pending, hidden, diverged, older, confirmed)
     )
 
 
@@ -180,9 +180,9 @@ def _find_deletions(
         entry = view.entry(to_key(path)) if access.may(path, Op.READ) else None
         if entry is None or visible_versions(entry).is_live:
             continue
-        if (proved := _verify_held_version(node, path, held)) is not None:
+        if (verified := _verify_held_version(node, path, held)) is not None:
             for version in entry.versions:
-                if version.deleted and covers(version.vector, proved[0]):
+                if version.deleted and covers(version.vector, verified[0]):
                     yield text, to_key(path), version
 
 
@@ -273,10 +273,10 @@ def _version_statuses(
             if not (held.version or held.etag) and access.may(path, Op.READ):
                 found[text] = _folder_status(view.entry(to_key(path)))
                 continue
-            proved = _verify_held_version(node, path, held) if access.may(path, Op.READ) else None
-            if proved is not None:
+            verified = _verify_held_version(node, path, held) if access.may(path, Op.READ) else None
+            if verified is not None:
                 entry, policy = view.entry(to_key(path)), node.repository.policies.at(path)
-                found[text] = version_status(entry, *proved, known, policy)
+                found[text] = version_status(entry, *verified, known, policy)
     return found
 
 
@@ -325,5 +325,5 @@ def _verify_held_version(
         vector = base_vector(node, path, held.etag)
     except (ValueError, BadRequestError):
         return None
-    is_right = held.version == f"{dot[0]:x}-{dot[1]:x}" and max(dot) < 1 << _DOT_FIELD_BITS
-    return (dot, vector) if is_right and dot in vector else None
+    is_well_formed = held.version == f"{dot[0]:x}-{dot[1]:x}" and max(dot) < 1 << _DOT_FIELD_BITS
+    return (dot, vector) if is_well_formed and dot in vector else None
