@@ -195,8 +195,8 @@ def _reader_filter(call: Call, request: DiffRequest) -> ReaderFilter:
         raise BadRequestError(f"there are more than {limits.MAX_FILTERS} paths")
     is_peer = call.caller.is_peer
     # Nodes send globs that another node has checked already, perhaps by older rules.
-    state = tuple if call.is_from_node else validate_peer_globs
-    wanted = Filter.parse(state(request.paths or ()), state(excludes or ()))
+    validate = tuple if call.is_from_node else validate_peer_globs
+    wanted = Filter.parse(validate(request.paths or ()), validate(excludes or ()))
     if not (is_peer or call.caller.is_root):
         check_match_cost(
             glob for some in (wanted.included, wanted.excluded) if some for glob in some.globs
