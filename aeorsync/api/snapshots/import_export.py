@@ -172,8 +172,8 @@ async def _export_response(
 
 def _require_holders_reachable(node: Node) -> None:
     """Check that every file stored only on other nodes is on a reachable node. Blocking."""
-    links = active_aeorsync_connections(node.member.links.all.values())
-    reached = {link.record.node_id for link in links} | {node.member.node_id}
+    connections = active_aeorsync_connections(node.member.links.all.values())
+    reached = {connection.record.node_id for connection in connections} | {node.member.node_id}
     with node.repository.view() as view:
         for key, data in view.walk():
             holders = node.repository.placement.holders(from_key(key))
@@ -182,9 +182,9 @@ def _require_holders_reachable(node: Node) -> None:
             contents = [v.content for v in decode_entry(data).versions if v.kind == Kind.FILE]
             if node.repository.chunks_to_fetch(contents)[0]:
                 names = node.member.node_names()
-                away = ", ".join(names.get(one) or f"node {one}" for one in holders)
+                holder_names = ", ".join(names.get(one) or f"node {one}" for one in holders)
                 raise UnavailableError(
-                    f"{from_key(key)} is stored on {away}, which cannot be reached; nothing "
+                    f"{from_key(key)} is stored on {holder_names}, which cannot be reached; nothing "
                     "was sent. Try again when it is back"
                 )
 
