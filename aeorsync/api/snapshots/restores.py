@@ -178,12 +178,12 @@ async def restore_subtree_at_time(
     path: TreePath,
     when_ms: int,
     *,
-    is_dry: bool,
+    is_dry_run: bool,
     after: str = "",
     limit: int | None = None,
     check_content: bool = False,
 ) -> Json[MomentReply]:
-    """Restore a path to a point in time, or with ``is_dry`` only report what would change.
+    """Restore a path to a point in time, or with ``is_dry_run`` only report what would change.
 
     A dry run lists at most ``limit`` paths after ``after``. With ``check_content``, it also
     detects missing content. Nothing changes if the caller lacks write permission on any of the
@@ -202,14 +202,14 @@ async def restore_subtree_at_time(
         around = snapshots_around(node.repository, when_ms)
         with node.repository.view() as view:
             found = differences_since(view, path, when_ms, access, around)
-            if is_dry and (root := private_root(view, path)):
+            if is_dry_run and (root := private_root(view, path)):
                 return around, found, [root]  # its clients read history this way
             reject_private_restore(view, path)
             return around, *without_private(view, found)
 
     around, found, private = await call.run_queued(find_differences)
     files = [was.content for one in found for was in one.versions if was.kind == Kind.FILE]
-    is_checked = check_content or not is_dry
+    is_checked = check_content or not is_dry_run
     absent = frozenset(await fetch_missing_contents(node, lambda: files) if is_checked else ())
     is_all_missing = bool(absent) and absent.issuperset(files)
 
@@ -219,9 +219,9 @@ async def restore_subtree_at_time(
 
     possible, blocked = await call.run_queued(plan) if is_checked else ([], [])
     build_reply = partial(_moment_reply, path, when_ms, private, {one.path for one in blocked})
-    stays = [one for one in found if not one.is_known or one.has_missing_content(absent)]
-    unknown = [msgspec.structs.replace(one, is_known=False) for one in (*stays, *blocked)]
-    if is_dry:
+    unrestorable = [one for one in found if not one.is_known or one.has_missing_content(absent)]
+    unknown = [msgspec.structs.replace(one, is_known=False) for one in (*unrestorable, *blocked)]
+    if is_dry_run:
 
         def preview() -> MomentReply:
             changes = [] if is_all_missing else possible

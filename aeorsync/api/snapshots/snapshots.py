@@ -312,7 +312,7 @@ async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply
             call,
             path,
             request.at,
-            is_dry=request.dry_run,
+            is_dry_run=request.dry_run,
             after=request.after or "",
             limit=request.limit,
             check_content=request.check_content,
