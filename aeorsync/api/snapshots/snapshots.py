@@ -301,9 +301,9 @@ async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply
     """Restore a file, or a folder with its contents, to an earlier state."""
     path = call.path
     request = await call.body(SourceRequest)
-    moment = None if request.at is None else str(request.at)
+    at_text = None if request.at is None else str(request.at)
     field, text = _single_source_field(
-        id=request.id, snapshot=request.snapshot, version=request.version, at=moment
+        id=request.id, snapshot=request.snapshot, version=request.version, at=at_text
     )
     if not request.dry_run and (request.limit is not None or request.check_content):
         raise BadRequestError("limit and check_content require dry_run; nothing was changed")
