@@ -202,10 +202,10 @@ def _cycle_families(values: ScrapeValues) -> Iterator[Metric]:
     files = CounterMetricFamily(
         "aeorsync_transferred_files", "Files changed by cycles.", labels=labels
     )
-    linked = {peer.node_id for peer in values.peers}
-    known = {(number, direction): CycleTotals() for number in linked for direction in DIRECTIONS}
+    peer_ids = {peer.node_id for peer in values.peers}
+    known = {(number, direction): CycleTotals() for number in peer_ids for direction in DIRECTIONS}
     for (number, direction), sums in {**known, **values.cycle_totals}.items():
-        if number in linked:
+        if number in peer_ids:
             name = (str(number), direction)
             for result in _CYCLE_RESULTS:
                 cycles.add_metric((*name, result), sums.cycles.get(result, 0))
