@@ -84,13 +84,13 @@ def publish_event(node: Node, kind: str, payload: object) -> None:
 def announce_placement(node: Node, digest: str, moves: Moves) -> None:
     """Publish an event about content placement and this node's progress with it."""
     placement = node.repository.placement
-    away = {"failed": sorted(placement.failed), "leaving": sorted(placement.leaving)}
+    unavailable_nodes = {"failed": sorted(placement.failed), "leaving": sorted(placement.leaving)}
     progress_fields = {
         "digest": digest,
         "is_complete": moves.is_complete,
         "lacking": moves.lacking,
     }
-    publish_event(node, "placement_changed", {**progress_fields, **away})
+    publish_event(node, "placement_changed", {**progress_fields, **unavailable_nodes})
 
 
 async def collect_garbage(
