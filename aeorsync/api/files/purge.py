@@ -223,8 +223,8 @@ def _build_purge_reply(
 def _purge_states(
     node: Node, members: Collection[int], filtered: Mapping[int, Sequence[PeerScope]]
 ) -> PurgesReply:
-    linked = {peer.node_id for peer in node.member.peers() if peer.state == "active"}
-    linked.add(node.member.node_id)
+    connected_ids = {peer.node_id for peer in node.member.peers() if peer.state == "active"}
+    connected_ids.add(node.member.node_id)
     items = []
     with node.repository.view() as view:
         for one in read_purges(node.repository, view):
@@ -242,14 +242,14 @@ def _purge_states(
                     purged_at=one.written.updated,
                     author=node.files.authors.of_version(one.written),
                     entries=last - first,
-                    nodes=[_node_purge_state(node, one, at, at in linked) for at in affected],
+                    nodes=[_node_purge_state(node, one, at, at in connected_ids) for at in affected],
                     old_versions=one.current is not None,
                 )
             )
     return PurgesReply(items)
 
 
-def _node_purge_state(node: Node, one: Purge, node_id: int, is_linked: bool) -> PurgingNode:  # noqa: FBT001
+def _node_purge_state(node: Node, one: Purge, node_id: int, is_connected: bool) -> PurgingNode:  # noqa: FBT001
     left = one.remaining_work.get(node_id)
     is_silent = left is None and node.wall.now_ms() - one.written.updated > REPORT_TIMEOUT_MS
     return PurgingNode(
@@ -257,6 +257,6 @@ def _node_purge_state(node: Node, one: Purge, node_id: int, is_linked: bool) -> 
         name=node.member.node_names().get(node_id),
         done=left == "",
         left=left,
-        is_linked=is_linked,
-        is_older=is_linked and is_silent,
+        is_linked=is_connected,
+        is_older=is_connected and is_silent,
     )
