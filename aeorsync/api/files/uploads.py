@@ -257,20 +257,20 @@ async def store_upload(
     headers: etag_headers.Headers,
     request: UploadRequest,
     make_reply: Callable[[WriteResult, list[RetainedVersion]], Reply],
-    around: WriteWrapper = _write_unwrapped,
+    write_wrapper: WriteWrapper = _write_unwrapped,
 ) -> Reply:
     """Receive a file and commit it as a new version, unless nothing would change.
 
-    ``make_reply`` receives the new version, its entry, and the discarded versions. ``around``
+    ``make_reply`` receives the new version, its entry, and the discarded versions. ``write_wrapper``
     writes the version and anything else that belongs in the same commit. It also runs as a dry run
     before a large body is sent, to reject the upload early.
     """
     body = UploadBody(call, headers)
     if body.size > MAX_SMALL_BODY or b"expect" in headers:
         # A client that sent ``Expect: 100-continue`` can skip a body that would be rejected.
-        await _precheck(call, request, around, body.size)
+        await _precheck(call, request, write_wrapper, body.size)
     head, get_content = await receive_file(call, body)
-    operation = _write_operation(call, request, around, get_content, request.media_type(head))
+    operation = _write_operation(call, request, write_wrapper, get_content, request.media_type(head))
     whole = partial(
         with_discarded_versions, path=request.path, operation=operation, access=call.caller.access
     )
@@ -293,9 +293,9 @@ async def receive_file(call: Call, body: UploadBody) -> tuple[bytes, Callable[[]
     return head, lambda: content
 
 
-async def _precheck(call: Call, request: UploadRequest, around: WriteWrapper, size: int) -> None:
+async def _precheck(call: Call, request: UploadRequest, write_wrapper: WriteWrapper, size: int) -> None:
     """Reject an upload before its body arrives, if it would be rejected afterwards."""
-    operation = _write_operation(call, request, around, lambda: NO_CONTENT, "")
+    operation = _write_operation(call, request, write_wrapper, lambda: NO_CONTENT, "")
     try:
         await blocking.run(call.node.repository.store.disk_space.require, size)
         await blocking.run(call.node.tree.dry_run, operation, call.intent)
@@ -308,7 +308,7 @@ async def _precheck(call: Call, request: UploadRequest, around: WriteWrapper, si
 def _write_operation(
     call: Call,
     request: UploadRequest,
-    around: WriteWrapper,
+    write_wrapper: WriteWrapper,
     get_content: Callable[[], Content],
     kind: str,
 ) -> Callable[[Draft], WriteResult]:
@@ -321,7 +321,7 @@ def _write_operation(
         version = put_file(draft, path, file, request.conditions)
         return version, draft.entry(to_key(path)) or Entry((version,))
 
-    return lambda draft: around(draft, operation)
+    return lambda draft: write_wrapper(draft, operation)
 
 
 async def _store_streamed_body(
