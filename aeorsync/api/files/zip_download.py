@@ -230,12 +230,12 @@ async def archive_response(
     Symlinks that point outside it are omitted, and the others get the shortest relative target.
     Private folders are omitted too.
     """
-    chosen = await blocking.run(_distinct_paths, texts)
+    selected = await blocking.run(_distinct_paths, texts)
     call.memory.reserve(_STREAM_COST)
-    members = await blocking.run(_plan_archive, call, chosen, shared)
+    members = await blocking.run(_plan_archive, call, selected, shared)
     pieces = _generate_zip(members, BlockingFileReader(call.node))
     fields = {
-        "Content-Disposition": format_attachment(f"{_archive_name(chosen)}.zip"),
+        "Content-Disposition": format_attachment(f"{_archive_name(selected)}.zip"),
         "X-Content-Type-Options": "nosniff",
     }
     return StreamingResponse(
@@ -245,30 +245,30 @@ async def archive_response(
 
 async def check_archive_paths(call: Call, texts: Sequence[str]) -> list[TreePath]:
     """Return the paths of an archive, raising the errors that `archive_response` would."""
-    chosen = await blocking.run(_distinct_paths, texts)
-    await blocking.run(_plan_archive, call, chosen)
-    return chosen
+    selected = await blocking.run(_distinct_paths, texts)
+    await blocking.run(_plan_archive, call, selected)
+    return selected
 
 
 def _distinct_paths(texts: Sequence[str]) -> list[TreePath]:
     return list(dict.fromkeys(map(paths.parse, texts)))
 
 
-def _archive_name(chosen: list[TreePath]) -> str:
+def _archive_name(selected: list[TreePath]) -> str:
     """Return the name of the only path, or of the folder that contains all paths."""
-    inside = {paths.parent(path) for path in chosen}
-    one = chosen[0] if len(chosen) == 1 else inside.pop() if len(inside) == 1 else paths.ROOT
+    inside = {paths.parent(path) for path in selected}
+    one = selected[0] if len(selected) == 1 else inside.pop() if len(inside) == 1 else paths.ROOT
     return safe_name(paths.name(one)) or "files"
 
 
 def _plan_archive(
-    call: Call, chosen: list[TreePath], shared: TreePath | None = None
+    call: Call, selected: list[TreePath], shared: TreePath | None = None
 ) -> list[_ArchiveMember]:
     """Return every entry of the archive. Blocking."""
     names = TopLevelNames()
     with call.node.tree.view() as view:
         plan = _ArchivePlan(view, call.caller, call.memory, shared)
-        for path in chosen:
+        for path in selected:
             plan.add(path, names.assign_name(path))
     # Omit a symlink with the same name as a folder, or files would be extracted through it.
     taken = parent_folders(member.name for member in plan.members)
@@ -384,12 +384,12 @@ class TopLevelNames:
             return ""
         first = safe_name(name(path))
         stem, dot, extension = first.rpartition(".") if "." in first[1:] else (first, "", "")
-        chosen, number = first, 1
-        while chosen.casefold() in self._taken:
+        selected, number = first, 1
+        while selected.casefold() in self._taken:
             number += 1
-            chosen = f"{stem} ({number}){dot}{extension}"
-        self._taken.add(chosen.casefold())
-        return chosen
+            selected = f"{stem} ({number}){dot}{extension}"
+        self._taken.add(selected.casefold())
+        return selected
 
 
 def safe_name(relative: str) -> str:
