@@ -158,10 +158,10 @@ def visible_conflict(node: Node, conflict: Conflict, access: rules.Access) -> Co
 def _describe_conflict(
     node: Node, conflict: Conflict, *, is_whole: bool = False
 ) -> ConflictDetails:
-    path, sight = conflict.path, conflict.visible
-    versions = (sight.winner, *sight.losers)
-    loser = _conflict_side(path, sight.losers[0]) if sight.losers else ConflictSide()
-    kind = sight.conflict_type
+    path, visible = conflict.path, conflict.visible
+    versions = (visible.winner, *visible.losers)
+    loser = _conflict_side(path, visible.losers[0]) if visible.losers else ConflictSide()
+    kind = visible.conflict_type
     if kind is None or conflict.is_file_and_folder:
         kind = _FILE_AND_FOLDER
     return ConflictDetails(
@@ -169,7 +169,7 @@ def _describe_conflict(
         conflict_type=kind,
         auto_winner="winner",
         created_at=max(version.updated for version in versions),
-        winner=_conflict_side(path, sight.winner),
+        winner=_conflict_side(path, visible.winner),
         loser=loser,
         versions=[_describe_version(node, conflict, version) for version in versions],
         etag=etag_headers.etag(node, path, conflict.entry),
@@ -291,8 +291,8 @@ def discard_decision(call: Call, path: TreePath, version_id: str) -> Decision:
         version, kept = with_discarded_versions(
             draft, path, lambda draft: discard_version(draft, path, version_id), call.caller.access
         )
-        sight = draft.live(path)
-        return DecisionResult(version, kept, resolved=sight is None or not sight.losers)
+        visible = draft.live(path)
+        return DecisionResult(version, kept, resolved=visible is None or not visible.losers)
 
     return decide
 
