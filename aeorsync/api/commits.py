@@ -137,9 +137,9 @@ async def commit(call: Call) -> Json[CommitReply]:
         changes = await (call.run_queued if caller.access.is_slow_to_check else blocking.run)(
             checking
         )
-        stated = await blocking.run(_validate_origins, node, request) if request.origins else []
+        declared = await blocking.run(_validate_origins, node, request) if request.origins else []
         step = _CommitOperation(
-            node, permissions.feed_positions_for(call), request, changes, stated
+            node, permissions.feed_positions_for(call), request, changes, declared
         )
         reply = await call.commit(
             lambda by: node.repository.commit(step.run, by), step.stored_response
@@ -302,10 +302,10 @@ def _count_header_changes(header: bytes) -> int:
     except DECODE_ERRORS:
         return 0
     heads = (bytes(memoryview(one)[:5]) for one in lists)
-    *changes, stated = (
+    *changes, declared = (
         int.from_bytes(head[1 : _ARRAY_HEADER_SIZES.get(head[:1], 0)]) for head in heads
     )
-    return max(sum(changes), stated)
+    return max(sum(changes), declared)
 
 
 def _parse_header(frame: Frame, chunks: CommitChunks) -> CommitRequest:
@@ -548,8 +548,8 @@ def _media_types(
 
 def _declared_media_type(file: CommitFile) -> str | None:
     """Return the media type as declared or by name, or None if it depends on the content."""
-    stated = None if file.content_type is None else file.content_type.encode()
-    return media_types.declared_type(stated, file.path.rpartition("/")[2])
+    declared = None if file.content_type is None else file.content_type.encode()
+    return media_types.declared_type(declared, file.path.rpartition("/")[2])
 
 
 # Applying the changes and building the response
