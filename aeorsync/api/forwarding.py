@@ -83,7 +83,7 @@ async def forward_if_needed(node: Node, endpoint: Endpoint, scope: Scope) -> Res
         raise
     if address is None:
         return None
-    return ForwardedResponse(node, address, is_for_pages=endpoint.is_event_source)
+    return ForwardedResponse(node, address, is_event_source=endpoint.is_event_source)
 
 
 async def _leader_address(node: Node, endpoint: Endpoint, scope: Scope) -> str | None:
@@ -123,12 +123,12 @@ def _needs_leader(node: Node, endpoint: Endpoint, scope: Scope) -> bool:
 class ForwardedResponse(Response):
     """A response that is proxied from the leader."""
 
-    def __init__(self, node: Node, address: str, *, is_for_pages: bool = False) -> None:
+    def __init__(self, node: Node, address: str, *, is_event_source: bool = False) -> None:
         self.background = None
         self.raw_headers = []
         self._node = node
         self._address = address
-        self._is_for_pages = is_for_pages
+        self._is_for_pages = is_event_source
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Forward the request and stream the response back."""
