@@ -177,9 +177,9 @@ class App:
                 error = problems.RequestTimeoutError("the rest of the body did not arrive in time")
             if sender.is_started:
                 raise  # the server drops the connection to signal a truncated body
-            refusal = problems.error_response(error)
+            rejection = problems.error_response(error)
             problems.clear_tracebacks(raised)
-            await refusal(scope, receive, sender)
+            await rejection(scope, receive, sender)
 
     async def _respond(self, scope: Scope, receive: Receive, stack: ExitStack) -> Response:
         """Return the response. ``stack`` holds the request's memory until it is sent."""
@@ -231,8 +231,8 @@ class App:
                 _PEERS_QUOTA_ACCOUNT if caller.is_peer else caller.quota_account
             )
         )
-        lending = scope.get("extensions", {}).get(long_body.ASGI_EXTENSION, nullcontext)
-        stack.enter_context(lending(memory))
+        attach_memory = scope.get("extensions", {}).get(long_body.ASGI_EXTENSION, nullcontext)
+        stack.enter_context(attach_memory(memory))
         fields = [one for one in scope["headers"] if one[0] in match.endpoint.header_names]
         return Call(Request({**scope, "headers": fields}, receive), node, caller, memory)
 
@@ -255,15 +255,15 @@ async def _dispatch(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
 
 async def _dispatch_write(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
     """Execute a write unless it was already executed, and wait for other nodes."""
-    refusal = await call.node.member.write_rejection_reason()
+    rejection = await call.node.member.write_rejection_reason()
     header_names = (one.name for one in endpoint.parameters if one.location == "header")
     idempotency = IdempotentRequest(call.node, call.caller.owner, scope, header_names)
-    if refusal is not None and endpoint.takes_bytes and not await idempotency.may_have_run():
-        raise ReadOnlyError(refusal)  # reject before the file is uploaded
+    if rejection is not None and endpoint.takes_bytes and not await idempotency.may_have_run():
+        raise ReadOnlyError(rejection)  # reject before the file is uploaded
     async with consistency.write_consistency(call, endpoint, idempotency) as acknowledgment:
         intent = Intent(
             author=call.caller.author_mark,
-            write_check=lambda path: refusal or call.node.member.write_rejection_reason_at(path),
+            write_check=lambda path: rejection or call.node.member.write_rejection_reason_at(path),
             observer=acknowledgment.writer,
             is_check_uniform=lambda: (
                 not call.node.repository.policies.table.has_restricted_writers
