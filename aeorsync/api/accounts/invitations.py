@@ -146,10 +146,10 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
         inviter_key_id=caller.key_id,
     )
     url = await _reachable_url(call, request.address)
-    made = node.invitations.create(terms, node.wall.monotonic())
+    created = node.invitations.create(terms, node.wall.monotonic())
     reply = InvitationMade(
-        code=str(made.code),
-        command=_guest_command(url, made),
+        code=str(created.code),
+        command=_guest_command(url, created),
         path=None if terms.is_for_node else path,
         url=url,
         expires_at=node.wall.now_ms() + LIFETIME_S * 1000,
@@ -211,7 +211,7 @@ async def redeem_invitation(call: Call) -> Json[RedeemReply]:
     guest = parse_body(plain, Invitee, is_lenient=True)
     admission = await admit_guest(node, found, guest, by=request.exchange)
     may_write = await blocking.run(_may_write, node, found.terms, admission.record)
-    welcome = InvitationGrant(
+    grant = InvitationGrant(
         key=admission.key,
         key_id=None if admission.record is None else admission.record.key_id,
         label=admission.label,
@@ -222,7 +222,7 @@ async def redeem_invitation(call: Call) -> Json[RedeemReply]:
         addresses=tuple(dict.fromkeys(filter(None, (base_url(call.request.scope), node.address)))),
     )
     return json_response(
-        RedeemReply(secret.encrypt(msgspec.json.encode(welcome))), headers=NO_STORE
+        RedeemReply(secret.encrypt(msgspec.json.encode(grant))), headers=NO_STORE
     )
 
 
@@ -284,8 +284,8 @@ async def admit_guest(node: Node, found: Invitation, guest: Invitee, by: str) ->
             else dots.author_mark_of_key(terms.inviter_key_id)
         )
         adding = await blocking.run(node.accounts.add, record, terms.inviter_key_id, by)
-        made = await blocking.await_result(adding)
-        return Admission(made.label or name, text, made)
+        created = await blocking.await_result(adding)
+        return Admission(created.label or name, text, created)
 
     return await found.redeem(by, create_credential, node.wall.monotonic())
 
@@ -376,11 +376,11 @@ async def _reachable_url(call: Call, address: str | None) -> str:
     return call.node.address or replace_host(request_url, await call.node.find_lan_host())
 
 
-def _guest_command(url: str, made: Invitation) -> str:
+def _guest_command(url: str, created: Invitation) -> str:
     """Return the command to run on the other machine."""
-    if made.terms.is_for_node:
+    if created.terms.is_for_node:
         tls = " --tls auto" if url.startswith("https:") else ""
-        return f"aeorsync start{tls} --join {shlex.quote(url)} --join-token {made.code}"
+        return f"aeorsync start{tls} --join {shlex.quote(url)} --join-token {created.code}"
     # Never suggest a hidden folder such as ~/.ssh, whose contents the guest's programs trust.
-    name = local_folder_name(made.terms.path).lstrip(".") or local_folder_name(paths.ROOT)
-    return f"aeorsync accept {shlex.quote(shorten_address(url))} {made.code} ~/{shlex.quote(name)}"
+    name = local_folder_name(created.terms.path).lstrip(".") or local_folder_name(paths.ROOT)
+    return f"aeorsync accept {shlex.quote(shorten_address(url))} {created.code} ~/{shlex.quote(name)}"
