@@ -94,7 +94,7 @@ async def create_key(call: Call) -> Json[KeyMade] | Json[PublicLinkMade]:
     if request.public_link is not None:
         return await create_public_link(call, request)
     return await issue_key(
-        call, request, lambda *made: json_response(_key_reply(*made), 201, NO_STORE)
+        call, request, lambda *created: json_response(_key_reply(*created), 201, NO_STORE)
     )
 
 
@@ -157,8 +157,8 @@ async def update_own_key(call: Call) -> Json[KeyUpdated]:
     patch = await call.body(KeyPatch)
     key_id = uuid_path_parameter(call, "key_id")
     await blocking.run(_require_visible_key, call.node, call.caller, key_id)
-    is_bare = all(one is UNSET for one in (patch.rules, patch.expires_in_days, patch.user_id))
-    if not is_bare and not call.caller.is_root:
+    is_label_only = all(one is UNSET for one in (patch.rules, patch.expires_in_days, patch.user_id))
+    if not is_label_only and not call.caller.is_root:
         raise DeniedError(
             "only a root key without rules can change the rules or the expiry of a key"
         )
@@ -183,17 +183,17 @@ async def create_key_as_admin(call: Call) -> Json[AdminKeyMade] | Json[PublicLin
     if request.public_link is not None:
         return await create_public_link(call, request)
     return await issue_key(
-        call, request, lambda *made: json_response(_admin_key_reply(*made), 201, NO_STORE)
+        call, request, lambda *created: json_response(_admin_key_reply(*created), 201, NO_STORE)
     )
 
 
 def _admin_key_reply(text: str, record: KeyRecord) -> AdminKeyMade:
-    made = datetime.fromtimestamp(record.created_at / 1000, UTC)
+    created = datetime.fromtimestamp(record.created_at / 1000, UTC)
     return AdminKeyMade(
         key_id=record.key_id,
         api_key=text,
         user_id=record.user_id,
-        created_at=made.isoformat(timespec="milliseconds").replace("+00:00", "Z"),
+        created_at=created.isoformat(timespec="milliseconds").replace("+00:00", "Z"),
         label=record.label,
         expires_at=record.expires_at,
         rules=record.rules,
@@ -250,9 +250,9 @@ async def create_public_link(call: Call, request: KeyRequest) -> Json[PublicLink
     def reply(_: str, record: KeyRecord) -> Json[PublicLinkMade]:
         if record.public_link is None:
             raise BadRequestError("this key is not a public link")
-        made = new_link_reply(base, seal, record, record.public_link)
+        created = new_link_reply(base, seal, record, record.public_link)
         return json_response(
-            msgspec.structs.replace(made, warnings=warnings or UNSET), 201, NO_STORE
+            msgspec.structs.replace(created, warnings=warnings or UNSET), 201, NO_STORE
         )
 
     return await issue_key(call, request, reply)
@@ -297,7 +297,7 @@ async def issue_key(
         record = await as_public_link(call, record, link)
     return await call.commit(
         lambda by: node.accounts.add(record, caller.key_id, by),
-        lambda made: reply(text, made),
+        lambda created: reply(text, created),
         blocks=True,
     )
 
