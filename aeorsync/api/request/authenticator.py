@@ -180,11 +180,11 @@ class Authenticator:
         if text is None:
             raise _no_bearer_error()
         token = RefreshToken.parse(text)
-        chains, now = self.node.accounts.sessions, self.node.wall.now_ms()
+        sessions, now = self.node.accounts.sessions, self.node.wall.now_ms()
         generation, session = self._cache.cookies.get(text, (-1, None))
         if generation != self._generation:
             generation = self._generation
-            session = await blocking.run(chains.get, token)
+            session = await blocking.run(sessions.get, token)
             _add_to_cache(self._cache.cookies, text, (generation, session))
         if (
             session is None
@@ -197,7 +197,7 @@ class Authenticator:
             key_id, lambda: self.node.accounts.by_id(key_id)
         )
         if is_renewal_due(session, now):
-            chains.renew(token, record.expires_at)  # runs in the background
+            sessions.renew(token, record.expires_at)  # runs in the background
         return replace(caller, session=token)
 
     async def _authenticate_token(self, token: str, *, is_sync: bool) -> Caller:
