@@ -46,13 +46,13 @@ def require_any(call: Call, path: TreePath, ops: Iterable[Op], text: str | None 
     raise not_found_error(path) if text is None else NotFoundError(text)
 
 
-def reject_peer(call: Call, cannot: str) -> None:
+def reject_peer(call: Call, reason: str) -> None:
     """Reject a peer's request for an action reserved for people, unless auth is disabled.
 
-    ``cannot`` is part of the error message, such as "cannot change roles".
+    ``reason`` is part of the error message, such as "cannot change roles".
     """
     if call.caller.is_peer and not call.node.is_auth_disabled:
-        raise DeniedError(f"a token with scope sync {cannot}; use a root key")
+        raise DeniedError(f"a token with scope sync {reason}; use a root key")
 
 
 def require_folder_access(call: Call, folder: TreePath) -> None:
