@@ -374,11 +374,11 @@ class LinkPasswords:
         self._by_address.count_attempt(address, now)
         self._by_link.count_attempt(str(key_id), now)
         async with self._lock:
-            is_right = name in self._verified or await blocking.run(
+            is_correct = name in self._verified or await blocking.run(
                 passwords.verify_password, password, stored
             )
-        if is_right:
+        if is_correct:
             self._verified[name] = None
             if len(self._verified) > _MAX_CACHED_PASSWORDS:
                 del self._verified[next(iter(self._verified))]
-        return is_right
+        return is_correct
