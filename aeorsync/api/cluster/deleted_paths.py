@@ -87,7 +87,7 @@ class _DeletedPathFinder:
         self._purged = {one.path for one in purges if one.current is None}
         self._history_purged = {one.path for one in purges}
         # By directory: its earlier paths, each with the time of the move away from it.
-        self._earlier: dict[TreePath, dict[TreePath, int]] = {ROOT: {}}
+        self._earlier_path_cache: dict[TreePath, dict[TreePath, int]] = {ROOT: {}}
         self._has_tombstones: dict[TreePath, bool] = {}
 
     def find(self, text: str) -> _DeletedPathVersions | None:
@@ -142,21 +142,21 @@ class _DeletedPathFinder:
 
     def _earlier_paths(self, directory: TreePath) -> dict[TreePath, int]:
         unknown, above = [], directory
-        while above not in self._earlier:
+        while above not in self._earlier_path_cache:
             unknown.append(above)
             above = paths.parent(above)
         for path in reversed(unknown):
             entry = self._view.entry(to_key(path))
             if entry is None:  # it may have been deleted before its parent was moved
-                inherited = self._earlier[paths.parent(path)].items()
+                inherited = self._earlier_path_cache[paths.parent(path)].items()
                 found = {paths.join(at, paths.name(path)): when for at, when in inherited}
             else:
                 created = visible_versions(entry).winner.created
                 moves = move_records.earlier_moves(self._view, path, created)
                 known = takewhile(lambda move: self._access.may(move.source, Op.READ), moves)
                 found = {move.source: move.when_ms for move in known}
-            self._earlier[path] = found
-        return self._earlier[directory]
+            self._earlier_path_cache[path] = found
+        return self._earlier_path_cache[directory]
 
 
 def _readable_path(text: str, access: rules.Access) -> TreePath | None:
