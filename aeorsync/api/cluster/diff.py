@@ -478,14 +478,14 @@ class DiffPage:
         self._chunks: dict[bytes, str] = {}
         self._loser_chunks: set[bytes] = set()
         self._count = 0
-        self._weight = 0
+        self._estimated_bytes = 0
         self._chunk_weight = 0
 
     def has_room_for(self, step: FeedStep) -> bool:
         """Whether a path may be added; otherwise the page ends before it."""
         if not self._count or step.key is None:
             return True
-        if self._count >= limits.MAX_PAGE or self._weight >= _MAX_PAGE_BYTES:
+        if self._count >= limits.MAX_PAGE or self._estimated_bytes >= _MAX_PAGE_BYTES:
             return False
         if not self._bounds_chunks or step.entry is None:
             return True
@@ -555,7 +555,7 @@ class DiffPage:
 
     def _count_change(self, path: TreePath) -> None:
         self._count += 1
-        self._weight += _BYTES_PER_CHANGE + len(path)
+        self._estimated_bytes += _BYTES_PER_CHANGE + len(path)
 
     def _deletions_of(self, kind: int) -> list[PathOnly]:
         match Kind(kind):
@@ -589,7 +589,7 @@ class DiffPage:
             if name not in self._chunks:
                 self._chunks[name] = name.hex()
                 self._chunk_weight += projected_json_size(size)
-        self._weight += _BYTES_PER_CHUNK_ID * len(names)
+        self._estimated_bytes += _BYTES_PER_CHUNK_ID * len(names)
         return FileAdded(
             path=path,
             hash=identity_of(path, version),
@@ -659,7 +659,7 @@ class DiffPage:
         if is_file:
             names += (name for _, name, _ in self._repository.references(content))
         self._loser_chunks.update(names)
-        self._weight += _BYTES_PER_CHANGE + _BYTES_PER_CHUNK_ID * len(names)
+        self._estimated_bytes += _BYTES_PER_CHANGE + _BYTES_PER_CHUNK_ID * len(names)
         return Loser(
             version=version.id,
             etag=self._etag_of_versions(path, entry, lambda it: is_same_state(it, version)),
