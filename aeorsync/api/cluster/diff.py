@@ -479,7 +479,7 @@ class DiffPage:
         self._loser_chunks: set[bytes] = set()
         self._count = 0
         self._estimated_bytes = 0
-        self._chunk_weight = 0
+        self._chunk_json_bytes = 0
 
     def has_room_for(self, step: FeedStep) -> bool:
         """Whether a path may be added; otherwise the page ends before it."""
@@ -492,7 +492,7 @@ class DiffPage:
         # Chunks average at least 16 KiB, except for files with a single chunk.
         size = visible_versions(step.entry).winner.content.size
         return (
-            self._chunk_weight + projected_json_size(size) + size // 128 <= MAX_CHUNKS_JSON_BYTES
+            self._chunk_json_bytes + projected_json_size(size) + size // 128 <= MAX_CHUNKS_JSON_BYTES
         )
 
     def add(self, step: FeedStep) -> None:
@@ -588,7 +588,7 @@ class DiffPage:
             names.append(name)
             if name not in self._chunks:
                 self._chunks[name] = name.hex()
-                self._chunk_weight += projected_json_size(size)
+                self._chunk_json_bytes += projected_json_size(size)
         self._estimated_bytes += _BYTES_PER_CHUNK_ID * len(names)
         return FileAdded(
             path=path,
