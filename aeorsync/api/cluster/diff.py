@@ -471,7 +471,7 @@ class DiffPage:
         self._repository = repository
         self._secret = secret
         self._exact = exact
-        self._bounds_chunks = bounds_chunks
+        self._limits_chunk_bytes = bounds_chunks
         self._target = target
         self._packed = packed
         self._changes = Changes()
@@ -487,7 +487,7 @@ class DiffPage:
             return True
         if self._count >= limits.MAX_PAGE or self._estimated_bytes >= _MAX_PAGE_BYTES:
             return False
-        if not self._bounds_chunks or step.entry is None:
+        if not self._limits_chunk_bytes or step.entry is None:
             return True
         # Chunks average at least 16 KiB, except for files with a single chunk.
         size = visible_versions(step.entry).winner.content.size
