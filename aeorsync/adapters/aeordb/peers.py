@@ -238,12 +238,12 @@ class AeordbPeers:
             # Unapplied changes come first, because they are few and already overdue.
             for key in book.pending_keys(connection, b"", _MAX_RESENT_PATHS):
                 step = FeedStep(cursor, key, current_entry=view.entry(key))
-                if not page.has_room_for(step):
+                if not page.can_add(step):
                     break
                 if reader_filter.allows_key(key):
                     filler.add(step)
             for step in iter_changes(repository, view, cursor, reader_filter):
-                if not page.has_room_for(step):
+                if not page.can_add(step):
                     break
                 cursor = step.cursor
                 filler.add(step)

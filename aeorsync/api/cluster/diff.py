@@ -401,7 +401,7 @@ def _json_page(
         while not is_full:
             for step in iter_changes(repository, view, cursor, reader_filter):
                 raise_if_cancelled()
-                is_full = not page.has_room_for(step)
+                is_full = not page.can_add(step)
                 if is_full:
                     break
                 cursor = step.cursor
@@ -481,7 +481,7 @@ class DiffPage:
         self._estimated_bytes = 0
         self._chunk_json_bytes = 0
 
-    def has_room_for(self, step: FeedStep) -> bool:
+    def can_add(self, step: FeedStep) -> bool:
         """Whether a path may be added; otherwise the page ends before it."""
         if not self._count or step.key is None:
             return True
