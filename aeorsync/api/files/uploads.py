@@ -176,9 +176,9 @@ class UploadBody:
         self._receive = call.request.receive
         self._memory = call.memory
         length = headers.get(b"content-length")
-        self._announced = int(length) if length is not None and length.isdigit() else None
+        self._content_length = int(length) if length is not None and length.isdigit() else None
         # Content-Length in bytes; 0 if there is none.
-        self.size = self._size = self._announced or 0
+        self.size = self._size = self._content_length or 0
         self._check_max_size()
         self._size = 0
         self._checksums = Checksums(headers)
@@ -198,7 +198,7 @@ class UploadBody:
         self._checksums.update(data)
         if not message.get("more_body", False):
             self.is_ended = True
-            if self._announced not in (None, self._size):
+            if self._content_length not in (None, self._size):
                 raise BadRequestError("the length of the body does not match Content-Length")
             self._checksums.verify()
         return data
