@@ -613,18 +613,18 @@ class _HeldView:
     def __init__(self, tree: Revision) -> None:
         self._tree = tree
         self._view: View | None = None
-        self._until = 0.0
+        self._expires_at = 0.0
 
     def open(self) -> View:
         """Open the tree as it is now. Blocking."""
         view = self._view = self._tree.view()
-        self._until = _now() + VIEW_HOLD_S
+        self._expires_at = _now() + VIEW_HOLD_S
         return view
 
     @contextmanager
     def current_view(self) -> Iterator[View]:
         """Yield the view to read from. Blocking."""
-        if _now() > self._until:
+        if _now() > self._expires_at:
             self.close()
         if self._view is not None:
             yield self._view
