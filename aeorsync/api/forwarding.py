@@ -128,7 +128,7 @@ class ForwardedResponse(Response):
         self.raw_headers = []
         self._node = node
         self._address = address
-        self._is_for_pages = is_event_source
+        self._is_event_source = is_event_source
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Forward the request and stream the response back."""
@@ -141,7 +141,7 @@ class ForwardedResponse(Response):
                 status, headers, pieces = await stack.enter_async_context(forwarding)
             except UnavailableError:
                 self._node.leader.is_unresponsive.set()
-                if not self._is_for_pages:
+                if not self._is_event_source:
                     raise
                 status, headers, pieces = (
                     200,
