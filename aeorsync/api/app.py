@@ -295,7 +295,7 @@ class _ResponseSender:
         self._scope = scope
         self._send = send
         self._node = node
-        self._began = 0.0 if node is None else node.wall.monotonic()
+        self._started_at = 0.0 if node is None else node.wall.monotonic()
         self._method: str = scope["method"]
         self._has_body = self._method != "HEAD"
         self.is_started = False
@@ -326,7 +326,7 @@ class _ResponseSender:
 
     def _record_metrics(self, status: int) -> None:
         if self._node is not None:
-            seconds = self._node.wall.monotonic() - self._began
+            seconds = self._node.wall.monotonic() - self._started_at
             self._node.counters.record_request(self._method, status, seconds)
 
 
