@@ -300,12 +300,12 @@ class _ResponseSender:
         self._has_body = self._method != "HEAD"
         self.is_started = False
         self.request_id = scope["request_id"] = _request_id(scope)
-        self._fields = [(b"x-request-id", self.request_id), *cors.response_headers(scope)]
+        self._extra_headers = [(b"x-request-id", self.request_id), *cors.response_headers(scope)]
         self._is_url_secret = query_token(scope["query_string"]) is not None
         if self._is_url_secret:
-            self._fields.append((b"referrer-policy", b"no-referrer"))
+            self._extra_headers.append((b"referrer-policy", b"no-referrer"))
         elif credentials.find_cookie_token(scope) is not None:
-            self._fields.append(_SAME_ORIGIN_POLICY)
+            self._extra_headers.append(_SAME_ORIGIN_POLICY)
 
     async def __call__(self, message: Message) -> None:
         if message["type"] == "http.response.start":
@@ -313,13 +313,13 @@ class _ResponseSender:
             self._record_metrics(message["status"])
             if not is_forwarded(self._scope):  # otherwise the forwarding process adds them
                 if message["status"] == UnauthorizedError.status:
-                    self._fields += auth_challenges(self._scope)
+                    self._extra_headers += auth_challenges(self._scope)
                 headers = message["headers"]
                 caching = (
                     _NO_STORE if self._is_url_secret or _NO_STORE in headers else _PRIVATE_NO_CACHE
                 )
                 headers = [field for field in headers if field[0] != _CACHE_CONTROL]
-                message["headers"] = [*headers, *self._fields, caching]
+                message["headers"] = [*headers, *self._extra_headers, caching]
         elif not self._has_body:
             message["body"] = b""
         await self._send(message)
