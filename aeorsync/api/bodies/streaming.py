@@ -87,7 +87,7 @@ class ResumableReader:
         self._read = read
         self._batch = batch
         self._offset = start
-        self._rest: Iterator[bytes | memoryview] | None = None
+        self._remaining_pieces: Iterator[bytes | memoryview] | None = None
         self.is_ended = False
 
     def read_batch(self) -> bytes:
@@ -99,17 +99,17 @@ class ResumableReader:
     def write_to(self, sink: ByteSink) -> None:
         """See `BodySource`."""
         start = self._offset
-        if self._rest is None:
-            self._rest = self._read(start)
+        if self._remaining_pieces is None:
+            self._remaining_pieces = self._read(start)
         try:
-            for piece in self._rest:
+            for piece in self._remaining_pieces:
                 self._offset += len(piece)
                 if not sink.write(piece):
                     return
         except LostChunkError:
             # The pieces before the lost chunk are valid, so they are sent first. The next call
             # raises the error again, unless the chunk has been recovered.
-            self._rest = None
+            self._remaining_pieces = None
             if self._offset == start:
                 raise
         else:
