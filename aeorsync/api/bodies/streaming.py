@@ -158,7 +158,7 @@ class FileResponse(Response):
         self.status_code = status
         self.raw_headers = headers
         self.background = None
-        self._first = first
+        self._first_batch = first
         self._pieces = pieces
         self._node = node
 
@@ -172,7 +172,7 @@ class FileResponse(Response):
         head = {"status": self.status_code, "headers": self.raw_headers}
         await send({"type": "http.response.start", **head})
         if self._pieces is None or self._node is None:
-            await send({"type": "http.response.body", "body": self._first})
+            await send({"type": "http.response.body", "body": self._first_batch})
             return
         # After a disconnect, `send` drops the bytes without an error, so we listen for that.
         disconnect = asyncio.create_task(_wait_for_disconnect(receive))
@@ -190,7 +190,7 @@ class FileResponse(Response):
         send: Send,
         socket_writers: SocketWriterProvider,
     ) -> None:
-        body: Buffer = self._first
+        body: Buffer = self._first_batch
         while not disconnect.done():
             if body:
                 await send({"type": "http.response.body", "body": body, "more_body": True})
