@@ -237,7 +237,7 @@ class BlockingFileReader:
             try:
                 batch = pieces.read_batch()
             except LostChunkError as error:
-                if _is_refetch_futile(self._node, tried, error) or not self._fetch_lost(error):
+                if _is_refetch_futile(self._node, tried, error) or not self._fetch_lost_chunks(error):
                     raise
                 tried.update(error.chunks)
                 continue
@@ -249,7 +249,7 @@ class BlockingFileReader:
         """Fetch missing chunks from peers, and return whether all are now readable. Blocking."""
         return self._run_on_loop(self._node.member.content_fetcher.fetch_chunks(chunks))
 
-    def _fetch_lost(self, lost: LostChunkError) -> bool:
+    def _fetch_lost_chunks(self, lost: LostChunkError) -> bool:
         return self._run_on_loop(
             self._node.member.content_fetcher.fetch_chunks(lost.chunks, lost.ahead)
         )
