@@ -205,7 +205,7 @@ class WalkLimit:
         self._running = Counter[bytes]()
         self._short_walks = Counter[bytes]()
         self._short_lock = threading.Lock()
-        self._requested: dict[bytes, int] = {}
+        self._walk_counts: dict[bytes, int] = {}
         self._queues: dict[bytes, deque[asyncio.Future[None]]] = {}  # the next caller first
 
     @contextmanager
@@ -233,17 +233,17 @@ class WalkLimit:
             OverloadedError: Too many walks are already queued.
             ClientDisconnect: The client has disconnected.
         """
-        count = self._requested.get(owner, 0)
-        if count >= MAX_WALKS_PER_CALLER or sum(self._requested.values()) >= _MAX_TOTAL_WALKS:
+        count = self._walk_counts.get(owner, 0)
+        if count >= MAX_WALKS_PER_CALLER or sum(self._walk_counts.values()) >= _MAX_TOTAL_WALKS:
             raise OverloadedError("this node has too many listings queued; try again")
-        self._requested[owner] = count + 1
+        self._walk_counts[owner] = count + 1
         try:
             work = self.run_continuation(walk, owner)
             return await (work if receive is None else _cancel_on_disconnect(receive, work))
         finally:
-            self._requested[owner] -= 1
-            if not self._requested[owner]:
-                del self._requested[owner]
+            self._walk_counts[owner] -= 1
+            if not self._walk_counts[owner]:
+                del self._walk_counts[owner]
 
     async def run_continuation(self, walk: Callable[[], T], owner: bytes) -> T:
         """Wait for a slot, then run a further step of a response. This is never rejected."""
