@@ -53,7 +53,7 @@ class ChunkAccess:
         self._uploaded = UploadedChunks(repository.store, wall)
         self._rules: dict[bytes, _RuleSetCache] = {}
         self._walks = asyncio.Semaphore(_MAX_CONCURRENT_WALKS)
-        self._hidden: frozenset[bytes] | None = None
+        self._system_only_cache: frozenset[bytes] | None = None
         self._generation = 0
         repository.watch_records(self._invalidate, SYSTEM)
 
@@ -104,13 +104,13 @@ class ChunkAccess:
 
     async def system_only_chunks(self) -> frozenset[bytes]:
         """Return the chunks that only the system namespace holds; only peers may read them."""
-        while self._hidden is None:
+        while self._system_only_cache is None:
             generation = self._generation
             found = await blocking.run(_system_chunks, self._repository)
             if generation == self._generation:
-                self._hidden = found
+                self._system_only_cache = found
                 return found
-        return self._hidden
+        return self._system_only_cache
 
     @asynccontextmanager
     async def _lock_readable_chunks(self, access: Access) -> AsyncIterator[ReadableChunks]:
@@ -131,7 +131,7 @@ class ChunkAccess:
 
     def _invalidate(self, _: list[Change]) -> None:
         self._generation += 1
-        self._hidden = None
+        self._system_only_cache = None
 
 
 def _find_file(
