@@ -51,7 +51,7 @@ class ChunkAccess:
         self._repository = repository
         self._wall = wall
         self._uploaded = UploadedChunks(repository.store, wall)
-        self._rules: dict[bytes, _RuleSetCache] = {}
+        self._rule_set_caches: dict[bytes, _RuleSetCache] = {}
         self._walks = asyncio.Semaphore(_MAX_CONCURRENT_WALKS)
         self._system_only_cache: frozenset[bytes] | None = None
         self._generation = 0
@@ -120,13 +120,13 @@ class ChunkAccess:
 
     def _cache_for(self, access: Access) -> _RuleSetCache:
         digest = access.digest
-        known = self._rules.pop(digest, None)
+        known = self._rule_set_caches.pop(digest, None)
         if known is None:
             known = _RuleSetCache(ReadableChunks(self._repository, access, self._wall))
-        self._rules[digest] = known
-        if len(self._rules) > MAX_CACHED_RULE_SETS:
+        self._rule_set_caches[digest] = known
+        if len(self._rule_set_caches) > MAX_CACHED_RULE_SETS:
             # A request that is using these rules keeps them until it ends.
-            del self._rules[next(iter(self._rules))]
+            del self._rule_set_caches[next(iter(self._rule_set_caches))]
         return known
 
     def _invalidate(self, _: list[Change]) -> None:
