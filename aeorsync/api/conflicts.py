@@ -239,7 +239,7 @@ def _describe_version(node: Node, conflict: Conflict, version: Version) -> Versi
         mtime_ns=version.mtime,
         executable=version.executable,
         node_name=node.member.node_names().get(version.node),
-        author=node.files.authors.of_version(version),
+        author=node.files.authors.author_of_version(version),
     )
 
 

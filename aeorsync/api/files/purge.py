@@ -240,7 +240,7 @@ def _purge_states(
                     id=one.id,
                     path=one.path,
                     purged_at=one.written.updated,
-                    author=node.files.authors.of_version(one.written),
+                    author=node.files.authors.author_of_version(one.written),
                     entries=last - first,
                     nodes=[_node_purge_state(node, one, at, at in connected_ids) for at in affected],
                     old_versions=one.current is not None,

@@ -169,7 +169,7 @@ def _kept(call: Call, one: PastVersion) -> RetainedVersion:
     is_missing = version.kind == Kind.FILE and bool(missing_chunks(node, version.content))
     return msgspec.structs.replace(
         describe_past_version(call.path, one),
-        author=node.files.authors.of_version(version),
+        author=node.files.authors.author_of_version(version),
         content_missing=is_missing or UNSET,
     )
 
@@ -217,5 +217,5 @@ def _history_row(call: Call, head: str, step: HistoryStep) -> HistoryRow:
         stamp=version.stamp,
         node_id=version.node,
         node_name=node.member.node_names().get(version.node),
-        author=node.files.authors.of_version(version),
+        author=node.files.authors.author_of_version(version),
     )

@@ -70,7 +70,7 @@ class Authors:
         self._cache: tuple[int, Mapping[int, Author]] = (0, {})
         repository.watch_records(self._invalidate_cache, KEYS, USERS)
 
-    def of_version(self, version: Version) -> Author | None:
+    def author_of_version(self, version: Version) -> Author | None:
         """Return who wrote a version, or None if no key did or an older node accepted it.
 
         For a key that is no longer known, only the first digits of its id are available.
@@ -78,7 +78,7 @@ class Authors:
         return self.of_mark(version.author)
 
     def of_mark(self, mark: int) -> Author | None:
-        """Return the author whose key has this mark (`core.dots`). See `of_version`."""
+        """Return the author whose key has this mark (`core.dots`). See `author_of_version`."""
         if mark == dots.NO_AUTHOR:
             return None
         return self._authors_by_mark().get(mark) or Author(key_id=f"{mark:08x}")

@@ -16,7 +16,7 @@ def test_the_keys_are_read_again_when_one_changes_and_not_for_each_login(
     monkeypatch.setattr(Accounts, "all", lambda self: reads.append(1) or read(self))
 
     def author() -> str | None:
-        told = node.files.authors.of_version(entry_at(node.repository, "/a").versions[0])
+        told = node.files.authors.author_of_version(entry_at(node.repository, "/a").versions[0])
         return None if told is None else told.label
 
     text, record = call.here.make_key(label="ada")
