@@ -77,7 +77,7 @@ def _timeline_entry(call: Call, group: ChangeGroup, *, is_oldest: bool) -> Timel
         )
 
     marks = Counter([one.author for one in changes]).most_common(_MAX_AUTHORS)
-    authors = (call.node.files.authors.of_mark(mark) for mark, _ in marks)
+    authors = (call.node.files.authors.author_of_mark(mark) for mark, _ in marks)
     harmed = (one for one in changes if one.harm) if group.damage else iter(changes)
     keys = dict.fromkeys(one.key for one in islice(harmed, _MAX_EXAMPLES * _MAX_EXAMPLES))
     return TimelineEntry(

@@ -75,9 +75,9 @@ class Authors:
 
         For a key that is no longer known, only the first digits of its id are available.
         """
-        return self.of_mark(version.author)
+        return self.author_of_mark(version.author)
 
-    def of_mark(self, mark: int) -> Author | None:
+    def author_of_mark(self, mark: int) -> Author | None:
         """Return the author whose key has this mark (`core.dots`). See `author_of_version`."""
         if mark == dots.NO_AUTHOR:
             return None
