@@ -277,7 +277,7 @@ class _EventProducer:
             _feed_readers[node.bus] = SharedFeedReader(node.repository, node.wall)
         self._feed = _feed_readers[node.bus]
         self._last_cycle = node.sync_stats.last_event_number
-        self._last_transient = node.transient_events.number
+        self._last_transient = node.transient_events.last_number
         # `_LOST_POSITION` stays until the reset, so a client that has only the greeting is still
         # lost.
         self._position = node.repository.head.seq if position is None else position
@@ -343,7 +343,7 @@ class _EventProducer:
     def transient_events(self) -> list[bytes]:
         """Return the transient events since the last call that the client may receive."""
         found = self._node.transient_events.events_after(self._last_transient)
-        self._last_transient = self._node.transient_events.number
+        self._last_transient = self._node.transient_events.last_number
         return [
             self._format(one.kind, one.at_ms, one.payload)
             for one in found

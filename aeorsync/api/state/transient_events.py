@@ -53,16 +53,16 @@ class TransientEvents:
     """A buffer of the most recent transient events. Used on a single event loop."""
 
     def __init__(self) -> None:
-        self.number = 0
+        self.last_number = 0
         self._events: deque[TransientEvent] = deque(maxlen=MAX_BUFFERED)
 
     def post(self, kind: str, at_ms: int, payload: object) -> None:
         """Add an event; streams send it when the bus next wakes them."""
-        self.number += 1
-        self._events.append(TransientEvent(self.number, kind, at_ms, payload))
+        self.last_number += 1
+        self._events.append(TransientEvent(self.last_number, kind, at_ms, payload))
 
     def events_after(self, number: int) -> list[TransientEvent]:
         """Return the events after a number, oldest first."""
-        if number >= self.number:
+        if number >= self.last_number:
             return []
         return [event for event in self._events if event.number > number]
