@@ -100,7 +100,7 @@ class PendingRequests:
     def __init__(self) -> None:
         self._completions: dict[bytes, asyncio.Future[None]] = {}
 
-    async def enter(self, name: bytes) -> None:
+    async def begin_request(self, name: bytes) -> None:
         """Start a request once no other with its name is running. `leave` must follow."""
         await self.wait_until_finished(name)
         self._completions[name] = asyncio.get_running_loop().create_future()
@@ -112,7 +112,7 @@ class PendingRequests:
             await asyncio.wait([end])
 
     def leave(self, name: bytes) -> None:
-        """End the request that `enter` began."""
+        """End the request that `begin_request` began."""
         self._completions.pop(name).set_result(None)
 
 

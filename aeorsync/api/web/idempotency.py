@@ -101,7 +101,7 @@ class IdempotentRequest:
         if not self._id or self._digest:
             return
         digest = self._hasher.digest(16)
-        await self._node.pending_requests.enter(self._key.name)
+        await self._node.pending_requests.begin_request(self._key.name)
         self._digest = digest
         first, address = await blocking.run(find_stored_response, self._node, self._key), None
         if first is None and self._is_retry:
