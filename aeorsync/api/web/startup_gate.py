@@ -34,7 +34,7 @@ class StartupGate:
     def __init__(self, wall: WallClock) -> None:
         self._wall = wall
         self._started_ms = wall.now_ms()
-        self._began = wall.monotonic()
+        self._started_monotonic = wall.monotonic()
         self.report_progress("opening", "The node is starting.", 0.0)
         self._node: Node | None = None
         self._startup_ended = asyncio.Event()
@@ -80,7 +80,7 @@ class StartupGate:
             updated_at=_rfc3339(self._updated_ms),
             progress=self._progress,
             eta=None,
-            elapsed_ms=int((self._wall.monotonic() - self._began) * 1000),
+            elapsed_ms=int((self._wall.monotonic() - self._started_monotonic) * 1000),
             error=UNSET if is_health else self._message,
             code=UNSET if is_health else UnavailableError.code,
         )
