@@ -47,7 +47,7 @@ class Router:
     def __init__(self, endpoints: Iterable[Endpoint]) -> None:
         self._exact: dict[bytes, dict[str, Match]] = {}
         # Indexed by the first segment, which is never variable. Most paths match no shape.
-        self._shapes: dict[bytes, dict[tuple[str, ...], dict[str, Endpoint]]] = {}
+        self._segment_routes: dict[bytes, dict[tuple[str, ...], dict[str, Endpoint]]] = {}
         self._prefixes: dict[tuple[bytes, bytes], dict[str, Match]] = {}
         # Add folder routes first, because they are more specific than their prefix routes.
         for endpoint in sorted(endpoints, key=lambda row: not row.path.endswith("/")):
@@ -84,7 +84,7 @@ class Router:
             self._prefixes.setdefault((prefix, end), {})[method] = Match(endpoint, prefix)
         elif "{" in path:
             shape = tuple(path.split("/"))
-            shapes = self._shapes.setdefault(shape[1].encode(), {})
+            shapes = self._segment_routes.setdefault(shape[1].encode(), {})
             shapes.setdefault(shape, {})[method] = endpoint
         else:
             self._exact.setdefault(path.encode(), {})[method] = Match(endpoint, path.encode())
@@ -101,7 +101,7 @@ class Router:
 
     def _matching_shapes(self, raw: bytes) -> Iterator[dict[str, Match]]:
         parts = raw.split(b"/")
-        for shape, rows in self._shapes.get(parts[1], {}).items():
+        for shape, rows in self._segment_routes.get(parts[1], {}).items():
             if len(shape) != len(parts):
                 continue
             pairs = list(zip(shape, parts, strict=True))
