@@ -94,12 +94,12 @@ class Router:
         if raw in self._exact:
             yield self._exact[raw]
         else:
-            yield from self._matching_shapes(raw)
+            yield from self._matching_segment_routes(raw)
         for (prefix, end), rows in self._prefixes.items():
             if raw.startswith(prefix) and raw.endswith(end):
                 yield rows
 
-    def _matching_shapes(self, raw: bytes) -> Iterator[dict[str, Match]]:
+    def _matching_segment_routes(self, raw: bytes) -> Iterator[dict[str, Match]]:
         parts = raw.split(b"/")
         for shape, rows in self._segment_routes.get(parts[1], {}).items():
             if len(shape) != len(parts):
