@@ -22,7 +22,7 @@ from starlette.responses import Response
 from aeorsync import __version__
 from aeorsync.api.bodies.frames import wants_frames
 from aeorsync.api.cluster.diff import require_full_tree_access
-from aeorsync.api.cluster.members import register_calling_node, require_not_away, scope_of_caller
+from aeorsync.api.cluster.members import register_calling_node, require_may_sync, scope_of_caller
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
@@ -77,7 +77,7 @@ routes = Routes()
 async def download_tree_nodes(call: Call) -> Json[NodesReply] | Response:
     """Download Merkle tree nodes by id."""
     require_full_tree_access(call.caller)
-    await require_not_away(call)
+    await require_may_sync(call)
     await register_calling_node(call)
     if not scope_of_caller(call).is_everything:
         raise NotFoundError(

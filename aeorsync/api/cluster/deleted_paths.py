@@ -12,7 +12,7 @@ from contextlib import suppress
 from itertools import takewhile
 from typing import Final, NamedTuple
 
-from aeorsync.api.cluster.members import require_not_away
+from aeorsync.api.cluster.members import require_may_sync
 from aeorsync.api.request import permissions
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Revisions, Routes, json_response
@@ -65,7 +65,7 @@ class _DeletedPathVersions(NamedTuple):
 async def check_deleted_paths(call: Call) -> Json[TrashReply]:
     """Check which paths were deleted, and which of their versions can be restored."""
     permissions.require_login(call)
-    await require_not_away(call)
+    await require_may_sync(call)
     request = await call.body(TrashRequest, limits.MAX_BLOBS_JSON)
     if len(request.paths) + len(request.versions) > MAX_PATHS:
         raise TooLargeError(f"a request may list at most {MAX_PATHS} paths")

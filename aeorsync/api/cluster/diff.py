@@ -31,7 +31,7 @@ from aeorsync.api.bodies.streaming import with_async_recovery, with_recovery
 from aeorsync.api.cluster.members import (
     record_caller_pull,
     register_calling_node,
-    require_not_away,
+    require_may_sync,
     scope_of_caller,
 )
 from aeorsync.api.request import permissions
@@ -137,7 +137,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
     permissions.require_login(call)
     request = await call.body(DiffRequest)
     reader_filter = _reader_filter(call, request)
-    await require_not_away(call)
+    await require_may_sync(call)
     await register_calling_node(call)
     if wants_frames(call.request):
         record_caller_pull(call)

@@ -1,7 +1,7 @@
 """``/sync/members``: lists the nodes of the cluster, and removes a node permanently.
 
 The other endpoints under ``/sync`` use `register_calling_node`, `scope_of_caller` and
-`require_not_away`.
+`require_may_sync`.
 """
 
 from collections.abc import Iterable, Mapping
@@ -157,7 +157,7 @@ def scope_of_caller(call: Call) -> PeerScope:
     return call.node.member.links.scope_for(caller_node_id(call.request.scope))
 
 
-async def require_not_away(call: Call) -> None:
+async def require_may_sync(call: Call) -> None:
     """Reject syncing until this node knows what others deleted while it was offline.
 
     Requests from a node that only compares trees are still served.

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 import msgspec
 from starlette.requests import ClientDisconnect
 
-from aeorsync.api.cluster.members import register_calling_node, require_not_away
+from aeorsync.api.cluster.members import register_calling_node, require_may_sync
 from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.push import read_offer
 from aeorsync.errors import BadRequestError, ConflictError, StaleError, TooLargeError
@@ -37,7 +37,7 @@ routes = Routes()
 )
 async def accept_offer(call: Call) -> Json[OfferReply]:
     """Accept a page of entries from a peer, or list the chunks that are needed first."""
-    await require_not_away(call)
+    await require_may_sync(call)
     await register_calling_node(call)
     offer = await read_offer(_read_frames(call, MAX_FRAME))
     node = call.node

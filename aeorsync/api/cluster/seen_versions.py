@@ -31,7 +31,7 @@ from contextlib import suppress
 from enum import Enum
 from itertools import chain
 
-from aeorsync.api.cluster.members import require_not_away
+from aeorsync.api.cluster.members import require_may_sync
 from aeorsync.api.request import permissions
 from aeorsync.api.request.etag_headers import base_vector
 from aeorsync.api.state.node import Node
@@ -103,7 +103,7 @@ class VersionStatus(Enum):
 async def get_version_statuses(call: Call) -> Json[VersionStatusReply]:
     """Get the status of versions that a client holds."""
     permissions.require_login(call)
-    await require_not_away(call)
+    await require_may_sync(call)
     request = await call.body(VersionStatusRequest, limits.MAX_BLOBS_JSON)
     if len(request.versions) + len(request.contents) > limits.MAX_PAGE:
         raise TooLargeError(f"a request may list at most {limits.MAX_PAGE} versions")
