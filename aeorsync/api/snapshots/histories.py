@@ -154,7 +154,7 @@ def _history_reply(call: Call, paging: Paging, positions: FeedPositions) -> Hist
     past = (one for one in found.past if not paging.after or _version_sort_key(one) < past_cursor)
     versions, last_past = paging.take_page(past, _version_sort_key)
     rows = [_history_row(call, head, step) for step in page]
-    past_versions = [_kept(call, one) for one in versions]
+    past_versions = [_describe_retained_version(call, one) for one in versions]
     unseen = [_snapshot_label(call, one) for one in found.unseen]
     cursor = None
     if last_step or last_past:
@@ -164,7 +164,7 @@ def _history_reply(call: Call, paging: Paging, positions: FeedPositions) -> Hist
     return HistoryReply(path.removeprefix("/"), rows, unseen, past_versions, cursor, *moves)
 
 
-def _kept(call: Call, one: PastVersion) -> RetainedVersion:
+def _describe_retained_version(call: Call, one: PastVersion) -> RetainedVersion:
     node, version = call.node, one.version
     is_missing = version.kind == Kind.FILE and bool(missing_chunks(node, version.content))
     return msgspec.structs.replace(
