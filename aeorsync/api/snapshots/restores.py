@@ -218,7 +218,7 @@ async def restore_subtree_at_time(
             return split_restorable(view, found, when_ms, absent)
 
     possible, blocked = await call.run_queued(plan) if is_checked else ([], [])
-    build_reply = partial(_moment_reply, path, when_ms, private, {one.path for one in blocked})
+    build_reply = partial(_point_in_time_reply, path, when_ms, private, {one.path for one in blocked})
     unrestorable = [one for one in found if not one.is_known or one.has_missing_content(absent)]
     unknown = [msgspec.structs.replace(one, is_known=False) for one in (*unrestorable, *blocked)]
     if is_dry_run:
@@ -275,7 +275,7 @@ def _sorted_by_path(found: Sequence[PathDifference]) -> list[PathDifference]:
     return sorted(found, key=lambda one: to_key(one.path))
 
 
-def _moment_reply(
+def _point_in_time_reply(
     path: TreePath,
     when_ms: int,
     private: Sequence[str],
