@@ -293,7 +293,7 @@ def _point_in_time_reply(
         path=path,
         at=when_ms,
         changed=changed,
-        changes=[_moment_change(one) for one in page if one.is_known],
+        changes=[_point_in_time_change(one) for one in page if one.is_known],
         unknown=[one.path for one in page if not one.is_known],
         before=before,
         stays=len(found) - changed,
@@ -303,7 +303,7 @@ def _point_in_time_reply(
     )
 
 
-def _moment_change(difference: PathDifference) -> PointInTimeChange:
+def _point_in_time_change(difference: PathDifference) -> PointInTimeChange:
     if difference.was is None:
         return PointInTimeChange(path=difference.path, change="gone")
     return PointInTimeChange(
