@@ -46,7 +46,7 @@ class ChangesSinceReply(msgspec.Struct, frozen=True):
     errors=(NotFoundError, ConflictError),
     parameters=PAGING_PARAMETERS,
 )
-async def show_changes(call: Call) -> Json[ChangesSinceReply]:
+async def list_changes_since_snapshot(call: Call) -> Json[ChangesSinceReply]:
     """List the changes since a snapshot."""
     paging = Paging.read(Query.from_call(call))
     name = call.request.path_params["id_or_name"]
