@@ -59,7 +59,7 @@ async def list_changes_since_snapshot(call: Call) -> Json[ChangesSinceReply]:
     errors=(NotFoundError, ConflictError),
     parameters=PAGING_PARAMETERS,
 )
-async def show_changes_of_fork(call: Call) -> Json[ChangesSinceReply]:
+async def list_changes_in_fork(call: Call) -> Json[ChangesSinceReply]:
     """List the changes in a fork."""
     paging = Paging.read(Query.from_call(call))
     name = call.request.path_params["name"]
