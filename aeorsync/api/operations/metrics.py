@@ -94,9 +94,9 @@ def _peer_progress(member: Member, peers: list[PeerState]) -> dict[int, PeerLag]
 
 
 def _render(node: Node, values: ScrapeValues) -> bytes:
-    from aeorsync.api.operations.prometheus import render  # noqa: PLC0415 - see there
+    from aeorsync.api.operations.prometheus import render_metrics  # noqa: PLC0415 - see there
 
-    return render(node.counters, values, node.repository, node.wall)
+    return render_metrics(node.counters, values, node.repository, node.wall)
 
 
 @routes.add("GET", "/sync/health")

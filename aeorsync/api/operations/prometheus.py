@@ -74,7 +74,7 @@ def _counter_families(counters: Counters) -> Iterator[Metric]:
     yield from ProcessCollector(namespace="aeorsync", registry=None).collect()
 
 
-def render(
+def render_metrics(
     counters: Counters, values: ScrapeValues, repository: Repository, wall: WallClock
 ) -> bytes:
     """Return all metrics in the text format. Blocking."""
