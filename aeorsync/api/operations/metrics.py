@@ -83,7 +83,7 @@ async def show_metrics(call: Call) -> Response:
         moves=node.member.rebalancer.moves,
         search=None if node.search is None else await blocking.run(node.search.state),
     )
-    text = await blocking.run(_render, node, values)
+    text = await blocking.run(_render_metrics_text, node, values)
     return Response(text, headers={"Cache-Control": "no-store", "Content-Type": MEDIA_TYPE})
 
 
@@ -93,7 +93,7 @@ def _peer_progress(member: Member, peers: list[PeerState]) -> dict[int, PeerLag]
     return {node_id: progress for node_id, progress in reported if progress is not None}
 
 
-def _render(node: Node, values: ScrapeValues) -> bytes:
+def _render_metrics_text(node: Node, values: ScrapeValues) -> bytes:
     from aeorsync.api.operations.prometheus import render_metrics  # noqa: PLC0415 - see there
 
     return render_metrics(node.counters, values, node.repository, node.wall)
