@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 
-from aeorsync.api.operations.jobs import announce_placement, make_task_runner, open_task_queue
+from aeorsync.api.operations.jobs import publish_placement_event, make_task_runner, open_task_queue
 from aeorsync.api.state.node import Node
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.members.version_cleanup import process_purges_periodically
@@ -109,7 +109,7 @@ class BackgroundServices:
         )
         await node.member.add_peers(self.settings.peers)
         await open_task_queue(node)
-        node.member.rebalancer.on_change = partial(announce_placement, node)
+        node.member.rebalancer.on_change = partial(publish_placement_event, node)
         supervisor.start("tasks", partial(node.tasks.serve, make_task_runner(node)))
         supervisor.start("timetable", scheduler_loop(node))
         supervisor.start("srv", self.srv.run)

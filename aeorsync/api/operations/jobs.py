@@ -81,7 +81,7 @@ def publish_event(node: Node, kind: str, payload: object) -> None:
     node.bus.publish(Committed(node.repository.head, ()))
 
 
-def announce_placement(node: Node, digest: str, moves: Moves) -> None:
+def publish_placement_event(node: Node, digest: str, moves: Moves) -> None:
     """Publish an event about content placement and this node's progress with it."""
     placement = node.repository.placement
     unavailable_nodes = {"failed": sorted(placement.failed), "leaving": sorted(placement.leaving)}
