@@ -345,7 +345,7 @@ async def _store_streamed_body(
                 if feeding is not None:
                     await feeding
                     memory.release(holding)
-                feeding = asyncio.create_task(blocking.run(_feed, upload, pieces))
+                feeding = asyncio.create_task(blocking.run(_feed_upload, upload, pieces))
                 pieces, size, held, holding = [], 0, 0, held
         if feeding is not None:
             await feeding
@@ -356,12 +356,12 @@ async def _store_streamed_body(
             await asyncio.gather(feeding, return_exceptions=True)
 
 
-def _feed(upload: Upload, pieces: list[bytes]) -> None:
+def _feed_upload(upload: Upload, pieces: list[bytes]) -> None:
     upload.feed(b"".join(pieces))
 
 
 def _finish(upload: Upload, pieces: list[bytes]) -> Content:
-    _feed(upload, pieces)
+    _feed_upload(upload, pieces)
     return upload.finish()
 
 
