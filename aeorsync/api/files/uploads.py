@@ -349,7 +349,7 @@ async def _store_streamed_body(
                 pieces, size, held, holding = [], 0, 0, held
         if feeding is not None:
             await feeding
-        return await blocking.run(_finish, upload, pieces)
+        return await blocking.run(_finish_upload, upload, pieces)
     finally:
         if feeding is not None:
             feeding.cancel()
@@ -360,7 +360,7 @@ def _feed_upload(upload: Upload, pieces: list[bytes]) -> None:
     upload.feed(b"".join(pieces))
 
 
-def _finish(upload: Upload, pieces: list[bytes]) -> Content:
+def _finish_upload(upload: Upload, pieces: list[bytes]) -> Content:
     _feed_upload(upload, pieces)
     return upload.finish()
 
