@@ -268,7 +268,7 @@ async def store_upload(
     body = UploadBody(call, headers)
     if body.size > MAX_SMALL_BODY or b"expect" in headers:
         # A client that sent ``Expect: 100-continue`` can skip a body that would be rejected.
-        await _precheck(call, request, write_wrapper, body.size)
+        await _precheck_upload(call, request, write_wrapper, body.size)
     head, get_content = await receive_file(call, body)
     operation = _write_operation(call, request, write_wrapper, get_content, request.media_type(head))
     whole = partial(
@@ -293,7 +293,7 @@ async def receive_file(call: Call, body: UploadBody) -> tuple[bytes, Callable[[]
     return head, lambda: content
 
 
-async def _precheck(call: Call, request: UploadRequest, write_wrapper: WriteWrapper, size: int) -> None:
+async def _precheck_upload(call: Call, request: UploadRequest, write_wrapper: WriteWrapper, size: int) -> None:
     """Reject an upload before its body arrives, if it would be rejected afterwards."""
     operation = _write_operation(call, request, write_wrapper, lambda: NO_CONTENT, "")
     try:
