@@ -96,7 +96,7 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
     text = query.text("path")
     name = paths.fold_case(query.text("name") or "")
     access = call.caller.access
-    if text is None and await blocking.run(_exists, call.node, _PATH_WITH_SAME_URL, access):
+    if text is None and await blocking.run(_is_visible_path, call.node, _PATH_WITH_SAME_URL, access):
         return await downloads.read_path(call, _PATH_WITH_SAME_URL)
     path = paths.parse(text or "/")
     if paging is not None:
@@ -155,7 +155,7 @@ async def prepare_restore(call: Call, path: TreePath) -> Callable[[Draft], Versi
     return operation
 
 
-def _exists(node: Node, path: TreePath, access: rules.Access) -> bool:
+def _is_visible_path(node: Node, path: TreePath, access: rules.Access) -> bool:
     with node.repository.view() as view, suppress(NotFoundError):
         resolve_entry(view, path, follow=False, access=access)
         return True
