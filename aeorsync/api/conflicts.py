@@ -197,11 +197,11 @@ def _base_href(node: Node, path: TreePath, known: bytes) -> str | None:
     versions += [one.version for one in past.past]
     for version in versions:
         if version.content.hash == known and version.kind == Kind.FILE:
-            return _href(path, version.id)
+            return _version_url(path, version.id)
     return None
 
 
-def _href(path: TreePath, version_id: str) -> str:
+def _version_url(path: TreePath, version_id: str) -> str:
     return f"/files{quote(path)}?version={version_id}"
 
 
@@ -234,7 +234,7 @@ def _describe_version(node: Node, conflict: Conflict, version: Version) -> Versi
         updated_at=version.updated,
         mtime=version.mtime // 1_000_000,
         is_winner=version is conflict.visible.winner,
-        href=_href(path, version.id) if has_bytes else None,
+        href=_version_url(path, version.id) if has_bytes else None,
         etag=etag_headers.etag(node, path, Entry(equal)),
         mtime_ns=version.mtime,
         executable=version.executable,
