@@ -188,10 +188,10 @@ def _common_ancestor(
     known = bases.pop() if len(bases) == 1 else b""
     if not known:
         return None
-    return Ancestor(known.hex(), _base_href(node, path, known) if is_whole else None)
+    return Ancestor(known.hex(), _base_version_url(node, path, known) if is_whole else None)
 
 
-def _base_href(node: Node, path: TreePath, known: bytes) -> str | None:
+def _base_version_url(node: Node, path: TreePath, known: bytes) -> str | None:
     past = history(node.repository, path)
     versions = [step.version for step in past.steps]
     versions += [one.version for one in past.past]
