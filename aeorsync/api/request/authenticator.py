@@ -135,7 +135,7 @@ class Authenticator:
 
     async def _authenticate(self, scope: Scope, access: Access) -> Caller:
         if self.node.is_auth_disabled:
-            _check_local(scope)
+            _require_loopback_request(scope)
         if access is Access.OPEN:
             return ANONYMOUS
         if access is Access.GUEST:
@@ -325,7 +325,7 @@ def _no_bearer_error() -> UnauthorizedError:
     return UnauthorizedError("Missing or invalid Authorization header")
 
 
-def _check_local(scope: Scope) -> None:
+def _require_loopback_request(scope: Scope) -> None:
     """Reject a request that may come from a web page served by another machine."""
     fields = scope["headers"]
     hosts = [f"//{value.decode('latin-1')}" for name, value in fields if name == b"host"]
