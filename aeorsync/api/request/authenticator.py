@@ -167,7 +167,7 @@ class Authenticator:
         if access is Access.SYNC or scope["raw_path"] == _JOIN_PATH:
             raise _no_bearer_error()
         caller = await self._authenticate_cookie(scope)
-        credentials.require_own_page(scope)
+        credentials.require_same_origin(scope)
         return caller
 
     async def _authenticate_cookie(self, scope: Scope) -> Caller:
@@ -314,7 +314,7 @@ def _bearer_token(scope: Scope, *, in_query: bool) -> str | None:
             if scope["raw_path"].startswith(credentials.DAV_PREFIX):
                 credentials.reject_active_content(scope)
             else:
-                credentials.require_own_page(scope, or_program=True)
+                credentials.require_same_origin(scope, or_program=True)
             return credentials.read_password(text)
     else:
         return query_token(scope["query_string"]) if in_query else None

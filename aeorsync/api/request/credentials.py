@@ -81,7 +81,7 @@ def find_cookie_token(scope: Scope) -> str | None:
     return None
 
 
-def require_own_page(scope: Scope, *, or_program: bool = False) -> None:
+def require_same_origin(scope: Scope, *, or_program: bool = False) -> None:
     """Reject a request with a cookie if a page other than the console may have sent it.
 
     With ``or_program``, requests that come from no page at all are also allowed.
