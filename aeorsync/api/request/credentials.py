@@ -87,13 +87,13 @@ def require_same_origin(scope: Scope, *, or_program: bool = False) -> None:
     With ``or_program``, requests that come from no page at all are also allowed.
     """
     if scope["method"] not in _SAFE_METHODS:
-        is_own = _is_from_own_page(scope)
+        is_own = _is_same_origin_request(scope)
         if not is_own and not (or_program and is_own is None):
             raise _cross_origin_error()
         return
     reject_active_content(scope)
     use = dict(scope["headers"]).get(b"sec-fetch-dest", b"")
-    if _is_from_own_page(scope) is False and use != _NAVIGATION_DESTINATION:
+    if _is_same_origin_request(scope) is False and use != _NAVIGATION_DESTINATION:
         raise _session_not_valid_error()
 
 
@@ -105,7 +105,7 @@ def reject_active_content(scope: Scope) -> None:
 
 def reject_cross_origin(scope: Scope) -> None:
     """Reject a sign-in or sign-out triggered by another site. Programs are not restricted."""
-    if scope["method"] not in _SAFE_METHODS and _is_from_own_page(scope) is False:
+    if scope["method"] not in _SAFE_METHODS and _is_same_origin_request(scope) is False:
         raise _cross_origin_error()
 
 
@@ -126,7 +126,7 @@ def base_url(scope: Scope) -> str:
     return f"{_scheme(scope)}://{host}"
 
 
-def _is_from_own_page(scope: Scope) -> bool | None:
+def _is_same_origin_request(scope: Scope) -> bool | None:
     """Whether a page of this node sent the request; None if no page did, or the browser is old."""
     fields = dict(scope["headers"])
     site: bytes | None = fields.get(b"sec-fetch-site")
