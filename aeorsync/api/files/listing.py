@@ -481,7 +481,7 @@ class LargeFolderListing(Response):
     `VIEW_HOLD_S`, the remaining rows are sent in their current state, and deleted rows are
     omitted.
 
-    ``cache_key`` identifies the rows in a view and their order; see `SortedFolders`. ``rows``
+    ``cache_key`` identifies the rows in a view and their order; see `SortedFolderCache`. ``rows``
     yields all rows, and blocks.
     """
 

@@ -46,7 +46,7 @@ class FileServices:
         self.exposed_keys = ExposedKeyScanner(repository, accounts, key)
         self.chunk_access = ChunkAccess(repository, wall)
         self.dav_reads = DavReads(repository)
-        self.sorted_folders = SortedFolders()
+        self.sorted_folders = SortedFolderCache()
         # Views of trees that clients are reading page by page.
         self.paging_views = PinnedViews(_monotonic)
         # Views of the trees that clients of live queries have.
@@ -102,7 +102,7 @@ class Authors:
         self._generation += 1
 
 
-class SortedFolders:
+class SortedFolderCache:
     """A thread-safe cache of the sorted keys of folders.
 
     A page by ``offset`` requires a walk of the whole folder, so the keys are cached for later
