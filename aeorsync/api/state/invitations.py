@@ -53,7 +53,7 @@ class Admission(msgspec.Struct, frozen=True):
         return f"Admission({self.label!r})"
 
 
-Admit = Callable[[], Coroutine[Any, Any, Admission]]
+CredentialFactory = Callable[[], Coroutine[Any, Any, Admission]]
 
 
 class Invitation:
@@ -129,7 +129,7 @@ class Invitation:
         self.attempts_left -= 1
         return self.attempts_left
 
-    async def redeem(self, by: str, admit: Admit, now: float) -> Admission:
+    async def redeem(self, by: str, admit: CredentialFactory, now: float) -> Admission:
         """Redeem the code.
 
         ``admit`` creates the key. If that fails, the code remains usable. A retry with the same
