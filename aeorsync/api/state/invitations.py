@@ -83,7 +83,7 @@ class Invitation:
     async def begin_exchange(self, message: bytes, now: float) -> tuple[str, bytes]:
         """Begin an exchange. Return its name and the message for the guest."""
         if not self.is_open(now):
-            raise _code_ended_error()
+            raise _code_expired_error()
 
         def agree_on_secret() -> tuple[SharedSecret, bytes]:
             ours = KeyExchange(self.code, is_host=True, random=randomness.token_bytes)
@@ -142,7 +142,7 @@ class Invitation:
             self._redemption = by, task
             self._retry_deadline = now + RETRY_WINDOW_S
         if self._redemption is None or self._redemption[0] != by or now >= self._retry_deadline:
-            raise _code_ended_error()
+            raise _code_expired_error()
         return await asyncio.shield(self._redemption[1])
 
     def _on_redeem_done(self, task: asyncio.Task[Admission]) -> None:
@@ -192,7 +192,7 @@ class Invitations:
         return found
 
 
-def _code_ended_error() -> UnauthorizedError:
+def _code_expired_error() -> UnauthorizedError:
     return _code_rejected_error(0)
 
 
