@@ -47,11 +47,11 @@ def parse_body(data: bytes, shape: type[T], *, is_lenient: bool = False) -> T:
     try:
         found = msgspec.json.decode(data, type=shape)
     except msgspec.ValidationError as error:
-        return _handle_validation_error(_load(data), shape, error, is_lenient=is_lenient)
+        return _handle_validation_error(_load_json(data), shape, error, is_lenient=is_lenient)
     except DECODE_ERRORS as error:
         raise _not_json_error(data, error) from error
     if len(data) <= MAX_HANDWRITTEN_SIZE:
-        _load(data, _unique_fields)
+        _load_json(data, _unique_fields)
     return found
 
 
@@ -120,7 +120,7 @@ def _find_unknown_in_struct(
             yield _UnknownField(fields, name, prefix, list(known))
 
 
-def _load(data: bytes, pairs: Callable[[list[tuple[str, Any]]], Any] | None = None) -> object:
+def _load_json(data: bytes, pairs: Callable[[list[tuple[str, Any]]], Any] | None = None) -> object:
     try:
         return json.loads(data, object_pairs_hook=pairs)
     except DECODE_ERRORS as error:
