@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 
-from aeorsync.api.operations.jobs import publish_placement_event, make_task_runner, open_task_queue
+from aeorsync.api.operations.jobs import make_task_runner, open_task_queue, publish_placement_event
 from aeorsync.api.state.node import Node
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.members.version_cleanup import process_purges_periodically

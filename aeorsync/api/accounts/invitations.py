@@ -221,9 +221,7 @@ async def redeem_invitation(call: Call) -> Json[RedeemReply]:
         authority=(await blocking.run(get_cluster_ca, node.signing_key)).certificate,
         addresses=tuple(dict.fromkeys(filter(None, (base_url(call.request.scope), node.address)))),
     )
-    return json_response(
-        RedeemReply(secret.encrypt(msgspec.json.encode(grant))), headers=NO_STORE
-    )
+    return json_response(RedeemReply(secret.encrypt(msgspec.json.encode(grant))), headers=NO_STORE)
 
 
 async def redeem_code(call: Call, text: str, name: str) -> KeyRecord:
@@ -383,4 +381,6 @@ def _guest_command(url: str, created: Invitation) -> str:
         return f"aeorsync start{tls} --join {shlex.quote(url)} --join-token {created.code}"
     # Never suggest a hidden folder such as ~/.ssh, whose contents the guest's programs trust.
     name = local_folder_name(created.terms.path).lstrip(".") or local_folder_name(paths.ROOT)
-    return f"aeorsync accept {shlex.quote(shorten_address(url))} {created.code} ~/{shlex.quote(name)}"
+    return (
+        f"aeorsync accept {shlex.quote(shorten_address(url))} {created.code} ~/{shlex.quote(name)}"
+    )

@@ -157,7 +157,9 @@ async def update_own_key(call: Call) -> Json[KeyUpdated]:
     patch = await call.body(KeyPatch)
     key_id = uuid_path_parameter(call, "key_id")
     await blocking.run(_require_visible_key, call.node, call.caller, key_id)
-    is_label_only = all(one is UNSET for one in (patch.rules, patch.expires_in_days, patch.user_id))
+    is_label_only = all(
+        one is UNSET for one in (patch.rules, patch.expires_in_days, patch.user_id)
+    )
     if not is_label_only and not call.caller.is_root:
         raise DeniedError(
             "only a root key without rules can change the rules or the expiry of a key"

@@ -237,7 +237,9 @@ class BlockingFileReader:
             try:
                 batch = pieces.read_batch()
             except LostChunkError as error:
-                if _is_refetch_futile(self._node, tried, error) or not self._fetch_lost_chunks(error):
+                if _is_refetch_futile(self._node, tried, error) or not self._fetch_lost_chunks(
+                    error
+                ):
                     raise
                 tried.update(error.chunks)
                 continue

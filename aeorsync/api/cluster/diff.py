@@ -492,7 +492,8 @@ class DiffPage:
         # Chunks average at least 16 KiB, except for files with a single chunk.
         size = visible_versions(step.entry).winner.content.size
         return (
-            self._chunk_json_bytes + projected_json_size(size) + size // 128 <= MAX_CHUNKS_JSON_BYTES
+            self._chunk_json_bytes + projected_json_size(size) + size // 128
+            <= MAX_CHUNKS_JSON_BYTES
         )
 
     def add(self, step: FeedStep) -> None:

@@ -128,7 +128,9 @@ async def remove_member(call: Call) -> Json[MemberState]:
     member = await node.member.remove_member(node_id, call.intent)
     peer_states = _peer_states_by_id(node)
     return json_response(
-        _member_state(node, member, peer_states, await blocking.run(_collect_reports, node, peer_states))
+        _member_state(
+            node, member, peer_states, await blocking.run(_collect_reports, node, peer_states)
+        )
     )
 
 

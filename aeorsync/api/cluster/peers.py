@@ -204,8 +204,12 @@ async def admit_joining_node(call: Call) -> Json[JoinReply]:
     )
     # The record is written first, so that no node gets the key without one.
     await _write_join_record(call, record)
-    former_members = tuple(sorted(await blocking.run(Members(node.repository).former_cluster_members)))
-    reply = JoinReply(node.signing_key.to_text(), node.member.node_id, peer.node_id, former_members)
+    former_members = tuple(
+        sorted(await blocking.run(Members(node.repository).former_cluster_members))
+    )
+    reply = JoinReply(
+        node.signing_key.to_text(), node.member.node_id, peer.node_id, former_members
+    )
     return json_response(reply, headers=NO_STORE)
 
 

@@ -167,7 +167,9 @@ async def show_placement(call: Call) -> Json[PlacementReply]:
     return list_response(call, reply, lambda one: one.folders[0])
 
 
-def _placement_reply(node: Node, member_ids: frozenset[int], path: TreePath | None) -> PlacementReply:
+def _placement_reply(
+    node: Node, member_ids: frozenset[int], path: TreePath | None
+) -> PlacementReply:
     """Build the response. Blocking."""
     names = node.member.node_names()
     placement = node.repository.placement

@@ -224,7 +224,9 @@ def _resolve_writer_ids(
         if len(matches) != 1:
             subject = "no node of the cluster is" if not matches else f"{len(matches)} nodes are"
             nodes = ", ".join(str(name or node) for node, name in known.items())
-            text = f"{subject} called {one!r:.100}; the nodes are {nodes:.500}; nothing was changed"
+            text = (
+                f"{subject} called {one!r:.100}; the nodes are {nodes:.500}; nothing was changed"
+            )
             raise BadRequestError(text)
         found += matches
     return tuple(sorted(set(found)))

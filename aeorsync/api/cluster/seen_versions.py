@@ -273,7 +273,9 @@ def _version_statuses(
             if not (held.version or held.etag) and access.may(path, Op.READ):
                 found[text] = _folder_status(view.entry(to_key(path)))
                 continue
-            verified = _verify_held_version(node, path, held) if access.may(path, Op.READ) else None
+            verified = (
+                _verify_held_version(node, path, held) if access.may(path, Op.READ) else None
+            )
             if verified is not None:
                 entry, policy = view.entry(to_key(path)), node.repository.policies.at(path)
                 found[text] = version_status(entry, *verified, known, policy)

@@ -242,7 +242,9 @@ def _purge_states(
                     purged_at=one.written.updated,
                     author=node.files.authors.author_of_version(one.written),
                     entries=last - first,
-                    nodes=[_node_purge_state(node, one, at, at in connected_ids) for at in affected],
+                    nodes=[
+                        _node_purge_state(node, one, at, at in connected_ids) for at in affected
+                    ],
                     old_versions=one.current is not None,
                 )
             )

@@ -96,7 +96,9 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
     text = query.text("path")
     name = paths.fold_case(query.text("name") or "")
     access = call.caller.access
-    if text is None and await blocking.run(_is_visible_path, call.node, _PATH_WITH_SAME_URL, access):
+    if text is None and await blocking.run(
+        _is_visible_path, call.node, _PATH_WITH_SAME_URL, access
+    ):
         return await downloads.read_path(call, _PATH_WITH_SAME_URL)
     path = paths.parse(text or "/")
     if paging is not None:

@@ -261,16 +261,18 @@ async def store_upload(
 ) -> Reply:
     """Receive a file and commit it as a new version, unless nothing would change.
 
-    ``make_reply`` receives the new version, its entry, and the discarded versions. ``write_wrapper``
-    writes the version and anything else that belongs in the same commit. It also runs as a dry run
-    before a large body is sent, to reject the upload early.
+    ``make_reply`` receives the new version, its entry, and the discarded versions.
+    ``write_wrapper`` writes the version and anything else that belongs in the same commit. It also
+    runs as a dry run before a large body is sent, to reject the upload early.
     """
     body = UploadBody(call, headers)
     if body.size > MAX_SMALL_BODY or b"expect" in headers:
         # A client that sent ``Expect: 100-continue`` can skip a body that would be rejected.
         await _precheck_upload(call, request, write_wrapper, body.size)
     head, get_content = await receive_file(call, body)
-    operation = _write_operation(call, request, write_wrapper, get_content, request.media_type(head))
+    operation = _write_operation(
+        call, request, write_wrapper, get_content, request.media_type(head)
+    )
     whole = partial(
         with_discarded_versions, path=request.path, operation=operation, access=call.caller.access
     )
@@ -293,7 +295,9 @@ async def receive_file(call: Call, body: UploadBody) -> tuple[bytes, Callable[[]
     return head, lambda: content
 
 
-async def _precheck_upload(call: Call, request: UploadRequest, write_wrapper: WriteWrapper, size: int) -> None:
+async def _precheck_upload(
+    call: Call, request: UploadRequest, write_wrapper: WriteWrapper, size: int
+) -> None:
     """Reject an upload before its body arrives, if it would be rejected afterwards."""
     operation = _write_operation(call, request, write_wrapper, lambda: NO_CONTENT, "")
     try:

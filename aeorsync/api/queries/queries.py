@@ -2,8 +2,8 @@
 
     by name, ascending    reads the tree from the cursor to the end of the page
     any other order       walks the folder once and sorts it. The sorted keys are cached for later
-                          pages (`SortedFolderCache`) until the folder changes. At most a few hundred
-                          thousand are cached; beyond those, the folder is walked again.
+                          pages (`SortedFolderCache`) until the folder changes. At most a few
+                          hundred thousand are cached; beyond those, the folder is walked again.
 
 A cursor is the sort value and path of the last entry, such as `1024/docs/a.txt`. It therefore
 works on all nodes, and an entry that is unchanged throughout the pagination is listed exactly

@@ -218,7 +218,9 @@ async def restore_subtree_at_time(
             return split_restorable(view, found, when_ms, absent)
 
     possible, blocked = await call.run_queued(plan) if is_checked else ([], [])
-    build_reply = partial(_point_in_time_reply, path, when_ms, private, {one.path for one in blocked})
+    build_reply = partial(
+        _point_in_time_reply, path, when_ms, private, {one.path for one in blocked}
+    )
     unrestorable = [one for one in found if not one.is_known or one.has_missing_content(absent)]
     unknown = [msgspec.structs.replace(one, is_known=False) for one in (*unrestorable, *blocked)]
     if is_dry_run:

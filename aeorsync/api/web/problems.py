@@ -104,10 +104,10 @@ def error_response(error: Exception) -> Response:
     problem: Problem | dict[str, object] = Problem(error.message, error.code)
     if error.details:
         problem = {**error.details, "error": error.message, "code": error.code}
-    return json_response(problem, error.status, dict(_headers(error)))
+    return json_response(problem, error.status, dict(_error_headers(error)))
 
 
-def _headers(error: AeorError) -> Iterable[tuple[str, str]]:
+def _error_headers(error: AeorError) -> Iterable[tuple[str, str]]:
     if isinstance(error, MethodError):
         yield "Allow", error.allowed
     elif isinstance(error, BadRangeError):
