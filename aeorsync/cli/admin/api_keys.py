@@ -130,8 +130,11 @@ def create(
 def revoke(
     name: KeyArgument,
     *,
-    with_made: Annotated[
-        bool, typer.Option("--with-made", help="Also revoke all keys created with this key.")
+    with_descendants: Annotated[
+        bool,
+        typer.Option(
+            "--with-descendants", "--with-made", help="Also revoke all keys created with this key."
+        ),
     ] = False,
     yes: YesOption = False,
     caller: RequestOptions,
@@ -148,7 +151,7 @@ def revoke(
         confirm_at_terminal(
             f"Revoke the key {escape_unprintable(name)} permanently?", is_agreed=yes
         )
-    query = urlencode({"with_made": str(with_made).lower()})
+    query = urlencode({"with_made": str(with_descendants).lower()})
     reply = caller.request("DELETE", f"/auth/keys/{found['key_id']}?{query}")
     caller.show(reply, _render_revoked_key)
     warn_of_disconnected_peers(caller.node)

@@ -83,9 +83,14 @@ class LinkOptions:
     downloads: Annotated[int | None, typer.Option(min=1, help="Maximum number of downloads.")] = (
         None
     )
-    space: Annotated[
+    quota: Annotated[
         str | None,
-        typer.Option(metavar="SIZE", help="With --upload: maximum total size. (default: 10GB)"),
+        typer.Option(
+            "--quota",
+            "--space",
+            metavar="SIZE",
+            help="With --upload: maximum total size. (default: 10GB)",
+        ),
     ] = None
 
     def request_body(self, path: str) -> dict[str, Any]:
@@ -96,7 +101,7 @@ class LinkOptions:
             "title": self.title,
             "password": _ask_password() if self.password else None,
             "downloads": self.downloads,
-            "space": None if self.space is None else parse_size(self.space, "--space"),
+            "space": None if self.quota is None else parse_size(self.quota, "--quota"),
         }
         return {
             "public_link": link,
