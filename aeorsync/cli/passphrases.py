@@ -41,13 +41,13 @@ def _prompt_passphrase(root: str, variable: str, *, is_new: bool) -> str:
     if not _has_terminal():
         raise StartupError(
             f"{root} {'needs a' if is_new else 'is private and needs its'} {what}, and there is no"
-            f" terminal to ask at. Nothing was changed. Set {variable}, or {variable}_FILE",
+            f" terminal for a prompt. Nothing was changed. Set {variable}, or {variable}_FILE",
             Exit.USAGE,
         )
     typed = _prompt_hidden(f"{what.capitalize()} of {escape_unprintable(root)} (not shown)")
     if not typed:
         raise StartupError("a passphrase cannot be empty; nothing was changed", Exit.USAGE)
-    if is_new and typed != _prompt_hidden("The same again"):
+    if is_new and typed != _prompt_hidden("Repeat the passphrase"):
         raise StartupError("the two passphrases differ; nothing was changed", Exit.USAGE)
     return typed
 

@@ -239,7 +239,7 @@ def _key_state(key: dict[str, Any], now: int) -> str:
 
 
 def _keys_table(keys: list[dict[str, Any]], now: int) -> Table:
-    rows = make_table("KEY", "USER", "UNTIL", "MAY", no_wrap={"KEY", "UNTIL"})
+    rows = make_table("KEY", "USER", "EXPIRES", "PERMISSIONS", no_wrap={"KEY", "EXPIRES"})
     for one in keys:
         name = Text(str(one["label"] or "-"), "bold")
         if one["is_current"]:

@@ -85,4 +85,8 @@ def _render_certificates(reply: JsonResponse) -> list[RenderableType]:
         for item in reply["items"]
     ]
     lines = aligned_lines(("NODE", "SIGNED", "REVOKED", "SERIAL"), rows)
-    return [Text.assemble("authority ", (reply["fingerprint"], "bold")), Text(), *lines]
+    return [
+        Text.assemble("certificate authority ", (reply["fingerprint"], "bold")),
+        Text(),
+        *lines,
+    ]

@@ -108,7 +108,7 @@ def abandon(fork: ForkArgument, *, yes: YesOption = False, caller: RequestOption
 def _render_fork_list(reply: JsonResponse) -> list[RenderableType]:
     if not reply["items"]:
         return [Text("no forks", "dim")]
-    rows = make_table("NAME", "MADE", "FROM", "ID")
+    rows = make_table("NAME", "CREATED", "FROM", "ID", no_wrap={"CREATED"})
     for one in reply["items"]:
         rows.add_row(
             Text(one["name"]),

@@ -106,7 +106,9 @@ def import_(file: Path, data: str | None, *, system: bool, as_json: bool) -> Non
         return
     _print(f"{done.entries} entries in the file, {done.changed} of them new to this node")
     if done.conflicts:
-        _print(f"{done.conflicts} are in conflict; once the node runs: aeorsync conflicts list")
+        _print(
+            f"{done.conflicts} are in conflict; start the node, then run: aeorsync conflicts list"
+        )
     if done.skipped:
         _print(
             f"{done.skipped} system entries (API keys, snapshots) skipped; --system imports them"

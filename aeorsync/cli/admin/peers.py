@@ -267,7 +267,7 @@ def _validate_globs(flag: str, given: list[str] | None) -> list[str] | None:
 def _render_removed_peer(reply: JsonResponse, readd_command: str) -> list[RenderableType]:
     lines: list[RenderableType] = [Text(f"peer {reply['node_id']} is removed; its files stay")]
     if not reply.get("peer_told", True):
-        reason = reply.get("reason") or "it does not respond"
+        reason = reply.get("reason") or "it did not respond"
         lines.append(
             Text(f"the peer was not notified ({reason}); remove this node there, too", "yellow")
         )

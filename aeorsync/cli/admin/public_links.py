@@ -216,7 +216,7 @@ def _render_link_list(reply: JsonResponse) -> list[RenderableType]:
         path = f"into {one['path']}" if one["hand_in"] else str(one["path"])
         link = str(one["url"] or f"key {one['key_id']}")
         rows.append((str(one["title"]), path, Text(until, "" if is_open else "red"), used, link))
-    return [*aligned_lines(("TITLE", "PATH", "UNTIL", "USED", "LINK"), rows)]
+    return [*aligned_lines(("TITLE", "PATH", "EXPIRES", "USED", "LINK"), rows)]
 
 
 def _format_day(ms: int) -> str:

@@ -137,11 +137,11 @@ def _render_snapshot_list(reply: JsonResponse) -> Iterable[RenderableType]:
         )
         for one in reply["items"]
     ]
-    return aligned_lines(("NAME", "MADE", "KIND", "ID"), rows)
+    return aligned_lines(("NAME", "CREATED", "KIND", "ID"), rows)
 
 
 def _render_created_snapshot(reply: JsonResponse) -> Iterable[RenderableType]:
-    word = "already exists, and nothing has changed since" if reply.get("duplicate") else "made"
+    word = "already exists, and nothing has changed since" if reply.get("duplicate") else "created"
     return [Text(f"snapshot {reply['name']} {word} (id {reply['id']})")]
 
 

@@ -182,18 +182,20 @@ def _render_added_user(reply: JsonResponse, node: TargetNode) -> list[Renderable
     key = reply.get("key")
     if key is None:
         if not reply["rules"]:
-            text = "nothing is granted yet: keys without rules of their own can do nothing"
+            text = (
+                "the user has no permissions yet: keys without rules of their own have no access"
+            )
             parts.append(Text(text, "yellow"))
         text = f"create a key: {_create_key_command(node, reply['username'])}"
         return [*parts, Text(text, "dim")]
     if not reply["rules"]:
         grant = node_command(node, "users", "set", reply["username"], "--write", "PATH")
-        parts.append(Text(f"but nothing is granted yet: {grant}", "yellow"))
+        parts.append(Text(f"the user has no permissions yet; to grant some: {grant}", "yellow"))
     return [*parts, Text(str(key["key"]), "bold"), Text("shown only once: keep it safe")]
 
 
 def _users_table(users: list[dict[str, Any]]) -> Table:
-    rows = make_table("USER", "STATE", "MAY", no_wrap={"USER"})
+    rows = make_table("USER", "STATE", "PERMISSIONS", no_wrap={"USER"})
     for one in users:
         name = Text(str(one["username"]), "bold")
         if one["is_duplicate"]:

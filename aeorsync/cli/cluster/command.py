@@ -459,13 +459,13 @@ def _leave_and_wait(node: TargetNode, *, removes: bool, as_json: bool) -> None:
 def _render_leave_result(node: TargetNode, state: JsonResponse) -> list[Text]:
     if state["deleted"]:
         return [Text(escape_unprintable(describe_leaving(state)), "yellow")]
-    lines = [Text("other nodes have everything: this one may be switched off")]
+    lines = [Text("the other nodes have all of its data: this node can be shut down")]
     if state["removed"]:
         lines.append(Text("it is removed from the cluster and can only rejoin as a new node"))
     else:
         for text, option in (
             ("To come back later, start it and run:", "--stay"),
-            ("If it will not come back, run this before you switch it off:", "--remove"),
+            ("If it will not come back, run this before you shut it down:", "--remove"),
         ):
             command = node_command(node, "cluster", "leave", option)
             lines += [Text(text, "dim"), Text(f"  {command}", "cyan")]

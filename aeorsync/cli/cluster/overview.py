@@ -172,7 +172,7 @@ def render_overview(reply: JsonResponse, target: TargetNode | None = None) -> li
         ],
         "LAG": [format_lag(node) for node in found],
         "ROLE": [format_role(node) for node in found],
-        "KEEPS": [format_stored_share(node) for node in found],
+        "STORES": [format_stored_share(node) for node in found],
     }
     shown = {name: cells for name, cells in columns.items() if any(cells)}
     rows = make_table(*shown)
@@ -239,7 +239,7 @@ def describe_leaving(state: JsonResponse) -> str:
         versions = format_count(state["deleted"], "old or deleted version")
         return f"other nodes have all current files, but lack {versions}{reason}"
     if state["done"]:
-        return "may be switched off"
+        return "can be shut down"
     if state["problem"]:
         return f"leaving: {state['problem']}"
     if state["files"]:
@@ -318,7 +318,7 @@ def _describe_problems(reply: JsonResponse, target: TargetNode | None) -> Iterat
             f"({needed}) are rejected"
         )
     elif is_used and voters % 2 == 0:
-        tolerance = f"{voters - needed or 'none'} may fail; with one node more, {needed - 1} may"
+        tolerance = f"{voters - needed or 'none'} can fail; with one more node, {needed - 1} can"
         yield f"a quorum of {voters} nodes is {needed}, so {tolerance}"
     if len(reply["nodes"]) == 1:
         yield (

@@ -42,8 +42,8 @@ from aeorsync.errors import AeorError, NotFoundError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
 
-_COLUMNS: Final = ("NODE", "PRESENCE", "LAG", "MOVES", "EXCHANGES")
-_DIRECTION_LABELS: Final = {"pull": "from it", "push": "to it"}
+_COLUMNS: Final = ("NODE", "PRESENCE", "LAG", "TRANSFER", "SYNCS")
+_DIRECTION_LABELS: Final = {"pull": "download", "push": "upload"}
 _MIN_SPEED_SAMPLE_MS: Final = 1_000
 """The minimum duration of a transfer before its speed is estimated."""
 _LOGGED_EVENTS: Final = ("entries_created", "entries_deleted", "conflicts_created", "syncs_failed")

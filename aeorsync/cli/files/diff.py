@@ -119,4 +119,4 @@ async def _select_versions(
 def _describe_version(one: "Version | None") -> str:
     if one is None:
         return "nothing (the file was deleted)"
-    return f"the {'present ' if one.end is None else ''}version of {format_time(one.written_at)}"
+    return f"the {'current ' if one.end is None else ''}version of {format_time(one.written_at)}"

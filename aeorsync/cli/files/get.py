@@ -253,7 +253,7 @@ class _Downloader:
             )
         except ConflictError as error:
             hint = "" if self._force else " (--force replaces files)"
-            raise ConflictError(f"{shown} exists; it was left alone{hint}") from error
+            raise ConflictError(f"{shown} exists; it was not overwritten{hint}") from error
         except BusyError as error:
             raise BusyError(f"another process is already fetching {shown}") from error
         except OSError as error:

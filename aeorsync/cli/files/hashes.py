@@ -52,7 +52,7 @@ def _hash_file_hex(file: Path) -> str:
         with file.open("rb") as opened:
             return hash_open_file(opened).hex()
     except FileNotFoundError as error:
-        raise CommandError(f"{file}: no such file here", Exit.NOT_FOUND) from error
+        raise CommandError(f"{file}: no such local file", Exit.NOT_FOUND) from error
     except OSError as error:
         raise CommandError(f"{file} cannot be read: {error.strerror}") from error
 

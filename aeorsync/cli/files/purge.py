@@ -399,10 +399,10 @@ def _render_purge_list(reply: JsonResponse) -> Iterable[Text]:
         elif one["entries"]:
             entries = format_count(one["entries"], "entry", "entries")
             drawn += _wrap_indented(
-                f"{entries} there again, perhaps with the same content", "yellow"
+                f"{entries} at this path again, possibly with the same content", "yellow"
             )
             drawn += _format_pending_nodes(one) or _wrap_indented(
-                "all nodes have removed the earlier ones", "dim"
+                "all nodes have removed the earlier entries", "dim"
             )
             continue
         drawn += _format_pending_nodes(one) or _wrap_indented("gone from all nodes", "green")

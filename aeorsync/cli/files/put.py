@@ -52,7 +52,9 @@ _REMOTE_PRIVATE_REASON: Final = (
 _HIDDEN_PRIVATE_REASON: Final = (
     "it is or was a private folder on the server; upload to it with a separate put"
 )
-_LOCAL_PRIVATE_REASON: Final = "it is private here, so it was not uploaded unencrypted"
+_LOCAL_PRIVATE_REASON: Final = (
+    "it is in a local private folder, so it was not uploaded unencrypted"
+)
 _MAX_SINGLE_LOOKUPS: Final = 50
 """Up to so many paths are looked up one by one on the server; for more, a listing is read."""
 _UNUSED_TEMP_FILE_TAG: Final = "0" * 8
@@ -71,7 +73,7 @@ def put(  # one parameter per flag
     """Store files and folders."""
     for source in sources:
         if source != _STDIN and not os.path.lexists(source):
-            raise CommandError(f"{source}: no such file or folder here", Exit.NOT_FOUND)
+            raise CommandError(f"{source}: no such local file or folder", Exit.NOT_FOUND)
     named: dict[str, Path] = {}
     for source in filter(os.path.isfile, sources):
         if not named.setdefault(source.name, source).samefile(source):
@@ -266,7 +268,9 @@ class _Uploader:
                 progress=self._progress.file_callback(path),
             )
         except PreconditionError as error:
-            raise PreconditionError(f"{path} exists on the server; it was left alone") from error
+            raise PreconditionError(
+                f"{path} exists on the server; it was not overwritten"
+            ) from error
         except NotFoundError as error:
             text = f"{path}: this key may not write there, or there is no such fork"
             raise NotFoundError(text) from error

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from aeorsync.cli.sync.local_restore import LocalFolder
     from aeorsync.client.model import RestoreResult
 
-_CHANGE_LABELS: Final = {"older": "older", "back": "back", "gone": "deleted"}
+_CHANGE_LABELS: Final = {"older": "reverted", "back": "recovered", "gone": "deleted"}
 """The label for each kind of change that a restore makes."""
 _MAX_CHANGES_SHOWN: Final = 10
 NO_VERSION_REASON: Final = "no version from then is kept, or no reachable node has its content"

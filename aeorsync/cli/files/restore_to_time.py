@@ -40,7 +40,7 @@ _STILL_DIFFERENT_REASON: Final = (
 )
 _BLOCKED_REASON: Final = "a directory is in its place, and has entries that cannot be deleted"
 _NO_VERSIONS_REASON: Final = (
-    "it was changed here, and the server would not keep that change as a version"
+    "it was changed locally, and the server would not keep that change as a version"
 )
 
 
@@ -230,7 +230,7 @@ def _format_summary(
         return Text(f"{name} is as it was {at}")
     if [one.path for one in done.changes] == [where.path] and done.changes[0].written_at:
         return Text(
-            f"{name} is back, as it was written {format_moment(done.changes[0].written_at)}"
+            f"{name} is restored, as it was written {format_moment(done.changes[0].written_at)}"
         )
     return Text(f"{name} is as it was {at}: {changed}")
 

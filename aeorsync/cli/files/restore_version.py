@@ -74,8 +74,8 @@ async def _require_version_exists(
 def _format_summary(target: RestoreTarget, done: RestoreResult, failures: RestoreFailures) -> Text:
     name = display_path(target.where)
     if not (done.changed or target.local_change_count or failures):
-        return Text(f"{name} is as it was already")
-    state = "is not fully restored" if failures else "is back"
+        return Text(f"{name} is already in that state")
+    state = "is not fully restored" if failures else "is restored"
     kept_as = (
         done.auto_snapshot and f"; the previous state is saved as snapshot {done.auto_snapshot}"
     )

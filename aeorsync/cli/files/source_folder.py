@@ -12,8 +12,8 @@ from aeorsync.folder.model.local import Fingerprint, join
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.model.steps import Plan, Upload
 
-_EXISTS_REASON = "it exists on the server; it was left alone"
-_PRIVATE_REASON = "it is a private folder here, so it was skipped; upload it separately"
+_EXISTS_REASON = "it exists on the server; it was not overwritten"
+_PRIVATE_REASON = "it is a local private folder, so it was skipped; upload it separately"
 
 
 class SourceFolder:
@@ -73,7 +73,7 @@ class SourceFolder:
         try:
             found = sorted(folder.iterdir(), key=attrgetter("name"))
         except OSError as error:
-            self._record_problem(path, f"it cannot be read here: {error.strerror}")
+            self._record_problem(path, f"it cannot be read locally: {error.strerror}")
             return
         for local_path in found:
             if not temp_names.is_temp(local_path.name):
@@ -91,9 +91,9 @@ class SourceFolder:
         except FileNotFoundError:
             return  # It was deleted meanwhile.
         except OSError as error:
-            problem, fingerprint, target = f"it cannot be read here: {error.strerror}", None, ""
+            problem, fingerprint, target = f"it cannot be read locally: {error.strerror}", None, ""
         if fingerprint is None:
-            problem = problem or "it is a special file here; it was left out"
+            problem = problem or "it is a special file; it was skipped"
         elif fingerprint.kind is Kind.SYMLINK:
             problem = problem or names.link_target_error(target)
         if fingerprint is None or problem is not None:

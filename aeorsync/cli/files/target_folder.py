@@ -146,12 +146,14 @@ class TargetFolder:
     ) -> str | None:
         """Return why the local entry is not replaced; None when it may be."""
         if fingerprint is None:
-            return "a special file is here; it was left alone"
+            return "the local path is a special file; it was not overwritten"
         if remote.kind == Kind.DIRECTORY:
-            return "it is a folder on the server but not locally; it was left alone"
+            return "it is a folder on the server but not locally; it was not overwritten"
         if fingerprint.kind is Kind.DIRECTORY:
-            return "a folder is here; it was left alone"
-        return None if self._force else "exists here; it was left alone (--force replaces files)"
+            return "the local path is a folder; it was not overwritten"
+        if self._force:
+            return None
+        return "exists locally; it was not overwritten (--force replaces files)"
 
     def _skip_with_problem(self, path: str, reason: str) -> None:
         self._skipped_paths.add(path)

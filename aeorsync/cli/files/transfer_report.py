@@ -90,7 +90,7 @@ class TransferReport:
             fields = {"files": self.transferred, "skipped": self.skipped, "bytes": self.size}
             print_json({**fields, "problems": problems})
         elif not is_quiet and make_console(err=True).is_terminal:
-            same = f", {self.skipped:,} there already" if self.skipped else ""
+            same = f", {self.skipped:,} already up to date" if self.skipped else ""
             text = (
                 f"{format_count(len(self.transferred), 'file')} "
                 f"{verb}{same}, {format_size(self.size)}"

@@ -219,7 +219,9 @@ def _format_undelete_hint(where: ServerPath, deleted: Sequence[TrashEntry]) -> l
     if not deleted:
         return []
     first, paths = deleted[-1].deleted_at, _outermost_paths(deleted)
-    fact = Text(f"Deleted in it {format_moment(first)}: {format_count(len(deleted), 'path')}")
+    fact = Text(
+        f"Deleted in this directory {format_moment(first)}: {format_count(len(deleted), 'path')}"
+    )
     if len(paths) > _MAX_COMMANDS:
         command = path_command("restore", where, "--at", format_exact_time(first - 1))
         return [fact, *suggestion_lines("to return to just before that", command)]
@@ -247,5 +249,5 @@ def _format_summary(
     is_itself = target.where.path in (done.paths or [done.path] * done.changed)
     if target.is_restored_on_disk or (is_itself and not done.private):
         inside = f", with {format_count(changed - 1, 'path')} in it" if changed > 1 else ""
-        return [Text(f"{name} is back{inside}")]
+        return [Text(f"{name} is restored{inside}")]
     return [Text(f"restored in {name}: {format_count(changed, 'path')}")]

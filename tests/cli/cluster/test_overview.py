@@ -73,7 +73,7 @@ def test_partial_replication_shows_the_share_of_each_node() -> None:
     alpha, beta = overview.summarize_nodes(status, [member(1), member(2)], placed)
     assert overview.format_stored_share(alpha) == "33 % of /, 67 % of /films"
     assert overview.format_stored_share(beta) == "50 % of /a, 50 % of /b, 50 % of /c, 2 more"
-    assert "KEEPS" not in seen([peer(2)], [member(1), member(2)])
+    assert "STORES" not in seen([peer(2)], [member(1), member(2)])
 
 
 def test_pending_fetches_show_their_duration_and_errors() -> None:
@@ -93,7 +93,7 @@ def test_a_leaving_node_shows_its_progress() -> None:
     assert "beta: leaving: 3 files (5.0 kB) to hand over" in text
     state |= {"done": True}
     text = seen([peer(2, name="beta")], members, {2: {"leaving": state}})
-    assert "beta: may be switched off" in text
+    assert "beta: can be shut down" in text
 
 
 def test_unconnected_members_are_shown_and_removed_ones_are_not() -> None:
@@ -135,9 +135,9 @@ def test_conflicts_are_reported_with_the_command_that_lists_them() -> None:
 @pytest.mark.parametrize(
     ("voters", "advice"),
     [
-        (2, "a quorum of 2 nodes is 2, so none may fail; with one node more, 1 may"),
+        (2, "a quorum of 2 nodes is 2, so none can fail; with one more node, 1 can"),
         (3, ""),
-        (4, "a quorum of 4 nodes is 3, so 1 may fail; with one node more, 2 may"),
+        (4, "a quorum of 4 nodes is 3, so 1 can fail; with one more node, 2 can"),
     ],
 )
 def test_an_even_number_of_voters_causes_advice_when_a_quorum_is_used(

@@ -39,7 +39,7 @@ def test_a_folder_with_no_restored_files_is_not_reported_as_restored(
     answer = UndeleteResult(path="/docs", changed=0, missing=["/docs/a"])
     monkeypatch.setattr(undelete, "run_on_paths", Mock(return_value=answer))
     done = aeorsync("restore", f"{REFUSING_URL}/docs", code=1)
-    assert ("is back" in done.out, "/docs/a" in done.out) == (False, True)
+    assert ("is restored" in done.out, "/docs/a" in done.out) == (False, True)
 
 
 def test_a_partial_restore_prints_one_json_object(aeorsync, monkeypatch) -> None:
