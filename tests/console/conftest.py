@@ -75,7 +75,7 @@ def signed_out(other_window: Window) -> Iterator[Page]:
 def browser_errors(request: pytest.FixtureRequest) -> PageErrors:
     """The collector with which a test declares the browser errors that it expects."""
     name = "other_window" if "signed_out" in request.fixturenames else "window"
-    return request.getfixturevalue(name).troubles
+    return request.getfixturevalue(name).errors
 
 
 @pytest.fixture

@@ -58,7 +58,7 @@ def page(cyrillic_node: NodeProcess, browser: Browser) -> Iterator[Page]:
         window.page.route("**/texts.json", lambda route: route.fulfill(json=texts, headers=fields))
         sign_in(window.page, cyrillic_node)
         yield window.page
-        assert not window.troubles.unexpected()
+        assert not window.errors.unexpected()
 
 
 def find_latin_words(page: Page, awaited: str) -> set[str]:

@@ -141,8 +141,8 @@ class Window:
         self.context.set_default_timeout(TIMEOUT_MS)
         self.context.add_init_script(_COUNT_REQUESTS)
         self.page = self.context.new_page()
-        self.troubles = PageErrors()
-        self.troubles.watch(self.page)
+        self.errors = PageErrors()
+        self.errors.watch(self.page)
 
     def close(self) -> None:
         """Close the window."""
@@ -180,9 +180,9 @@ class Window:
         self.context.clear_cookies()
 
     def _assert_no_errors(self) -> None:
-        unexpected = self.troubles.unexpected()
-        self.troubles.seen.clear()
-        self.troubles.expected.clear()
+        unexpected = self.errors.unexpected()
+        self.errors.seen.clear()
+        self.errors.expected.clear()
         assert not unexpected, unexpected
 
 
