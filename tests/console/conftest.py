@@ -160,5 +160,5 @@ def expect_text(within: Page | Locator, text: str) -> None:
 
 def open_and_wait_for_focus(page: Page, place: str) -> None:
     """Open a page and wait until it has focus and can receive key presses."""
-    browsers.go(page, place)
+    browsers.navigate(page, place)
     expect(page.get_by_role("heading", level=1)).to_be_focused()

@@ -16,7 +16,7 @@ from tests.support.browser import (
     PageErrors,
     audit_accessibility,
     check_layout,
-    go,
+    navigate,
     patched_browser,
 )
 from tests.support.nodes import NodeProcess, wait_until
@@ -35,7 +35,7 @@ def choose_photos(page: Page) -> None:
 def test_new_key_dialog_shows_permissions_and_usage_instructions(
     page: Page, node: NodeProcess
 ) -> None:
-    go(page, "access")
+    navigate(page, "access")
     press(page, "New key")
     page.get_by_role("textbox", name="Key name").fill("<b>Drone</b> pictures")
     choose_photos(page)
@@ -86,7 +86,7 @@ def test_a_key_is_renamed_limited_and_revoked(
     page: Page, node: NodeProcess, client: httpx.Client
 ) -> None:
     made = client.post("/auth/keys", json={"label": "Old name"}).json()
-    go(page, "access")
+    navigate(page, "access")
     choose_row_action(page, "Old name", "Edit")
     page.get_by_role("textbox", name="Key name").fill("New name")
     page.get_by_role("checkbox", name="Replace with new permissions").check()
@@ -102,7 +102,7 @@ def test_a_key_is_renamed_limited_and_revoked(
 
 
 def test_user_is_added_with_a_key_and_suspended(page: Page, node: NodeProcess) -> None:
-    go(page, "access")
+    navigate(page, "access")
     press(page, "Add user")
     page.get_by_role("textbox", name="Name").fill("priya")
     choose_photos(page)
@@ -122,7 +122,7 @@ def test_user_is_added_with_a_key_and_suspended(page: Page, node: NodeProcess) -
 
 
 def test_new_user_can_be_created_in_the_new_key_dialog(page: Page, signed_out: Page) -> None:
-    go(page, "access")
+    navigate(page, "access")
     press(page, "New key")
     page.get_by_role("textbox", name="Key name").fill("Office computer")
     page.get_by_role("combobox", name="User").select_option("New user")
@@ -141,7 +141,7 @@ def test_new_user_can_be_created_in_the_new_key_dialog(page: Page, signed_out: P
 
 def test_key_can_be_copied_without_the_clipboard_api(page: Page) -> None:
     page.context.grant_permissions(["clipboard-read", "clipboard-write"])
-    go(page, "access")
+    navigate(page, "access")
     press(page, "New key")
     page.get_by_role("textbox", name="Key name").fill("Copied")
     no_clipboard = """() => {
@@ -160,7 +160,7 @@ def test_key_can_be_copied_without_the_clipboard_api(page: Page) -> None:
 def test_device_is_added_with_an_invitation_code(
     page: Page, signed_out: Page, node: NodeProcess
 ) -> None:
-    go(page, "access")
+    navigate(page, "access")
     press(page, "Add device")
     dialog = page.get_by_role("dialog", name="Add device")
     press(dialog, "Photos")
@@ -201,7 +201,7 @@ def test_custom_rules_are_preserved_when_permissions_are_saved_unchanged(
 ) -> None:
     person = {"username": "omar", "rules": [{"/notes/*.md": "-r------"}]}
     client.post("/system/users", json=person).raise_for_status()
-    go(page, "access")
+    navigate(page, "access")
     choose_row_action(page, "omar", "Edit permissions")
     expect_text(page.get_by_role("dialog"), "Current permissions: read notes/*.md.")
     check_layout(page, "access-other-rules")
@@ -221,7 +221,7 @@ def test_double_click_creates_one_invitation_and_closed_dialog_does_not_poll(
 ) -> None:
     held: list[Route] = []
     page.route("**/invitations", lambda route: held.append(route))  # noqa: PLW0108
-    go(page, place)
+    navigate(page, place)
     press(page, opens)
     page.get_by_role("button", name=button).dblclick()
     wait_until(lambda: page.title() and held)

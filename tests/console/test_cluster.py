@@ -28,7 +28,7 @@ from tests.support.browser import (
     Window,
     audit_accessibility,
     check_layout,
-    go,
+    navigate,
 )
 from tests.support.nodes import NodeProcess, is_active, pair, wait_until
 from tests.support.ports import free_port
@@ -70,7 +70,7 @@ def peer(node: NodeProcess, second: NodeProcess, client: httpx.Client) -> str:
 
 @pytest.fixture
 def cluster(page: Page) -> Page:
-    go(page, "cluster")
+    navigate(page, "cluster")
     expect(page.get_by_role("heading", name="Workshop")).to_be_visible()
     return page
 
@@ -84,7 +84,7 @@ def open_with_modified_status(page: Page, change: Callable[[dict[str, Any]], Non
         route.fulfill(json=body)
 
     page.route("**/sync/status", answer)
-    go(page, "cluster")
+    navigate(page, "cluster")
 
 
 def terms(client: httpx.Client, peer: NodeProcess) -> dict[str, Any]:
@@ -152,7 +152,7 @@ def test_sync_runs_are_listed_and_filtered_by_node_and_result(
 def test_join_command_adds_a_node_that_can_then_be_removed_permanently(
     page: Page, second: NodeProcess, client: httpx.Client, tmp_path: Path
 ) -> None:
-    go(page, "")
+    navigate(page, "")
     page.get_by_role("link", name="Add node").click()
     dialog = page.get_by_role("dialog", name="Add node")
     expect_text(dialog, "This address works only on this machine.")
@@ -179,7 +179,7 @@ def test_join_command_adds_a_node_that_can_then_be_removed_permanently(
     links = {one["node_id"] for one in client.get("/sync/peers").json()["items"]}
     (lost,) = links - {second.node_id}
     client.patch(f"/sync/peers/{lost}", json={"label": "Old laptop"}).raise_for_status()
-    go(page, "cluster?again")
+    navigate(page, "cluster?again")
     choose_row_action(page, "Old laptop", "Remove permanently")
     press(page.get_by_role("dialog", name="Remove Old laptop permanently?"), "Remove permanently")
     expect_text(page, "Removed Old laptop.")
@@ -212,7 +212,7 @@ def test_unreachable_node_is_shown_with_its_last_seen_time(page: Page) -> None:
     text = "Last seen 3 min ago. The node will catch up automatically when it is back online."
     expect(page.get_by_text(text).first).to_be_visible()  # the page refreshes automatically
     peer_fields |= {"presence": "active", "behind_since": None}
-    go(page, "cluster?again")
+    navigate(page, "cluster?again")
     text = "This node cannot reach the peer, but the peer connects to this node."
     expect(page.get_by_text(text).first).to_be_visible()
 
@@ -275,7 +275,7 @@ def test_overview_heading_shows_sync_status_and_offers_to_resume_a_paused_peer(
     page: Page, client: httpx.Client, peer: str
 ) -> None:
     client.patch(peer, json={"label": "<i>Workshop</i> & Söhne"}).raise_for_status()
-    go(page, "")
+    navigate(page, "")
     title = page.get_by_role("heading", level=1)
     expect(title).to_have_text("Everything is in sync.")
     client.patch(peer, json={"enabled": False}).raise_for_status()
@@ -288,7 +288,7 @@ def test_overview_heading_shows_sync_status_and_offers_to_resume_a_paused_peer(
 def test_overview_mentions_the_exclusions_of_a_filtered_peer(
     page: Page, client: httpx.Client, peer: str
 ) -> None:
-    go(page, "")
+    navigate(page, "")
     about = page.get_by_role("listitem").filter(has_text="In sync")
     expect(about).to_contain_text("Has all changes from this node.")
     client.patch(peer, json={"excludes": ["**/*.tmp"]}).raise_for_status()
@@ -311,7 +311,7 @@ def test_file_and_folder_with_the_same_name_can_both_be_kept(
         put(client, "/contact", b"a file")
         put(other, "/contact/inside.txt", b"in a folder")
         other.patch(pause, json={"enabled": True}).raise_for_status()
-    go(page, "conflicts")
+    navigate(page, "conflicts")
     expect_text(page, "A file and a folder have the same name")
     check_layout(page, "conflict-file-and-folder")
     press(page, "Keep both")
@@ -331,7 +331,7 @@ def test_folder_policy_is_validated_created_and_removed(
     browser_errors: PageErrors,
 ) -> None:
     browser_errors.expect("400")
-    go(page, "cluster")
+    navigate(page, "cluster")
     press(page, "Add policy")
     dialog = page.get_by_role("dialog")
     dialog.get_by_label("Folder").fill("Photos/*.jpg")
@@ -364,7 +364,7 @@ def test_folder_policy_can_limit_the_number_of_copies(
 ) -> None:
     policy_body = {"path": "/Photos", "writers": [second.node_id]}
     client.put("/sync/policies", json=policy_body).raise_for_status()
-    go(page, "cluster")
+    navigate(page, "cluster")
     table = page.get_by_role("region", name="Folder policies")
     dialog = page.get_by_role("dialog")
     choose_row_action(page, "/Photos", "Edit")
@@ -379,7 +379,7 @@ def test_folder_policy_can_limit_the_number_of_copies(
 def test_node_role_can_be_set_to_reject_local_writes(
     page: Page, node: NodeProcess, second: NodeProcess, client: httpx.Client
 ) -> None:
-    go(page, "cluster")
+    navigate(page, "cluster")
     press(page, "Node roles")
     dialog = page.get_by_role("dialog", name="Node roles")
     boxes = dialog.get_by_role("checkbox", name="Rejects local writes")
@@ -403,7 +403,7 @@ def test_folder_on_a_non_writer_node_warns_that_changes_stay_local(
     policy_body = {"path": "/notes", "writers": [second.node_id]}
     client.put("/sync/policies", json=policy_body).raise_for_status()
     put(client, "/notes/a.txt", b"a")
-    go(page, "files")
+    navigate(page, "files")
     page.get_by_role("link", name="notes", exact=True).click()
     expect_text(page, "Changes made here stay on this node.")
     page.get_by_role("link", name="All files").click()
@@ -415,7 +415,7 @@ def test_data_placement_shows_each_nodes_share_and_pending_transfers(
     page: Page, client: httpx.Client
 ) -> None:
     films = "/<i>films"
-    go(page, "cluster")
+    navigate(page, "cluster")
     expect(page.get_by_role("heading", name="Folder policies")).to_be_visible()
     expect(page.get_by_role("region", name="Data placement")).to_be_hidden()
     client.put("/sync/policies", json={"path": films, "copies": 1}).raise_for_status()

@@ -18,7 +18,7 @@ from tests.console.conftest import (
     put,
     read,
 )
-from tests.support.browser import PHONE, PageErrors, audit_accessibility, check_layout, go
+from tests.support.browser import PHONE, PageErrors, audit_accessibility, check_layout, navigate
 from tests.support.nodes import NodeProcess
 
 pytestmark = pytest.mark.usefixtures("no_conflicts")
@@ -26,7 +26,7 @@ pytestmark = pytest.mark.usefixtures("no_conflicts")
 
 def open_conflicts(page: Page, path: str = "") -> None:
     """Open the conflict list, or the conflict at a path."""
-    go(page, f"conflicts{path}")
+    navigate(page, f"conflicts{path}")
     title = page.get_by_role("heading", level=1)
     expect(title).to_have_text(re.compile("^Conflicts$|conflicting versions$"))
 

@@ -21,7 +21,7 @@ from tests.support.browser import (
     PageErrors,
     audit_accessibility,
     check_layout,
-    go,
+    navigate,
     requests,
 )
 from tests.support.nodes import NodeProcess, wait_until
@@ -34,7 +34,7 @@ def folder_page(page: Page, client: httpx.Client, folder: str) -> Page:
     """The page of a folder with files and folders."""
     for name in TREE:
         put(client, f"{folder}/{name}", name.encode())
-    go(page, f"files{folder}")
+    navigate(page, f"files{folder}")
     expect(page.get_by_role("link", name="a.txt", exact=True)).to_be_visible()
     return page
 
@@ -183,7 +183,7 @@ def test_folder_is_restored_from_a_snapshot(
 ) -> None:
     made = client.post("/versions/snapshots", json={"name": "with inner"}).raise_for_status()
     delete(client, f"{folder}/inner")
-    go(folder_page, f"files{folder}?at={made.json()['id']}")
+    navigate(folder_page, f"files{folder}?at={made.json()['id']}")
     expect_text(folder_page, "Viewing snapshot")
     check_layout(folder_page, "files-snapshot")
     choose_row_action(folder_page, "inner", "Restore")
@@ -198,7 +198,7 @@ def test_copied_link_opens_the_same_file(folder_page: Page) -> None:
     choose_row_action(folder_page, "a.txt", "Copy link")
     expect_text(folder_page, "Link copied.")
     link = folder_page.evaluate("navigator.clipboard.readText()")
-    go(folder_page, "files")
+    navigate(folder_page, "files")
     folder_page.goto(link)
     expect(folder_page.get_by_role("region", name="File contents")).to_have_text("a.txt")
 
@@ -207,7 +207,7 @@ def test_connect_dialog_shows_webdav_addresses_and_commands(
     page: Page, node: NodeProcess, client: httpx.Client, folder: str
 ) -> None:
     put(client, f"{folder}/Tom's (old)/a.txt", b"")
-    go(page, f"files{folder}/Tom's (old)")
+    navigate(page, f"files{folder}/Tom's (old)")
     url = f"{node.url}/dav{folder}/Tom's%20(old)/"
     press(page, "Connect")
     dialog = page.get_by_role("dialog", name="Connect with WebDAV")

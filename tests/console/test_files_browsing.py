@@ -8,7 +8,7 @@ from blake3 import blake3
 from playwright.sync_api import Page, Route, expect
 
 from tests.console.conftest import choose_row_action, delete, expect_text, file_sizes, press, put
-from tests.support.browser import PageErrors, audit_accessibility, check_layout, go, requests
+from tests.support.browser import PageErrors, audit_accessibility, check_layout, navigate, requests
 from tests.support.nodes import NodeProcess
 
 ROW_HEIGHT = 44
@@ -45,7 +45,7 @@ def names(node: NodeProcess) -> list[str]:
 @pytest.fixture
 def large_folder(page: Page, names: list[str]) -> Page:
     """The page of the large folder, scrolled to the top."""
-    go(page, "files/archive")
+    navigate(page, "files/archive")
     expect_text(page, f"{len(names):,} items")
     scroll_to_row(page, 0)
     expect(page.get_by_role("link", name=names[0])).to_be_visible()
@@ -53,7 +53,7 @@ def large_folder(page: Page, names: list[str]) -> Page:
 
 
 def open_folder(page: Page, folder: str, count: int) -> None:
-    go(page, f"files{folder}")
+    navigate(page, f"files{folder}")
     expect_text(page, f"{count} items")
     expect(page.get_by_role("link", name="page-0000.txt")).to_be_visible()
 
@@ -121,7 +121,7 @@ def test_files_and_folders_are_found_by_a_part_of_their_names(large_folder: Page
 
 
 def test_search_result_links_to_its_folder(page: Page, node: NodeProcess) -> None:
-    go(page, "files/Photos")
+    navigate(page, "files/Photos")
     page.get_by_label("Search names").fill("ideas")
     page.get_by_role("link", name="ideas.md").click()
     page.get_by_role("link", name="/notes", exact=True).click()
@@ -144,7 +144,7 @@ def test_large_folder_sorts_in_both_directions_and_the_order_is_remembered(
         with large_folder.expect_response("**/files/archive/?*"):
             press(large_folder, f"Sort by {column}")
         expect(top, f"by {column}").to_contain_text(first)
-    go(large_folder, "files/notes")
+    navigate(large_folder, "files/notes")
     large_folder.reload()
     expect(top).to_contain_text("shopping.txt")
     press(large_folder, "Sort by name")
@@ -154,7 +154,7 @@ def test_large_folder_sorts_in_both_directions_and_the_order_is_remembered(
 def test_listing_updates_when_another_client_changes_the_folder(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
-    go(page, f"files{folder}")
+    navigate(page, f"files{folder}")
     expect_text(page, "This folder is empty")
     put(client, f"{folder}/fresh.txt", b"new")
     expect(page.get_by_role("link", name="fresh.txt")).to_be_visible()
@@ -175,7 +175,7 @@ def test_loading_indicator_is_shown_while_a_folder_is_being_fetched(
     page: Page, folder: str
 ) -> None:
     page.route(f"**/files{folder}/?*", lambda _: None)
-    go(page, f"files{folder}")
+    navigate(page, f"files{folder}")
     expect_text(page, "loading…")
 
 
@@ -184,7 +184,7 @@ def test_search_reports_incomplete_indexing_instead_of_no_matches(page: Page) ->
         "**/search?*",
         lambda route: route.fulfill(json={"items": [], "next": None, "indexed": 0.5}),
     )
-    go(page, "files/notes")
+    navigate(page, "files/notes")
     page.get_by_label("Search names").fill("rhinoceros")
     expect_text(page, "File contents are still being indexed.")
     page.unroute("**/search?*")
@@ -193,7 +193,7 @@ def test_search_reports_incomplete_indexing_instead_of_no_matches(page: Page) ->
 
 def test_name_search_matches_words_in_any_order_and_file_extensions(page: Page) -> None:
     for words in ("summer 2026", "*.SVG"):
-        go(page, f"files?find={words}")
+        navigate(page, f"files?find={words}")
         expect(page.get_by_role("grid", name=f"Search results for {words}")).to_contain_text(
             "summer.svg"
         )
@@ -210,7 +210,7 @@ TEXTS = {
 def test_files_are_found_by_content(page: Page, client: httpx.Client, folder: str) -> None:
     for path, text in TEXTS.items():
         put(client, folder + path, text.encode())
-    go(page, "files")
+    navigate(page, "files")
     page.get_by_label("Search names and contents").fill("harbour")
     expect(page.get_by_text("3 found", exact=True)).to_be_visible()
     rows = page.get_by_role("row")
@@ -255,7 +255,7 @@ def test_select_all_offers_no_actions_until_all_names_are_loaded(
 
 
 def test_select_all_selects_every_search_result(page: Page, names: list[str]) -> None:
-    go(page, "files?find=scan-1")
+    navigate(page, "files?find=scan-1")
     expect(page.get_by_role("link", name=names[1000])).to_be_visible()
     page.get_by_label("Select all").click()
     expect_text(page, "600 selected")
@@ -330,7 +330,7 @@ def test_many_files_are_deleted_and_restored_in_few_requests(
 
 
 def test_menus_and_dialogs_close_on_navigation(page: Page) -> None:
-    go(page, "files")
+    navigate(page, "files")
     page.get_by_role("link", name="notes", exact=True).click()
     press(page, "More actions for ideas.md")
     expect(page.get_by_role("menu")).to_be_visible()
@@ -365,7 +365,7 @@ def test_missing_folder_shows_not_found_and_links_to_its_parent(
     page: Page, browser_errors: PageErrors
 ) -> None:
     browser_errors.expect("404")
-    go(page, "files/notes/gone")
+    navigate(page, "files/notes/gone")
     expect(page.get_by_role("heading", name="Folder not found")).to_be_visible()
     expect(page.get_by_role("link", name="Up to notes")).to_be_visible()
 

@@ -17,7 +17,7 @@ from tests.console.conftest import (
 from tests.support.browser import (
     audit_accessibility,
     check_layout,
-    go,
+    navigate,
     requests,
     sign_in,
 )
@@ -30,7 +30,7 @@ TEXT = "Grüße, 10 €\nzweite Zeile\n"
 
 def open_preview(page: Page, folder: str, name: str) -> Locator:
     """Open the preview of a file and return the locator of its text."""
-    go(page, f"files{folder}?show={quote(name, safe='')}")
+    navigate(page, f"files{folder}?show={quote(name, safe='')}")
     panel = page.get_by_role("complementary", name="Preview")
     expect(panel.get_by_role("heading").first).to_be_visible()
     return page.get_by_role("region", name="File contents")
@@ -99,7 +99,7 @@ def test_unusual_file_names_are_displayed_safely(
     page: Page, client: httpx.Client, folder: str, name: str
 ) -> None:
     put(client, f"{folder}/{name}", b"odd")
-    go(page, f"files{folder}")
+    navigate(page, f"files{folder}")
     page.get_by_title(name, exact=True).last.click()
     expect(page.get_by_role("region", name="File contents")).to_have_text("odd")
     assert page.evaluate("window.hacked") is None
@@ -110,7 +110,7 @@ def test_right_to_left_override_in_a_file_name_is_masked(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     put(client, f"{folder}/letter\u202etxt.exe", b"MZ")
-    go(page, f"files{folder}")
+    navigate(page, f"files{folder}")
     expect(page.get_by_role("link", name="letter\ufffdtxt.exe")).to_be_visible()
 
 
@@ -155,7 +155,7 @@ def png(blue: int) -> bytes:
 def album(page: Page, client: httpx.Client, folder: str) -> Page:
     """The page of a folder with three images, a text file and an invalid image."""
     fill_album(client, folder)
-    go(page, f"files{folder}")
+    navigate(page, f"files{folder}")
     expect(thumbnails(page)).to_have_count(len(NAMES))
     return page
 
@@ -238,7 +238,7 @@ def test_a_small_file_with_too_many_pixels_is_not_decoded_for_a_thumbnail(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     put(client, f"{folder}/huge.png", blank_png(8200))
-    go(page, f"files{folder}")
+    navigate(page, f"files{folder}")
     content_hash = client.head(f"/files{folder}/huge.png").headers["X-AeorSync-Content-Hash"]
     stored_size = """(hash) => new Promise((resolve) => {
         const opening = indexedDB.open("thumbnails");
@@ -258,7 +258,7 @@ def test_the_preview_and_the_viewer_ask_before_they_decode_too_many_pixels(
 ) -> None:
     put(client, f"{folder}/a.png", png(0))
     put(client, f"{folder}/huge.png", blank_png(8200))
-    go(page, f"files{folder}")
+    navigate(page, f"files{folder}")
     picture = page.get_by_role("img", name="huge.png")
     thumbnails(page).first.click()
     expect_image_in_viewer(page, "a.png")

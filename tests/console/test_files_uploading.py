@@ -15,7 +15,7 @@ from tests.console.conftest import (
     put,
     read,
 )
-from tests.support.browser import PageErrors, check_layout, go, patched_browser, requests
+from tests.support.browser import PageErrors, check_layout, navigate, patched_browser, requests
 from tests.support.nodes import wait_until
 
 MIB = 1024 * 1024
@@ -29,7 +29,7 @@ FIRST_STRETCH_PROGRESS = re.compile(r"^8\.\d MB of 10 MB")
 @pytest.fixture
 def folder_page(page: Page, folder: str) -> Page:
     """The page of the test's folder."""
-    go(page, f"files{folder}")
+    navigate(page, f"files{folder}")
     expect(page.get_by_role("heading", name="This folder is empty")).to_be_visible()
     return page
 

@@ -16,7 +16,7 @@ from tests.console.conftest import (
     put,
     read,
 )
-from tests.support.browser import audit_accessibility, check_layout, go
+from tests.support.browser import audit_accessibility, check_layout, navigate
 from tests.support.nodes import wait_until
 from tests.support.pictures import blank_png
 
@@ -38,7 +38,7 @@ def test_previous_version_is_compared_restored_and_the_restore_undone(
     page: Page, client: httpx.Client, folder: str, plan_path: str
 ) -> None:
     now = read(client, plan_path)
-    go(page, f"files{folder}")
+    navigate(page, f"files{folder}")
     choose_row_action(page, "plan.md", "History")
     expect(versions(page)).to_have_count(2)
     expect(versions(page).first).to_contain_text("Current")
@@ -68,7 +68,7 @@ def test_previous_version_is_compared_restored_and_the_restore_undone(
 def test_undo_does_not_overwrite_a_later_change_by_someone_else(
     page: Page, ada: httpx.Client, plan_path: str
 ) -> None:
-    go(page, f"history{plan_path}")
+    navigate(page, f"history{plan_path}")
     press(page, "Restore")
     expect_text(page, "Restored plan.md as it was")
     put(ada, plan_path, b"newer")
@@ -84,7 +84,7 @@ def test_image_versions_are_shown_side_by_side(
         picture = f"""<svg xmlns="http://www.w3.org/2000/svg" width="60" height="40">
             <rect width="60" height="40" fill="{colour}"/></svg>"""
         put(writer, f"{folder}/flag.svg", picture.encode())
-    go(page, f"history{folder}/flag.svg")
+    navigate(page, f"history{folder}/flag.svg")
     expect(page.get_by_role("img", name="flag.svg")).to_have_count(2)
     check_layout(page, "history-pictures")
 
@@ -94,7 +94,7 @@ def test_a_comparison_asks_before_it_decodes_too_many_pixels(
 ) -> None:
     for writer, side in ((ada, 8), (client, 8200)):
         put(writer, f"{folder}/map.png", blank_png(side))
-    go(page, f"history{folder}/map.png")
+    navigate(page, f"history{folder}/map.png")
     expect(page.get_by_text("67 megapixels")).to_be_visible()
     expect(page.get_by_role("img", name="map.png")).to_have_count(1)
 
@@ -107,7 +107,7 @@ def test_lost_file_is_found_by_partial_name_and_date(
     put(client, plan_path, now)
     put(client, f"{folder}/Gardeners.txt", b"roses")
     delete(client, plan_path)
-    go(page, "files")
+    navigate(page, "files")
     page.get_by_role("navigation", name="Pages").get_by_role("link", name="History").click()
     expect(page.get_by_role("heading", name="Find a lost file")).to_be_visible()
     page.get_by_label("File name").fill("GARDEN")
@@ -137,7 +137,7 @@ def test_folder_restore_is_previewed_applied_and_undone(
     put(ada, plan_path, b"spoiled")
     delete(ada, f"{folder}/list.txt")
     put(ada, f"{folder}/new/rubbish.txt", b"rubbish")
-    go(page, f"history{folder}?at={then}")
+    navigate(page, f"history{folder}?at={then}")
     expect(page.get_by_role("heading", name="Changes to apply")).to_be_visible()
     rows = page.get_by_role("listitem")
     expect(rows.filter(has_text="plan.md")).to_contain_text("will be reverted")
@@ -159,7 +159,7 @@ def test_undoing_deletion_of_a_conflicted_file_restores_all_its_versions(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     create_conflict(client, f"{folder}/plan.txt")
-    go(page, f"files{folder}")
+    navigate(page, f"files{folder}")
     choose_row_action(page, "plan.txt", "Delete")
     expect_text(page, "Deleted plan.txt.")
     press(page, "Undo")

@@ -17,7 +17,7 @@ from tests.console.conftest import (
     press,
     put,
 )
-from tests.support.browser import PageErrors, Window, check_layout, go
+from tests.support.browser import PageErrors, Window, check_layout, navigate
 from tests.support.nodes import NodeProcess
 
 RULES = (
@@ -46,7 +46,7 @@ def page(window: Window, key: str) -> Iterator[Page]:
 
 
 def test_limited_key_sees_only_permitted_pages(page: Page) -> None:
-    go(page, "cluster")
+    navigate(page, "cluster")
     expect(page.get_by_role("heading", level=1)).to_have_text("All files")
     links = page.get_by_role("navigation", name="Pages").get_by_role("link")
     expect(links).to_have_text(["Files", "History", re.compile("Conflicts"), "Access"])
@@ -55,7 +55,7 @@ def test_limited_key_sees_only_permitted_pages(page: Page) -> None:
 
 
 def test_limited_key_sees_only_itself_on_the_access_page(page: Page) -> None:
-    go(page, "access")
+    navigate(page, "access")
     expect(page.get_by_role("row")).to_have_count(2)
     expect(page.get_by_role("row").last).to_contain_text(
         "Read, add to, edit and delete from guest/mine; read guest"
@@ -68,7 +68,7 @@ def test_limited_key_can_modify_and_find_only_permitted_files(
 ) -> None:
     for name in ("a.txt", "mine/c.txt"):
         put(client, f"/guest/{name}", b"x")
-    go(page, "files/guest")
+    navigate(page, "files/guest")
     press(page, "More actions for a.txt")
     expect(page.get_by_role("menuitem", name="Download")).to_be_visible()
     expect(page.get_by_role("menuitem", name="Delete")).to_be_hidden()
@@ -90,7 +90,7 @@ def test_limited_key_sees_and_resolves_only_permitted_conflicts(
 ) -> None:
     create_conflict(client, "/guest/mine/torn.txt")
     create_conflict(client, f"{folder}/secret/torn.txt")
-    go(page, "conflicts")
+    navigate(page, "conflicts")
     expect(page.get_by_role("button", name="Merge both")).to_be_visible()
     expect(page.get_by_text("secret")).to_have_count(0)
     press(page, "Merge both")
@@ -105,7 +105,7 @@ def test_limited_key_sees_history_only_of_readable_files(
     for path in ("/guest/plan.md", f"{folder}/plan.md"):
         put(ada, path, b"Hedge, 14 m")
         put(client, path, b"Hedge, 12 m")
-    go(page, "history?name=plan")
+    navigate(page, "history?name=plan")
     expect(page.get_by_role("link", name="plan.md", exact=True)).to_have_count(1)
     expect(page.get_by_role("button", name="Restore plan.md")).to_have_count(0)
     check_layout(page, "history-limited")
@@ -120,6 +120,6 @@ def test_dates_and_numbers_are_in_the_language_of_the_browser(
     page: Page, client: httpx.Client
 ) -> None:
     put(client, "/guest/old/a.bin", bytes(1500), **{"X-AeorSync-Mtime": "1709640000000"})
-    go(page, "files/guest/old")
+    navigate(page, "files/guest/old")
     expect(page.get_by_role("row")).to_contain_text("5. März 2024")
     expect(page.get_by_role("row")).to_contain_text("1,5 kB")

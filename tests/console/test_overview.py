@@ -12,7 +12,7 @@ from tests.console.conftest import (
     put,
 )
 from tests.support.browser import (
-    go,
+    navigate,
     sign_in,
 )
 from tests.support.nodes import NodeProcess, wait_until
@@ -25,7 +25,7 @@ def test_conflicts_are_counted_and_link_to_their_versions(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     create_conflict(client, f"{folder}/first.txt")
-    go(page, "")
+    navigate(page, "")
     expect(page.get_by_role("link", name="Compare the versions of first.txt")).to_be_visible()
     create_conflict(client, f"{folder}/second.txt")
     badge = page.get_by_role("link", name=re.compile("Conflicts"))

@@ -18,7 +18,7 @@ from tests.console.conftest import (
     put,
 )
 from tests.console.test_files_uploading import choose_uploads
-from tests.support.browser import PageErrors, audit_accessibility, check_layout, go
+from tests.support.browser import PageErrors, audit_accessibility, check_layout, navigate
 from tests.support.nodes import NodeProcess, wait_until
 
 HEADING = "Private folder: 2 files, 3.0 kB"
@@ -43,7 +43,7 @@ def folder(client: httpx.Client, folder: str) -> Iterator[str]:
 
 @pytest.fixture
 def folder_page(page: Page, folder: str) -> Page:
-    go(page, f"files{folder}")
+    navigate(page, f"files{folder}")
     expect(page.get_by_role("gridcell", name="Private folder")).to_be_visible()
     return page
 
@@ -69,7 +69,7 @@ def test_marker_file_explains_the_private_folder_and_how_to_open_it(
 
 def test_encrypted_store_offers_no_changes_and_no_search(page: Page, folder: str) -> None:
     for place in "diary.private", "diary.private/BBB?show=CCC":
-        go(page, f"files{folder}/{place}")
+        navigate(page, f"files{folder}/{place}")
         expect(page.get_by_role("heading", name=HEADING)).to_be_visible()
         for name in "Upload", "New folder", "Trash and versions":
             expect(page.get_by_role("button", name=name)).to_have_count(0)
@@ -83,7 +83,7 @@ def test_folder_url_of_the_marker_file_shows_the_private_folder(
     page: Page, folder: str, browser_errors: PageErrors
 ) -> None:
     browser_errors.expect("40[04]")
-    go(page, f"files{folder}/diary")
+    navigate(page, f"files{folder}/diary")
     expect(page.get_by_role("heading", name=HEADING)).to_be_visible()
 
 
@@ -145,7 +145,7 @@ def test_snapshot_restore_reports_private_folders_as_unchanged(
     made = client.post("/versions/snapshots", json={"name": "before"}).json()
     for name in "plain.txt", "diary.private/AAA":
         delete(client, f"{folder}/{name}")
-    go(page, f"files{folder.removesuffix('/own')}?at={made['id']}")
+    navigate(page, f"files{folder.removesuffix('/own')}?at={made['id']}")
     choose_row_action(page, "own", "Restore")
     expect(
         page.get_by_text(f"Private folders left unchanged: {folder}/diary.").first
@@ -161,7 +161,7 @@ def test_conflict_in_a_private_folder_must_be_resolved_with_the_client(
 ) -> None:
     create_conflict(client, f"{folder}/plain.txt")
     create_conflict(client, f"{folder}/diary.private/DDD")
-    go(page, f"conflicts{folder}/diary.private/DDD")
+    navigate(page, f"conflicts{folder}/diary.private/DDD")
     expect_text(page, "is private. Resolve this conflict with the aeorsync client")
     expect(page.get_by_role("button", name="Keep")).to_have_count(0)
     page.get_by_role("checkbox", name="Select all").check()

@@ -11,7 +11,7 @@ import pytest
 from playwright.sync_api import Page, Route, expect
 
 from tests.console.conftest import expect_text, file_sizes, press, put
-from tests.support.browser import PageErrors, audit_accessibility, go
+from tests.support.browser import PageErrors, audit_accessibility, navigate
 
 
 @pytest.fixture
@@ -117,7 +117,7 @@ def test_creator_of_an_upload_link_is_told_who_can_read_the_uploads(
 ) -> None:
     put(client, f"{folder}/inbox/a.txt", b"a")
     share(folder)
-    go(page, f"files{folder}")
+    navigate(page, f"files{folder}")
     page.get_by_role("checkbox", name="Select inbox").check()
     page.get_by_role("button", name="Share", exact=True).click()
     dialog = page.get_by_role("dialog", name="Share “inbox”")
@@ -129,7 +129,7 @@ def test_creator_of_an_upload_link_is_told_who_can_read_the_uploads(
 
 
 def test_link_is_created_copied_and_revoked(page: Page, client: httpx.Client) -> None:
-    go(page, "files")
+    navigate(page, "files")
     page.get_by_role("checkbox", name="Select Photos").check()
     page.get_by_role("button", name="Share", exact=True).click()
     dialog = page.get_by_role("dialog", name="Share “Photos”")

@@ -4,7 +4,7 @@ import httpx
 from playwright.sync_api import Page, expect
 
 from tests.console.conftest import expect_text, press, put
-from tests.support.browser import go
+from tests.support.browser import navigate
 
 
 def test_a_rename_is_one_line_of_the_latest_changes_and_not_in_the_trash(
@@ -12,12 +12,12 @@ def test_a_rename_is_one_line_of_the_latest_changes_and_not_in_the_trash(
 ) -> None:
     put(client, "/renaming/drafts/a.txt", b"a")
     client.patch("/files/renaming/drafts", json={"to": "/renaming/final"}).raise_for_status()
-    go(page, "")
+    navigate(page, "")
     lines = page.locator(".feed li")
     expect(lines.first).to_contain_text("final")
     expect(lines.first).to_contain_text("renamed from drafts")
     expect(lines.filter(has_text="deleted from /renaming")).to_have_count(0)
-    go(page, "files/renaming")
+    navigate(page, "files/renaming")
     press(page, "Trash and versions")
     page.get_by_role("menuitem", name="Trash").click()
     expect_text(page, "No deleted files in this folder.")

@@ -16,7 +16,7 @@ from tests.console.conftest import (
     press,
     put,
 )
-from tests.support.browser import Window, go
+from tests.support.browser import Window, navigate
 from tests.support.nodes import NodeProcess, pair, wait_until
 
 
@@ -105,7 +105,7 @@ def test_undoing_a_restore_reports_files_that_did_not_come_back(
     then = time.time_ns() // 10**6 + 2
     wait_until(lambda: time.time_ns() // 10**6 > then + 2)
     put(client, f"{folder}/plan", b"second")
-    go(page, f"history{folder}?at={then}")
+    navigate(page, f"history{folder}?at={then}")
     press(page, "Restore this state")
     expect(page.get_by_role("heading", name="Nothing to restore")).to_be_visible()
     alter_responses(page, "**/versions/restore/**", leave_one_out)

@@ -9,7 +9,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.console.conftest import expect_text, press, put
-from tests.support.browser import PHONE, PageErrors, audit_accessibility, go, sign_in
+from tests.support.browser import PHONE, PageErrors, audit_accessibility, navigate, sign_in
 from tests.support.nodes import NodeProcess, wait_until
 
 PAGES = [
@@ -81,7 +81,7 @@ def test_every_page_has_a_title_and_a_heading(page: Page) -> None:
 
 
 def test_console_can_be_navigated_by_keyboard(page: Page) -> None:
-    go(page, "")
+    navigate(page, "")
     page.reload()
     expect_heading(page, "Your files are stored only on this node.")
     page.keyboard.press("Tab")
@@ -134,7 +134,7 @@ def test_node_restart_loads_the_pending_page_and_keeps_form_input(
     signed_out.get_by_role("link", name="Cluster").click()
     killable_node.start()
     expect_text(signed_out, "Root hash")
-    go(signed_out, "cluster?add")
+    navigate(signed_out, "cluster?add")
     address = signed_out.get_by_label("Address the new node uses to reach this node")
     address.fill("https://files.example")
     expect(away).to_be_hidden()

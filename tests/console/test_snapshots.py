@@ -14,7 +14,7 @@ from tests.console.conftest import (
     press,
     put,
 )
-from tests.support.browser import audit_accessibility, go
+from tests.support.browser import audit_accessibility, navigate
 
 
 @pytest.fixture(autouse=True)
@@ -31,7 +31,7 @@ def create_snapshot(client: httpx.Client, name: str) -> None:
 
 
 def test_a_snapshot_is_taken_named_renamed_and_deleted(page: Page) -> None:
-    go(page, "snapshots")
+    navigate(page, "snapshots")
     press(page, "Create the first snapshot")
     name = page.get_by_role("textbox", name="Name")
     expect(name).not_to_have_value("")
@@ -54,7 +54,7 @@ def test_changes_since_a_snapshot_are_restored_per_file_or_folder_and_undone(
     put(client, "/trip/plan.txt", b"after")
     delete(client, "/trip/list.txt")
     put(client, "/trip/new.txt", b"new")
-    go(page, "snapshots")
+    navigate(page, "snapshots")
     page.get_by_role("link", name="Changes since Monday").click()
     expect_text(page, "1 modified, 1 deleted and 1 new")
     audit_accessibility(page, "snapshots-since")
@@ -96,7 +96,7 @@ def test_browsing_a_snapshot_shows_files_that_were_deleted_since(
 ) -> None:
     create_snapshot(client, "Friday")
     delete(client, "/trip")
-    go(page, "snapshots")
+    navigate(page, "snapshots")
     page.get_by_role("link", name="Browse Friday").click()
     expect(page.get_by_text("trip", exact=True).first).to_be_visible()
 
@@ -106,7 +106,7 @@ def test_undoing_a_restore_keeps_files_that_others_wrote_since(
 ) -> None:
     create_snapshot(client, "Saturday")
     put(client, "/trip/plan.txt", b"after")
-    go(page, "snapshots")
+    navigate(page, "snapshots")
     page.get_by_role("link", name="Changes since Saturday").click()
     press(page, "Restore this folder: trip")
     expect_text(page, "Restored trip.")

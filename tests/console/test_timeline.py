@@ -4,7 +4,7 @@ import httpx
 from playwright.sync_api import Locator, Page, expect
 
 from tests.console.conftest import choose_row_action, delete, expect_text, press, put, read
-from tests.support.browser import audit_accessibility, go
+from tests.support.browser import audit_accessibility, navigate
 
 
 def entries(page: Page) -> Locator:
@@ -20,7 +20,7 @@ def test_damage_is_marked_previewed_and_undone(
     for path in paths:
         put(ada, f"{path}.locked", b"unreadable")
         delete(ada, path)
-    go(page, f"files{folder}")
+    navigate(page, f"files{folder}")
     choose_row_action(page, "docs", "History")
     expect(entries(page)).to_have_count(2)
     burst, upload = entries(page).all()
@@ -46,7 +46,7 @@ def test_earlier_changes_are_shown_on_request(
 ) -> None:
     for number in range(22):
         put((client, ada)[number % 2], f"{folder}/{number}.txt", b"new")
-    go(page, f"history{folder}?timeline")
+    navigate(page, f"history{folder}?timeline")
     expect(entries(page)).to_have_count(20)
     press(page, "Show earlier changes")
     expect(entries(page)).to_have_count(22)
@@ -57,7 +57,7 @@ def test_a_time_before_the_first_upload_offers_no_restore(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     put(client, f"{folder}/plan.txt", b"first")
-    go(page, f"history{folder}?timeline")
+    navigate(page, f"history{folder}?timeline")
     page.get_by_role("link", name="Choose a time").click()
     expect(page.get_by_role("heading", name="No files yet")).to_be_visible()
     expect(page.get_by_role("button", name="Restore this state")).to_have_count(0)
@@ -70,7 +70,7 @@ def test_a_restore_that_leaves_a_file_out_says_so(
 ) -> None:
     put(client, f"{folder}/plan.txt", b"good")
     put(ada, f"{folder}/plan.txt", b"bad")
-    go(page, f"history{folder}?timeline")
+    navigate(page, f"history{folder}?timeline")
     entries(page).first.get_by_role("link").click()
     expect(page.get_by_role("heading", name="Changes to apply")).to_be_visible()
     result = {"changed": 1, "unknown": [f"{folder}/lost.txt"], "stays": 1, "before": None}

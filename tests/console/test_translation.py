@@ -12,7 +12,7 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from tests.console.conftest import create_conflict, expect_text, put
-from tests.support.browser import Window, go, sign_in
+from tests.support.browser import Window, navigate, sign_in
 from tests.support.nodes import NodeProcess
 
 ROOT = Path(__file__).parents[2]
@@ -88,7 +88,7 @@ def test_no_page_and_no_dialog_has_an_english_word_left(page: Page) -> None:
         ("upkeep", "Daily at", ()),
         ("files/1?show=0", "Type", ("New folder", "Trash and versions", "More actions for 1")),
     ):
-        go(page, place)
+        navigate(page, place)
         left[place] = find_latin_words(page, awaited)
         for name in buttons:
             page.get_by_role("button", name=pseudo_translate(name)).first.click()

@@ -195,7 +195,7 @@ def sign_in(page: Page, node: NodeProcess, key: str | None = None, place: str = 
     page.goto(f"{node.url}/console/#/{place}")
 
 
-def go(page: Page, place: str) -> None:
+def navigate(page: Page, place: str) -> None:
     """Navigate within the console, and clear the content of the previous page."""
     change = """(place) => new Promise((done) => {
         const hash = new URL(`#/${place}`, location).hash;
