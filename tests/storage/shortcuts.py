@@ -13,7 +13,7 @@ from aeorsync.storage.snapshots import snapshots
 from aeorsync.storage.store.base import StoredChunk
 from tests.storage.stores import lose
 from tests.support.cycles import put_large
-from tests.support.repositories import T, do, entry_at, put
+from tests.support.repositories import T, commit_operation, entry_at, put
 
 
 def winner(node: Repository, path: str) -> Version:
@@ -70,7 +70,7 @@ def put_with_manifest(node: Repository, path: str, data: bytes) -> None:
 
 def put_record(node: Repository, path: str, data: bytes) -> None:
     """Write a system record directly, as another program might."""
-    do(node, put_file, path, FileState(node.store_bytes(data), "application/json"))
+    commit_operation(node, put_file, path, FileState(node.store_bytes(data), "application/json"))
 
 
 def lose_record(node: Repository, folder: str) -> list[StoredChunk]:

@@ -20,7 +20,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
 from tests.storage.shortcuts import texts
 from tests.support.clock import FakeClock
-from tests.support.repositories import do, put
+from tests.support.repositories import commit_operation, put
 
 ACCESS = Access.from_rule_lists([[("/open/**", "-r------"), ("/single", "-r------")]])
 
@@ -45,9 +45,9 @@ def test_incremental_readable_set_matches_a_full_scan(
             with node.view() as view:
                 free = [other for other in paths if view.visible_at(other) is None]
             if path not in free and draw.random() < 0.3:
-                do(node, delete, path)
+                commit_operation(node, delete, path)
             elif path not in free and free and draw.random() < 0.5:
-                do(node, rename, path, draw.choice(free))
+                commit_operation(node, rename, path, draw.choice(free))
             else:
                 put(node, path, body, base=() if draw.random() < 0.3 else None)
             if draw.random() < 0.4:

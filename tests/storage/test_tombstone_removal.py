@@ -13,7 +13,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflicts
 from tests.support.repositories import (
-    do,
+    commit_operation,
     entry_at,
     exchange,
     files,
@@ -26,7 +26,7 @@ from tests.support.repositories import (
 def buried(node: Repository) -> tuple[bytes, Entry]:
     """Create a tombstone at /a and return its key and entry."""
     put(node, "/a", b"1")
-    do(node, delete, "/a")
+    commit_operation(node, delete, "/a")
     return b"a", entry_at(node, "/a")
 
 
@@ -46,7 +46,7 @@ def test_dropping_a_tombstone_changes_only_the_tombstone_tree(tmp_path: Path) ->
 def test_open_view_still_sees_dropped_tombstones(tmp_path: Path) -> None:
     with closing(open_repository(tmp_path)) as node:
         put_many(node, [f"/d/{number}" for number in range(299)])
-        do(node, delete, "/d", recursive=True)
+        commit_operation(node, delete, "/d", recursive=True)
         with node.view() as view:
             graves = list(view.tombstones())
             assert (
@@ -83,9 +83,9 @@ def test_failed_operation_drops_no_tombstone_and_an_edit_in_the_commit_wins(
         put_file(draft, path, file)
 
     with pytest.raises(BadRequestError):
-        do(node, both, "/")
+        commit_operation(node, both, "/")
     assert entry_at(node, "/a") == entry
-    do(node, both, "/a")
+    commit_operation(node, both, "/a")
     assert files(node) == {"/a": b"2"}
 
 

@@ -15,7 +15,7 @@ from aeorsync.storage.snapshots import snapshots
 from aeorsync.storage.snapshots.revisions import ForkRevision, PastRevision
 from aeorsync.storage.snapshots.snapshots import retained_roots
 from tests.storage.shortcuts import alone, snapshot, texts, tree_nodes
-from tests.support.repositories import do, entry_at, files, open_repository, put
+from tests.support.repositories import commit_operation, entry_at, files, open_repository, put
 
 PATHS = ("/a", "/d/b", "/d/e/c", "/z")
 NAMES = ("one", "two", "three")
@@ -59,7 +59,7 @@ class World:
         self.main[path] = data
 
     def delete(self, _: str, path: str) -> None:
-        do(self.node, delete, path)
+        commit_operation(self.node, delete, path)
         del self.main[path]
 
     def snapshot(self, name: str, _: str) -> None:
@@ -93,7 +93,7 @@ class World:
         self.forks[name].now[path] = data
 
     def fork_delete(self, name: str, path: str) -> None:
-        do(self.forked(name), delete, path)
+        commit_operation(self.forked(name), delete, path)
         self.forks[name].touched.add(path)
         del self.forks[name].now[path]
 
@@ -167,7 +167,7 @@ def test_fork_rejects_merging_peer_entries(node: Repository) -> None:
     fork = ForkRevision(node, alone(node, snapshots.make_fork, "f", ""))
     put(node, "/a", b"1")
     with pytest.raises(BadRequestError, match="in a fork"):
-        do(fork, lambda draft: draft.merge(b"a", entry_at(node, "/a"), 8))
+        commit_operation(fork, lambda draft: draft.merge(b"a", entry_at(node, "/a"), 8))
 
 
 def test_restoring_an_unchanged_folder_writes_nothing(node: Repository) -> None:

@@ -127,7 +127,7 @@ def entry_at(repository: Repository, path: str) -> Entry | None:
         return view.entry(to_key(parse(path)))
 
 
-def do(tree: Revision, operation: Callable[..., T], *values: object, **named: object) -> T:
+def commit_operation(tree: Revision, operation: Callable[..., T], *values: object, **named: object) -> T:
     """Commit ``operation(draft, ...)`` and wait until it is durable."""
     return tree.commit(lambda draft: operation(draft, *values, **named)).result(timeout=30)
 
@@ -139,5 +139,5 @@ def take_snapshot(repository: Repository, name: str) -> bytes:
     root, graves = head.root.hex(), head.graves.hex()
     record = Snapshot(id=name, name=name, root=root, graves=graves, created_at=1, node=head.node)
     content = repository.store_bytes(msgspec.json.encode(record))
-    do(repository, put_file, record.path, FileState(content, "application/json"))
+    commit_operation(repository, put_file, record.path, FileState(content, "application/json"))
     return head.root

@@ -24,7 +24,7 @@ from aeorsync.storage.changes.operations import FileState, SymlinkState
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict, sides, text, texts, winner
-from tests.support.repositories import do, entry_at, exchange, files, get, put, put_many
+from tests.support.repositories import commit_operation, entry_at, exchange, files, get, put, put_many
 
 
 def stated(
@@ -44,7 +44,7 @@ def commit(
         [one for one in changes if isinstance(one, kind)]
         for kind in (DeleteChange, FolderChange, PutChange)
     ]
-    return do(
+    return commit_operation(
         node,
         apply_batch,
         Batch(EVERYTHING, *kinds, refuses, node.known_versions() if knows else None),

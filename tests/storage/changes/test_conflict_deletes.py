@@ -15,7 +15,7 @@ from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict, sides, texts, winner
 from tests.support.clock import FakeClock
-from tests.support.repositories import do, exchange, get, memory_repository, pull, put
+from tests.support.repositories import commit_operation, exchange, get, memory_repository, pull, put
 
 
 def delete(node: Repository, version: Version, who: int = 0) -> Done:
@@ -39,7 +39,7 @@ def beside(node: Repository, other: Repository) -> Version:
 def test_users_who_keep_different_versions_keep_both(
     node: Repository, other: Repository, beside: Version
 ) -> None:
-    do(node, discard_version, "/f", beside.id)
+    commit_operation(node, discard_version, "/f", beside.id)
     delete(other, winner(other, "/f"))
     assert (texts(node), texts(other)) == ([b"second"], [b"first"])
     exchange(node, other)

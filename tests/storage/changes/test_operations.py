@@ -30,7 +30,7 @@ from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict, conflicts, sides, texts, winner
 from tests.support.clock import FakeClock
 from tests.support.repositories import (
-    do,
+    commit_operation,
     entry_at,
     exchange,
     files,
@@ -43,7 +43,7 @@ from tests.support.repositories import (
 
 def link(node: Repository, path: str, target: str) -> None:
     content = Content(content_hash(target.encode()), len(target))
-    do(node, put_symlink, path, SymlinkState(target, content))
+    commit_operation(node, put_symlink, path, SymlinkState(target, content))
 
 
 def names(node: Repository, folder: str) -> list[str]:
@@ -76,12 +76,12 @@ def test_empty_folder_remains_and_a_non_empty_one_needs_recursive_delete(
     node: Repository,
 ) -> None:
     put_many(node, ["/d/a", "/e/f/a"])
-    do(node, delete, "/d/a")
+    commit_operation(node, delete, "/d/a")
     assert (names(node, "/"), names(node, "/d")) == (["/d", "/e"], [])
-    do(node, delete, "/d")
+    commit_operation(node, delete, "/d")
     with pytest.raises(BadRequestError, match="not empty"):
-        do(node, delete, "/e")
-    do(node, delete, "/e", recursive=True)
+        commit_operation(node, delete, "/e")
+    commit_operation(node, delete, "/e", recursive=True)
     assert (files(node), names(node, "/")) == ({}, [])
 
 
@@ -89,13 +89,13 @@ def test_deleted_file_leaves_a_tombstone_and_can_be_restored_or_recreated(
     node: Repository,
 ) -> None:
     put(node, "/a", b"x")
-    do(node, delete, "/a")
+    commit_operation(node, delete, "/a")
     assert get(node, "/a") is None
     with node.view() as view:
         assert ([key for key, _ in view.tombstones()], list(view.walk())) == ([b"a"], [])
-    do(node, undelete, "/a")
+    commit_operation(node, undelete, "/a")
     assert get(node, "/a") == b"x"
-    do(node, delete, "/a")
+    commit_operation(node, delete, "/a")
     put(node, "/a", b"x")
     assert len(entry_at(node, "/a").versions) == 1
 
@@ -103,7 +103,7 @@ def test_deleted_file_leaves_a_tombstone_and_can_be_restored_or_recreated(
 def test_a_renamed_folder_takes_everything_along(node: Repository) -> None:
     for name in ("/d/a", "/d/e/b", "/d!", "/dd"):
         put(node, name, name.encode())
-    do(node, rename, "/d", "/n/p")
+    commit_operation(node, rename, "/d", "/n/p")
     assert files(node) == {"/d!": b"/d!", "/dd": b"/dd", "/n/p/a": b"/d/a", "/n/p/e/b": b"/d/e/b"}
     assert "/d" not in names(node, "/")
 
@@ -112,7 +112,7 @@ def test_a_rename_keeps_times_and_mode_and_takes_a_conflict_along(node: Reposito
     first = put(node, "/a", b"base")
     put(node, "/a", b"mine")
     before = put(node, "/a", b"yours", base=first.context, executable=True, mtime=42)
-    do(node, rename, "/a", "/b")
+    commit_operation(node, rename, "/a", "/b")
     after = winner(node, "/b")
     assert (after.created, after.mtime, after.executable) == (before.created, 42, True)
     assert (conflicts(node), texts(node, "/b")) == (["/b"], [b"yours", b"mine"])
@@ -121,7 +121,7 @@ def test_a_rename_keeps_times_and_mode_and_takes_a_conflict_along(node: Reposito
 def test_a_copy_leaves_the_original(node: Repository) -> None:
     put(node, "/d/a", b"1")
     link(node, "/d/l", "a")
-    assert do(node, copy, "/d", "/to") == ["/to/d", "/to/d/a", "/to/d/l"]
+    assert commit_operation(node, copy, "/d", "/to") == ["/to/d", "/to/d/a", "/to/d/l"]
     assert files(node) == {"/d/a": b"1", "/to/d/a": b"1"}
     assert names(node, "/to/d") == ["/to/d/a", "/to/d/l"]
 
@@ -165,7 +165,7 @@ def test_invalid_operation_is_rejected_and_changes_nothing(node: Repository, cas
     link(node, "/l", "/other")
     (error, words, *operation), head = REFUSED[case], node.head
     with pytest.raises(error, match=words):
-        do(node, *operation)
+        commit_operation(node, *operation)
     assert node.head == head
 
 
@@ -180,12 +180,12 @@ def test_conditions_are_checked_before_anything_is_written(node: Repository) -> 
         ("/none", Conditions(if_match="*")),
     ):
         with pytest.raises(PreconditionError):
-            do(node, put_file, path, file, conditions)
+            commit_operation(node, put_file, path, file, conditions)
     with pytest.raises(PreconditionError):
-        do(node, delete, "/a", conditions=Conditions(if_match=(None,)))
+        commit_operation(node, delete, "/a", conditions=Conditions(if_match=(None,)))
     assert node.head == head
-    do(node, put_file, "/a", file, Conditions(if_match=(None, current)))
-    do(node, put_file, "/b", file, Conditions(if_none_match="*"))
+    commit_operation(node, put_file, "/a", file, Conditions(if_match=(None, current)))
+    commit_operation(node, put_file, "/b", file, Conditions(if_none_match="*"))
     assert files(node) == {"/a": b"new", "/b": b"new"}
 
 
@@ -240,10 +240,10 @@ def test_replacing_rename_or_copy_is_a_single_commit(node: Repository, operation
     made: list[object] = []
     node.add_commit_listener(made.append)
     with pytest.raises(ConflictError):
-        do(node, operation, "/d", "/x")
-    do(node, operation, "/d", "/x", replaces=True)
-    do(node, operation, "/f", "/x/a", replaces=True)
-    do(node, operation, "/x/e", "/x/a", replaces=True)
+        commit_operation(node, operation, "/d", "/x")
+    commit_operation(node, operation, "/d", "/x", replaces=True)
+    commit_operation(node, operation, "/f", "/x/a", replaces=True)
+    commit_operation(node, operation, "/x/e", "/x/a", replaces=True)
     assert len(made) == 3
     kept = {} if operation is rename else {"/d/a": b"/d/a", "/d/e/b": b"/d/e/b", "/f": b"/f"}
     kept |= {} if operation is rename else {"/x/e/b": b"/d/e/b"}

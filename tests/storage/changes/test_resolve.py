@@ -20,7 +20,7 @@ from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict, conflicts, sides, text, texts, winner
 from tests.support.clock import FakeClock
 from tests.support.cycles import remove
-from tests.support.repositories import do, exchange, files, get, memory_repository, put, put_many
+from tests.support.repositories import commit_operation, exchange, files, get, memory_repository, put, put_many
 
 # Picking
 
@@ -36,8 +36,8 @@ def test_a_write_from_an_older_base_is_a_conflict_that_one_call_resolves(
     assert node.conflict("/f").visible.conflict_type == "ConcurrentModify"
     assert texts(node) == [b"yours", b"mine"]
     with pytest.raises(NotFoundError, match="no version"):
-        do(node, resolve, "/f", "1-1")
-    do(node, resolve, "/f", mine.id if pick == "id" else pick)
+        commit_operation(node, resolve, "/f", "1-1")
+    commit_operation(node, resolve, "/f", mine.id if pick == "id" else pick)
     assert (get(node, "/f"), node.conflict("/f"), conflicts(node)) == (stays, None, [])
 
 
@@ -48,7 +48,7 @@ def test_resolving_to_the_deletion_deletes(node: Repository, other: Repository) 
     put(other, "/f", b"edited")
     exchange(node, other)
     assert [one.visible.conflict_type for one in node.conflicts()] == ["ModifyDelete"]
-    do(node, resolve, "/f", "loser")
+    commit_operation(node, resolve, "/f", "loser")
     exchange(node, other)
     assert (files(node), files(other), conflicts(other)) == ({}, {}, [])
 
@@ -59,7 +59,7 @@ def test_discarding_the_loser_does_not_conflict_with_an_edit_of_the_winner(
     loser, shown = put(node, "/f", b"given up"), put(other, "/f", b"shown")
     exchange(node, other)
     put(node, "/f", b"shown, and edited", base=shown.context)
-    assert do(other, discard_version, "/f", loser.id).updated == shown.updated
+    assert commit_operation(other, discard_version, "/f", loser.id).updated == shown.updated
     exchange(node, other)
     assert texts(node) == texts(other) == [b"shown, and edited"]
     assert conflicts(node) == conflicts(other) == []
@@ -70,7 +70,7 @@ def test_discarding_the_loser_does_not_conflict_with_an_edit_of_the_winner(
 
 def keep(node: Repository, path: str, *how: object) -> list[str]:
     """Keep both, and return the paths of the copies."""
-    return [copy.path for copy in do(node, keep_both, path, *how)[1]]
+    return [copy.path for copy in commit_operation(node, keep_both, path, *how)[1]]
 
 
 def test_keep_both_saves_the_loser_under_the_name_with_its_mtime_and_mode(
@@ -140,7 +140,7 @@ def test_a_name_that_cannot_be_used_on_every_disk_changes_nothing(
 
 def test_a_symlink_is_saved_as_the_link_it_is(node: Repository) -> None:
     put(node, "/f", b"file", base=())
-    do(
+    commit_operation(
         node,
         put_symlink,
         "/f",
@@ -157,7 +157,7 @@ def test_edit_is_saved_as_a_copy_only_if_the_deletion_is_picked(
 ) -> None:
     first = put(node, "/f", b"first")
     put(node, "/f", b"edited")
-    do(node, operations.delete_entry, "/f", first.context)
+    commit_operation(node, operations.delete_entry, "/f", first.context)
     assert keep(node, "/f", "g", pick) == copies
     assert (files(node), conflicts(node)) == ({path: b"edited"}, [])
 
@@ -168,7 +168,7 @@ def test_keep_both_does_not_keep_a_deleted_version_of_the_folder(
     put(node, "/f/old", b"old")
     exchange(node, other)
     put(other, "/f/in", b"in")
-    do(node, operations.delete, "/f", recursive=True)
+    commit_operation(node, operations.delete, "/f", recursive=True)
     put(third := memory_repository(9), "/f", b"file")
     exchange(node, other)
     exchange(node, third)
@@ -187,12 +187,12 @@ def test_keep_both_changes_nothing_without_permission_for_the_copy(node: Reposit
 # Undoing
 
 WAYS = {
-    "winner": lambda node: do(node, resolve, "/f", "winner"),
-    "loser": lambda node: do(node, resolve, "/f", "loser"),
-    "keep both": lambda node: do(node, keep_both, "/f", "g")[0],
+    "winner": lambda node: commit_operation(node, resolve, "/f", "winner"),
+    "loser": lambda node: commit_operation(node, resolve, "/f", "loser"),
+    "keep both": lambda node: commit_operation(node, keep_both, "/f", "g")[0],
     "combine": lambda node: put(node, "/f", b"ours and theirs"),
-    "delete": lambda node: do(node, operations.delete_entry, "/f", None),
-    "give up": lambda node: do(node, discard_version, "/f", sides(node)[1].id),
+    "delete": lambda node: commit_operation(node, operations.delete_entry, "/f", None),
+    "give up": lambda node: commit_operation(node, discard_version, "/f", sides(node)[1].id),
 }
 
 
@@ -219,7 +219,7 @@ def take_back(node: Repository, version: Version) -> list[str]:
     """Undo the resolution that wrote a version. Return the copies that remain."""
     with node.view() as view:
         known = find_resolved_conflict(view, "/f", version.id)
-    return [copy.path for copy in do(node, undo_resolution, "/f", version.id, known)[1]]
+    return [copy.path for copy in commit_operation(node, undo_resolution, "/f", version.id, known)[1]]
 
 
 def settle_and_undo(nodes: list[Repository], way: str) -> None:
@@ -320,7 +320,7 @@ def test_file_and_folder_conflict_keeps_the_folder_and_can_be_undone(
     with pytest.raises(ConflictError):
         keep(node, "/f", "g", file.id)
     if is_picked:
-        do(node, resolve, "/f", file.id)
+        commit_operation(node, resolve, "/f", file.id)
         exchange(node, other)
     before = shown(node)
     assert len(before) == 2 - is_picked

@@ -15,7 +15,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.restore import restore_path
 from tests.storage.shortcuts import conflicts
 from tests.support.cycles import remove
-from tests.support.repositories import do, exchange, put, put_many
+from tests.support.repositories import commit_operation, exchange, put, put_many
 
 
 def test_large_rename_sorts_its_keys_once(
@@ -28,7 +28,7 @@ def test_large_rename_sorts_its_keys_once(
         return draft.keys_inside("/b")
 
     with patch.object(drafts, "insort", wraps=drafts.insort) as insort:
-        assert do(node, operation) == [b"b\0%03d" % number for number in range(200)]
+        assert commit_operation(node, operation) == [b"b\0%03d" % number for number in range(200)]
     assert insort.call_count <= 2
 
 
@@ -44,7 +44,7 @@ def give_way(draft: Draft) -> None:
 
 def settle_the_file(node: Repository) -> None:
     put(node, "/d/x", b"another", base=())
-    do(node, resolve.resolve, "/d/x", "winner")
+    commit_operation(node, resolve.resolve, "/d/x", "winner")
 
 
 def drop_and_restore(node: Repository, what: str) -> None:
@@ -60,9 +60,9 @@ THEN = {
     "the inside goes": (lambda node: drop(node, "/d/x/y"), []),
     "the file goes": (lambda node: drop(node, "/d/x"), []),
     "both go": (lambda node: drop(node, "/d/x/y", "/d/x"), []),
-    "the file gives way to a folder": (lambda node: do(node, give_way), []),
+    "the file gives way to a folder": (lambda node: commit_operation(node, give_way), []),
     "versions of the file are settled": (settle_the_file, ["/d/x"]),
-    "both are moved": (lambda node: do(node, rename, "/d/x", "/e"), ["/e"]),
+    "both are moved": (lambda node: commit_operation(node, rename, "/d/x", "/e"), ["/e"]),
     "both come back with the tree": (lambda node: drop_and_restore(node, "/"), ["/d/x"]),
     "both come back with their folder": (lambda node: drop_and_restore(node, "/d"), ["/d/x"]),
 }

@@ -28,7 +28,7 @@ from tests.storage.shortcuts import lose_record, text
 from tests.support.clock import FakeClock
 from tests.support.memory_store import MemoryStore
 from tests.support.repositories import (
-    do,
+    commit_operation,
     exchange,
     files,
     get,
@@ -81,18 +81,18 @@ def test_what_is_replaced_by_a_move_or_by_a_new_file_after_a_deletion_is_kept(no
     put(node, "/g", b"moved")
     save(node, clock, b"under the move")
     for operation, *paths in ((delete, "/f"), (rename, "/g", "/f")):
-        do(node, operation, *paths)
+        commit_operation(node, operation, *paths)
         assert past(node) == {b"under the move": "deleted"}
         clock.now += HOUR_MS
-    do(node, delete, "/f")
-    do(node, undelete, "/f")
+    commit_operation(node, delete, "/f")
+    commit_operation(node, undelete, "/f")
     assert get(node, "/f") == b"moved"
     assert past(node) == {b"under the move": "deleted", b"moved": "deleted"}
 
 
 def test_deleted_version_is_retained_despite_a_concurrent_new_file(node, other, clock) -> None:
     save(node, clock, b"hers")
-    do(node, delete, "/f")
+    commit_operation(node, delete, "/f")
     put(other, "/f", b"his")
     exchange(node, other)
     assert past(node) == {b"hers": "deleted"}
@@ -106,7 +106,7 @@ def test_deleted_version_is_retained_despite_a_concurrent_new_file(node, other, 
 
 def test_moved_file_is_retained_even_if_edited_immediately(node, clock) -> None:
     save(node, clock, b"old", path="/d/f")
-    do(node, rename, "/d", "/e")
+    commit_operation(node, rename, "/d", "/e")
     put(node, "/e/f", b"new")
     assert past(node, "/e/f") == {b"old": "replaced"}
 
@@ -123,7 +123,7 @@ def test_versions_are_retained_despite_clock_skew_between_nodes(node, clock, ahe
 
 def test_deleted_file_with_a_future_mtime_is_retained_when_replaced(node, clock) -> None:
     save(node, clock, b"a boat", mtime=(clock.now + DAY_MS) * 1_000_000)
-    do(node, delete, "/f")
+    commit_operation(node, delete, "/f")
     put(node, "/f", b"a house")
     assert past(node) == {b"a boat": "deleted"}
 
@@ -213,7 +213,7 @@ def test_a_deleted_file_with_an_old_date_is_not_thinned_out_for_an_older_version
 ) -> None:
     save(node, clock, b"first")
     save(node, clock, b"second", mtime=5)
-    do(node, delete, "/f")
+    commit_operation(node, delete, "/f")
     save(node, clock, b"third", stands=2 * HOUR_MS)
     assert (remove_surplus_versions(node), past(node)) == (
         0,

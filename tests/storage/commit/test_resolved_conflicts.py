@@ -27,7 +27,7 @@ from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict, conflicts, text
 from tests.support.clock import FakeClock
 from tests.support.no_history import keep_no_versions
-from tests.support.repositories import do, entry_at, exchange, files, get, put
+from tests.support.repositories import commit_operation, entry_at, exchange, files, get, put
 
 
 def kept(node: Repository, path: str = "/f") -> list[bytes]:
@@ -43,9 +43,9 @@ def collect(node: Repository, clock: FakeClock) -> None:
 @pytest.mark.parametrize(
     ("settle", "shown", "given"),
     [
-        (lambda node: do(node, resolve, "/f", "winner"), b"second", [b"first"]),
-        (lambda node: do(node, resolve, "/f", "loser"), b"first", [b"second"]),
-        (lambda node: do(node, delete, "/f"), None, [b"first"]),
+        (lambda node: commit_operation(node, resolve, "/f", "winner"), b"second", [b"first"]),
+        (lambda node: commit_operation(node, resolve, "/f", "loser"), b"first", [b"second"]),
+        (lambda node: commit_operation(node, delete, "/f"), None, [b"first"]),
         (lambda node: put(node, "/f", b"merged"), b"merged", [b"first", b"second"]),
     ],
     ids=["pick the winner", "pick the loser", "delete", "write over both"],
@@ -64,7 +64,7 @@ def test_edit_is_retained_when_deleted_on_a_node_that_had_not_received_it(node, 
     """The tombstone can record only the content that its node had."""
     put(node, "/f", b"old")
     exchange(node, other)
-    do(other, delete, "/f", conditions=Conditions(base=put(node, "/f", b"new").context))
+    commit_operation(other, delete, "/f", conditions=Conditions(base=put(node, "/f", b"new").context))
     exchange(node, other)
     assert (files(node), files(other), kept(node)) == ({}, {}, [b"new"])
     with other.view() as view:
@@ -75,8 +75,8 @@ def test_edit_is_retained_when_deleted_on_a_node_that_had_not_received_it(node, 
 def test_discarded_version_expires_at_the_same_time_as_a_deleted_file(node, clock) -> None:
     conflict(node, "/f")
     put(node, "/deleted", b"deleted")
-    settled = do(node, resolve, "/f", "winner")
-    do(node, delete, "/deleted")
+    settled = commit_operation(node, resolve, "/f", "winner")
+    commit_operation(node, delete, "/deleted")
     graves = TombstoneCollector(node, clock, retention_s=30 * 86_400)
     for days, left in ((20, [b"loser"]), (10, [])):
         clock.now += days * DAY_MS
@@ -95,7 +95,7 @@ def test_discarded_version_expires_at_the_same_time_as_a_deleted_file(node, cloc
 def test_conflict_at_a_very_long_path_resolves_without_retaining_the_loser(node) -> None:
     path = "/" + "/".join([*["d" * 250] * 16, "f" * 70])
     conflict(node, path)
-    do(node, resolve, path, "winner")
+    commit_operation(node, resolve, path, "winner")
     assert (get(node, path), kept(node, path)) == (b"winner", [])
 
 

@@ -12,7 +12,7 @@ from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import winner
 from tests.support.clock import FakeClock
 from tests.support.fake_placement import FakePlacement
-from tests.support.repositories import do, get, memory_repository, put
+from tests.support.repositories import commit_operation, get, memory_repository, put
 
 
 @pytest.fixture(autouse=True)
@@ -53,14 +53,14 @@ def test_client_must_upload_collected_content_again_wherever_it_is_placed(
     GarbageCollector(node, clock).run()
     file = FileState(content, "text/plain")
     with pytest.raises(UnavailableError):
-        do(node, put_file, "/away/new", file)
+        commit_operation(node, put_file, "/away/new", file)
 
 
 def test_copying_a_remote_file_to_a_local_path_makes_its_content_owed(
     node: Repository,
 ) -> None:
     tell(node, "/away/film")
-    do(node, copy, "/away/film", "/mine")
+    commit_operation(node, copy, "/away/film", "/mine")
     assert node.placement.has_missing_content
 
 

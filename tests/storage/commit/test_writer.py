@@ -24,7 +24,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.revisions import PastRevision
-from tests.support.repositories import do, entry_at, files, get, memory_repository, put, put_many
+from tests.support.repositories import commit_operation, entry_at, files, get, memory_repository, put, put_many
 
 
 def putting(path: str) -> Callable[[Draft], object]:
@@ -84,7 +84,7 @@ def test_concurrent_write_stays_or_moves_with_its_folder(
 ) -> None:
     put(node, path, b"newer")
     assert "/docs/a" in files(node)
-    do(node, ready)
+    commit_operation(node, ready)
     moved = dict.fromkeys(["/moved/a", "/moved/b", "/moved/sub/c", "/other"], b"x")
     assert files(node) == moved | {path.replace("/docs", "/moved"): b"newer"}
 
@@ -94,14 +94,14 @@ def test_prepared_move_fails_if_the_target_was_created_meanwhile(
 ) -> None:
     put(node, "/moved", b"mine")
     with pytest.raises(AeorError, match="exists already"):
-        do(node, ready)
+        commit_operation(node, ready)
     assert {"/docs/a", "/moved"} <= files(node).keys()
 
 
 def test_operation_that_failed_in_preparation_is_retried_at_commit(node: Repository) -> None:
     ready = node.run_detached(MOVING)
     put(node, "/docs/a", b"x")
-    do(node, ready)
+    commit_operation(node, ready)
     assert files(node) == {"/moved/a": b"x"}
 
 
@@ -116,7 +116,7 @@ def in_one_commit(draft: Draft, first: Callable, *others: Callable) -> None:
 def test_prepared_move_sees_earlier_edits_in_the_same_commit(
     node: Repository, ready: Callable
 ) -> None:
-    do(node, in_one_commit, partial(delete, path="/docs/a"), ready)
+    commit_operation(node, in_one_commit, partial(delete, path="/docs/a"), ready)
     assert files(node).keys() == {"/moved/b", "/moved/sub/c", "/other"}
 
 
@@ -124,7 +124,7 @@ def test_edits_after_a_prepared_move_in_the_same_commit_apply(
     node: Repository, ready: Callable
 ) -> None:
     after = partial(delete, path="/moved/a"), partial(rename, path="/moved/b", to="/c")
-    do(node, in_one_commit, ready, *after)
+    commit_operation(node, in_one_commit, ready, *after)
     assert files(node).keys() == {"/c", "/moved/sub/c", "/other"}
     assert entry_at(node, "/docs/a") is not None
     assert node.store.conflicts(b"", 10) == []
@@ -141,20 +141,20 @@ def test_retried_commit_keeps_nothing_from_the_first_attempt(
 
     tries = [StaleError("another process was faster"), DEFAULT]
     with patch.object(node.store, "commit", wraps=node.store.commit, side_effect=tries) as commit:
-        do(node, more)
+        commit_operation(node, more)
     assert commit.call_count == 2
     assert known_dots(node)
 
 
 def test_prepared_operations_use_unique_known_dots(node: Repository, ready: Callable) -> None:
-    do(node, ready)
+    commit_operation(node, ready)
     put(node, "/other", b"later")
     assert len(dict(known_dots(node))) > 1
     first, second = (
         node.run_detached(partial(copy, path="/moved", folder=to)) for to in ("/1", "/2")
     )
-    do(node, second)
-    do(node, first)
+    commit_operation(node, second)
+    commit_operation(node, first)
     assert known_dots(node)
 
 
@@ -166,9 +166,9 @@ def test_repeated_folder_moves_do_not_grow_version_vectors(
         overtaken = node.run_detached(partial(rename, path=source, to=target))
         node.run_detached(partial(rename, path="/c", to=target))  # refused
         put(node, f"{source}/x", b"newer")
-        do(node, overtaken)
-        do(node, node.run_detached(partial(rename, path=target, to="/c")))
-        do(node, node.run_detached(partial(rename, path="/c", to=target)))
+        commit_operation(node, overtaken)
+        commit_operation(node, node.run_detached(partial(rename, path=target, to="/c")))
+        commit_operation(node, node.run_detached(partial(rename, path="/c", to=target)))
     assert len(entry_at(node, "/a/x").context) <= 3
 
 

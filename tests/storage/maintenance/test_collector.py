@@ -45,7 +45,7 @@ from tests.support.clock import AdjustableClock, FakeClock
 from tests.support.cycles import noise, put_large, remove
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import (
-    do,
+    commit_operation,
     entry_at,
     files,
     get,
@@ -92,7 +92,7 @@ def overwrite(node: Repository) -> None:
 
 
 def drop_snapshot(node: Repository, name: str) -> None:
-    do(node, delete, join(SNAPSHOTS, f"{name}.json"))
+    commit_operation(node, delete, join(SNAPSHOTS, f"{name}.json"))
 
 
 def test_overwritten_content_is_collected_and_live_content_stays(
@@ -228,12 +228,12 @@ def test_deleted_file_is_restorable_until_deleted_files_are_collected(
     put(node, "/a", noise(100_000))
     remove(node, "/a")
     assert collect(node, clock).freed_bytes == 0
-    do(node, undelete, "/a")
+    commit_operation(node, undelete, "/a")
     assert get(node, "/a") == noise(100_000)
     remove(node, "/a")
     assert collect(node, clock, deleted=True).freed_bytes > 100_000
     with pytest.raises(UnavailableError, match="garbage-collected"):
-        do(node, undelete, "/a")
+        commit_operation(node, undelete, "/a")
 
 
 def test_the_losers_of_a_conflict_stay(node: Repository, clock: FakeClock) -> None:
@@ -353,7 +353,7 @@ def test_upload_that_relies_on_an_already_swept_chunk_is_rejected(
     file = FileState(upload.finish(), "text/plain")
     assert collect(node, clock, 2 * GRACE_MS).chunks == 1
     with pytest.raises(UnavailableError, match="upload it again"):
-        do(node, put_file, "/a", file)
+        commit_operation(node, put_file, "/a", file)
     assert get(node, "/a") is None
     put(node, "/a", GARBAGE)
     assert get(node, "/a") == GARBAGE
@@ -373,7 +373,7 @@ def test_upload_that_races_with_the_sweep_of_its_chunk_is_rejected(
     before_first(node, "sweep", upload, lambda _, chunks, *__: chunks)
     assert collect(node, clock, 2 * GRACE_MS).chunks == 1
     with pytest.raises(UnavailableError, match="upload it again"):
-        do(node, put_file, "/a", begun[0])
+        commit_operation(node, put_file, "/a", begun[0])
 
 
 def test_upload_started_after_the_last_collection_is_not_rechecked(
@@ -382,10 +382,10 @@ def test_upload_started_after_the_last_collection_is_not_rechecked(
     collect(node, clock)
     file = FileState(node.store_bytes(NEW), "")
     with patch.object(SweepGuard, "touch_contents", return_value=True) as touch:
-        do(node, put_file, "/a", file)
+        commit_operation(node, put_file, "/a", file)
         touch.assert_not_called()
         collect(node, clock)
-        do(node, put_file, "/b", file)
+        commit_operation(node, put_file, "/b", file)
         touch.assert_called_once_with({file.content})
 
 
@@ -418,7 +418,7 @@ def test_a_damaged_file_can_be_renamed_after_a_collection(
     put(node, "/a", OLD)
     collect(node, clock)
     lose(node.store, [chunk_id(OLD)])
-    do(node, rename, "/a", "/b")
+    commit_operation(node, rename, "/a", "/b")
     with pytest.raises(CorruptError):
         get(node, "/b")
 
@@ -497,7 +497,7 @@ def test_whatever_happens_acknowledged_content_is_readable_and_garbage_goes(
         elif word == "commit" and begun:
             body, file = begun.pop(draw.randrange(len(begun)))
             with suppress(UnavailableError):
-                do(node, put_file, path, file)
+                commit_operation(node, put_file, path, file)
                 expected[path] = body
         elif word == "delete" and expected.pop(path, None):
             remove(node, path)

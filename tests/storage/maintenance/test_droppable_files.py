@@ -11,7 +11,7 @@ from aeorsync.storage.store.base import EVICTION_PERMIT
 from tests.storage.shortcuts import held, sides
 from tests.support.clock import FakeClock
 from tests.support.fake_placement import FakePlacement
-from tests.support.repositories import do, get, put
+from tests.support.repositories import commit_operation, get, put
 
 AWAY = "/away/film"
 
@@ -74,7 +74,7 @@ def test_a_file_that_was_just_moved_away_stays_even_if_deleted_files_go(
     node: Repository, clock: FakeClock
 ) -> None:
     clock.now += 48 * 3_600_000
-    do(node, delete, AWAY)
+    commit_operation(node, delete, AWAY)
     clock.now += 3_600_000
     assert GarbageCollector(node, clock).run(deleted=True).chunks == 0
     clock.now += 48 * 3_600_000

@@ -19,7 +19,7 @@ from tests.storage.maintenance.test_thinning import SIZE, Disk
 from tests.storage.shortcuts import alone, held, winner
 from tests.support.clock import FakeClock
 from tests.support.no_history import keep_no_versions
-from tests.support.repositories import do, put
+from tests.support.repositories import commit_operation, put
 
 PATHS = [f"/photos/{number}" for number in range(6)]
 MINUTE_MS = 60_000
@@ -108,7 +108,7 @@ def test_after_a_restore_the_bad_versions_are_evicted_and_the_rest_stay_protecte
     bad = rewrite(node, "bad", PATHS[1:])
     clock.now += DAY_MS
     for path in PATHS[1:]:
-        do(node, restore_to_time, parse(path), before_ms, EVERYTHING)
+        commit_operation(node, restore_to_time, parse(path), before_ms, EVERYTHING)
     clock.now += GRACE_MS
     fill_disk(node)
     GarbageCollector(node, clock).run()

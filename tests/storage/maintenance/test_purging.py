@@ -33,7 +33,7 @@ from tests.storage.shortcuts import alone, held, snapshot, tree_nodes
 from tests.support.clock import FakeClock
 from tests.support.cycles import noise, remove
 from tests.support.repositories import (
-    do,
+    commit_operation,
     entry_at,
     exchange,
     files,
@@ -134,7 +134,7 @@ def test_purge_leaves_no_trace_on_disk_and_nothing_to_restore(
     assert in_snapshot(here).keys() == {f"/docs/{number}" for number in range(100)}
     assert len(files(here)) == 101
     with pytest.raises(NotFoundError, match="nothing was deleted"):
-        do(here, operations.undelete, PATH)
+        commit_operation(here, operations.undelete, PATH)
     with pytest.raises(NotFoundError):
         preview_purge(here, PATH)
 
@@ -197,7 +197,7 @@ def test_survey_reports_former_paths_where_the_content_is_restorable(
     put_many(node, ["/notes", "/diary"], SECRET)
     clock.now += 10_000
     put(node, "/diary", b"a boat")
-    do(node, operations.rename, "/notes", "/passwords")
+    commit_operation(node, operations.rename, "/notes", "/passwords")
     assert set(preview_purge(node, "/passwords").copies) == {"/notes", "/diary"}
 
 

@@ -18,7 +18,7 @@ from aeorsync.storage.shared.opening import open_store
 from tests.storage.shared.places import Place
 from tests.support.buckets import S3Server
 from tests.support.cycles import noise
-from tests.support.repositories import do, get
+from tests.support.repositories import commit_operation, get
 
 pytestmark = pytest.mark.usefixtures("small_packs")
 FILM = noise(1_600_000)
@@ -65,7 +65,7 @@ def save(repository: Repository, body: bytes = FILM) -> None:
     upload = repository.begin_upload()
     for at in range(0, len(body), 1 << 18):
         upload.feed(body[at : at + (1 << 18)])
-    do(repository, put_file, "/film", FileState(upload.finish(), "video/mp4"))
+    commit_operation(repository, put_file, "/film", FileState(upload.finish(), "video/mp4"))
 
 
 def load(repository: Repository) -> bytes:

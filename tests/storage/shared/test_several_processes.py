@@ -13,7 +13,7 @@ from aeorsync.storage.commit.intent import Intent, StoredResponse
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared import database
 from tests.storage.shared.places import Place
-from tests.support.repositories import do, files, put
+from tests.support.repositories import commit_operation, files, put
 
 
 def write(process: Repository, name: str) -> None:
@@ -88,7 +88,7 @@ def test_files_written_in_one_commit_need_no_per_file_queries(place: Place) -> N
             put_file(draft, f"{name}.txt", FileState(process.store_bytes(name.encode()), ""))
 
     with patch.object(process.store._postgres, "rows", wraps=process.store._postgres.rows) as rows:
-        do(process, put_all)
+        commit_operation(process, put_all)
     rows.assert_not_called()
     assert list(files(process).values()) == [b"/b", b"/c", b"/known", b"/known"]
 

@@ -15,7 +15,7 @@ from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.snapshots.change_reader import ChangeReader
 from aeorsync.storage.snapshots.directory_timeline import timeline_page
 from tests.storage.snapshots.test_point_in_time import go_back
-from tests.support.repositories import do, exchange, memory_repository, put
+from tests.support.repositories import commit_operation, exchange, memory_repository, put
 
 
 def change_something(nodes, clock, chance: random.Random) -> None:
@@ -24,9 +24,9 @@ def change_something(nodes, clock, chance: random.Random) -> None:
     with suppress(ConflictError, NotFoundError):
         match chance.randrange(12):
             case 0 | 1:
-                do(node, delete, path)
+                commit_operation(node, delete, path)
             case 2:
-                do(node, rename, path, f"/f{chance.randrange(15, 20)}")
+                commit_operation(node, rename, path, f"/f{chance.randrange(15, 20)}")
             case 3:
                 go_back(node, clock.now - 1_000_000)
             case 4:

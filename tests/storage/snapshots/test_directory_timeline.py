@@ -20,7 +20,7 @@ from aeorsync.storage.snapshots.path_changes import PathHistoryReader
 from tests.storage.maintenance.test_purging import purge
 from tests.storage.snapshots.test_point_in_time import go_back
 from tests.support.clock import FakeClock
-from tests.support.repositories import do, files, memory_repository, pull, put
+from tests.support.repositories import commit_operation, files, memory_repository, pull, put
 
 NAMES = [f"/d/{'sub/' * (n % 2)}f{n:02d}.txt" for n in range(12)]
 ADA, BOB = 0xADA, 0xB0B
@@ -278,7 +278,7 @@ def rewrite_all(node: Repository, count: int, text: str) -> None:
         for n, content in enumerate(contents):
             put_file(draft, parse(f"/d/f{n:04d}"), FileState(content, "text/plain"))
 
-    do(node, operation)
+    commit_operation(node, operation)
 
 
 @pytest.fixture

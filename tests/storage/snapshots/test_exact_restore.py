@@ -28,7 +28,7 @@ from aeorsync.storage.snapshots.revisions import ForkRevision
 from aeorsync.storage.tree.views import View
 from tests.storage.shortcuts import alone, snapshot
 from tests.support.clock import FakeClock
-from tests.support.repositories import do, entry_at, exchange, memory_repository, put
+from tests.support.repositories import commit_operation, entry_at, exchange, memory_repository, put
 
 Tree: TypeAlias = dict[str, tuple[bytes, ...]]
 """The content hashes of the live versions at each path, best first; a directory has b""."""
@@ -119,12 +119,12 @@ class World:
     def do_save_and_delete_on_two_nodes(self, _: Repository) -> None:
         path = self.pick()
         put(self.nodes[0], path, self.text())
-        do(self.nodes[1], operations.delete, path)
+        commit_operation(self.nodes[1], operations.delete, path)
 
     def do_save_by_temporary_file(self, node: Repository) -> None:
         path = self.pick()
         put(node, f"{path}.tmp", self.text())
-        do(node, operations.rename, parse(f"{path}.tmp"), path, replaces=True)
+        commit_operation(node, operations.rename, parse(f"{path}.tmp"), path, replaces=True)
 
     def do_touch(self, node: Repository) -> None:
         path = self.pick()
@@ -134,40 +134,40 @@ class World:
             put(node, path, b"".join(node.read(sight.winner.content)), mtime=self.date())
 
     def do_make_directory(self, node: Repository) -> None:
-        do(node, operations.make_folder, self.pick(DIRECTORIES))
+        commit_operation(node, operations.make_folder, self.pick(DIRECTORIES))
 
     def do_delete(self, node: Repository) -> None:
-        do(node, operations.delete, self.pick(FILES + DIRECTORIES), recursive=True)
+        commit_operation(node, operations.delete, self.pick(FILES + DIRECTORIES), recursive=True)
 
     def do_delete_an_old_version(self, node: Repository) -> None:
         path = self.pick()
         base = self.random.choice(self.seen[path])
-        do(node, operations.delete, path, conditions=Conditions(base=base))
+        commit_operation(node, operations.delete, path, conditions=Conditions(base=base))
 
     def do_undelete(self, node: Repository) -> None:
-        do(node, operations.undelete, self.pick(FILES + DIRECTORIES))
+        commit_operation(node, operations.undelete, self.pick(FILES + DIRECTORIES))
 
     def do_rename(self, node: Repository) -> None:
-        do(node, operations.rename, *self.pair(), replaces=True)
+        commit_operation(node, operations.rename, *self.pair(), replaces=True)
 
     def do_copy(self, node: Repository) -> None:
-        do(node, operations.copy_as, *self.pair(), replaces=True)
+        commit_operation(node, operations.copy_as, *self.pair(), replaces=True)
 
     def do_resolve(self, node: Repository) -> None:
         path = self.pick(self.conflicts(node) or FILES)
-        version = do(node, resolve.resolve, path, self.random.choice(("winner", "loser")))
+        version = commit_operation(node, resolve.resolve, path, self.random.choice(("winner", "loser")))
         self.resolutions.append((path, version.id))
 
     def do_keep_both(self, node: Repository) -> None:
         path = self.pick(self.conflicts(node) or FILES)
-        self.resolutions.append((path, do(node, resolve.keep_both, path)[0].id))
+        self.resolutions.append((path, commit_operation(node, resolve.keep_both, path)[0].id))
 
     def do_undo_resolving(self, node: Repository) -> None:
         for path, version_id in self.resolutions[-1:]:
             with node.view() as view:
                 settlement = find_resolved_conflict(view, path, version_id)
             if settlement is not None:
-                do(node, resolve.undo_resolution, path, version_id, settlement)
+                commit_operation(node, resolve.undo_resolution, path, version_id, settlement)
 
     def do_change_in_a_fork(self, node: Repository) -> None:
         forks = snapshots.forks(node)
@@ -175,7 +175,7 @@ class World:
         if self.random.random() < 0.7:
             put(fork, self.pick(), self.text(), store=node)
         else:
-            do(fork, operations.delete, self.pick())
+            commit_operation(fork, operations.delete, self.pick())
 
     def do_promote(self, node: Repository) -> None:
         alone(node, snapshots.promote_fork, "f")
@@ -185,7 +185,7 @@ class World:
         with node.view() as view:
             past = sorted(past_versions(view, path), key=lambda one: one.until)
         if past:
-            do(
+            commit_operation(
                 node,
                 restore.restore_discarded_version,
                 path,
@@ -211,7 +211,7 @@ class World:
     def restore_to(self, node: Repository, when_ms: int) -> None:
         self.log[-1] += f" {when_ms}"
         try:
-            do(node, restore_to_time, ROOT, when_ms, EVERYTHING)
+            commit_operation(node, restore_to_time, ROOT, when_ms, EVERYTHING)
         except (BadRequestError, ConflictError, NotFoundError) as error:
             pytest.fail(f"{error}\n" + "\n".join(self.log))
         assert tree_of(node) == self.trees[when_ms], "\n".join(self.log)

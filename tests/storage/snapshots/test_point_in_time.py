@@ -22,19 +22,19 @@ from aeorsync.storage.tree.snapshot_records import REPLACED_PATH, RESOLVED
 from tests.storage.maintenance.test_purging import carry_out, purge
 from tests.storage.shortcuts import snapshot
 from tests.support.clock import FakeClock
-from tests.support.repositories import do, exchange, files, memory_repository, pull, put, put_many
+from tests.support.repositories import commit_operation, exchange, files, memory_repository, pull, put, put_many
 
 
 def move(node: Repository, source: str, target: str, *, by_hand: bool = False) -> None:
     """Rename as the API does or, with ``by_hand``, as a synced folder reports it."""
     if not by_hand:
-        do(node, rename, source, target)
+        commit_operation(node, rename, source, target)
         return
     for path, text in files(node).items():
         if path.startswith(source):
             put(node, target + path[len(source) :], text)
-            do(node, delete, path)
-    do(node, delete, source, recursive=True)
+            commit_operation(node, delete, path)
+    commit_operation(node, delete, source, recursive=True)
 
 
 def later(clock: FakeClock) -> int:
@@ -61,7 +61,7 @@ def test_restore_reverts_edits_and_renames(node, clock) -> None:
         put(node, path, text)
     then = later(clock)
     put_many(node, ["/a", "/d/b"], b"new")
-    do(node, rename, "/r", "/e")
+    commit_operation(node, rename, "/r", "/e")
     go_back(node, then)
     assert files(node) == old
 
@@ -74,7 +74,7 @@ def test_old_mtime_does_not_affect_when_a_deleted_version_is_dated(
     later(clock)
     put(node, "/f", b"second", mtime=5)
     second = later(clock)
-    do(node, delete, "/f")
+    commit_operation(node, delete, "/f")
     deleted = later(clock)
     if is_made_again:
         put(node, "/f", b"third")
@@ -136,7 +136,7 @@ def test_restoring_a_moved_file_ignores_the_rest_of_its_old_folder(node, clock) 
     put(node, "/d/c", b"stays")
     then = later(clock)
     move(node, "/d/a", "/e/a")
-    do(node, delete, "/d/b")
+    commit_operation(node, delete, "/d/b")
     later(clock)
     put(node, "/e/a", b"edited")
     go_back(node, then, "/e")
@@ -148,7 +148,7 @@ def test_recreated_path_restores_correctly_after_thinning(node, clock) -> None:
     put(node, "/f", b"first")
     then = clock.now + 30_000
     clock.now += 60_000
-    do(node, delete, "/f")
+    commit_operation(node, delete, "/f")
     gone = clock.now + 30_000
     for text in (b"second", b"third", b"fourth"):
         clock.now += 60_000
@@ -168,7 +168,7 @@ def test_file_saved_by_rename_is_not_deleted_when_its_history_has_expired(node, 
     put(node, "/f", b"second")
     clock.now += 31 * DAY_MS
     put(node, "/f.tmp", b"third")
-    do(node, rename, "/f.tmp", parse("/f"), replaces=True)
+    commit_operation(node, rename, "/f.tmp", parse("/f"), replaces=True)
     assert remove_surplus_versions(node) == 1
     go_back(node, then)
     assert files(node) == {"/f": b"third"}
@@ -184,11 +184,11 @@ def test_snapshot_supplies_versions_missing_from_the_history(node, clock, is_del
     later(clock)
     put(node, "/f", b"after")
     if is_deleted:
-        do(node, delete, "/f")
+        commit_operation(node, delete, "/f")
     with node.view() as view:
         past = [*view.tombstones(REPLACED_PATH, system=True), *view.tombstones()]
     node.remove_tombstones([(key, decode_entry(data)) for key, data in past]).result()
-    do(node, restore_to_time, "/", then, EVERYTHING, around=snapshots_around(node, then))
+    commit_operation(node, restore_to_time, "/", then, EVERYTHING, around=snapshots_around(node, then))
     assert files(node) == {"/f": b"in a snapshot"}
 
 
@@ -206,7 +206,7 @@ def test_conflicted_file_is_restored_to_the_version_that_was_visible(
     exchange(node, other)
     assert files(node) == {"/f": b"theirs"}
     if pick is not None:
-        do(node, resolve, "/f", pick)
+        commit_operation(node, resolve, "/f", pick)
         later(clock)
         put(node, "/f", b"after")
     for when, text in ((both, b"theirs"), (only_mine, b"mine")):
@@ -241,7 +241,7 @@ def test_a_change_by_a_clock_that_was_far_behind_is_reported_as_unknown(
     then = later(clock)
     clock.now -= 10 * DAY_MS
     if is_deleted:
-        do(node, delete, "/f")
+        commit_operation(node, delete, "/f")
     else:
         put(node, "/f", b"damaged")
     clock.now += 10 * DAY_MS
@@ -253,10 +253,10 @@ def test_a_change_by_a_clock_that_was_far_behind_is_reported_as_unknown(
 def test_deleting_a_renamed_directory_adds_no_record_for_each_file(node, clock) -> None:
     put_many(node, [f"/d/{number}" for number in range(100)])
     then = later(clock)
-    do(node, rename, "/d", "/e")
+    commit_operation(node, rename, "/d", "/e")
     later(clock)
     rows = node.head.seq
-    do(node, delete, "/e", recursive=True)
+    commit_operation(node, delete, "/e", recursive=True)
     assert node.head.seq - rows == 101 + 1
     go_back(node, then)
     assert set(files(node)) == {f"/d/{number}" for number in range(100)}
@@ -265,9 +265,9 @@ def test_deleting_a_renamed_directory_adds_no_record_for_each_file(node, clock) 
 def test_a_move_and_a_deletion_by_a_node_that_records_no_arrivals_are_dated(node, clock) -> None:
     put(node, "/old", b"text")
     then = later(clock)
-    do(node, rename, "/old", "/new")
+    commit_operation(node, rename, "/old", "/new")
     later(clock)
-    do(node, delete, "/new")
+    commit_operation(node, delete, "/new")
     with node.view() as view:
         records = [row for row in view.tombstones(system=True) if row[0].startswith(RESOLVED)]
     assert node.remove_tombstones([(key, decode_entry(data)) for key, data in records]).result()
@@ -276,10 +276,10 @@ def test_a_move_and_a_deletion_by_a_node_that_records_no_arrivals_are_dated(node
 
 
 def test_a_purged_directory_does_not_come_back(node, clock) -> None:
-    do(node, make_folder, "/d/sub")
+    commit_operation(node, make_folder, "/d/sub")
     then = later(clock)
-    do(node, delete, "/d/sub")
-    do(node, make_folder, "/d/sub")
+    commit_operation(node, delete, "/d/sub")
+    commit_operation(node, make_folder, "/d/sub")
     later(clock)
     purge(node, "/d")
     carry_out(node, clock)
@@ -291,16 +291,16 @@ def test_a_purged_directory_does_not_come_back(node, clock) -> None:
 def test_a_file_is_not_restored_below_what_is_a_file_now(node, clock) -> None:
     put(node, "/d/f", b"text")
     then = later(clock)
-    do(node, delete, "/d", recursive=True)
+    commit_operation(node, delete, "/d", recursive=True)
     put(node, "/d", b"a file")
     with pytest.raises(ConflictError, match="/d is a file"):
         go_back(node, then, "/d/f")
 
 
 def test_read_only_key_cannot_restore_a_folder(node, clock) -> None:
-    do(node, make_folder, "/d/empty")
+    commit_operation(node, make_folder, "/d/empty")
     then = later(clock)
-    do(node, delete, "/d/empty")
+    commit_operation(node, delete, "/d/empty")
     reader = Access.read_only([], [])
     with pytest.raises(NotFoundError):
         go_back(node, then, "/d", reader)
