@@ -16,7 +16,7 @@ from aeorsync.core.replication.cursors import Cursor
 from aeorsync.storage.repository import Repository
 from aeorsync.wire import framing
 from aeorsync.wire.framing import Chunk, Codec, Decoder, encode_chunk, parse_chunk
-from tests.support.cycles import cycle, noise
+from tests.support.cycles import cycle, random_bytes
 from tests.support.peer import FakePeer
 from tests.support.repositories import get, put
 
@@ -68,9 +68,9 @@ def test_file_that_was_not_inlined_is_requested(
     ours: Repository, theirs: Repository, known: FakePeer
 ) -> None:
     send_inline(known, *inline_frames(theirs, [put(theirs, "/f", b"small").content]))
-    put(theirs, "/g", noise(10_000))
+    put(theirs, "/g", random_bytes(10_000))
     assert (cycle(ours, known).chunks, known.count("/sync/chunks")) == (2, 1)
-    assert (get(ours, "/f"), get(ours, "/g")) == (b"small", noise(10_000))
+    assert (get(ours, "/f"), get(ours, "/g")) == (b"small", random_bytes(10_000))
 
 
 def test_corrupt_inline_chunk_is_never_stored(
@@ -95,7 +95,10 @@ def test_inline_chunk_that_belongs_to_no_file_is_discarded(
 def test_only_a_few_stored_small_files_count_as_complete(
     ours: Repository, theirs: Repository
 ) -> None:
-    here, large = ours.store_bytes(b"the same"), ours.store_bytes(noise(MAX_INLINE_BYTES + 1))
+    here, large = (
+        ours.store_bytes(b"the same"),
+        ours.store_bytes(random_bytes(MAX_INLINE_BYTES + 1)),
+    )
     assert store_inline(ours, [here], []).has_all_files
     for other in (large, theirs.store_bytes(b"not here"), replace(here, hash=bytes(32))):
         assert not store_inline(ours, [here, other], []).has_all_files
@@ -128,9 +131,9 @@ def test_only_recent_local_writes_are_inlined(
 
 def test_inlining_is_limited_by_file_size_and_count(theirs: Repository) -> None:
     seq = theirs.head.seq
-    put(theirs, "/large", noise(MAX_INLINE_BYTES + 1))
+    put(theirs, "/large", random_bytes(MAX_INLINE_BYTES + 1))
     assert along(theirs, "", seq) == []
-    put(theirs, "/largest", noise(MAX_INLINE_BYTES, 2))
+    put(theirs, "/largest", random_bytes(MAX_INLINE_BYTES, 2))
     assert len(along(theirs, "", seq)) == 1
     for number in range(2 * INLINE_FILE_LIMIT):
         put(theirs, f"/many{number}", b"%d" % number)

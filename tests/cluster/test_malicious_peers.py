@@ -25,11 +25,11 @@ from aeorsync.wire.framing import Codec, encode, encode_chunk
 from aeorsync.wire.limits import MAX_CHUNK, MAX_FILE
 from aeorsync.wire.sync import KeyedEntry, pack
 from tests.cluster.pairs import NOW, content_of, ids_of, recorded
-from tests.support.cycles import cycle, noise, put_large
+from tests.support.cycles import cycle, put_large, random_bytes
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, memory_repository, put
 
-GOOD = {"/good": b"good", "/large": noise(300_000)}
+GOOD = {"/good": b"good", "/large": random_bytes(300_000)}
 
 
 @pytest.fixture
@@ -284,7 +284,7 @@ BREAKS: dict[str, Callable[[list[bytes]], list[bytes]]] = {
     "no end": lambda frames: frames[:-1],
     "a huge frame": lambda frames: [frames[0], b"\x02\x7f\xff\xff\xff", *frames[1:]],
     "an unknown frame": lambda frames: [frames[0], b"\x63\x00\x00\x00\x00", *frames[1:]],
-    "noise": lambda frames: [noise(10_000), *frames],
+    "noise": lambda frames: [random_bytes(10_000), *frames],
 }
 
 

@@ -21,7 +21,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.wire import limits
 from tests.api.readers import Operation, operations, perform
 from tests.cluster.pairs import MIB, put_each, versions_in_conflict
-from tests.support.cycles import context, cycle, noise, put_large, remove
+from tests.support.cycles import context, cycle, put_large, random_bytes, remove
 from tests.support.loops import run
 from tests.support.no_history import keep_no_versions
 from tests.support.peer import FakePeer
@@ -51,7 +51,7 @@ def test_push_sends_all_pages_and_the_next_push_needs_one_request(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(feed, "PAGE_ITEMS", 10)
-    wanted = {f"/d{i % 3}/f{i:02}": noise(i + 1, i) for i in range(25)}
+    wanted = {f"/d{i % 3}/f{i:02}": random_bytes(i + 1, i) for i in range(25)}
     put_each(ours, {**wanted, "/gone": b"gone"})
     remove(ours, "/gone")
     report = pushed(ours, peer)
@@ -126,7 +126,7 @@ def test_large_file_is_pushed_in_bounded_rounds_and_edits_send_few_chunks(
     monkeypatch.setattr(limits, "MAX_MISSING_CHUNKS", 20)
     monkeypatch.setattr(push, "UPLOAD_BATCH_BYTES", MIB // 2)
     monkeypatch.setattr(push, "_CHUNKS_PER_READ", 2)
-    data = noise(7 * MIB)
+    data = random_bytes(7 * MIB)
     put_large(ours, "/big", data)
     assert (pushed(ours, peer).changed, get(theirs, "/big")) == (1, data)
     assert peer.count("/sync/offer") > 3

@@ -21,7 +21,7 @@ from aeorsync.storage.store.base import Commit
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.wire.framing import Kind, encode
 from tests.cluster.pairs import put_each, versions_in_conflict
-from tests.support.cycles import context, noise, put_large, remove
+from tests.support.cycles import context, put_large, random_bytes, remove
 from tests.support.loops import run
 from tests.support.no_history import keep_no_versions
 from tests.support.peer import FakePeer
@@ -50,12 +50,12 @@ def test_repair_pulls_all_missing_entries_and_the_next_needs_one_round_trip(
     put_each(theirs, {"/kept": b"kept", "/gone": b"gone"})
     pull(ours, theirs)
     put_each(theirs, {"/kept": b"changed", "/new": b"new"})
-    put_large(theirs, "/large", noise(300_000))
+    put_large(theirs, "/large", random_bytes(300_000))
     remove(theirs, "/gone")
     report = repair(ours, peer)
     assert (report.pulled.changed, report.is_equal) == (4, True)
     assert (ours.head.root, ours.head.graves) == (theirs.head.root, theirs.head.graves)
-    assert files(ours) == {"/kept": b"changed", "/new": b"new", "/large": noise(300_000)}
+    assert files(ours) == {"/kept": b"changed", "/new": b"new", "/large": random_bytes(300_000)}
     before, report = ours.head, repair(ours, peer)
     assert (report.round_trips, report.nodes, report.pulled.changed) == (1, 0, 0)
     assert run(apply_entries(context(ours, peer), [])).changed == 0

@@ -21,7 +21,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, retained_roots
 from tests.cluster.pairs import put_each
 from tests.support.clock import FakeClock
-from tests.support.cycles import cycle, noise, put_large, remove
+from tests.support.cycles import cycle, put_large, random_bytes, remove
 from tests.support.loops import in_background, run, until
 from tests.support.peer import FakePeer
 from tests.support.repositories import put
@@ -48,7 +48,7 @@ def name_snapshot(repository: Repository, name: str, root: bytes) -> None:
 def root(ours: Repository, theirs: Repository, peer: FakePeer) -> bytes:
     """Return the root of an older snapshot whose record is local but whose tree is not."""
     put_each(theirs, THEN)
-    put_large(theirs, "/large", noise(300_000))
+    put_large(theirs, "/large", random_bytes(300_000))
     theirs.store.retain_nodes_up_to(1 << 40)
     snapshot = theirs.head.root
     put_each(theirs, dict.fromkeys(list(THEN)[::3], b"new"))
@@ -71,7 +71,7 @@ def is_whole(repository: Repository, root: bytes) -> bool:
         for key, data in zip(node.keys, node.values, strict=True):
             content = decode_entry(data).versions[0].content
             found[f"/{key.decode()}"] = b"".join(repository.read(content))
-    return found == {**THEN, "/large": noise(300_000)}
+    return found == {**THEN, "/large": random_bytes(300_000)}
 
 
 def completes(ours: Repository, *peers: FakePeer) -> bool:

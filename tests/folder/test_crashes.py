@@ -16,7 +16,7 @@ from aeorsync.folder.disk.temp_cleanup import clean_temp_files, delete_obsolete_
 from aeorsync.folder.ledger.ledger import Ledger, PartialDownload
 from aeorsync.runtime.clock import SystemClock
 from tests.folder.scenarios import Person, are_equal
-from tests.support.cycles import noise
+from tests.support.cycles import random_bytes
 from tests.support.folders import ScannedFolder
 
 
@@ -52,7 +52,7 @@ def test_folders_converge_after_kills_during_uploads_and_downloads(a: Person, b:
 
 def test_interrupted_uploads_and_downloads_are_resumed(a: Person, b: Person) -> None:
     size = 8_000_000
-    a.write("large", noise(size, 77))
+    a.write("large", random_bytes(size, 77))
     with started(a, "SIGINT") as process:
         assert process.wait(60) != 0
     outcome = a.sync()

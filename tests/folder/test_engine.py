@@ -32,7 +32,7 @@ from tests.folder.scenarios import (
     paths_and_reasons,
     sync,
 )
-from tests.support.cycles import noise
+from tests.support.cycles import random_bytes
 from tests.support.synced_folders import RandomEditModel
 
 
@@ -63,7 +63,7 @@ def test_inserting_a_byte_into_a_large_file_transfers_about_one_chunk(
     a: Person, b: Person
 ) -> None:
     """Use the default transfer limits."""
-    data = noise(12_000_000, 12)
+    data = random_bytes(12_000_000, 12)
     a.write("big", data)
     sync(a, b)
     a.write("big", b"!" + data)
@@ -73,7 +73,7 @@ def test_inserting_a_byte_into_a_large_file_transfers_about_one_chunk(
 
 
 def test_a_copy_a_touch_and_a_mode_change_transfer_no_content(a: Person, b: Person) -> None:
-    a.write("one", noise(200_000, 11))
+    a.write("one", random_bytes(200_000, 11))
     create_and_sync(a, b, "f")
     shutil.copy2(a.path / "one", a.path / "two")
     assert a.sync().bytes_sent == 0

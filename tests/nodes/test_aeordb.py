@@ -8,7 +8,7 @@ import pytest
 
 from tests.nodes.conftest import SOON
 from tests.support.aeordb import AeorDB, serving
-from tests.support.cycles import noise
+from tests.support.cycles import random_bytes
 from tests.support.nodes import NodeProcess, await_peer_connections, is_active, wait_until
 
 
@@ -135,7 +135,7 @@ def test_symlinks_replicate_and_our_relative_targets_stay_unchanged(two: Two) ->
 
 
 def test_large_files_are_transferred_once_and_their_chunks_are_reused(two: Two) -> None:
-    ours, theirs = noise(1_000_000, 1), noise(1_000_000, 2)
+    ours, theirs = random_bytes(1_000_000, 1), random_bytes(1_000_000, 2)
     two.put("/large/ours", ours)
     two.theirs.put("/large/theirs", theirs)
     two.settle()
@@ -255,7 +255,7 @@ def test_pull_resumes_after_the_node_is_killed(tmp_path: Path) -> None:
         two.put("/shared", b"shared")
         two.settle()
         for number in range(12):
-            two.theirs.put(f"/many/{number}", noise(200_000, number))
+            two.theirs.put(f"/many/{number}", random_bytes(200_000, number))
         two.theirs.slow_s = 0.2
         for _ in range(3):
             wait_until(lambda: any(kind == "chunks" for kind, _ in two.theirs.requests))

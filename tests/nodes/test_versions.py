@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.core.hashing import chunk_id, content_hash
 from tests.nodes.conftest import Run, aeorsync
-from tests.support.cycles import noise
+from tests.support.cycles import random_bytes
 from tests.support.nodes import (
     NodeProcess,
     Pair,
@@ -165,7 +165,7 @@ def test_discarded_conflict_version_is_restored_on_a_node_that_was_offline(tmp_p
 # Purging
 
 
-SECRET, OLDER = noise(9000, 1), noise(9000, 2)
+SECRET, OLDER = random_bytes(9000, 1), random_bytes(9000, 2)
 
 
 @pytest.fixture(scope="module")

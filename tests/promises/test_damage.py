@@ -22,7 +22,7 @@ from aeorsync.storage.data_folder import open_repository as open_folder
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import approve_key, load_or_create_key
-from tests.support.cycles import noise, remove
+from tests.support.cycles import random_bytes, remove
 from tests.support.repositories import files, get, open_repository, put, take_snapshot
 from tests.tools.length import TIMES
 
@@ -33,8 +33,8 @@ _HARMLESS = {"touched"}
 def fill(folder: Path) -> dict[str, bytes]:
     repository = open_repository(folder)
     for number in range(25):
-        put(repository, f"/d{number % 4}/f{number}", noise(300 + number * 150, number))
-    put(repository, "/big", noise(400_000, 99))
+        put(repository, f"/d{number % 4}/f{number}", random_bytes(300 + number * 150, number))
+    put(repository, "/big", random_bytes(400_000, 99))
     put(repository, "/gone", b"deleted")
     remove(repository, "/gone")
     put(repository, "/both", b"one", base=())

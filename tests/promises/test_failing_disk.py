@@ -22,7 +22,7 @@ import pytest
 from aeorsync.errors import CorruptError
 from aeorsync.server.http1 import RESERVED_FILES
 from aeorsync.storage.maintenance.verify import verify
-from tests.support.cycles import noise
+from tests.support.cycles import random_bytes
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.repositories import get, open_repository, put
 from tests.support.small_disk import fill_disk
@@ -107,7 +107,7 @@ def fill_up(client: httpx.Client, kept: dict[str, bytes]) -> list[str]:
 
 def test_a_full_disk_refuses_writes_and_nothing_else(disk: SmallDisk) -> None:
     with NodeProcess(disk.folder / "a", "--sync-interval", "1") as node, node.client() as client:
-        kept = {f"f{n}": noise(20_000, n) for n in range(30)}
+        kept = {f"f{n}": random_bytes(20_000, n) for n in range(30)}
         for path, body in kept.items():
             client.put(f"/files/{path}", content=body).raise_for_status()
         for _ in range(2):
@@ -136,7 +136,7 @@ def test_a_full_disk_refuses_writes_and_nothing_else(disk: SmallDisk) -> None:
 def test_many_connections_do_not_exhaust_the_file_descriptors_of_the_node(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a") as node, ExitStack() as stack:
         clients = [stack.enter_context(node.client()) for _ in range(12)]
-        kept = {f"f{n}": noise(30_000, n) for n in range(20)}
+        kept = {f"f{n}": random_bytes(30_000, n) for n in range(20)}
         for path, body in kept.items():
             clients[0].put(f"/files/{path}", content=body).raise_for_status()
         node.kill()
@@ -171,7 +171,7 @@ def test_running_out_of_file_descriptors_fails_requests_cleanly_and_recovers(
 ) -> None:
     with NodeProcess(tmp_path / "a") as node, ExitStack() as stack:
         clients = [stack.enter_context(node.client()) for _ in range(12)]
-        kept = {f"f{n}": noise(30_000, n) for n in range(20)}
+        kept = {f"f{n}": random_bytes(30_000, n) for n in range(20)}
         for number, (path, body) in enumerate(kept.items()):
             clients[number % 12].put(f"/files/{path}", content=body).raise_for_status()
         node.kill()
@@ -244,7 +244,7 @@ def _is_there(client: httpx.Client, path: str) -> bool:
 
 def test_temporarily_missing_pack_is_read_again_automatically(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a", "--auth", "disabled") as node, node.client("none") as client:
-        body = noise(300_000)
+        body = random_bytes(300_000)
         client.put("/files/f", content=body).raise_for_status()
         node.kill()
         (pack,) = (node.data / "packs").glob("*.pack")
@@ -261,7 +261,7 @@ def test_a_disk_that_cannot_be_read_for_a_while_loses_nothing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     repository = open_repository(tmp_path)
-    bodies = {f"/f{n}": noise(3000, n) for n in range(8)}
+    bodies = {f"/f{n}": random_bytes(3000, n) for n in range(8)}
     for path, body in bodies.items():
         put(repository, path, body)
 

@@ -10,12 +10,12 @@ import pytest
 
 from aeorsync import Client
 from aeorsync.errors import DiskFullError
-from tests.support.cycles import noise
+from tests.support.cycles import random_bytes
 from tests.support.nodes import NodeProcess, is_active, wait_until
 from tests.support.small_disk import fill_disk, remove_files, tmpfs
 
-BIG = noise(48 << 20)
-BODY = noise(30_000)
+BIG = random_bytes(48 << 20)
+BODY = random_bytes(30_000)
 
 
 @pytest.fixture

@@ -14,10 +14,10 @@ from aeorsync.remote.messages import Request
 from aeorsync.runtime.long_body import FLUSH_DELAY_S
 from aeorsync.wire.limits import KIB, MIB
 from tests.remote.servers import OK, Serve, Server, serving
-from tests.support.cycles import noise
+from tests.support.cycles import random_bytes
 from tests.support.loops import run
 
-BODY = noise(3 * MIB + 123)
+BODY = random_bytes(3 * MIB + 123)
 HEAD = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % len(BODY)
 REQUEST = Request("GET", "/x")
 CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"

@@ -38,6 +38,6 @@ def remove(repository: Repository, path: str) -> None:
     repository.commit(lambda draft: delete(draft, parse(path))).result(timeout=30)
 
 
-def noise(size: int, seed: int = 1) -> bytes:
+def random_bytes(size: int, seed: int = 1) -> bytes:
     """Return incompressible bytes."""
     return Random(seed).randbytes(size)

@@ -127,7 +127,9 @@ def entry_at(repository: Repository, path: str) -> Entry | None:
         return view.entry(to_key(parse(path)))
 
 
-def commit_operation(tree: Revision, operation: Callable[..., T], *values: object, **named: object) -> T:
+def commit_operation(
+    tree: Revision, operation: Callable[..., T], *values: object, **named: object
+) -> T:
     """Commit ``operation(draft, ...)`` and wait until it is durable."""
     return tree.commit(lambda draft: operation(draft, *values, **named)).result(timeout=30)
 

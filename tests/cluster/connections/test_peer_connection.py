@@ -19,7 +19,7 @@ from aeorsync.storage.records.revocations import Revocations
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.compression import Encoding
 from tests.cluster.pairs import MIB, SORRY, arrived, linked, settled, status
-from tests.support.cycles import context, noise, put_large, remove
+from tests.support.cycles import context, put_large, random_bytes, remove
 from tests.support.loops import until
 from tests.support.peer import FakePeer, make_response
 from tests.support.repositories import files, memory_repository, put
@@ -185,14 +185,14 @@ async def test_peer_is_asked_for_the_configured_compression(
 async def test_bandwidth_limit_throttles_chunks_but_not_clock_probes(
     ours: Repository, peer: FakePeer
 ) -> None:
-    put(peer.repository, "/a", noise(150_000))
+    put(peer.repository, "/a", random_bytes(150_000))
     async with linked(ours, peer) as link:
         began = time.monotonic()
         await link.update_record(bandwidth_limit=200)
         await arrived(ours, "/a")
         assert 0.3 < time.monotonic() - began < 10
         await link.update_record(bandwidth_limit=1)
-        put(peer.repository, "/b", noise(150_000, 2))  # minutes, at this rate
+        put(peer.repository, "/b", random_bytes(150_000, 2))  # minutes, at this rate
         link.wake()
         await until(lambda: peer.count("/sync/chunks") == 2)
         for _ in range(3):
@@ -272,7 +272,7 @@ async def test_file_that_does_not_fit_is_downloaded_once_there_is_free_space(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(link_module, "SPACE_CHECK_S", 0.01)
-    put_large(peer.repository, "/big", noise(MIB))
+    put_large(peer.repository, "/big", random_bytes(MIB))
     room = ours.store.disk_space = FakeStorageSpace(MIB // 3)
     async with linked(ours, peer) as link:
         await until(lambda: link.peer_state().awaited_bytes == MIB)

@@ -15,13 +15,13 @@ from aeorsync.wire import framing
 from aeorsync.wire.brief import UnchangedReply, state_digest
 from aeorsync.wire.sync import DiffEnd, pack
 from tests.cluster.pairs import put_each, recorded, versions_in_conflict
-from tests.support.cycles import context, cycle, noise, remove
+from tests.support.cycles import context, cycle, random_bytes, remove
 from tests.support.loops import run
 from tests.support.no_history import keep_no_versions
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, put
 
-WANTED = {f"/d{i % 2}/f{i:02}": noise(i + 1, i) for i in range(23)}
+WANTED = {f"/d{i % 2}/f{i:02}": random_bytes(i + 1, i) for i in range(23)}
 """With their folders, 25 entries."""
 
 
@@ -64,7 +64,7 @@ def test_pages_before_a_broken_page_are_kept_and_not_requested_again(
 def test_report_counts_files_bytes_and_skipped_or_rejected_entries(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
-    put_each(theirs, {"/d/a": noise(5000), "/d/b": bytes(50_000)})
+    put_each(theirs, {"/d/a": random_bytes(5000), "/d/b": bytes(50_000)})
     report = cycle(ours, peer)
     assert (report.entries_sent, report.changed, report.files, report.skipped) == (3, 3, 2, 0)
     assert 5000 < report.bytes < 6000  # compressed size: the zeros shrink

@@ -18,12 +18,12 @@ from aeorsync.wire.sync import IDS_TYPE
 from tests.cluster.pairs import MIB, content_of, ids_of, put_each
 from tests.storage.stores import lose
 from tests.support.clock import FakeClock
-from tests.support.cycles import cycle, noise, put_large, remove
+from tests.support.cycles import cycle, put_large, random_bytes, remove
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, get, put
 from tests.support.small_disk import FakeStorageSpace
 
-OLD = noise(MIB)
+OLD = random_bytes(MIB)
 
 
 def requested_ids(peer: FakePeer) -> list[list[bytes]]:
@@ -38,7 +38,7 @@ def test_large_file_is_fetched_in_ordered_bounded_batches_without_rereading(
     monkeypatch.setattr(fetch, "BATCH_BYTES", MIB)
     read, check = [], ours.check_content
     monkeypatch.setattr(ours, "check_content", lambda one: read.append(one.size) or check(one))
-    data = noise(7 * MIB)
+    data = random_bytes(7 * MIB)
     put_large(theirs, "/big", data)
     sizes = {name: size for _, name, size in theirs.references(content_of(theirs, "/big"))}
     report = cycle(ours, peer)
@@ -113,9 +113,9 @@ def test_only_files_that_fit_on_the_disk_are_fetched(
 ) -> None:
     put(theirs, "/gone", b"g")
     cycle(ours, peer)
-    big = noise(3 * MIB)
+    big = random_bytes(3 * MIB)
     put_large(theirs, "/big", big)
-    small = {f"/s{number}": noise(20_000, number) for number in range(10)}
+    small = {f"/s{number}": random_bytes(20_000, number) for number in range(10)}
     for path, body in small.items():
         put(theirs, path, body)
     remove(theirs, "/gone")
@@ -146,7 +146,7 @@ def test_edited_file_needs_disk_space_only_for_the_difference(
 def test_a_file_of_a_peer_that_does_not_fit_triggers_a_garbage_collection(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
-    put(theirs, "/file", noise(20_000))
+    put(theirs, "/file", random_bytes(20_000))
     ours.store.disk_space = FakeStorageSpace(10_000)
     assert cycle(ours, peer).space_needed > 0
     assert ours.store.disk_space.is_under_pressure
@@ -155,7 +155,7 @@ def test_a_file_of_a_peer_that_does_not_fit_triggers_a_garbage_collection(
 def test_partial_download_is_released_when_other_writes_fill_the_disk(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
-    put_large(theirs, "/big", noise(12 * MIB))
+    put_large(theirs, "/big", random_bytes(12 * MIB))
     put(theirs, "/.aeordb-small", b"s")
     ours.store.disk_space = FakeStorageSpace(20 * MIB, truly=5 * MIB)
     report = cycle(ours, peer)
@@ -188,7 +188,7 @@ def request_kinds(peer: FakePeer) -> set[str]:
 
 
 EDITED = b"8 bytes!".join(OLD[at : at + 300_000 - 8] for at in range(0, MIB, 300_000))
-HALVES, LONG = noise(3_000_000), noise(7 * MIB, 3)
+HALVES, LONG = random_bytes(3_000_000), random_bytes(7 * MIB, 3)
 
 
 @pytest.mark.parametrize(
@@ -252,7 +252,7 @@ def test_corrupt_delta_falls_back_to_the_full_chunk(
 def test_delta_against_an_unrequested_base_ends_the_cycle(
     ours: Repository, theirs: Repository, willing: FakePeer
 ) -> None:
-    other = put(ours, "/mine", noise(5000, 9)).content.refs[:32]
+    other = put(ours, "/mine", random_bytes(5000, 9)).content.refs[:32]
     willing.deltas = lambda delta: encode_delta(delta._replace(bases=(other,)))
     put_large(theirs, "/f", EDITED)
     with pytest.raises(BadRequestError, match="was not offered"):

@@ -13,7 +13,7 @@ from aeorsync.core.versions import Content
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.limits import MAX_CHUNK
 from tests.cluster.pairs import MIB, content_of, ids_of
-from tests.support.cycles import noise, put_large
+from tests.support.cycles import put_large, random_bytes
 from tests.support.repositories import memory_repository
 
 
@@ -21,7 +21,7 @@ from tests.support.repositories import memory_repository
 def repository() -> Iterator[Repository]:
     """Yield a repository with a file that contains repeated chunks."""
     with closing(memory_repository()) as made:
-        data = noise(2 * MIB)
+        data = random_bytes(2 * MIB)
         put_large(made, "/big", data + data[:MIB] + data)
         yield made
 

@@ -24,7 +24,15 @@ from aeorsync.storage.changes.operations import FileState, SymlinkState
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict, sides, text, texts, winner
-from tests.support.repositories import commit_operation, entry_at, exchange, files, get, put, put_many
+from tests.support.repositories import (
+    commit_operation,
+    entry_at,
+    exchange,
+    files,
+    get,
+    put,
+    put_many,
+)
 
 
 def stated(

@@ -15,7 +15,14 @@ from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict, sides, texts, winner
 from tests.support.clock import FakeClock
-from tests.support.repositories import commit_operation, exchange, get, memory_repository, pull, put
+from tests.support.repositories import (
+    commit_operation,
+    exchange,
+    get,
+    memory_repository,
+    pull,
+    put,
+)
 
 
 def delete(node: Repository, version: Version, who: int = 0) -> Done:

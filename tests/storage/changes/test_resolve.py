@@ -20,7 +20,15 @@ from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict, conflicts, sides, text, texts, winner
 from tests.support.clock import FakeClock
 from tests.support.cycles import remove
-from tests.support.repositories import commit_operation, exchange, files, get, memory_repository, put, put_many
+from tests.support.repositories import (
+    commit_operation,
+    exchange,
+    files,
+    get,
+    memory_repository,
+    put,
+    put_many,
+)
 
 # Picking
 
@@ -219,7 +227,9 @@ def take_back(node: Repository, version: Version) -> list[str]:
     """Undo the resolution that wrote a version. Return the copies that remain."""
     with node.view() as view:
         known = find_resolved_conflict(view, "/f", version.id)
-    return [copy.path for copy in commit_operation(node, undo_resolution, "/f", version.id, known)[1]]
+    return [
+        copy.path for copy in commit_operation(node, undo_resolution, "/f", version.id, known)[1]
+    ]
 
 
 def settle_and_undo(nodes: list[Repository], way: str) -> None:

@@ -64,7 +64,9 @@ def test_edit_is_retained_when_deleted_on_a_node_that_had_not_received_it(node, 
     """The tombstone can record only the content that its node had."""
     put(node, "/f", b"old")
     exchange(node, other)
-    commit_operation(other, delete, "/f", conditions=Conditions(base=put(node, "/f", b"new").context))
+    commit_operation(
+        other, delete, "/f", conditions=Conditions(base=put(node, "/f", b"new").context)
+    )
     exchange(node, other)
     assert (files(node), files(other), kept(node)) == ({}, {}, [b"new"])
     with other.view() as view:

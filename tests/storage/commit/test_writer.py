@@ -24,7 +24,15 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.revisions import PastRevision
-from tests.support.repositories import commit_operation, entry_at, files, get, memory_repository, put, put_many
+from tests.support.repositories import (
+    commit_operation,
+    entry_at,
+    files,
+    get,
+    memory_repository,
+    put,
+    put_many,
+)
 
 
 def putting(path: str) -> Callable[[Draft], object]:

@@ -8,7 +8,7 @@ from aeorsync.storage.content.files import LostChunkError
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import LOST_CHUNKS, StoredChunk
 from tests.storage.shortcuts import held
-from tests.support.cycles import noise
+from tests.support.cycles import random_bytes
 from tests.support.fake_placement import FakePlacement
 from tests.support.repositories import memory_repository, put
 
@@ -16,7 +16,7 @@ from tests.support.repositories import memory_repository, put
 def test_read_reports_the_chunks_it_needs_and_borrowed_ones_are_not_stored(
     node: Repository, other: Repository
 ) -> None:
-    node.placement, body = FakePlacement(), noise(3 << 20)
+    node.placement, body = FakePlacement(), random_bytes(3 << 20)
     content = put(other, "/away/film", body).content
     with pytest.raises(LostChunkError) as lost:
         next(node.read(content))

@@ -42,7 +42,7 @@ from tests.storage.shortcuts import (
 )
 from tests.storage.stores import lose
 from tests.support.clock import AdjustableClock, FakeClock
-from tests.support.cycles import noise, put_large, remove
+from tests.support.cycles import put_large, random_bytes, remove
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import (
     commit_operation,
@@ -109,7 +109,7 @@ def test_overwritten_content_is_collected_and_live_content_stays(
 def test_large_files_stay_with_their_manifests_and_nothing_is_swept_while_one_is_damaged(
     node: Repository, clock: FakeClock
 ) -> None:
-    data = noise(1_000_000)
+    data = random_bytes(1_000_000)
     put_with_manifest(node, "/big", data)
     put_large(node, "/part", data[:500_000])
     put_large(node, "/part", b"small")
@@ -125,7 +125,7 @@ def test_large_files_stay_with_their_manifests_and_nothing_is_swept_while_one_is
 def test_a_deleted_file_that_is_only_partly_here_costs_no_other_file_its_chunks(
     node: Repository, clock: FakeClock
 ) -> None:
-    data = noise(1_000_000)
+    data = random_bytes(1_000_000)
     with closing(memory_repository()) as other:
         with patch.multiple(manifest, MAX_INLINE_REFS=5, _PIECE_MAX=3):
             put_large(node, "/big", data)
@@ -225,11 +225,11 @@ def test_a_fork_keeps_the_tree_it_began_with(node: Repository, clock: FakeClock)
 def test_deleted_file_is_restorable_until_deleted_files_are_collected(
     node: Repository, clock: FakeClock
 ) -> None:
-    put(node, "/a", noise(100_000))
+    put(node, "/a", random_bytes(100_000))
     remove(node, "/a")
     assert collect(node, clock).freed_bytes == 0
     commit_operation(node, undelete, "/a")
-    assert get(node, "/a") == noise(100_000)
+    assert get(node, "/a") == random_bytes(100_000)
     remove(node, "/a")
     assert collect(node, clock, deleted=True).freed_bytes > 100_000
     with pytest.raises(UnavailableError, match="garbage-collected"):
@@ -302,7 +302,7 @@ def test_only_one_collection_runs_at_a_time_and_none_once_the_node_stops(
 def test_a_collection_that_is_cancelled_rewrites_no_further_pack(
     node: Repository, clock: FakeClock
 ) -> None:
-    leave(node, noise(100_000))
+    leave(node, random_bytes(100_000))
     clock.now += GRACE_MS + 1
     check = Mock()
     before_first(node, "compact", lambda: check.configure_mock(side_effect=BusyError("cancelled")))
@@ -449,7 +449,7 @@ def test_writers_and_readers_meet_no_failure_while_collections_run(
     node: Repository, clock: FakeClock
 ) -> None:
     node.policies.update("/", {"keep_versions": 0}).result(30)  # else nothing is garbage
-    bodies = [noise(3000, seed) for seed in range(12)]
+    bodies = [random_bytes(3000, seed) for seed in range(12)]
     stop, found = threading.Event(), set[bytes]()
 
     def write(who: int) -> None:

@@ -17,10 +17,10 @@ from aeorsync.storage.tree.snapshot_records import PURGES, path_in_purge
 from tests.storage.maintenance.test_purging import carry_out, in_snapshot, left, past_of, share
 from tests.storage.shortcuts import snapshot
 from tests.support.clock import FakeClock
-from tests.support.cycles import noise, remove
+from tests.support.cycles import random_bytes, remove
 from tests.support.repositories import exchange, files, memory_repository, put
 
-OLD, DELETED, CURRENT = (noise(5000, seed) for seed in range(3))
+OLD, DELETED, CURRENT = (random_bytes(5000, seed) for seed in range(3))
 
 
 @pytest.fixture

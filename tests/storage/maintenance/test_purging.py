@@ -31,7 +31,7 @@ from aeorsync.storage.transfer.importing import import_archive
 from aeorsync.storage.tree.snapshot_records import PURGES
 from tests.storage.shortcuts import alone, held, snapshot, tree_nodes
 from tests.support.clock import FakeClock
-from tests.support.cycles import noise, remove
+from tests.support.cycles import random_bytes, remove
 from tests.support.repositories import (
     commit_operation,
     entry_at,
@@ -45,7 +45,7 @@ from tests.support.repositories import (
     put_many,
 )
 
-SECRET, OLDER = noise(5000, 1), noise(5000, 2)
+SECRET, OLDER = random_bytes(5000, 1), random_bytes(5000, 2)
 PATH = "/docs/secret"
 
 
@@ -167,11 +167,11 @@ def test_purge_also_removes_the_file_from_forks(
     here: Repository, clock: FakeClock, tmp_path: Path
 ) -> None:
     fork = alone(here, snapshots.make_fork, "try", "")
-    put(ForkRevision(here, fork), PATH, noise(5000, 3), store=here)
+    put(ForkRevision(here, fork), PATH, random_bytes(5000, 3), store=here)
     put(ForkRevision(here, fork), "/docs/mine", b"stays", store=here)
     purge(here)
     assert carry_out(here, clock)
-    assert traces_on_disk(tmp_path, SECRET, OLDER, noise(5000, 3)) == []
+    assert traces_on_disk(tmp_path, SECRET, OLDER, random_bytes(5000, 3)) == []
     [fork] = snapshots.forks(here)
     in_fork = ForkRevision(here, fork)
     assert (get(in_fork, PATH), get(in_fork, "/docs/mine")) == (None, b"stays")

@@ -20,11 +20,11 @@ from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict, put_with_manifest, winner
 from tests.storage.stores import flip
 from tests.support.clock import FakeClock
-from tests.support.cycles import noise, remove
+from tests.support.cycles import random_bytes, remove
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import get, open_repository, put, put_many, take_snapshot
 
-BIG, SEVEN = noise(800_000), b"7 " * 100
+BIG, SEVEN = random_bytes(800_000), b"7 " * 100
 
 
 @pytest.fixture(scope="module")

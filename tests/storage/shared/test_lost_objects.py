@@ -17,11 +17,11 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.opening import open_store
 from tests.storage.shared.places import Place
 from tests.support.buckets import S3Server
-from tests.support.cycles import noise
+from tests.support.cycles import random_bytes
 from tests.support.repositories import commit_operation, get
 
 pytestmark = pytest.mark.usefixtures("small_packs")
-FILM = noise(1_600_000)
+FILM = random_bytes(1_600_000)
 
 
 class World:

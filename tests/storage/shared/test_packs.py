@@ -20,7 +20,7 @@ from aeorsync.storage.shared.packs import ObjectPacks, ReadAhead
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.packs import RECORD_HEAD
 from tests.storage.stores import chunk
-from tests.support.cycles import noise
+from tests.support.cycles import random_bytes
 
 
 def packs_in(bucket: MemoryStore) -> ObjectPacks:
@@ -28,7 +28,7 @@ def packs_in(bucket: MemoryStore) -> ObjectPacks:
 
 
 def chunks(count: int, size: int) -> list[StoredChunk]:
-    return [chunk(noise(size + number, number)) for number in range(count)]
+    return [chunk(random_bytes(size + number, number)) for number in range(count)]
 
 
 def test_pack_contains_its_own_index(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -155,7 +155,9 @@ class World:
 
     def do_resolve(self, node: Repository) -> None:
         path = self.pick(self.conflicts(node) or FILES)
-        version = commit_operation(node, resolve.resolve, path, self.random.choice(("winner", "loser")))
+        version = commit_operation(
+            node, resolve.resolve, path, self.random.choice(("winner", "loser"))
+        )
         self.resolutions.append((path, version.id))
 
     def do_keep_both(self, node: Repository) -> None:

@@ -22,7 +22,15 @@ from aeorsync.storage.tree.snapshot_records import REPLACED_PATH, RESOLVED
 from tests.storage.maintenance.test_purging import carry_out, purge
 from tests.storage.shortcuts import snapshot
 from tests.support.clock import FakeClock
-from tests.support.repositories import commit_operation, exchange, files, memory_repository, pull, put, put_many
+from tests.support.repositories import (
+    commit_operation,
+    exchange,
+    files,
+    memory_repository,
+    pull,
+    put,
+    put_many,
+)
 
 
 def move(node: Repository, source: str, target: str, *, by_hand: bool = False) -> None:
@@ -188,7 +196,9 @@ def test_snapshot_supplies_versions_missing_from_the_history(node, clock, is_del
     with node.view() as view:
         past = [*view.tombstones(REPLACED_PATH, system=True), *view.tombstones()]
     node.remove_tombstones([(key, decode_entry(data)) for key, data in past]).result()
-    commit_operation(node, restore_to_time, "/", then, EVERYTHING, around=snapshots_around(node, then))
+    commit_operation(
+        node, restore_to_time, "/", then, EVERYTHING, around=snapshots_around(node, then)
+    )
     assert files(node) == {"/f": b"in a snapshot"}
 
 

@@ -10,12 +10,12 @@ from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import PLAIN, ZSTD, compress_chunk, unpack
 from aeorsync.wire.limits import MAX_CHUNK
 from tests.storage.shortcuts import held
-from tests.support.cycles import noise
+from tests.support.cycles import random_bytes
 
 
 @pytest.mark.parametrize(
     ("data", "codec"),
-    [(b"a", PLAIN), (b"text " * 5000, ZSTD), (noise(128_000), PLAIN)],
+    [(b"a", PLAIN), (b"text " * 5000, ZSTD), (random_bytes(128_000), PLAIN)],
     ids=["short", "text", "noise"],
 )
 def test_only_compressible_chunks_are_compressed_and_all_round_trip(

@@ -18,7 +18,7 @@ from aeorsync.storage.store import disk_space, packs
 from aeorsync.storage.store.disk_space import DiskSpace, DiskUsage
 from tests.storage.stores import no_space, pack_files
 from tests.support.clock import FakeClock
-from tests.support.cycles import noise, put_large, remove
+from tests.support.cycles import put_large, random_bytes, remove
 from tests.support.repositories import files, get, open_repository, put
 from tests.support.small_disk import fill_disk, remove_files, tmpfs
 
@@ -47,7 +47,7 @@ def test_oversized_file_is_rejected_and_leaves_space_for_the_database(
     with pytest.raises(
         DiskFullError, match=r"free for files; .*frees space.*; nothing was changed"
     ):
-        put_large(node, "/big", noise(34 * MIB))
+        put_large(node, "/big", random_bytes(34 * MIB))
     assert DiskUsage.for_folder(small).free > 500_000
     put(node, "/record", b"r")
     assert files(node) == {"/record": b"r"}
@@ -58,8 +58,8 @@ def test_deletions_notes_and_garbage_collection_work_on_a_full_disk(
 ) -> None:
     node.store.disk_space.maintain_reserve()
     for number in range(100):
-        put(node, f"/f{number}", noise(60_000, number))
-    put_large(node, "/kept", kept := noise(2 * MIB))
+        put(node, f"/f{number}", random_bytes(60_000, number))
+    put_large(node, "/kept", kept := random_bytes(2 * MIB))
     fill_disk(small / "others")
     for number in range(100):
         remove(node, f"/f{number}")
@@ -71,10 +71,10 @@ def test_deletions_notes_and_garbage_collection_work_on_a_full_disk(
 def test_compaction_needs_little_free_space(
     node: Repository, small: Path, clock: FakeClock
 ) -> None:
-    kept = {f"/k{number}": noise(200_000, number) for number in range(45)}
+    kept = {f"/k{number}": random_bytes(200_000, number) for number in range(45)}
     for number, (path, body) in enumerate(kept.items()):
         put(node, path, body)
-        put(node, "/over", noise(180_000, 1000 + number))
+        put(node, "/over", random_bytes(180_000, 1000 + number))
     clock.now += GRACE_MS
     fill_disk(small / "others")
     os.truncate(small / "others", (small / "others").stat().st_size - MIB)
@@ -110,7 +110,7 @@ def test_a_node_starts_on_a_disk_without_one_free_byte(small: Path) -> None:
         remove(node, "/a")
         remove_files(small / "others")
         node.store.disk_space.maintain_reserve()
-        put(node, "/b", noise(MIB))
+        put(node, "/b", random_bytes(MIB))
     assert (small / "data" / "reserve").stat().st_size == DiskUsage.for_folder(small).total // 32
 
 
@@ -119,7 +119,7 @@ def test_uncommitted_pack_data_is_truncated_when_the_disk_is_full(
     small: Path, *, was_killed: bool
 ) -> None:
     with closing(open_repository(small / "data")) as node:
-        put(node, "/a", noise(MIB))
+        put(node, "/a", random_bytes(MIB))
         other = sqlite3.connect(small / "data" / "meta.sqlite3")
         if was_killed:
             other.execute("SELECT count(*) FROM notes").fetchall()  # so its log stays
@@ -128,14 +128,14 @@ def test_uncommitted_pack_data_is_truncated_when_the_disk_is_full(
     end = pack.stat().st_size
     fill_disk(pack)  # as an older version did, when a file did not fit
     with closing(other), closing(open_repository(small / "data")) as node:
-        assert (pack.stat().st_size, files(node)) == (end, {"/a": noise(MIB)})
+        assert (pack.stat().st_size, files(node)) == (end, {"/a": random_bytes(MIB)})
         put(node, "/b", b"b")
         assert verify(node).count == 0
 
 
 def test_restored_pack_is_not_truncated_to_free_space(small: Path) -> None:
     with closing(open_repository(small / "data")) as node:
-        put(node, "/a", noise(MIB))
+        put(node, "/a", random_bytes(MIB))
     [pack] = pack_files(small / "data")
     away = pack.rename(small / "away")
     open_repository(small / "data").close()
@@ -145,7 +145,7 @@ def test_restored_pack_is_not_truncated_to_free_space(small: Path) -> None:
         open_repository(small / "data").close()
     remove_files(small / "others")
     with closing(open_repository(small / "data")) as node:
-        assert get(node, "/a") == noise(MIB)
+        assert get(node, "/a") == random_bytes(MIB)
 
 
 def test_space_beyond_a_quota_does_not_count_as_free(

@@ -32,7 +32,7 @@ from aeorsync.storage.transfer.importing import import_archive
 from tests.storage.shortcuts import conflict, conflicts, held, put_with_manifest, texts
 from tests.storage.stores import lose
 from tests.support.clock import FakeClock
-from tests.support.cycles import noise, remove
+from tests.support.cycles import random_bytes, remove
 from tests.support.fake_placement import FakePlacement
 from tests.support.repositories import (
     entry_at,
@@ -48,7 +48,7 @@ from tests.support.repositories import (
 
 NOW = 1_700_000_000_000
 VECTOR = Path(__file__).parents[3] / "docs/vectors/export.json"
-BIG = noise(1_500_000)
+BIG = random_bytes(1_500_000)
 EDITED = BIG[:700_000] + b"?" + BIG[700_001:]
 
 
@@ -195,7 +195,7 @@ def test_entries_from_the_future_are_refused(node: Repository, tmp_path: Path) -
 CHANGES = {
     "flip": lambda body, at: body[:at] + bytes([body[at] ^ 1 << at % 8]) + body[at + 1 :],
     "cut": lambda body, at: body[:at],
-    "insert": lambda body, at: body[:at] + noise(1 + at % 40) + body[at:],
+    "insert": lambda body, at: body[:at] + random_bytes(1 + at % 40) + body[at:],
     "drop": lambda body, at: body[:at] + body[at + 1 + at % 60 :],
     "grow": lambda body, at: body + b"x" * (1 + at),
 }

@@ -42,7 +42,7 @@ from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import Repository
 from tests.api.conftest import running
 from tests.support.clock import FakeClock
-from tests.support.cycles import noise
+from tests.support.cycles import random_bytes
 from tests.support.folders import AheadClock
 from tests.support.loops import run
 from tests.support.memory_store import MemoryStore
@@ -349,11 +349,11 @@ def _date(path: Path, seconds: int) -> None:
 
 def _fill(folder: Path) -> None:
     for number in range(3):
-        _write(folder / f"d/{number}", noise(600 + number, number))
+        _write(folder / f"d/{number}", random_bytes(600 + number, number))
     for name in ("replaced", "touched", "run", "gone", "moved", "edited", "both"):
         _write(folder / name, name.encode() * 90)
     _write(folder / "away/inner", b"in a folder that goes")
-    _write(folder / "large", noise(3 * _LARGE, 50))
+    _write(folder / "large", random_bytes(3 * _LARGE, 50))
     (folder / "link").symlink_to("replaced")
     _date(folder / "link", 0)
 
@@ -366,12 +366,12 @@ def _remote(repository: Repository) -> None:
     """New, replaced, touched, deleted and moved files, links and folders."""
     _put(repository, "/new", b"new" * 300, mtime=1_600_000_000_000_000_000)
     _put(repository, "/deep/er/new", b"deep", executable=True)
-    _put(repository, "/replaced", noise(5000, 9))
+    _put(repository, "/replaced", random_bytes(5000, 9))
     _put(repository, "/touched", b"touched" * 90, mtime=1_500_000_000_000_000_000)
     _put(repository, "/run", b"run" * 90, executable=True)
-    _put(repository, "/large", noise(3 * _LARGE, 51))
+    _put(repository, "/large", random_bytes(3 * _LARGE, 51))
     for number in range(2):
-        _put(repository, f"/d/{number}", noise(700, 20 + number))
+        _put(repository, f"/d/{number}", random_bytes(700, 20 + number))
     commit = repository.commit
     commit(lambda draft: operations.delete(draft, parse("/gone"))).result(30)
     commit(lambda draft: operations.delete(draft, parse("/away"), recursive=True)).result(30)
@@ -389,10 +389,10 @@ def _local(folder: Path) -> None:
     """The same on the disk."""
     _write(folder / "new", b"new here" * 300)
     _write(folder / "deep/er/new", b"deep here")
-    _write(folder / "replaced", noise(5000, 10))
+    _write(folder / "replaced", random_bytes(5000, 10))
     (folder / "run").chmod(0o755)
     os.utime(folder / "touched", ns=(5, 1_500_000_000_000_000_000))
-    _write(folder / "large", noise(3 * _LARGE, 52))
+    _write(folder / "large", random_bytes(3 * _LARGE, 52))
     (folder / "gone").unlink()
     (folder / "away/inner").unlink()
     (folder / "away").rmdir()
@@ -421,7 +421,7 @@ def _edit_there(repository: Repository) -> None:
 def _fill_there(repository: Repository) -> None:
     _put(repository, "/replaced", b"another")
     _put(repository, "/run", b"run" * 90)
-    _put(repository, "/only/there", noise(4000, 30))
+    _put(repository, "/only/there", random_bytes(4000, 30))
 
 
 def _deep(repository: Repository) -> None:

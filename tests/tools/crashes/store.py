@@ -43,7 +43,7 @@ from aeorsync.storage.store.base import Commit
 from aeorsync.storage.transfer.exporting import export
 from aeorsync.storage.transfer.importing import import_archive
 from tests.support.clock import FakeClock
-from tests.support.cycles import cycle, noise, put_large, remove
+from tests.support.cycles import cycle, put_large, random_bytes, remove
 from tests.support.no_history import keep_no_versions
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, get, memory_repository, open_repository, put
@@ -228,7 +228,8 @@ def _files(store: Store) -> None:
     def bundle(repository: Repository) -> None:
         puts = [
             PutChange(
-                parse(f"/b/{n}"), FileState(repository.store_bytes(noise(900, n)), "text/plain")
+                parse(f"/b/{n}"),
+                FileState(repository.store_bytes(random_bytes(900, n)), "text/plain"),
             )
             for n in range(12)
         ]
@@ -239,7 +240,7 @@ def _files(store: Store) -> None:
 
     for number in range(3):
         store.do(_put(f"/d{number}/f", b"%d" % number * (number * 2000 + 1)))
-    store.do(lambda repository: put_large(repository, "/large", noise(700_000)))
+    store.do(lambda repository: put_large(repository, "/large", random_bytes(700_000)))
     store.do(_put("/d0/f", b"anew"))
     store.do(_remove("/d1/f"))
     store.do(_commit(lambda draft: operations.rename(draft, parse("/d2/f"), parse("/moved"))))
@@ -268,7 +269,7 @@ def _versions(store: Store) -> None:
     peer = FakePeer(peer_side, page_size=3)
     put(peer_side, "/a", b"three", base=())
     for number in range(5):
-        put(peer_side, f"/p{number}", noise(3000, number))
+        put(peer_side, f"/p{number}", random_bytes(3000, number))
     store.do(pull)
     put(peer_side, "/p0", b"again")
     remove(peer_side, "/p1")
@@ -310,7 +311,7 @@ def _past(store: Store) -> None:
         _alone(restoring.restore_tree, first)(repository)
 
     for number in range(3):
-        store.do(_put(f"/f{number}", noise(2000, number)))
+        store.do(_put(f"/f{number}", random_bytes(2000, number)))
     store.do(_alone(snapshots.make_snapshot, "first", {}))
     store.do(_remove("/f0"))
     store.do(_alone(snapshots.make_fork, "try", ""))
@@ -327,11 +328,11 @@ def _care(store: Store) -> None:
     keep_no_versions(store.repository)
     wall, archive = store.wall, store.disk.folder / "all.archive"
     for number in range(8):
-        store.do(_put(f"/f{number % 3}", noise(2500, number)))
+        store.do(_put(f"/f{number % 3}", random_bytes(2500, number)))
     store.do(_export(store))
     store.do(lambda repository: repository.store._packs.seal(1))  # type: ignore[attr-defined]
     for number in range(8, 12):
-        store.do(_put(f"/f{number % 3}", noise(2500, number)))
+        store.do(_put(f"/f{number % 3}", random_bytes(2500, number)))
     wall.now += 2 * GRACE_MS
     store.do(_collect_on_a_full_disk(wall))
     store.do(_remove("/f0"))
@@ -385,7 +386,7 @@ def _small(store: Store) -> None:
     """A little of most of it."""
     keep_no_versions(store.repository)
     for number in range(3):
-        store.do(_put("/f", noise(2500, number)))
+        store.do(_put("/f", random_bytes(2500, number)))
     store.do(lambda repository: repository.store._packs.seal(1))  # type: ignore[attr-defined]
     store.do(_export(store))
     store.wall.now += 2 * GRACE_MS
