@@ -10,7 +10,7 @@ import pytest
 from aeorsync import Client
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import Done, Run, absence, told
-from tests.nodes.test_put_back import put_back_late
+from tests.nodes.test_backup_restore import put_back_late
 from tests.support.advice import find_recommended_command
 from tests.support.fast_kdf import quick_stretch
 from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
