@@ -28,7 +28,7 @@ routes = Routes()
     access=Access.USER,
     media=("text/event-stream",),
     is_event_source=True,
-    tells=(KEEPALIVE_HEADER,),
+    response_headers=(KEEPALIVE_HEADER,),
     parameters=(KEEPALIVE_HEADER,),
 )
 async def listen(call: Call) -> Response:
