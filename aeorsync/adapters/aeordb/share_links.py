@@ -157,7 +157,7 @@ async def list_links(call: Call) -> Json[ShareLinks]:
     access=Access.USER,
     errors=(NotFoundError, ConflictError, PreconditionError),
     parameters=changes.DELETE_PARAMETERS,
-    sees=Revisions.FORKS,
+    revisions=Revisions.FORKS,
 )
 async def end(call: Call) -> Json[ShareLinkRevoked] | Json[DeletedReply]:
     """Revoke a public link. If no link has this ID, delete the file at this path."""
