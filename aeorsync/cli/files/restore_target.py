@@ -85,7 +85,7 @@ class RestoreTarget:
         if self.folder is not None:
             if unversioned:  # the user may have changed files during the confirmation prompt
                 self.initial_comparison = self.folder.compare()
-            self.folder.save(self.local_changes_in(unversioned))
+            self.folder.upload_local_changes(self.local_changes_in(unversioned))
 
     def apply_to_disk(self, failures: RestoreFailures, undo: Sequence[Text]) -> None:
         """Make the disk match the server, and add the remaining differences to ``failures``.

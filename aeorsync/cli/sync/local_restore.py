@@ -237,7 +237,7 @@ class LocalFolder:
             held.enter_context(self._record.mark_running())
             yield
 
-    def save(self, excluded_paths: Iterable[str]) -> Outcome:
+    def upload_local_changes(self, excluded_paths: Iterable[str]) -> Outcome:
         """Upload new and edited files, except ``excluded_paths``, so that a restore cannot lose them."""
         return self._run_step(RestoreStep.SAVE, excluded_paths)
 
