@@ -95,7 +95,7 @@ class RestoreTarget:
         if self.folder is not None:
             try:
                 self._count_local_changes(self.folder.apply_server_state(failures.on_server))
-                failures.add_from_disk(self.folder, self.folder.check())
+                failures.add_from_disk(self.folder, self.folder.remaining_differences())
             except CommandError:
                 text = "The server was restored, but not this disk: run this command again."
                 print_lines(Text(text), *undo, err=True)
@@ -108,7 +108,7 @@ class RestoreTarget:
             self._count_local_changes(self.folder.download_missing(failures.on_server))
             relevant = {
                 path: reason
-                for path, reason in self.folder.check().items()
+                for path, reason in self.folder.remaining_differences().items()
                 if path in failures.on_server or not self.folder.exists_locally(path)
             }
             failures.add_from_disk(self.folder, relevant)

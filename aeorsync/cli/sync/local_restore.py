@@ -249,7 +249,7 @@ class LocalFolder:
         """Download what is missing on the disk; ``excluded_paths`` as for `apply_server_state`."""
         return self._run_step(RestoreStep.REFILL, excluded_paths)
 
-    def check(self) -> dict[str, str]:
+    def remaining_differences(self) -> dict[str, str]:
         """Return the paths at which the disk still differs from the server, each with a reason."""
         found = self.compare()
         kept = {path for path, one in self._problems.items() if one.why is ProblemReason.NOT_EMPTY}
