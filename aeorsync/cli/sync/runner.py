@@ -376,7 +376,7 @@ class FolderRunner:
                     sync.watch(self._report_event, watcher.retry),
                     self._check_after_each_pass(watcher),
                 )
-            await blocking.run(self._status.start)
+            await blocking.run(self._status.record_start)
             outcome = await sync.run_once(self._report_event)
             return exit_code_for_outcome(outcome, sync.status())
 

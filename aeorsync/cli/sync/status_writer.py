@@ -70,7 +70,7 @@ class StatusWriter:
         self._warnings: dict[str, StoredProblem] = {}
         self._waiting = self._pending = 0
 
-    def start(
+    def record_start(
         self, failure: Failure | None = None, started_at: int = 0, pid: int = 0, command: str = ""
     ) -> None:
         """Write that a client has yet to complete a pass. Blocking.

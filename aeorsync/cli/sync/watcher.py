@@ -250,7 +250,7 @@ class Watcher:
         return True
 
     def _take_over_status_file(self) -> None:
-        self._status.start(
+        self._status.record_start(
             self.retry.failure,
             started_at=self._started_at,
             pid=os.getpid(),
