@@ -448,7 +448,7 @@ class FolderRunner:
             return await blocking.run(ask_yes_no, question)
 
     async def _record_stopped(self, reason: str, code: int) -> None:
-        self._status.stop(reason, code, is_offline=code == Exit.NODE_UNREACHABLE)
+        self._status.record_stop(reason, code, is_offline=code == Exit.NODE_UNREACHABLE)
         if not self._sync_options.dry_run:
             with suppress(OSError):
                 await blocking.run(self._record.create_directory)

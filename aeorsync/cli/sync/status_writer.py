@@ -85,7 +85,7 @@ class StatusWriter:
         self._update(is_starting=True, started_at=started_at, pid=pid, command=command)
         self._write()
 
-    def stop(self, reason: str, exit_code: int, *, is_offline: bool) -> None:
+    def record_stop(self, reason: str, exit_code: int, *, is_offline: bool) -> None:
         """Note that an error has ended the sync."""
         offline_since = self.note.offline_since or self._clock.now_ms()
         self.note = self.note.without_failure()
