@@ -310,7 +310,7 @@ class FolderRunner:
                 self._folder.max_delete, dry_run=self._sync_options.dry_run
             )
             options = replace(options, exclude=(*options.exclude, *outputs))
-            self._status.set(options=StoredOptions.from_options(options))
+            self._status.set_fields(options=StoredOptions.from_options(options))
             path = self._folder.remote.path
             while True:
                 sync = FolderSync(
@@ -354,7 +354,7 @@ class FolderRunner:
         )
         if private is None and enclosing is not None:
             raise PrivateFolderError(folder.local, enclosing)
-        self._status.set(is_private=private is not None)
+        self._status.set_fields(is_private=private is not None)
         return private
 
     def _mark_folder_private(self) -> None:

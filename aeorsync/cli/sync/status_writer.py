@@ -89,7 +89,7 @@ class StatusWriter:
         """Note that an error has ended the sync."""
         offline_since = self.note.offline_since or self._clock.now_ms()
         self.note = self.note.without_failure()
-        self.set(
+        self.set_fields(
             state=FolderState.OFFLINE if is_offline else FolderState.STOPPED,
             reason=reason,
             exit_code=exit_code,
@@ -177,7 +177,7 @@ class StatusWriter:
             late=[DelayedPath(one.path, one.why.value, one.done, one.size) for one in event.late],
         )
 
-    def set(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `StatusRecord`
+    def set_fields(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `StatusRecord`
         """Change fields of the note."""
         self._update(**fields)
         self._changed.set()
@@ -235,7 +235,7 @@ class StatusWriter:
     def _update_status(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `StatusRecord`
         """Change fields of the note and derive the state; a new state is written at once."""
         was = self.note.state
-        self.set(**fields)
+        self.set_fields(**fields)
         if self.note.offline_since or self.note.cause:
             return
         failures = [
@@ -247,7 +247,7 @@ class StatusWriter:
             state = FolderState.WAITING
         else:
             state = FolderState.CONFLICTS if self._conflicts else FolderState.SYNCED
-        self.set(state=state)
+        self.set_fields(state=state)
         if state is not was:
             self._write()
 
@@ -257,7 +257,7 @@ class StatusWriter:
             status = self._status()
             self._conflicts = {conflict.path: conflict.copies for conflict in status.conflicts}
             self._pending = status.waiting
-            self.set(waiting=self._waiting + self._pending)
+            self.set_fields(waiting=self._waiting + self._pending)
 
     async def _write_forever(self) -> None:
         while True:
