@@ -48,7 +48,7 @@ def decrypt_folder(folder: Path, output: Path, *, as_json: bool) -> None:
         key = _unlock(store)
         output.mkdir(mode=0o700, parents=True, exist_ok=True)
         with _open_folder(store) as source, _open_folder(output) as top:
-            _Decryptor(key, top, report).walk(source, "")
+            _Decryptor(key, top, report).decrypt_directory(source, "")
     except (OSError, AeorError) as error:
         code = getattr(error, "exit_code", None) or exit_code_of(error)
         raise CommandError(error_text(error), code) from error
@@ -117,7 +117,7 @@ class _Decryptor:
         self._top = top
         self._report = report
 
-    def walk(self, source: int, parent: str) -> None:
+    def decrypt_directory(self, source: int, parent: str) -> None:
         """Decrypt what is in an open folder, whose encrypted path is ``parent``."""
         with os.scandir(source) as entries:
             found = sorted((one.name, one.is_dir(follow_symlinks=False)) for one in entries)
@@ -135,7 +135,7 @@ class _Decryptor:
                     self._decrypt_entry(source, name, path, is_folder=is_folder)
                 if is_folder:
                     with _open_folder(name, source) as inner:
-                        self.walk(inner, f"{hidden}/")
+                        self.decrypt_directory(inner, f"{hidden}/")
             except ForgedError as error:
                 self._report.record_forged(path, f"forged: {error.message}")
             except (AeorError, OSError) as error:
