@@ -81,7 +81,7 @@ def test_edits_deletions_and_moves_replicate_in_both_directions(two: Two) -> Non
     two.settle()
     two.put("/did/edited.txt", b"by us")
     two.delete("/did/deleted.txt")
-    two.ours.told("PATCH", "/files/did/moved.txt", json={"to": "/did/new.txt"})
+    two.ours.request_json("PATCH", "/files/did/moved.txt", json={"to": "/did/new.txt"})
     two.theirs.put("/do/edited.txt", b"by them")
     two.theirs.delete("/do/deleted.txt")
     two.theirs.rename("/do/moved.txt", "/do/new.txt")
@@ -102,7 +102,7 @@ def test_filtered_paths_are_withheld_from_aeordb_until_the_filter_is_lifted(
         [link] = two.ours.get("/sync/peers")["items"]
 
         def let_pass(**terms: object) -> None:
-            two.ours.told("PATCH", f"/sync/peers/{link['node_id']}", json=terms)
+            two.ours.request_json("PATCH", f"/sync/peers/{link['node_id']}", json=terms)
 
         let_pass(sync_paths=["/public/**"])
         two.put("/private/a", b"1")
@@ -119,16 +119,16 @@ def test_filtered_paths_are_withheld_from_aeordb_until_the_filter_is_lifted(
 
 
 def test_symlinks_replicate_and_our_relative_targets_stay_unchanged(two: Two) -> None:
-    two.ours.told("PUT", "/links/l/ours", json={"target": "file.txt"})
-    two.ours.told("PUT", "/links/l/becomes", json={"target": "file.txt"})
+    two.ours.request_json("PUT", "/links/l/ours", json={"target": "file.txt"})
+    two.ours.request_json("PUT", "/links/l/becomes", json={"target": "file.txt"})
     two.theirs.link("/l/theirs", "/l/file.txt")
     two.put("/l/file.txt", b"f")
     two.exchange_until(lambda: two.theirs.target("/l/ours") == "/l/file.txt")
     assert two.ours.get("/links/l/ours")["target"] == "file.txt"
     assert two.ours.get("/links/l/theirs")["target"] == "/l/file.txt"
     two.theirs.put("/l/becomes", b"a file now")
-    two.ours.told("DELETE", "/links/l/ours")
-    two.ours.told("DELETE", "/links/l/theirs")
+    two.ours.request_json("DELETE", "/links/l/ours")
+    two.ours.request_json("DELETE", "/links/l/theirs")
     two.settle()
     assert two.read("/l/becomes") == b"a file now"
     assert two.theirs.target("/l/ours") is two.theirs.target("/l/theirs") is None

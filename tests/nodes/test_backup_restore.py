@@ -145,7 +145,7 @@ def test_filtered_member_allows_tombstone_expiry_and_its_old_backup_needs_a_deci
 ) -> None:
     with pair(tmp_path, *SHORT) as (a, b):
         terms = {"sync_paths": ["/docs"]}
-        b.told("PATCH", f"/sync/peers/{a.node_id}", json=terms)
+        b.request_json("PATCH", f"/sync/peers/{a.node_id}", json=terms)
         for path in ("/gone", "/docs/gone", "/docs/kept"):
             a.put(path)
         wait_until(lambda: b.paths() == {"/docs/gone", "/docs/kept"})
@@ -230,7 +230,7 @@ def has_files(node: NodeProcess) -> bool:
 def leave(node: NodeProcess) -> None:
     """Make a node hand over all its data, then kill it."""
     await_peer_connections(node)
-    node.told("PUT", "/sync/leaving")
+    node.request_json("PUT", "/sync/leaving")
     wait_until(lambda: node.get("/sync/leaving")["done"])
     node.kill()
 

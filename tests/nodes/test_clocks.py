@@ -34,7 +34,7 @@ def test_changes_made_while_a_clock_was_wrong_reach_all_nodes(tmp_path: Path, da
             a.put("/new")
             a.put("/edited", b"during")
             a.delete("/deleted")
-            a.told("PATCH", "/files/moved", json={"to": "/there"})
+            a.request_json("PATCH", "/files/moved", json={"to": "/there"})
         a.put("/last", b"after")
         wait_until(lambda: root_of(a) == root_of(b), 15)
         assert b.paths() == {"/new", "/edited", "/there", "/last"}

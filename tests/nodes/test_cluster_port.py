@@ -100,7 +100,7 @@ def linked(folder: Path) -> Iterator[Pair]:
     """Start two nodes of one cluster. Only the first has a cluster port."""
     with start(folder / "a") as node, NodeProcess(folder / "b") as other:
         body = {"address": other.url, "key": other.key}
-        node.told("POST", "/sync/joining", json=body)
+        node.request_json("POST", "/sync/joining", json=body)
         await_peer_connections(node)
         yield node, other
 

@@ -145,7 +145,7 @@ def in_conflict(run: Run, node: NodeProcess, path: str) -> None:
     base = node.ask("HEAD", f"/files{path}").headers["etag"]
     node.put(path, b"a\nB\nc\n")
     edit = {"X-AeorSync-Base": base}
-    node.told("PUT", f"/files{path}", content=b"a\nb\nC\n", headers=edit)
+    node.request_json("PUT", f"/files{path}", content=b"a\nb\nC\n", headers=edit)
 
 
 def test_conflicts_are_listed_compared_and_resolved(run: Run, node: NodeProcess) -> None:

@@ -17,7 +17,7 @@ NAMES = ("a.txt", "deep/er/b.bin", "é ü.txt", "100%.txt", "no-content")
 def node(node: NodeProcess) -> NodeProcess:
     """A node without any files."""
     for item in node.get("/files/")["items"]:
-        node.told("DELETE", f"/files{item['path']}?recursive=true")
+        node.request_json("DELETE", f"/files{item['path']}?recursive=true")
     return node
 
 

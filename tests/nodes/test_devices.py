@@ -163,7 +163,7 @@ def test_accept_reports_its_result_as_json_and_stores_the_login(
     again = laptop.ask("accept", nas.url.removeprefix("https://"), invited(nas), f"{place}2")
     assert (again["url"], again["fingerprint"]) == (nas.url, nas.fingerprint)
     assert len(json.loads((config / "profiles.json").read_text())["profiles"]) == 2
-    nas.told("DELETE", f"/auth/keys/{got['key_id']}")
+    nas.request_json("DELETE", f"/auth/keys/{got['key_id']}")
     words = ("sync", str(place), f"{nas.url}/notes", "--profile", "default")
     said = laptop.run(*words, code=Exit.NODE_REFUSED)
     assert "This computer's access was revoked" in said
@@ -479,4 +479,4 @@ def test_offline_node_is_not_replaced_and_does_not_block_invites_to_another(
 
 
 def test_node_on_loopback_puts_only_its_loopback_url_in_invitations(node: NodeProcess) -> None:
-    assert node.told("POST", "/invitations", json={"is_for_node": True})["url"] == node.url
+    assert node.request_json("POST", "/invitations", json={"is_for_node": True})["url"] == node.url

@@ -42,7 +42,7 @@ def test_cluster_leave_hands_over_trash_history_and_snapshots(
 ) -> None:
     with NodeProcess(tmp_path / "old", *SOON) as old:
         if policy:
-            old.told("PUT", "/sync/policies", json={"path": policy, "copies": 1})
+            old.request_json("PUT", "/sync/policies", json={"path": policy, "copies": 1})
         old.put("/docs/saved", b"in a snapshot")
         run("snapshots", "create", "monday", *old.client_flags)
         old.put("/docs/saved", b"later")
@@ -52,7 +52,7 @@ def test_cluster_leave_hands_over_trash_history_and_snapshots(
             left = run("cluster", "leave", "--remove", "--yes", *old.client_flags)
             assert b"other nodes have everything" in left.stdout
             old.kill()
-            new.told("POST", "/system/gc")
+            new.request_json("POST", "/system/gc")
             check_history(new, run)
             run("snapshots", "restore", "monday", "--path", "docs/saved", *new.client_flags)
             assert new.read("/docs/saved") == b"in a snapshot"

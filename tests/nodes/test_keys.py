@@ -46,12 +46,12 @@ def test_user_deactivated_on_one_node_is_rejected_on_the_other(nodes: Pair) -> N
     made = a.post("/auth/keys", user_id=ada["user_id"])
     wait_until(lambda: status(b, made["key"]) == 200)
     url = f"/system/users/{ada['user_id']}"
-    b.told("PATCH", url, json={"is_active": False})
+    b.request_json("PATCH", url, json={"is_active": False})
     assert status(b, made["key"]) == 401
     wait_until(lambda: status(a, made["key"]) == 401)
-    a.told("PATCH", url, json={"is_active": True})
+    a.request_json("PATCH", url, json={"is_active": True})
     wait_until(lambda: status(b, made["key"]) == 200)
-    a.told("DELETE", url)
+    a.request_json("DELETE", url)
     assert status(a, made["key"]) == 401
     wait_until(lambda: status(b, made["key"]) == 401)
 

@@ -129,7 +129,7 @@ def test_a_removed_node_refuses_changes_and_comes_back_with_its_files(tmp_path: 
     with pair(tmp_path, *SOON) as (a, b):
         b.put("/docs/plan")
         wait_until(lambda: a.paths() == b.paths() != set())
-        a.told("DELETE", f"/sync/members/{b.node_id}")
+        a.request_json("DELETE", f"/sync/members/{b.node_id}")
         wait_until(lambda: try_put(b, "/new").status_code == 403)
         for _ in range(2):
             refused = try_put(b, "/new").json()
@@ -189,7 +189,7 @@ def test_removing_the_last_writer_warns_and_local_changes_are_not_stranded(
 ) -> None:
     with mesh(tmp_path, *SOON) as (a, writer, c):
         policy = {"path": "/photos", "writers": [writer.node_id]}
-        a.told("PUT", "/sync/policies", json=policy)
+        a.request_json("PUT", "/sync/policies", json=policy)
         writer.put("/photos/a")
         wait_until(lambda: "/photos/a" in c.paths())
         here = a.client_flags
@@ -280,7 +280,7 @@ def tidied_up(folder: Path) -> Iterator[Pair]:
         await_same_tree(a, b)
         b.stop()
         leave(b.data)
-        a.told("DELETE", f"/sync/members/{b.node_id}")
+        a.request_json("DELETE", f"/sync/members/{b.node_id}")
         b.flags = SOON
         b.start()
         a.delete("/a-tidied")
@@ -315,9 +315,9 @@ _LEAVING = "/sync/leaving"
 
 
 def write(node: NodeProcess, copies: int) -> None:
-    node.told("PUT", "/sync/policies", json={"path": "/data", "copies": copies})
+    node.request_json("PUT", "/sync/policies", json={"path": "/data", "copies": copies})
     for path, body in FILES.items():
-        node.told("PUT", path, content=body)
+        node.request_json("PUT", path, content=body)
 
 
 def test_leaving_node_hands_over_its_only_copies_before_it_may_be_switched_off(
@@ -326,7 +326,7 @@ def test_leaving_node_hands_over_its_only_copies_before_it_may_be_switched_off(
     # Disable garbage collection, which would drop data that others have before the node leaves.
     with mesh(tmp_path, "--gc-interval", "0") as (first, leaver, third):
         write(leaver, 1)
-        leaver.told("PUT", _LEAVING)
+        leaver.request_json("PUT", _LEAVING)
         refused = leaver.ask("PUT", "/files/data/new", content=b"new")
         assert (refused.status_code, refused.json()["code"]) == (403, "READ_ONLY")
         leaver.kill()
@@ -384,7 +384,7 @@ def test_a_node_that_left_brings_no_old_members_into_a_third_cluster(tmp_path: P
         wait_until(lambda: a.node_id in b.members())
         b.stop()
         leave(b.data)
-        a.told("DELETE", f"/sync/members/{b.node_id}")
+        a.request_json("DELETE", f"/sync/members/{b.node_id}")
         b.restart(*SOON, *c.join_flags, "--merge")
         await_same_tree(b, c)
         assert c.members().keys() == b.members().keys() == {b.node_id, c.node_id}

@@ -283,7 +283,7 @@ def test_push_is_listed_once_on_each_side_monitored_and_stopped(tmp_path: Path) 
         assert stop(b) == {"stopped": [{"node_id": a.node_id, "direction": "push"}]}
         wait_until(lambda: history(b, status="partial", direction="push"))
         b.change(a, bandwidth_limit=0)
-        b.told("POST", "/sync/trigger", params={"direction": "push"})
+        b.request_json("POST", "/sync/trigger", params={"direction": "push"})
         assert a.read("/out") == body
 
 

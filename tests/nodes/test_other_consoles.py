@@ -130,7 +130,7 @@ def test_failed_operation_leaves_no_unfiltered_peer_connection(tmp_path: Path) -
         wait_until(lambda: a.members()[b.node_id]["addresses"])
         # Once b is stopped, a recognizes only the addresses that b has announced so far.
         announced = a.members()[b.node_id]["addresses"][0]
-        a.told("DELETE", f"/sync/peers/{b.node_id}")
+        a.request_json("DELETE", f"/sync/peers/{b.node_id}")
         refused = operate(a, "configure_cluster", connections=[{"url": b.url}, {}])
         assert (refused.status_code, a.peers()) == (400, [])
         b.stop()

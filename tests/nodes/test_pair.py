@@ -25,7 +25,7 @@ def test_file_content_and_metadata_replicate(nodes: Pair) -> None:
     a, b = nodes
     body = os.urandom(1_000_000)
     headers = {"X-AeorSync-Mtime": "1234567890123.5", "X-AeorSync-Mode": "755"}
-    a.told("PUT", "/files/kept/tool.bin", content=body, headers=headers)
+    a.request_json("PUT", "/files/kept/tool.bin", content=body, headers=headers)
     wait_until(lambda: b.read("/kept/tool.bin") == body)
 
     here, there = (node.ask("HEAD", "/files/kept/tool.bin").headers for node in nodes)
@@ -38,14 +38,14 @@ def test_file_content_and_metadata_replicate(nodes: Pair) -> None:
 def test_folders_symlinks_renames_and_deletes_replicate(nodes: Pair) -> None:
     a, b = nodes
     a.post("/files/mkdir", path="/empty/folder")
-    a.told("PUT", "/links/shortcut", json={"target": "old/name.txt"})
+    a.request_json("PUT", "/links/shortcut", json={"target": "old/name.txt"})
     a.put("/old/name.txt", b"content")
     await_same_tree(a, b)
     assert b.get("/links/shortcut")["target"] == "old/name.txt"
     assert b.read("/shortcut") == b"content"
     assert [item["name"] for item in b.get("/files/empty/")["items"]] == ["folder"]
 
-    b.told("PATCH", "/files/old", json={"to": "/new"})
+    b.request_json("PATCH", "/files/old", json={"to": "/new"})
     await_same_tree(a, b)
     assert (a.read("/new/name.txt"), a.read("/old/name.txt")) == (b"content", None)
 
@@ -77,14 +77,14 @@ def test_conflicts_from_a_partition_appear_on_both_nodes_and_resolve_on_either(
             a.put(f"/{name}", b"by a")
         a.put("/same")
         a.delete("/delete-a")
-        a.told("PATCH", "/files/renamed", json={"to": "/moved"})
+        a.request_json("PATCH", "/files/renamed", json={"to": "/moved"})
         a.stop()
         b.start()
         for name in ("both", "delete-a", "created", "renamed"):
             b.put(f"/{name}", b"by b")
         b.put("/same")
         b.delete("/delete-b")
-        b.told("PUT", "/links/kind", json={"target": "elsewhere"})
+        b.request_json("PUT", "/links/kind", json={"target": "elsewhere"})
         a.start()
         await_same_tree(a, b)
 
@@ -208,7 +208,7 @@ def test_patch_copy_and_restore_set_the_author_which_outlives_its_key(
         eve.post("/blobs/commit", json=commit).raise_for_status()
         assert author(a, "/d/b") == "eve"
     [gone] = [one["key_id"] for one in a.get("/auth/keys") if one["label"] == "eve"]
-    a.told("DELETE", f"/auth/keys/{gone}")
+    a.request_json("DELETE", f"/auth/keys/{gone}")
     assert author(a, "/d/b") == "eve"
 
 
@@ -227,7 +227,7 @@ def test_tasks_schedules_and_lifecycle_settings_survive_a_crash(tmp_path: Path) 
         wait_until(lambda: status_of(node, task) == "completed")
         node.post("/system/cron", id="often", task_type="verify", schedule="*/5 * * * *")
         node.ask("DELETE", "/system/cron/cleanup").raise_for_status()
-        node.told("PUT", "/system/lifecycle", json={"snapshot_writes_enabled": False})
+        node.request_json("PUT", "/system/lifecycle", json={"snapshot_writes_enabled": False})
         node.kill()
         node.start()
 
@@ -239,7 +239,7 @@ def test_tasks_schedules_and_lifecycle_settings_survive_a_crash(tmp_path: Path) 
 def test_retention_settings_replicate_but_schedules_stay_local(nodes: Pair) -> None:
     a, b = nodes
     a.post("/system/cron", id="x", task_type="snapshot", schedule="0 1 1 1 *")
-    a.told("PUT", "/system/lifecycle", json={"snapshot_retention": {"auto_months": 2}})
+    a.request_json("PUT", "/system/lifecycle", json={"snapshot_retention": {"auto_months": 2}})
 
     wait_until(lambda: b.get("/system/lifecycle")["snapshot_retention"]["auto_months"] == 2)
     assert [one["id"] for one in b.get("/system/cron")["items"]] == ["cleanup", "gc"]

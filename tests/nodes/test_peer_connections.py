@@ -91,7 +91,7 @@ def test_removing_a_peer_removes_the_connection_on_both_nodes(tmp_path: Path) ->
         b.post("/sync/peers", address=a.url)
         await_same_tree(a, b)
         b.kill()
-        answer = a.told("DELETE", f"/sync/peers/{b.node_id}")
+        answer = a.request_json("DELETE", f"/sync/peers/{b.node_id}")
         assert (answer["removed"], answer["peer_told"]) == (True, False)
         assert "cannot reach" in answer["reason"]
         assert a.peers() == []
@@ -145,7 +145,7 @@ def test_edge_node_connected_with_a_filter_never_receives_excluded_files(
     port = free_port()
     # The edge node has not started yet, so its node id is unknown.
     terms = {"address": f"http://127.0.0.1:{port}", "label": "CDN Edge", "sync_paths": PUBLIC}
-    origin.told("POST", "/sync/peers", json=terms)
+    origin.request_json("POST", "/sync/peers", json=terms)
     with origin.start_peer(tmp_path / "edge", port=port) as edge:
         await_peer_connections(origin, edge)
         wait_until(lambda: edge.read("/public/a"))
@@ -251,7 +251,7 @@ def test_with_auto_sync_off_files_sync_on_request_but_keys_sync_immediately(
         made = a.post("/auth/keys", rules=[{"/**": "-r--l---"}])
         wait_until(lambda: b.ask("GET", "/files/", made["key"]).status_code == 200)
         time.sleep(2.5)  # two sync intervals, in which no file may arrive
-        a.told("DELETE", f"/auth/keys/{made['key_id']}")
+        a.request_json("DELETE", f"/auth/keys/{made['key_id']}")
         wait_until(lambda: b.ask("GET", "/files/", made["key"]).status_code == 401)
         assert b.read("/theirs") is a.read("/ours") is None
         link = b.link(a)

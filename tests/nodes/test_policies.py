@@ -17,7 +17,7 @@ from tests.support.synced_folders import SyncedFolder
 
 def say(node: NodeProcess, path: str, **said: Any) -> None:
     """Set the policy of a folder."""
-    node.told("PUT", "/sync/policies", json={"path": path, **said})
+    node.request_json("PUT", "/sync/policies", json={"path": path, **said})
 
 
 def knows(node: NodeProcess, path: str) -> bool:
@@ -60,7 +60,7 @@ def test_replica_only_changes_do_not_spread_even_through_a_synced_folder(tmp_pat
         for name in ("keep", "gone", "edited"):
             a.put(f"/n/{name}")
         wait_until(lambda: b.paths() == a.paths())
-        b.told("PATCH", f"/sync/members/{b.node_id}", json={"replica_only": True})
+        b.request_json("PATCH", f"/sync/members/{b.node_id}", json={"replica_only": True})
         folder = SyncedFolder(tmp_path / "folder", b, "/n", Options())
         folder.sync()
         b.delete("/n/gone")
@@ -76,7 +76,7 @@ def test_replica_only_changes_do_not_spread_even_through_a_synced_folder(tmp_pat
             assert left == {(name, ProblemReason.UNHEARD) for name in ("gone", "edited", "new")}
         assert a.paths() == {"/n/keep", "/n/gone", "/n/edited", "/theirs"}
         assert folder.names == ["edited", "keep", "new"]
-        b.told("PATCH", f"/sync/members/{b.node_id}", json={"replica_only": None})
+        b.request_json("PATCH", f"/sync/members/{b.node_id}", json={"replica_only": None})
         wait_until(lambda: a.read("/n/new"))
 
 
@@ -140,7 +140,7 @@ def test_role_given_at_startup_cannot_be_overridden_and_is_known_to_peers(tmp_pa
         answer = a.ask("PATCH", url, json={"reject_local_writes": False})
         assert answer.status_code == 409
         assert "--reject-local-writes" in answer.json()["error"]
-        assert a.told("PATCH", url, json={"replica_only": False})["given"] == [
+        assert a.request_json("PATCH", url, json={"replica_only": False})["given"] == [
             "reject_local_writes"
         ]
 
@@ -167,7 +167,7 @@ def nodes(tmp_path: Path) -> Iterator[Nodes]:
 
 def spread(nodes: Nodes, copies: int, bodies: dict[str, bytes]) -> None:
     """Store files in a folder whose policy requires this many copies."""
-    nodes[0].told("PUT", "/sync/policies", json={"path": "/data", "copies": copies})
+    nodes[0].request_json("PUT", "/sync/policies", json={"path": "/data", "copies": copies})
     wait_until(lambda: all(knows(node, "/data/**") for node in nodes))
     for path, body in bodies.items():
         nodes[0].put(path, body)

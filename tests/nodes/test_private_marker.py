@@ -25,7 +25,7 @@ def test_a_watching_sync_skips_a_new_private_folder_until_it_is_unmarked(node, t
         done = other_user.aeorsync("sync", str(diary), f"{outer.url}-diary", "--private")
         assert done.returncode == 0
         (diary / "sub" / f"{NAME}-watched").write_text(f"{TEXT} watched")
-        node.told("DELETE", f"/files/{tmp_path.name}/diary/old")
+        node.request_json("DELETE", f"/files/{tmp_path.name}/diary/old")
         wait_until(lambda: has_event(outer, "diary is a private folder"))
         (outer.root / "later").write_text("later")
         wait_until(lambda: has_event(outer, "later"))

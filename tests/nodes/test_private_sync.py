@@ -80,7 +80,7 @@ def test_two_devices_sync_a_private_folder_that_the_node_cannot_read(node, tmp_p
 
     # The folder never falls back to plain sync, whatever the node or the client loses.
     for path in (tmp_path.name, f"{tmp_path.name}.private"):
-        node.told("DELETE", f"/files/{path}", params={"recursive": "true"})
+        node.request_json("DELETE", f"/files/{path}", params={"recursive": "true"})
     (one.root / f"{NAME}-3").write_text(TEXT)
     assert one.once().returncode == 33
     key.unlink()
@@ -156,7 +156,7 @@ def test_server_side_restores_skip_a_private_folder_and_report_it(
         command("snapshots", "create", "monday")
         monday = time.time_ns() // 1_000_000 + 1
         command("fork", "create", "trial")
-        node.told("DELETE", f"/files/{tmp_path.name}?fork=trial")
+        node.request_json("DELETE", f"/files/{tmp_path.name}?fork=trial")
         (one.root / "a.txt").write_text("tuesday")
         assert one.once().returncode == 0
         moment = datetime.fromtimestamp(monday / 1000, UTC).isoformat()

@@ -183,7 +183,7 @@ def test_nodes_are_peers_through_a_proxy(place: Place, tmp_path: Path) -> None:
         a.put("/there", b"there" * 100_000)
         b.put(name, b"here" * 100_000)
         wait_until(lambda: b.read("/there") == b"there" * 100_000 and a.read(name))
-        a.told("DELETE", f"/sync/members/{b.node_id}")
+        a.request_json("DELETE", f"/sync/members/{b.node_id}")
 
 
 def test_folder_syncs_through_a_proxy(place: Place, tmp_path: Path) -> None:

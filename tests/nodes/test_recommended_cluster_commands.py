@@ -135,7 +135,7 @@ def test_recommended_command_gives_a_new_writer_to_a_folder_that_lost_its_last(
     a, b = two
     folders = "/before", "/refused", "/my photos"
     for folder in folders:
-        a.told("PUT", "/sync/policies", json={"path": folder, "writers": [b.node_id]})
+        a.request_json("PUT", "/sync/policies", json={"path": folder, "writers": [b.node_id]})
     remove = "cluster", "remove", str(b.node_id), "--url", a.url
     warned = run(*remove, code=Exit.USAGE)
     run(*advice(warned, "policies set", FOLDER="/before", NODE=a.node_id), "--url", a.url)

@@ -50,9 +50,9 @@ def make_conflict(node: NodeProcess, path: str, *, deletes: bool = False) -> str
     node.put(path, b"base")
     node.post("/versions/forks", name=fork)
     if deletes:
-        node.told("DELETE", f"/files{path}?fork={fork}")
+        node.request_json("DELETE", f"/files{path}?fork={fork}")
     else:
-        node.told("PUT", f"/files{path}?fork={fork}", content=b"in the fork")
+        node.request_json("PUT", f"/files{path}?fork={fork}", content=b"in the fork")
     node.put(path, b"outside")
     return fork
 

@@ -80,7 +80,7 @@ def test_a_fork_that_was_only_partly_promoted_is_a_failure(run: Run, node: NodeP
     with Client(node.url, node.key) as client:
         client.make_private("/diary", passphrase="sesame")
     run("fork", "create", "trial")
-    node.told("DELETE", "/files/diary?fork=trial")
+    node.request_json("DELETE", "/files/diary?fork=trial")
     done = run("fork", "promote", "trial", "--json", code=Exit.FAILED)
     assert told(done)["private"] == ["/diary"]
     assert b"not applied: /diary" in done.stderr

@@ -19,7 +19,7 @@ from tests.support.relay import Relay
 
 
 def find(node: NodeProcess, words: str, key: str | None = None, **query: str) -> Any:
-    return node.told("GET", "/search", key=key, params={"q": words, **query})
+    return node.request_json("GET", "/search", key=key, params={"q": words, **query})
 
 
 def paths(found: dict[str, Any]) -> list[str]:
@@ -85,7 +85,7 @@ def test_text_stored_on_only_some_nodes_is_found_from_all(nodes: Pair) -> None:
         return set(paths(find(node, "title", **query)))
 
     a, b = nodes
-    a.told("PUT", "/sync/policies", json={"path": "/films", "copies": 1})
+    a.request_json("PUT", "/sync/policies", json={"path": "/films", "copies": 1})
     names = {f"/films/{number}.txt" for number in range(12)}
     for name in names:
         a.put(name, f"a title, {name}".encode())
@@ -170,7 +170,7 @@ def test_writes_on_other_nodes_are_reported_once_across_disconnects(
         write(c, names[4:])
         c.delete(f"{names[4]}")
         moved = {"to": f"{names[5]}-moved"}
-        c.told("PATCH", f"/files{names[5]}", json=moved)
+        c.request_json("PATCH", f"/files{names[5]}", json=moved)
         wait_until(partial(a.read, moved["to"]))
         relay.restore()
         there |= {*names[:4], *names[6:], moved["to"]}

@@ -58,7 +58,7 @@ def node(tmp_path: Path) -> Iterator[Service]:
 
 
 def finds(node: NodeProcess, word: str) -> bool:
-    return bool(node.told("GET", "/search", params={"q": word})["items"])
+    return bool(node.request_json("GET", "/search", params={"q": word})["items"])
 
 
 def test_every_rule_of_the_units_is_known_to_the_tests() -> None:

@@ -70,7 +70,7 @@ def test_two_nodes_form_a_cluster_and_sync_over_https(
         await_same_tree(first, second)
         assert (second.read("/from-a"), first.read("/from-b")) == (b"a" * 300_000, b"b")
         assert [peer["address"][:5] for peer in first.peers()] == ["https"]
-        first.told("DELETE", f"/sync/peers/{second.node_id}")
+        first.request_json("DELETE", f"/sync/peers/{second.node_id}")
 
 
 def test_join_rejects_an_untrusted_certificate_and_leaves_no_folder(
@@ -150,7 +150,7 @@ def test_cluster_with_automatic_tls_revokes_and_readmits_a_node(
             ):
                 events = stream.raise_for_status().iter_lines()
                 assert next(events)
-                a.told("DELETE", f"/sync/certificates/{b.node_id}")
+                a.request_json("DELETE", f"/sync/certificates/{b.node_id}")
                 assert "event: heartbeat" not in list(events)  # it ends before the first one
             a.put("/y")
             wait_until(lambda: all("was revoked" in str(n.peers()[0]["reason"]) for n in (a, b)))

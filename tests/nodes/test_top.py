@@ -77,8 +77,8 @@ def conflict(node: NodeProcess, path: str) -> None:
     """Create a conflict by two concurrent edits of a file."""
     url = f"/files{path}"
     base = node.ask("PUT", url, content=b"one").headers["etag"]
-    node.told("PUT", url, content=b"two")
-    node.told("PUT", url, content=b"three", headers={"X-AeorSync-Base": base})
+    node.request_json("PUT", url, content=b"two")
+    node.request_json("PUT", url, content=b"three", headers={"X-AeorSync-Base": base})
 
 
 def conflicts(node: NodeProcess) -> list[Any]:

@@ -368,14 +368,14 @@ def test_a_user_who_is_disabled_at_start_up_resumes_when_enabled(
     node: NodeProcess, laptop: FolderProcess
 ) -> None:
     guest = {"username": "guest", "rules": [{"/**": "crudlify"}]}
-    user = node.told("POST", "/system/users", json=guest)["user_id"]
+    user = node.request_json("POST", "/system/users", json=guest)["user_id"]
     made = node.ask("POST", "/auth/keys", json={"user_id": user}).json()
     laptop.environment["AEORSYNC_KEY"] = made["key"]
-    node.told("PATCH", f"/system/users/{user}", json={"is_active": False})
+    node.request_json("PATCH", f"/system/users/{user}", json={"is_active": False})
     laptop.start()
     await_client(laptop, ClientState.WAITING, "refused")
     assert "aeorsync login" in status_text(laptop, Exit.NODE_REFUSED)
-    node.told("PATCH", f"/system/users/{user}", json={"is_active": True})
+    node.request_json("PATCH", f"/system/users/{user}", json={"is_active": True})
     uploads(node, laptop, "one")
     assert reported(laptop) == ["offline", "online"]
 

@@ -66,7 +66,7 @@ def test_snapshot_replicates_and_can_be_restored_on_the_other_node(nodes: Pair) 
     wait_until(lambda: a.read("/y") == b"gone later")
     assert a.read("/x") == b"1"
     assert a.get("/sync/conflicts")["items"] == []
-    b.told("DELETE", "/versions/snapshots/s")
+    b.request_json("DELETE", "/versions/snapshots/s")
     wait_until(lambda: a.read("/x?snapshot=s") is None)
     await_same_tree(a, b)
 
@@ -134,7 +134,7 @@ def test_discarded_conflict_version_is_restored_on_a_node_that_was_offline(tmp_p
     path, given = "/d/the plan.txt", os.urandom(3 << 20)
     with pair(tmp_path) as (a, b):
         for text in (given, b"shown"):
-            a.told("PUT", f"/files{path}", content=text, headers={"X-AeorSync-Base": '""'})
+            a.request_json("PUT", f"/files{path}", content=text, headers={"X-AeorSync-Base": '""'})
         await_same_tree(a, b)
         b.stop()
         answer = said(a, "conflicts", "resolve", path, "--pick", "winner")

@@ -106,7 +106,7 @@ def private(base: Path, world: Path) -> dict[str, object]:
         (diary / "wishes.txt").write_text("Dear diary, I changed my mind\n")
         (diary / "torn-out.txt").unlink()
         run(world, *command)
-        answers = {LISTS[0]: node.told("GET", LISTS[0])}
+        answers = {LISTS[0]: node.request_json("GET", LISTS[0])}
         assert node.stop() == 0
     node.data.rename(world / "node")
     return {"url": node.url, "key": node.key, "passphrase": PASSPHRASE, "answers": answers}
@@ -135,7 +135,7 @@ def search(base: Path, world: Path) -> dict[str, object]:
         node.put("/harvest.jpg", b"\xff\xd8\xff\0")
         await_index(6)
         paths = [f"/search?q={quote(words)}" for words in SEARCHES]
-        answers = {path: node.told("GET", path) for path in paths}
+        answers = {path: node.request_json("GET", path) for path in paths}
         assert node.stop() == 0
     node.data.rename(world / "node")
     return {"key": node.key, "answers": answers}

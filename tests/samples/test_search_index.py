@@ -16,7 +16,7 @@ def test_an_index_gives_the_same_results_and_is_not_rebuilt(sample: Sample) -> N
     with NodeProcess(sample.node) as node:
         node.key = sample.facts["key"]
         found(node, "harvest")
-        said = {path: node.told("GET", path) for path in sample.answers}
+        said = {path: node.request_json("GET", path) for path in sample.answers}
         assert list(differences(sample.answers, said)) == []
         failures = node.get("/sync/status")["search"]["failures"]
         assert [one["path"] for one in failures] == ["/office/broken.odt"]

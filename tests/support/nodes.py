@@ -157,7 +157,7 @@ class NodeProcess:
         with self.client(key) as client:
             return client.request(method, url, **options)
 
-    def told(self, method: str, url: str, **options: Any) -> Any:
+    def request_json(self, method: str, url: str, **options: Any) -> Any:
         """Make a request that has to succeed; return its JSON."""
         response = self.ask(method, url, **options)
         assert response.is_success, response.text
@@ -165,15 +165,15 @@ class NodeProcess:
 
     def get(self, url: str, **query: Any) -> Any:
         """Send a GET request and return its JSON."""
-        return self.told("GET", url, params=query or None)
+        return self.request_json("GET", url, params=query or None)
 
     def post(self, url: str, **body: Any) -> Any:
         """Send a POST request with a JSON object or no body, and return its JSON."""
-        return self.told("POST", url, json=body or None)
+        return self.request_json("POST", url, json=body or None)
 
     def put(self, path: str, body: bytes | None = None) -> None:
         """Store a file. The default content is its path."""
-        self.told("PUT", f"/files{path}", content=path.encode() if body is None else body)
+        self.request_json("PUT", f"/files{path}", content=path.encode() if body is None else body)
 
     def read(self, path: str) -> bytes | None:
         """Return a file's content, or None if it is missing or not yet available."""
@@ -183,7 +183,7 @@ class NodeProcess:
 
     def delete(self, path: str) -> None:
         """Delete a file."""
-        self.told("DELETE", f"/files{path}")
+        self.request_json("DELETE", f"/files{path}")
 
     def paths(self) -> set[str]:
         """Return the paths of all files and symlinks."""
@@ -199,7 +199,7 @@ class NodeProcess:
 
     def change(self, peer: "NodeProcess", **settings: object) -> None:
         """Change the settings of the peer connection to another node."""
-        self.told("PATCH", f"/sync/peers/{peer.node_id}", json=settings)
+        self.request_json("PATCH", f"/sync/peers/{peer.node_id}", json=settings)
 
     def members(self) -> dict[int, dict[str, Any]]:
         """The nodes of its cluster, by their ids."""

@@ -60,9 +60,9 @@ def test_peer_filters_cover_a_store_and_the_stored_unicode_form(
 ) -> None:
     client.make_private("/journal", passphrase="sesame")
     with NodeProcess(tmp_path / "peer", "--join", node.url, "--join-token", node.key or ""):
-        [peer] = node.told("GET", "/sync/peers")["items"]
+        [peer] = node.request_json("GET", "/sync/peers")["items"]
         terms = {"excludes": ["/journal/**", "/docs/**"], "sync_paths": ["/docs/B\u00fcro/**"]}
-        made = node.told("PATCH", f"/sync/peers/{peer['node_id']}", json=terms)
+        made = node.request_json("PATCH", f"/sync/peers/{peer['node_id']}", json=terms)
     assert made["sync_paths"] == ["/docs/B\u00fcro/**", "/docs/Bu\u0308ro/**"]
     assert made["excludes"] == [
         "/journal/**",
