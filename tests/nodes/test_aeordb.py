@@ -166,7 +166,7 @@ def test_concurrent_edits_are_both_kept_and_the_resolution_replicates(two: Two) 
     assert two.conflicts() == ["/c/both.txt"]
     meta = two.ours.get("/sync/conflicts/c/both.txt")
     assert meta["conflict_type"] == "ConcurrentModify"
-    ids = {two.ours.ask("GET", one["href"]).content: one["id"] for one in meta["versions"]}
+    ids = {two.ours.request("GET", one["href"]).content: one["id"] for one in meta["versions"]}
     assert ids.keys() == {b"ours", b"theirs"}
     two.settle()
     assert two.theirs.read("/c/both.txt") == two.read("/c/both.txt")
@@ -296,5 +296,5 @@ def test_large_clock_skew_keeps_the_peer_in_its_honeymoon(tmp_path: Path) -> Non
         wait_until(lambda: ours.peers()[0]["state"] == "honeymoon")
         wait_until(lambda: "ahead of ours" in (ours.peers()[0]["reason"] or ""))
         assert ours.peers()[0]["presence"] == "active"
-        answer = ours.ask("POST", "/sync/trigger?force_activate=true").json()
+        answer = ours.request("POST", "/sync/trigger?force_activate=true").json()
         assert answer["peers_synced"] == 1

@@ -80,7 +80,7 @@ def test_backup_older_than_the_tombstone_retention_waits_for_a_decision(tmp_path
         assert b.read("/gone") == b"/gone"
         b.put("/written", b"w")
         b.post("/sync/trigger?force_activate=true")
-        refused = b.ask("POST", "/sync/diff", json={})
+        refused = b.request("POST", "/sync/diff", json={})
         assert (refused.status_code, refused.json()["code"]) == (503, "AWAY")
         assert "aeorsync peers decide" in b.peers()[0]["reason"]
         wait_until(lambda: not b.get("/sync/health")["healthy"])
@@ -91,9 +91,9 @@ def test_backup_older_than_the_tombstone_retention_waits_for_a_decision(tmp_path
         b.restart()
         wait_until(lambda: absence(b).get("files") == 2)
         b.put("/gone", b"edited")
-        reply = b.ask("POST", "/sync/absence", json={"files": "delete"})
+        reply = b.request("POST", "/sync/absence", json={"files": "delete"})
         assert reply.json() == {"deleted": 1}
-        assert b.ask("POST", "/sync/absence", json={"files": "delete"}).status_code == 409
+        assert b.request("POST", "/sync/absence", json={"files": "delete"}).status_code == 409
         # A file that was edited in the meantime is new work, and is kept.
         whole = {"/kept", "/since", "/written", "/gone"}
         wait_until(lambda: a.paths() == b.paths() == whole)
@@ -213,7 +213,7 @@ FILES = {f"/data/{number}": os.urandom(30_000) for number in range(8)}
 
 
 def is_ready(node: NodeProcess) -> bool:
-    return node.ask("GET", "/system/ready").is_success
+    return node.request("GET", "/system/ready").is_success
 
 
 def write_files(a: NodeProcess, b: NodeProcess) -> None:
@@ -282,7 +282,7 @@ def test_single_node_reports_its_missing_packs(tmp_path: Path) -> None:
         node.stop()
         (node.data / "packs").rename(tmp_path / "away")
         node.start()
-        ready, file = node.ask("GET", "/system/ready"), node.ask("GET", "/files/a")
+        ready, file = node.request("GET", "/system/ready"), node.request("GET", "/files/a")
         assert (ready.status_code, file.status_code) == (503, 503)
         assert "packs" in ready.json()["error"]
         node.stop()

@@ -44,16 +44,16 @@ def test_changes_made_while_a_clock_was_wrong_reach_all_nodes(tmp_path: Path, da
 
 def test_clock_far_ahead_does_not_expire_keys_or_snapshots(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "node") as node:
-        made = node.ask("POST", "/auth/keys", json={"label": "guest", "expires_in_days": 7})
+        made = node.request("POST", "/auth/keys", json={"label": "guest", "expires_in_days": 7})
         key = made.raise_for_status().json()
-        node.ask("PUT", "/system/lifecycle", json={"snapshot_retention": {"manual_months": 1}})
+        node.request("PUT", "/system/lifecycle", json={"snapshot_retention": {"manual_months": 1}})
         node.put("/a", b"a")
         node.post("/versions/snapshots", name="mine")
         with another_time(node, 400 * DAY), node.client() as client:
             cleaned = client.post("/system/tasks/cleanup").raise_for_status().json()
             assert (cleaned["keys_cleaned"], cleaned["snapshots_pruned"]) == (0, 0)
-        assert key["key_id"] in node.ask("GET", "/auth/keys").text
-        assert "mine" in node.ask("GET", "/versions/snapshots").text
+        assert key["key_id"] in node.request("GET", "/auth/keys").text
+        assert "mine" in node.request("GET", "/versions/snapshots").text
 
 
 def test_root_key_created_before_the_clock_was_set_stays_valid(

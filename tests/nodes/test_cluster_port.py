@@ -84,7 +84,7 @@ def port_of(node: NodeProcess) -> int:
 
 
 def names(node: NodeProcess) -> list[str]:
-    listing = node.ask("GET", "/files/dnsrecords/")
+    listing = node.request("GET", "/files/dnsrecords/")
     return [one["name"] for one in listing.json().get("items", [])]
 
 
@@ -176,7 +176,7 @@ def test_records_are_files_and_come_back_as_they_were_sent(tmp_path: Path) -> No
         # Neither a repeated pull nor an already known snapshot advances the sequence number.
         push(port, "node-1", 1)
         assert pull(port) == first
-        mine = node.ask(
+        mine = node.request(
             "PUT", "/files/dnsrecords/mine.json", content='{"name":"a","type":"A","value":"::"}'
         )
         assert mine.status_code == 201
@@ -200,7 +200,7 @@ def test_admin_settings_apply_immediately_and_survive_a_restart(tmp_path: Path) 
         assert Client(port).rest() == frame('{"type":"auth_fail","message":"unauthorized"}')
         role = admin(cluster_reject_local_writes=True)
         assert client.ask(role) == {"type": "admin_config_ok"}
-        assert node.ask("PUT", "/files/a", content="a").status_code == 403
+        assert node.request("PUT", "/files/a", content="a").status_code == 403
         sent = f'{{"type":"records_full","node_id":"n","seq":1,"records":[{RECORD}]}}'
         assert client.ask(frame(sent) + frame('{"type":"ping"}')) == {"type": "pong"}
         assert len(names(node)) == 1

@@ -142,7 +142,7 @@ def test_paths_on_two_servers_are_refused(run: Run) -> None:
 
 def in_conflict(run: Run, node: NodeProcess, path: str) -> None:
     run("put", "-", path, give=b"a\nb\nc\n")
-    base = node.ask("HEAD", f"/files{path}").headers["etag"]
+    base = node.request("HEAD", f"/files{path}").headers["etag"]
     node.put(path, b"a\nB\nc\n")
     edit = {"X-AeorSync-Base": base}
     node.request_json("PUT", f"/files{path}", content=b"a\nb\nC\n", headers=edit)
@@ -198,9 +198,9 @@ def test_both_sides_of_a_conflict_are_kept(run: Run, node: NodeProcess) -> None:
 def test_base_version_of_a_conflict_is_found_in_a_snapshot(run: Run, node: NodeProcess) -> None:
     run("put", "-", "/base/x", give=b"a\nb\nc\n")
     run("snapshot", "create", "begin")
-    base = node.ask("HEAD", "/files/base/x").headers["etag"]
+    base = node.request("HEAD", "/files/base/x").headers["etag"]
     node.put("/base/x", b"a\nB\nc\n")
-    node.ask("PUT", "/files/base/x", content=b"C", headers={"X-AeorSync-Base": base})
+    node.request("PUT", "/files/base/x", content=b"C", headers={"X-AeorSync-Base": base})
     difference = run("conflicts", "diff", "/base/x", "--from", "base", "--to", "1").stdout
     assert b"snapshot begin" in difference
     assert b"+C" in difference
@@ -209,7 +209,7 @@ def test_base_version_of_a_conflict_is_found_in_a_snapshot(run: Run, node: NodeP
 
 def test_concurrently_created_files_have_no_base_version(run: Run, node: NodeProcess) -> None:
     for text in (b"one", b"two"):
-        node.ask("PUT", "/files/made/x", content=text, headers={"X-AeorSync-Base": '""'})
+        node.request("PUT", "/files/made/x", content=text, headers={"X-AeorSync-Base": '""'})
     told_why = run("conflicts", "diff", "/made/x", "--from", "base", code=Exit.NOT_FOUND).stderr
     assert b"base version of /made/x is not kept" in told_why
     run("conflicts", "resolve", "/made/x", "--pick", "winner")
@@ -221,7 +221,7 @@ def test_printed_undo_command_targets_the_server_that_was_changed(
     profile = {"AEORSYNC_URL": "", "AEORSYNC_KEY": ""}
     run("login", node.url, "--profile", "other", give=(node.key or "").encode(), **profile)
     for text in (b"one", b"two"):
-        node.ask("PUT", "/files/undone/x", content=text, headers={"X-AeorSync-Base": '""'})
+        node.request("PUT", "/files/undone/x", content=text, headers={"X-AeorSync-Base": '""'})
     words = ("conflicts", "resolve", "/undone/x", "--pick", "winner", "--profile", "other")
     undo = f"aeorsync conflicts undo /undone/x --url {node.url}"
     assert undo.encode() in run(*words, **profile).stdout

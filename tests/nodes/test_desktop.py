@@ -96,7 +96,7 @@ def test_edits_moves_and_deletions_are_synced(node: NodeProcess, desktop: Make) 
     # Sync a twice. Otherwise it downloads its own files over the next edits (a known quirk).
     for client in (a, b, a):
         client.sync()
-    created = node.ask("HEAD", "/files/move").headers["x-aeordb-created-at"]
+    created = node.request("HEAD", "/files/move").headers["x-aeordb-created-at"]
     write(a.folder, "edit", b"edited")
     write(a.folder, "sub/.keep", b"k")
     (a.folder / "move").rename(a.folder / "sub" / "moved")
@@ -107,7 +107,7 @@ def test_edits_moves_and_deletions_are_synced(node: NodeProcess, desktop: Make) 
     b.sync()
     expected = {"stay": b"stay", "edit": b"edited", "sub/.keep": b"k", "sub/moved": b"move"}
     assert tree(a.folder) == tree(b.folder) == expected
-    assert node.ask("HEAD", "/files/sub/moved").headers["x-aeordb-created-at"] == created
+    assert node.request("HEAD", "/files/sub/moved").headers["x-aeordb-created-at"] == created
     assert a.seen.failures == b.seen.failures == []
 
 

@@ -22,35 +22,37 @@ def test_quorum_write_survives_a_kill_of_its_node_while_another_node_is_frozen(
     tmp_path: Path,
 ) -> None:
     with mesh(tmp_path) as (a, b, c):
-        wait_until(lambda: a.ask("PUT", "/files/first", headers=STRONG).status_code == 201)
+        wait_until(lambda: a.request("PUT", "/files/first", headers=STRONG).status_code == 201)
         c.process.send_signal(signal.SIGSTOP)
-        reply = a.ask("PUT", "/files/kept", content=b"kept", headers=QUORUM)
+        reply = a.request("PUT", "/files/kept", content=b"kept", headers=QUORUM)
         a.kill()
         c.process.send_signal(signal.SIGCONT)
         holders = set(reply.headers["x-acknowledged-by"].split(", "))
         assert (reply.status_code, holders) == (201, {str(a.node_id), str(b.node_id)})
         # The two remaining nodes are a majority, and one of them has the file.
-        wait_until(lambda: c.ask("GET", "/files/kept", headers={"X-Read": "quorum"}).is_success)
+        wait_until(
+            lambda: c.request("GET", "/files/kept", headers={"X-Read": "quorum"}).is_success
+        )
         assert c.read("/kept") == b"kept"
 
 
 def test_node_restored_from_an_older_backup_does_not_count_toward_a_quorum(tmp_path: Path) -> None:
     with mesh(tmp_path) as (a, b, c):
         old = {"content": b"old", "headers": STRONG}
-        wait_until(lambda: a.ask("PUT", "/files/f", **old).status_code in {200, 201})
+        wait_until(lambda: a.request("PUT", "/files/f", **old).status_code in {200, 201})
         copy = backup(b)
         c.kill()
         new = {"content": b"new", "headers": QUORUM}
-        wait_until(lambda: a.ask("PUT", "/files/f", **new).is_success)
+        wait_until(lambda: a.request("PUT", "/files/f", **new).is_success)
         b.kill()
         a.kill()
         put_back(b, copy)
         c.start()
-        wait_until(lambda: '"active"' in c.ask("GET", "/sync/peers").text)
-        refused = c.ask("GET", "/files/f", headers={"X-Read": "quorum"})
+        wait_until(lambda: '"active"' in c.request("GET", "/sync/peers").text)
+        refused = c.request("GET", "/files/f", headers={"X-Read": "quorum"})
         assert (refused.status_code, refused.json()["code"]) == (503, "QUORUM_UNAVAILABLE")
         a.start()
-        wait_until(lambda: c.ask("GET", "/files/f", headers={"X-Read": "quorum"}).is_success)
+        wait_until(lambda: c.request("GET", "/files/f", headers={"X-Read": "quorum"}).is_success)
         assert c.read("/f") == b"new"
 
 

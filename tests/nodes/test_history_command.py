@@ -32,8 +32,8 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
         node.start()
         for name in ("plan.txt", "tried/plan.txt", "tried/new.txt"):
             node.put(f"/docs/{name}", b"first\nof this morning, longer\n")
-        node.ask("DELETE", "/files/docs/tried/gone.txt")
-        node.ask("DELETE", "/files/docs/x")
+        node.request("DELETE", "/files/docs/tried/gone.txt")
+        node.request("DELETE", "/files/docs/x")
         time.sleep(1.1)  # a version that the same key replaces within a second is not kept
         node.put("/docs/plan.txt", b"first\nof now\n")
         yield node

@@ -93,10 +93,12 @@ def test_a_full_node_refuses_a_flood_until_an_administrator_frees_space(
     with tmpfs(tmp_path / "disk", "48m") as disk, NodeProcess(disk / "node") as node:
         for path in paths:
             node.put(path, os.urandom(2_200_000))
-        replies = [node.ask("PUT", f"/files{at}", content=os.urandom(2_200_000)) for at in paths]
+        replies = [
+            node.request("PUT", f"/files{at}", content=os.urandom(2_200_000)) for at in paths
+        ]
         assert replies[-1].status_code == 507
         assert "last good versions" in replies[-1].json()["error"]
-        wait_until(lambda: node.ask("POST", "/system/gc").is_success)
+        wait_until(lambda: node.request("POST", "/system/gc").is_success)
         assert b"last good version of" in b" ".join(
             run("status", *node.client_flags).stdout.split()
         )
@@ -115,16 +117,16 @@ def test_node_filled_by_backups_still_allows_restore_delete_and_the_advised_poli
     with tmpfs(tmp_path / "disk", "48m") as disk, NodeProcess(disk / "node") as node:
 
         def upload(path: str) -> bool:
-            return node.ask("PUT", f"/files{path}", content=os.urandom(2_200_000)).is_success
+            return node.request("PUT", f"/files{path}", content=os.urandom(2_200_000)).is_success
 
         assert all(map(upload, paths))
         first = node.read(paths[0])
         assert not all(map(upload, paths))
         node.environment = skewed(2 * 3600)
         node.restart()
-        wait_until(lambda: node.ask("POST", "/system/gc").is_success)
+        wait_until(lambda: node.request("POST", "/system/gc").is_success)
         assert not all(map(upload, paths[-4:]))
-        wait_until(lambda: node.ask("POST", "/system/gc").is_success)
+        wait_until(lambda: node.request("POST", "/system/gc").is_success)
         assert "--keep-versions 0" in node.get("/sync/status")["old_versions"]
 
         (kept,) = node.get(f"/versions/history{paths[0]}")["kept"]
@@ -140,7 +142,7 @@ def test_every_acknowledged_version_is_kept_on_every_route_and_node(tmp_path: Pa
         bodies = [b"version %d" % number for number in range(7)]
         a.put("/f", bodies[0])
         a.put("/f", bodies[1])
-        dav = partial(a.ask, headers={"Destination": f"{a.url}/dav/f"})
+        dav = partial(a.request, headers={"Destination": f"{a.url}/dav/f"})
         assert dav("PUT", "/dav/f", content=bodies[2]).is_success
         for method, body in (("COPY", bodies[3]), ("MOVE", bodies[4])):
             a.put(f"/{method}", body)

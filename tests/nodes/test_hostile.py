@@ -102,7 +102,7 @@ def test_request_smuggling_through_bad_framing_is_rejected(node: NodeProcess, na
         == 400
     )
     for path in ("/files/n", "/files/hidden"):
-        assert node.ask("GET", path).status_code == 404
+        assert node.request("GET", path).status_code == 404
 
 
 @pytest.mark.usefixtures("unchanged")
@@ -203,7 +203,7 @@ def test_forged_token_or_nearly_correct_key_is_rejected(
 
 
 def status(node: NodeProcess, token: str, request: str) -> int:
-    return node.ask(*request.split(), token, content=b"{}").status_code
+    return node.request(*request.split(), token, content=b"{}").status_code
 
 
 @pytest.mark.usefixtures("unchanged")
@@ -272,10 +272,10 @@ def test_exactly_one_of_many_concurrent_conditional_writes_succeeds(node: NodePr
         return Counter(answer.status_code for answer in answers)
 
     assert asyncio.run(together("create", **{"If-None-Match": "*"})) == {201: 1, 412: 29}
-    tag = node.ask("HEAD", "/files/one").headers["etag"]
+    tag = node.request("HEAD", "/files/one").headers["etag"]
     assert asyncio.run(together("change", **{"If-Match": tag})) == {201: 1, 412: 29}
     assert asyncio.run(together("write")) == {201: 30}
-    assert node.ask("GET", "/sync/conflicts/one").status_code == 404
+    assert node.request("GET", "/sync/conflicts/one").status_code == 404
 
 
 def test_concurrent_moves_and_deletes_leave_a_consistent_tree(node: NodeProcess) -> None:
@@ -308,7 +308,7 @@ def test_concurrent_moves_and_deletes_leave_a_consistent_tree(node: NodeProcess)
     items = node.get("/files?depth=-1")["items"]
     files = [item["path"] for item in items if item["path"].startswith("/s")]
     for path in files:
-        assert node.ask("GET", f"/files{path}").status_code == 200
+        assert node.request("GET", f"/files{path}").status_code == 200
         assert not any(other.startswith(f"{path}/") for other in files)
 
 

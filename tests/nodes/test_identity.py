@@ -109,14 +109,14 @@ def reset(folder: Path, *flags: str, code: int = 0) -> "subprocess.CompletedProc
 
 
 def works(node: NodeProcess, key: str) -> bool:
-    return node.ask("GET", "/files/", key).status_code == 200
+    return node.request("GET", "/files/", key).status_code == 200
 
 
 def test_the_old_keys_are_refused_and_the_new_one_works_on_every_node(tmp_path: Path) -> None:
     with pair(tmp_path) as (a, b):
         old = a.key or ""
         await_same_tree(a, b)
-        token = a.ask("POST", "/auth/token", json={"api_key": old}).json()["token"]
+        token = a.request("POST", "/auth/token", json={"api_key": old}).json()["token"]
         reset(a.data, "--yes", code=Exit.DATA_LOCKED)
         a.stop()
         done = reset(a.data, "--yes", "--json")

@@ -150,7 +150,7 @@ def test_joining_again_is_optional_and_adds_no_duplicate_peer_at_a_new_address(
 ) -> None:
     with pair(tmp_path) as (a, b):
         token = a.post("/auth/token", api_key=a.key)["token"]
-        assert b.ask("GET", "/files/", token).status_code == 200
+        assert b.request("GET", "/files/", token).status_code == 200
         b.restart()
         b.flags = ()
         b.restart()
@@ -169,16 +169,16 @@ def test_joining_again_is_optional_and_adds_no_duplicate_peer_at_a_new_address(
 
 
 def join(node: NodeProcess, to: NodeProcess, **more: Any) -> httpx.Response:
-    return node.ask("POST", "/sync/joining", json={"address": to.url, "key": to.key, **more})
+    return node.request("POST", "/sync/joining", json={"address": to.url, "key": to.key, **more})
 
 
 def test_running_node_joins_or_is_left_unchanged(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a", *SOON) as a, NodeProcess(tmp_path / "b", *SOON) as b:
         a.put("/theirs")
         b.put("/ours")
-        wrong = b.ask("POST", "/sync/joining", json={"address": a.url, "key": b.key})
+        wrong = b.request("POST", "/sync/joining", json={"address": a.url, "key": b.key})
         nobody = {"address": f"http://127.0.0.1:{free_port()}", "key": a.key}
-        silent = b.ask("POST", "/sync/joining", json=nobody)
+        silent = b.request("POST", "/sync/joining", json=nobody)
         assert [reply.status_code for reply in (wrong, silent)] == [400, 503]
         assert "nothing was changed" in wrong.json()["error"]
         asked = join(b, a)
@@ -194,7 +194,7 @@ def test_running_node_joins_or_is_left_unchanged(tmp_path: Path) -> None:
         await_peer_connections(a, b)
         wait_until(lambda: a.paths() == b.paths() == {"/ours", "/theirs"})
         for node, key in product((a, b), (a.key, b.key)):
-            assert node.ask("GET", "/files/ours", key).text == "/ours"
+            assert node.request("GET", "/files/ours", key).text == "/ours"
         again = join(b, a).json()
         assert (again["is_restarting"], len(b.peers())) == (False, 1)
 
@@ -202,10 +202,10 @@ def test_running_node_joins_or_is_left_unchanged(tmp_path: Path) -> None:
 def test_the_node_without_peers_adopts_the_signing_key_of_the_cluster(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a", *SOON) as a, NodeProcess(tmp_path / "b", *SOON) as b:
         order = {"address": a.url, "key": a.key}
-        assert b.ask("POST", "/sync/joining", json=order).json()["is_restarting"]
+        assert b.request("POST", "/sync/joining", json=order).json()["is_restarting"]
         # A node that is restarting may not respond at all.
         with suppress(httpx.TransportError):
-            assert not b.ask("GET", "/system/ready").is_success
+            assert not b.request("GET", "/system/ready").is_success
         await_peer_connections(a, b)
         with NodeProcess(tmp_path / "c", *SOON) as c:
             a.put("/x")
@@ -238,7 +238,7 @@ def test_join_keeps_its_filter_even_if_the_response_is_lost(
         assert join(a, other, **only).json()["code"] == "WOULD_MERGE"
         link = a.peers()[1]
         assert (link["node_id"], link["sync_paths"], link["excludes"]) == (was, None, ["/old/**"])
-        a.ask("DELETE", f"/sync/peers/{was}")
+        a.request("DELETE", f"/sync/peers/{was}")
 
         wire.captured = bytearray()
         assert join(a, other, address=wire.url, merge=True, **only).status_code == 503

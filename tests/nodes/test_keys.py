@@ -23,11 +23,11 @@ def nodes(nodes: Pair) -> Pair:
 
 
 def status(node: NodeProcess, key: str, path: str = "/files/docs/a.txt") -> int:
-    return node.ask("GET", path, key).status_code
+    return node.request("GET", path, key).status_code
 
 
 def refresh(node: NodeProcess, token: str) -> httpx.Response:
-    return node.ask("POST", "/auth/refresh", json={"refresh_token": token})
+    return node.request("POST", "/auth/refresh", json={"refresh_token": token})
 
 
 def test_a_key_made_on_one_node_works_on_the_other_until_it_is_revoked(nodes: Pair) -> None:
@@ -35,7 +35,7 @@ def test_a_key_made_on_one_node_works_on_the_other_until_it_is_revoked(nodes: Pa
     made = a.post("/auth/keys", rules=READ)
     wait_until(lambda: status(b, made["key"]) == 200)
     assert status(b, made["key"], "/files/b.txt") == 404
-    assert b.ask("DELETE", f"/auth/keys/{made['key_id']}").status_code == 200
+    assert b.request("DELETE", f"/auth/keys/{made['key_id']}").status_code == 200
     assert status(b, made["key"]) == 401
     wait_until(lambda: status(a, made["key"]) == 401)
 
@@ -88,7 +88,9 @@ def test_nothing_secret_is_in_the_logs(nodes: Pair) -> None:
 def test_a_session_that_ended_on_one_node_ends_on_all(nodes: Pair) -> None:
     a, b = nodes
     page = {"Sec-Fetch-Site": "same-origin"}
-    [token] = a.ask("POST", "/console/session", json={"key": a.key}, headers=page).cookies.values()
+    [token] = a.request(
+        "POST", "/console/session", json={"key": a.key}, headers=page
+    ).cookies.values()
     cookies = {f"aeorsync-{node.port}": token for node in nodes}
     with httpx.Client(cookies=cookies, headers=page, verify=a.trust, trust_env=False) as browser:
         wait_until(lambda: browser.get(f"{b.url}/files/").status_code == 200)

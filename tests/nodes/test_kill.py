@@ -78,7 +78,7 @@ def test_no_acknowledged_write_is_lost_to_kills(tmp_path: Path) -> None:
         for node in nodes:
             assert node.get("/sync/conflicts")["items"] == []
             for path, body in acknowledged.items():
-                answer = node.ask("GET", path)
+                answer = node.request("GET", path)
                 if body is None:
                     assert answer.status_code == 404
                 else:
@@ -271,12 +271,12 @@ def test_crash_loses_only_volatile_chunks(node: NodeProcess) -> None:
         assert needed(client, gone) == [], "whoever is told that they are here may count on it"
     node.kill()
     node.start()
-    done = node.ask("POST", "/blobs/commit", json={"files": [file("/f", *kept, *gone)]})
+    done = node.request("POST", "/blobs/commit", json={"files": [file("/f", *kept, *gone)]})
     assert done.status_code == 200, done.text
     node.kill()
     node.start()
     assert node.read("/f") == b"".join([*kept, *gone])
-    wrong = node.ask("POST", "/blobs/chunks?volatile=2", content=framed(*gone), headers=FRAMES)
+    wrong = node.request("POST", "/blobs/chunks?volatile=2", content=framed(*gone), headers=FRAMES)
     assert wrong.status_code == 400
 
 

@@ -72,9 +72,9 @@ def test_a_removed_node_is_refused_everywhere_and_comes_back_empty(
     c.stop()
     b.delete("/gone")
     wait_until(lambda: trash(a) == ["/gone"])
-    removed = a.ask("DELETE", f"/sync/members/{c.node_id}")
+    removed = a.request("DELETE", f"/sync/members/{c.node_id}")
     assert (removed.status_code, removed.json()["removed_at"] > 0) == (200, True)
-    again = a.ask("DELETE", f"/sync/members/{c.node_id}")
+    again = a.request("DELETE", f"/sync/members/{c.node_id}")
     assert again.json()["removed_at"] == removed.json()["removed_at"]
     # The removed node no longer delays tombstone expiry. The other nodes disconnect from it too.
     wait_until(lambda: trash(a) == trash(b) == [])
@@ -82,8 +82,8 @@ def test_a_removed_node_is_refused_everywhere_and_comes_back_empty(
     c.start()
     wait_until(lambda: "removed from the cluster" in reason(c))
     assert "aeorsync leave -D" in reason(c)
-    assert c.ask("PUT", "/files/from-the-removed", content=b"x").status_code == 403
-    answer = a.ask("POST", "/sync/peers", json={"address": c.url})
+    assert c.request("PUT", "/files/from-the-removed", content=b"x").status_code == 403
+    answer = a.request("POST", "/sync/peers", json={"address": c.url})
     assert (answer.status_code, answer.json()["code"]) == (403, "REMOVED")
     assert c.read("/gone")
     assert not any(node.read(path) for node in (a, b) for path in ("/gone", "/from-the-removed"))
@@ -109,16 +109,16 @@ def test_peer_token_can_list_members_but_not_remove_them(node: NodeProcess) -> N
         refused = client.delete("/sync/members/7")
         assert (refused.status_code, refused.json()["code"]) == (403, "FORBIDDEN")
         assert client.get("/sync/members", headers={"X-AeorSync-From": "me"}).status_code == 400
-    assert node.ask("DELETE", f"/sync/members/{node.node_id}").status_code == 409
-    assert node.ask("DELETE", "/sync/members/77").status_code == 404
-    assert node.ask("DELETE", "/sync/members/x").status_code == 400
+    assert node.request("DELETE", f"/sync/members/{node.node_id}").status_code == 409
+    assert node.request("DELETE", "/sync/members/77").status_code == 404
+    assert node.request("DELETE", "/sync/members/x").status_code == 400
 
 
 # A removed node keeps its files
 
 
 def try_put(node: NodeProcess, path: str) -> httpx.Response:
-    return node.ask("PUT", f"/files{path}", content=path.encode())
+    return node.request("PUT", f"/files{path}", content=path.encode())
 
 
 def leave(data: Path, code: int = 0) -> str:
@@ -135,7 +135,7 @@ def test_a_removed_node_refuses_changes_and_comes_back_with_its_files(tmp_path: 
             refused = try_put(b, "/new").json()
             assert refused["code"] == "READ_ONLY"
             assert "aeorsync leave -D" in refused["error"]
-            ready = b.ask("GET", "/system/ready")
+            ready = b.request("GET", "/system/ready")
             assert (ready.status_code, "removed" in ready.text) == (503, True)
             assert b.get("/system/health")["status"] == "unhealthy"
             assert b.read("/docs/plan") == b"/docs/plan"
@@ -164,7 +164,9 @@ def test_joining_a_node_that_left_does_not_count_its_former_cluster_members(
             wait_until(lambda: root_of(b) == root_of(new))
             assert new.members().keys() == {b.node_id, new.node_id}
             for node in (b, new):
-                asked = partial(node.ask, "PUT", "/files/a", headers={"X-Consistency": "quorum"})
+                asked = partial(
+                    node.request, "PUT", "/files/a", headers={"X-Consistency": "quorum"}
+                )
                 wait_until(lambda asked=asked: asked(content=b"x").is_success)
 
 
@@ -327,18 +329,18 @@ def test_leaving_node_hands_over_its_only_copies_before_it_may_be_switched_off(
     with mesh(tmp_path, "--gc-interval", "0") as (first, leaver, third):
         write(leaver, 1)
         leaver.request_json("PUT", _LEAVING)
-        refused = leaver.ask("PUT", "/files/data/new", content=b"new")
+        refused = leaver.request("PUT", "/files/data/new", content=b"new")
         assert (refused.status_code, refused.json()["code"]) == (403, "READ_ONLY")
         leaver.kill()
         leaver.start()
         done = told(run("cluster", "leave", "--remove", "--yes", "--json", *leaver.client_flags))
         assert (done["done"], done["files"], done["removed"]) == (True, 0, True)
         for path, body in FILES.items():
-            assert leaver.ask("GET", path).content == body, "nothing is dropped there"
+            assert leaver.request("GET", path).content == body, "nothing is dropped there"
         leaver.kill()
         for node in (first, third):
             for path, body in FILES.items():
-                assert node.ask("GET", path).content == body
+                assert node.request("GET", path).content == body
             members = node.get("/sync/members")["items"]
             assert [bool(one["removed_at"]) for one in members].count(True) == 1
 
@@ -388,7 +390,7 @@ def test_a_node_that_left_brings_no_old_members_into_a_third_cluster(tmp_path: P
         b.restart(*SOON, *c.join_flags, "--merge")
         await_same_tree(b, c)
         assert c.members().keys() == b.members().keys() == {b.node_id, c.node_id}
-        asked = partial(c.ask, "PUT", "/files/a", headers={"X-Consistency": "quorum"})
+        asked = partial(c.request, "PUT", "/files/a", headers={"X-Consistency": "quorum"})
         wait_until(lambda: asked(content=b"x").is_success)
 
         # The old members count again when the clusters merge, and a removal still applies.

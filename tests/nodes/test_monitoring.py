@@ -43,7 +43,7 @@ def pulls(node: NodeProcess) -> list[dict[str, Any]]:
 
 
 def metric(node: NodeProcess, name: str, **labels: str) -> float:
-    text = node.ask("GET", "/metrics").text
+    text = node.request("GET", "/metrics").text
     samples = [
         sample.value
         for family in text_string_to_metric_families(text)
@@ -66,7 +66,7 @@ def cycles_of(nodes: Pair, *paths: tuple[str, bytes]) -> list[dict[str, Any]]:
     a, b = nodes
     last = pulls(b)[0]["id"]
     for path, body in paths:
-        assert a.ask("PUT", f"/files{path}", content=body).status_code == 201
+        assert a.request("PUT", f"/files{path}", content=body).status_code == 201
     rest(nodes)
     wait_until(lambda: pulls(b)[0]["id"] > last)
     rest(nodes)
@@ -251,14 +251,14 @@ def test_pull_is_monitored_stopped_and_resumed(tmp_path: Path) -> None:
         wait_until(lambda: history(b, status="partial"))
         assert peer_of(b)["progress"] is None
         assert stop(b) == b.post("/sync/stop") == {"stopped": []}
-        assert b.ask("POST", "/sync/stop?peer=5").status_code == 404
+        assert b.request("POST", "/sync/stop?peer=5").status_code == 404
         [stopped] = history(b, status="partial")
         assert "stopped" in stopped["error"]
         assert stopped["bytes"] >= 2 * SIZE
         a.put("/news", b"1")
         b.change(a, bandwidth_limit=0)
         asked_ms = int(time.time() * 1000)
-        [result] = b.ask("POST", "/sync/trigger").json()["results"]
+        [result] = b.request("POST", "/sync/trigger").json()["results"]
         assert result["ok"]
         later = [row for row in history(b, direction="pull") if row["id"] > stopped["id"]]
         assert later[-1]["started_at"] >= asked_ms, "news began what a person had stopped"

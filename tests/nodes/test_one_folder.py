@@ -210,7 +210,7 @@ def test_home_directory_that_contains_a_node_syncs_and_becomes_idle(
 
 
 def _sent(node: NodeProcess, work: Path, name: str) -> bool:
-    return node.ask("GET", f"/files/{work.name}/home/{name}").status_code == 200
+    return node.request("GET", f"/files/{work.name}/home/{name}").status_code == 200
 
 
 def test_disk_mounted_inside_a_watched_folder_changes_nothing_for_other_clients(

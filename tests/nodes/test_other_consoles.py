@@ -17,7 +17,7 @@ def ask(at: NodeProcess, path: str, **query: Any) -> Any:
 
 
 def tell(node: NodeProcess, path: str, body: object = None) -> httpx.Response:
-    return node.ask("POST", f"{CLUSTER}/{path}", json=body)
+    return node.request("POST", f"{CLUSTER}/{path}", json=body)
 
 
 def test_replication_is_monitored_stopped_and_restarted_through_the_console_api(
@@ -97,7 +97,7 @@ def test_dashboard_data_describes_the_cluster(nodes: Pair) -> None:
 def operate(node: NodeProcess, operation: str, **fields: Any) -> httpx.Response:
     """Send an operation as ``curl -u`` does, to the root of the server."""
     body = {"operation": operation, **fields}
-    return node.ask("POST", "/", auth=("", node.key or ""), json=body)
+    return node.request("POST", "/", auth=("", node.key or ""), json=body)
 
 
 def done(node: NodeProcess, operation: str, **fields: Any) -> Any:

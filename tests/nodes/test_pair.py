@@ -28,7 +28,7 @@ def test_file_content_and_metadata_replicate(nodes: Pair) -> None:
     a.request_json("PUT", "/files/kept/tool.bin", content=body, headers=headers)
     wait_until(lambda: b.read("/kept/tool.bin") == body)
 
-    here, there = (node.ask("HEAD", "/files/kept/tool.bin").headers for node in nodes)
+    here, there = (node.request("HEAD", "/files/kept/tool.bin").headers for node in nodes)
     for name in ("etag", "x-aeordb-created"):
         assert here[name] == there[name]
     for name, stated in headers.items():
@@ -99,7 +99,10 @@ def test_conflicts_from_a_partition_appear_on_both_nodes_and_resolve_on_either(
         versions = a.get("/sync/conflicts/both")["versions"]
         for node in (a, b):
             assert conflict_types(node) == expected
-            assert {node.ask("GET", one["href"]).content for one in versions} == {b"by a", b"by b"}
+            assert {node.request("GET", one["href"]).content for one in versions} == {
+                b"by a",
+                b"by b",
+            }
             assert node.read("/both") == node.read("/delete-a") == node.read("/renamed") == b"by b"
             assert node.read("/delete-b") == b"by a"
             assert (node.read("/same"), node.read("/moved")) == (b"/same", b"base")
@@ -146,7 +149,7 @@ def key(node: NodeProcess, label: str) -> str:
 
 def author(node: NodeProcess, path: str) -> str | None:
     """Return the label of the key that wrote the current version."""
-    rows = node.ask("GET", f"/versions/history{path}").json().get("history")
+    rows = node.request("GET", f"/versions/history{path}").json().get("history")
     return rows[0]["author"]["label"] if rows else None
 
 
@@ -179,7 +182,7 @@ def test_each_side_of_a_conflict_has_its_author(nodes: Pair) -> None:
         dan.put("/files/c", content=b"dan's", headers={"X-AeorSync-Base": base}).raise_for_status()
 
         def sides(node: NodeProcess) -> list[str]:
-            said = node.ask("GET", "/sync/conflicts/c").json().get("versions", [])
+            said = node.request("GET", "/sync/conflicts/c").json().get("versions", [])
             return [one["author"]["label"] for one in said]
 
         assert sides(a) == ["dan", "cyd"]
@@ -222,18 +225,18 @@ def status_of(node: NodeProcess, task: dict[str, Any]) -> str:
 def test_tasks_schedules_and_lifecycle_settings_survive_a_crash(tmp_path: Path) -> None:
     preflight = {"Origin": "https://app.example", "Access-Control-Request-Method": "PUT"}
     with NodeProcess(tmp_path / "a", "--cors-origins", preflight["Origin"]) as node:
-        assert node.ask("OPTIONS", "/files/a", headers=preflight).status_code == 204
+        assert node.request("OPTIONS", "/files/a", headers=preflight).status_code == 204
         task = node.post("/system/tasks/gc")
         wait_until(lambda: status_of(node, task) == "completed")
         node.post("/system/cron", id="often", task_type="verify", schedule="*/5 * * * *")
-        node.ask("DELETE", "/system/cron/cleanup").raise_for_status()
+        node.request("DELETE", "/system/cron/cleanup").raise_for_status()
         node.request_json("PUT", "/system/lifecycle", json={"snapshot_writes_enabled": False})
         node.kill()
         node.start()
 
         assert status_of(node, task) == "completed"
         assert [one["id"] for one in node.get("/system/cron")["items"]] == ["gc", "often"]
-        assert node.ask("POST", "/versions/snapshots", json={"name": "s"}).status_code == 403
+        assert node.request("POST", "/versions/snapshots", json={"name": "s"}).status_code == 403
 
 
 def test_retention_settings_replicate_but_schedules_stay_local(nodes: Pair) -> None:

@@ -80,7 +80,7 @@ def test_lifting_a_bandwidth_limit_applies_to_transfers_in_progress(nodes: Pair)
 
 def test_removing_a_peer_removes_the_connection_on_both_nodes(tmp_path: Path) -> None:
     with pair(tmp_path) as (a, b):
-        answer = a.ask("DELETE", f"/sync/peers/{b.node_id}").json()
+        answer = a.request("DELETE", f"/sync/peers/{b.node_id}").json()
         both = {"removed": True, "node_id": b.node_id, "peer_told": True, "reason": None}
         assert answer == both
         assert a.peers() == b.peers() == []
@@ -249,10 +249,10 @@ def test_with_auto_sync_off_files_sync_on_request_but_keys_sync_immediately(
         a.put("/theirs", b"1")
         b.put("/ours", b"2")
         made = a.post("/auth/keys", rules=[{"/**": "-r--l---"}])
-        wait_until(lambda: b.ask("GET", "/files/", made["key"]).status_code == 200)
+        wait_until(lambda: b.request("GET", "/files/", made["key"]).status_code == 200)
         time.sleep(2.5)  # two sync intervals, in which no file may arrive
         a.request_json("DELETE", f"/auth/keys/{made['key_id']}")
-        wait_until(lambda: b.ask("GET", "/files/", made["key"]).status_code == 401)
+        wait_until(lambda: b.request("GET", "/files/", made["key"]).status_code == 401)
         assert b.read("/theirs") is a.read("/ours") is None
         link = b.link(a)
         assert (link["state"], link["auto_sync"]) == ("active", False)

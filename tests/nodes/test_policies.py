@@ -137,14 +137,14 @@ def test_role_given_at_startup_cannot_be_overridden_and_is_known_to_peers(tmp_pa
         wait_until(lambda: a.members().get(b.node_id, {}).get("reject_local_writes"))
         assert not a.members()[a.node_id]["reject_local_writes"]
         url = f"/sync/members/{b.node_id}"
-        answer = a.ask("PATCH", url, json={"reject_local_writes": False})
+        answer = a.request("PATCH", url, json={"reject_local_writes": False})
         assert answer.status_code == 409
         assert "--reject-local-writes" in answer.json()["error"]
         assert a.request_json("PATCH", url, json={"replica_only": False})["given"] == [
             "reject_local_writes"
         ]
 
-        assert b.ask("PUT", "/files/x", content=b"1").status_code == 403
+        assert b.request("PUT", "/files/x", content=b"1").status_code == 403
         for enabled in (False, True):  # this way, a request starts the peer connection
             b.change(a, enabled=enabled)
         a.put("/theirs")
@@ -195,7 +195,7 @@ def test_two_of_three_nodes_store_each_file_and_all_can_read_it(nodes: Nodes) ->
     wait_until(lambda: bytes_after_collection(nodes) < 2.02 * sum(map(len, bodies.values())))
 
     for node in nodes:
-        part = node.ask("GET", "/files/data/large", headers={"Range": "bytes=2000000-2000099"})
+        part = node.request("GET", "/files/data/large", headers={"Range": "bytes=2000000-2000099"})
         assert part.content == large[2_000_000:2_000_100]
         assert serves(node, bodies)
     nodes[2].kill()
@@ -212,7 +212,7 @@ def test_node_with_old_packs_refetches_its_share_before_it_is_ready(
     wait_until(lambda: bytes_after_collection(nodes) < 2.3 * len(bodies) * SIZE)
 
     put_back(third, copy, "packs")
-    wait_until(lambda: third.ask("GET", "/system/ready").is_success)
+    wait_until(lambda: third.request("GET", "/system/ready").is_success)
     first.kill()
     assert serves(third, bodies)
 
@@ -248,8 +248,8 @@ def test_export_that_needs_an_offline_node_sends_nothing(nodes: Nodes) -> None:
     spread(nodes, 1, some_files(40))
     wait_until(lambda: all(map(is_placed, nodes)))
     wait_until(lambda: bytes_after_collection(nodes) < 1.1 * 40 * SIZE)
-    assert len(first.ask("POST", "/versions/export").raise_for_status().content) > 40 * SIZE
+    assert len(first.request("POST", "/versions/export").raise_for_status().content) > 40 * SIZE
 
     third.kill()
-    wait_until(lambda: first.ask("POST", "/versions/export").status_code == 503)
-    assert "nothing was sent" in first.ask("POST", "/versions/export").json()["error"]
+    wait_until(lambda: first.request("POST", "/versions/export").status_code == 503)
+    assert "nothing was sent" in first.request("POST", "/versions/export").json()["error"]

@@ -131,7 +131,7 @@ def test_the_second_reader_reads_what_the_client_wrote(node: NodeProcess, tmp_pa
     (one.root / "gone.txt").unlink()
     assert one.once().returncode == 0
 
-    reply = node.ask("POST", "/files/download", json={"paths": [f"/{tmp_path.name}.private"]})
+    reply = node.request("POST", "/files/download", json={"paths": [f"/{tmp_path.name}.private"]})
     with zipfile.ZipFile(io.BytesIO(reply.raise_for_status().content)) as archive:
         archive.extractall(tmp_path / "zip")
     folder = second_reader.read(tmp_path / "zip" / f"{tmp_path.name}.private", PASSPHRASE)

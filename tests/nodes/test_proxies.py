@@ -333,5 +333,5 @@ def test_webdav_moves_and_copies_work_behind_a_proxy_that_rewrites_the_host(
             reply = client.request(method, f"{top}/{name}", headers={"Destination": f"{top}/{to}"})
             assert reply.status_code == 201, reply.text
     assert node.read(f"/dav-{version}/c") == b"text"
-    direct = node.ask("MOVE", f"/dav/dav-{version}/c", headers={"Destination": f"{top}/d"})
+    direct = node.request("MOVE", f"/dav/dav-{version}/c", headers={"Destination": f"{top}/d"})
     assert direct.status_code == 502

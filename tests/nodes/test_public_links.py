@@ -51,7 +51,7 @@ def test_download_counts_replicate_and_survive_a_restart(
         return int(at.get("/auth/keys")[-1]["public_link"]["downloads"])
 
     node.put("/a", b"1")
-    url = node.ask("POST", "/auth/keys", json={"public_link": {"path": "/a"}}).json()["url"]
+    url = node.request("POST", "/auth/keys", json={"public_link": {"path": "/a"}}).json()["url"]
     with node.start_peer(tmp_path / "b") as other:
         url = url.replace(node.url, other.url)
         wait_until(lambda: curl("-H", "Accept: application/json", url).count(b'"size":1') == 1)

@@ -56,7 +56,7 @@ def test_manually_triggered_push_finishes_before_the_response(nodes: Pair) -> No
     assert a.read("/asked.txt") == b"now"
     other = a.post(f"/sync/trigger?direction=push&peer={b.node_id}")
     assert [item["node_id"] for item in other["skipped"]] == [b.node_id]
-    assert b.ask("POST", "/sync/trigger?peer=5").status_code == 404
+    assert b.request("POST", "/sync/trigger?peer=5").status_code == 404
 
 
 def test_kills_during_a_push_leave_no_partial_file_and_the_next_push_resumes(

@@ -103,7 +103,7 @@ def test_many_files_take_few_requests(run, here, node, base):
     fill(here / "many", 150)
 
     def requests():
-        lines = node.ask("GET", "/metrics").text.splitlines()
+        lines = node.request("GET", "/metrics").text.splitlines()
         return sum(float(line.split()[-1]) for line in lines if "http_requests_total{" in line)
 
     before = requests()

@@ -125,8 +125,8 @@ def test_the_first_user_and_a_limited_key_are_created_by_the_recommended_command
     user = advice(run("users", "list"), "users add", NAME="ada", PATH="that/folder")
     for words in (user, advice(run("keys", "create"), "keys create NAME")):
         [key] = re.findall(r"aeor_k_\w+", run(*words).stdout.decode())
-        assert node.ask("PUT", "/files/that/folder/file", key, content=b"1").is_success
-        assert not node.ask("PUT", "/files/elsewhere", key, content=b"1").is_success
+        assert node.request("PUT", "/files/that/folder/file", key, content=b"1").is_success
+        assert not node.request("PUT", "/files/elsewhere", key, content=b"1").is_success
 
 
 def test_the_first_folder_is_synced_by_the_command_in_the_empty_status(

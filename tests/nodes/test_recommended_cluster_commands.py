@@ -43,8 +43,8 @@ def two(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Pair]:
 
 def write_refusal(node: NodeProcess, path: str = "/probe") -> str:
     """Write to a node until it refuses; return its error."""
-    wait_until(lambda: not node.ask("PUT", f"/files{path}", content=b"1").is_success)
-    return str(node.ask("PUT", f"/files{path}", content=b"1").json()["error"])
+    wait_until(lambda: not node.request("PUT", f"/files{path}", content=b"1").is_success)
+    return str(node.request("PUT", f"/files{path}", content=b"1").json()["error"])
 
 
 def join_as_recommended(message: str, node: NodeProcess, cluster: NodeProcess) -> None:

@@ -117,7 +117,7 @@ def test_recommended_command_creates_a_key_for_the_invitee_of_a_private_folder(
     words = shlex.split(printed.partition("aeorsync ")[2].replace("\\\n", " "))
     key = told(run(*words, "--json"))["key"]
     assert run("cat", f"{diary}/monday", "--key", key).stdout == b"rain"
-    assert not node.ask("GET", "/files/not-shared", key).is_success
+    assert not node.request("GET", "/files/not-shared", key).is_success
 
 
 def test_recommended_command_ends_a_sync_whose_private_folder_is_gone(
@@ -156,9 +156,9 @@ def test_an_unintended_root_key_is_revoked_by_the_recommended_command(
 ) -> None:
     made = run("keys", "create", "unintended", "--json", *there)
     key = told(made)["key"]
-    assert node.ask("GET", "/files/", key).status_code == 200
+    assert node.request("GET", "/files/", key).status_code == 200
     run(*advice(made, "keys revoke"))
-    assert node.ask("GET", "/files/", key).status_code == 401
+    assert node.request("GET", "/files/", key).status_code == 401
 
 
 def test_a_new_user_gets_a_key_and_rights_by_the_recommended_commands(
@@ -167,11 +167,11 @@ def test_a_new_user_gets_a_key_and_rights_by_the_recommended_commands(
     node.put("/granted/file", b"1")
     added = run("users", "add", "bob", *there)
     keys = [told(run(*advice(added, "keys create", LABEL="phone"), "--json"))["key"]]
-    assert not node.ask("GET", "/files/granted/file", keys[0]).is_success
+    assert not node.request("GET", "/files/granted/file", keys[0]).is_success
     added = run("users", "add", "eve", "--with-key", "laptop", *there)
     keys += re.findall(r"aeor_k_\w+", added.stdout.decode())
     run(*advice(added, "users set", PATH="granted"))
-    assert node.ask("GET", "/files/granted/file", keys[1]).content == b"1"
+    assert node.request("GET", "/files/granted/file", keys[1]).content == b"1"
 
 
 def test_a_discarded_deletion_is_applied_by_the_recommended_command(
@@ -236,7 +236,7 @@ def test_a_node_that_left_gets_a_new_root_key_by_the_recommended_command(
         old, node.key = node.key, told(reset)["root_key"]
         node.start()
         assert node.read("/kept") == b"1"
-        assert node.ask("GET", "/files/kept", old).status_code == 401
+        assert node.request("GET", "/files/kept", old).status_code == 401
 
 
 @pytest.mark.parametrize("choice", ["keep", "delete"])

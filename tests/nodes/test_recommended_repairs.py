@@ -214,7 +214,7 @@ def test_recommended_leave_commands_target_the_named_node_not_the_default_server
         asked = run("cluster", "remove", str(peer.node_id), code=Exit.USAGE)
         leave = advice(asked, "cluster leave", ITS_URL=peer.url)
         run(*leave)
-        refused = peer.ask("PUT", "/files/refused", content=b"1").json()["error"]
+        refused = peer.request("PUT", "/files/refused", content=b"1").json()["error"]
         run(*find_recommended_command(refused, "cluster leave"), "--url", peer.url)
         peer.put("/accepted")
         run(*advice(run(*leave), "cluster leave --remove"), "--yes")

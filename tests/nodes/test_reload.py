@@ -22,7 +22,7 @@ ORIGIN = "https://app.example"
 
 
 def allowed(node: NodeProcess) -> str | None:
-    answer = node.ask("GET", "/system/health", headers={"Origin": ORIGIN})
+    answer = node.request("GET", "/system/health", headers={"Origin": ORIGIN})
     return answer.raise_for_status().headers.get("access-control-allow-origin")
 
 

@@ -116,7 +116,7 @@ def test_a_damaged_chunk_is_read_from_the_peer_and_healed(nodes: Pair) -> None:
     a.start()
     await_peer_connections(a)
     assert a.read("/large") == body
-    part = a.ask("GET", "/files/large", headers={"Range": "bytes=1400000-1600000"})
+    part = a.request("GET", "/files/large", headers={"Range": "bytes=1400000-1600000"})
     assert part.content == body[1_400_000:1_600_001]
     b.stop()
     assert a.read("/large") == body
@@ -126,14 +126,14 @@ def test_a_damaged_chunk_is_read_from_the_peer_and_healed(nodes: Pair) -> None:
 def test_repair_with_an_unknown_or_invalid_peer_is_refused(
     nodes: Pair, query: str, status: int
 ) -> None:
-    assert nodes[0].ask("POST", f"/sync/repair{query}").status_code == status
+    assert nodes[0].request("POST", f"/sync/repair{query}").status_code == status
 
 
 def test_repair_reports_an_offline_peer_as_skipped(nodes: Pair) -> None:
     a, b = nodes
     b.stop()
     wait_until(lambda: not is_active(a))
-    reply = a.ask("POST", "/sync/repair").json()
+    reply = a.request("POST", "/sync/repair").json()
     assert reply["results"] == []
     (aside,) = reply["skipped"]
     assert (aside["node_id"], aside["state"]) == (b.node_id, "disconnected")

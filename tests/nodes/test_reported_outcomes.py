@@ -101,7 +101,7 @@ def test_withdrawing_access_names_the_nodes_that_still_grant_it(
     assert run(*withdrawal.format(first).split()).stderr == b""
     pause(node, linked, is_paused=True)
     done = run(*withdrawal.format(second).split())
-    assert linked.ask("GET", "/files/", added["key"]["key"]).is_success
+    assert linked.request("GET", "/files/", added["key"]["key"]).is_success
     assert b"not connected to attic" in done.stderr
 
 

@@ -189,5 +189,5 @@ def check_marks(node: NodeProcess, writers: list[Writer]) -> None:
 def check_files(node: NodeProcess, writer: Writer) -> None:
     """Check that every acknowledged file exists and that no deleted file does."""
     for url, body in writer.files.items():
-        answer = node.ask("GET", url)
+        answer = node.request("GET", url)
         assert (None if answer.status_code == 404 else answer.content) == body, url

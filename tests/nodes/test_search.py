@@ -76,7 +76,7 @@ def test_index_survives_a_restart_and_is_removed_when_search_is_disabled(tmp_pat
         node.flags = ("--search", "off")
         node.start()
         assert not list(node.data.glob("search.sqlite3*"))
-        assert node.ask("GET", "/search?q=word").status_code == 404
+        assert node.request("GET", "/search?q=word").status_code == 404
         assert node.get("/sync/status")["search"] is None
 
 

@@ -95,18 +95,18 @@ def test_database_without_a_locale_works_for_all_processes(site: Site) -> None:
     other = site.node("other", "plain")
     for node in (first, other):
         for path in ("/sync/status", "/system/tasks", "/sync/peers"):
-            assert node.ask("GET", path).status_code == 200, path
+            assert node.request("GET", path).status_code == 200, path
 
 
 def test_hanging_bucket_blocks_only_the_requests_that_need_it(site: Site) -> None:
     first = site.node("first")
     first.put("/film", FILM)
     first.put("/small", b"x")
-    first.ask("POST", "/system/gc").raise_for_status()  # which moves it into the bucket
+    first.request("POST", "/system/gc").raise_for_status()  # which moves it into the bucket
     node = site.node("second")
     site.bucket.fault = "hangs"
     with ThreadPoolExecutor(40) as pool, node.client() as client:
-        readers = [pool.submit(node.ask, "GET", "/files/film") for _ in range(40)]
+        readers = [pool.submit(node.request, "GET", "/files/film") for _ in range(40)]
         time.sleep(2)
         for number in range(4):
             client.get("/system/health").raise_for_status()
@@ -127,7 +127,7 @@ def test_objects_hidden_by_a_proxy_are_not_lost_and_lost_ones_can_be_uploaded_ag
     first.put("/film", FILM)
     node = site.node("second")  # which has none of the file cached
     site.bucket.fault = "hides"
-    assert node.ask("GET", "/files/film").status_code == 503
+    assert node.request("GET", "/files/film").status_code == 503
     site.bucket.fault = "none"
     assert node.read("/film") == FILM
     for key in site.bucket.keys("packs"):
@@ -156,7 +156,7 @@ def test_second_machine_needs_the_identity_file_and_key_import_needs_a_stopped_n
     shutil.copy(tmp_path / "identity", tmp_path / "two")
     second = site.node("b", identity="two")
     token = first.post("/auth/token", api_key=first.key)["token"]
-    assert second.ask("GET", "/files/", token).status_code == 200
+    assert second.request("GET", "/files/", token).status_code == 200
     second.stop()
 
     (tmp_path / "new.key").write_text("A" * 42 + "8=\n")
@@ -259,4 +259,4 @@ def test_two_processes_keep_their_files_in_a_real_bucket(
                 writer.post("/system/gc?deleted=true", timeout=120).raise_for_status()
         one.restart()
         for path, body in bodies.items():
-            assert one.ask("GET", path).content == body
+            assert one.request("GET", path).content == body

@@ -29,12 +29,12 @@ def test_the_root_key_is_printed_once_and_the_data_folder_is_private(tmp_path: P
         assert node.data.stat().st_mode & 0o777 == 0o700
         assert (node.data / "signing.key").stat().st_mode & 0o777 == 0o600
         token = node.post("/auth/token", api_key=first)["token"]
-        assert node.ask("GET", "/files/", token).status_code == 200
+        assert node.request("GET", "/files/", token).status_code == 200
         assert node.stop() == Exit.OK
         node.key = None
         node.start()
         assert node.key is None
-        assert node.ask("GET", "/files/", first).status_code == 200
+        assert node.request("GET", "/files/", first).status_code == 200
 
 
 def test_the_root_key_is_not_printed_into_the_journal(tmp_path: Path) -> None:
@@ -181,10 +181,10 @@ def test_an_identity_file_holds_the_keys(tmp_path: Path) -> None:
         assert identity.stat().st_mode & 0o777 == 0o600
         assert node.key is not None
         assert node.key not in identity.read_text()
-        assert node.ask("GET", "/files/").status_code == 200
+        assert node.request("GET", "/files/").status_code == 200
     with NodeProcess(tmp_path / "b", "--auth", f"file://{identity}") as other:
         assert other.key is None
-        assert other.ask("GET", "/files/", node.key).status_code == 200
+        assert other.request("GET", "/files/", node.key).status_code == 200
 
 
 def test_stop_finishes_requests_in_progress_and_ends_event_streams(tmp_path: Path) -> None:
@@ -199,7 +199,7 @@ def test_stop_finishes_requests_in_progress_and_ends_event_streams(tmp_path: Pat
                 time.sleep(0.5)
                 yield b"second half"
 
-            answer = node.ask("PUT", "/files/slow", content=body())
+            answer = node.request("PUT", "/files/slow", content=body())
             assert answer.status_code == 201
             list(lines)
         began = time.monotonic()
@@ -220,6 +220,6 @@ def test_the_root_key_of_a_first_start_that_failed_is_shown_by_the_next(
     assert subprocess.run(command, check=False, capture_output=True).returncode == 9
     with NodeProcess(tmp_path / "a", *flags) as node:
         assert node.key is not None
-        assert node.ask("GET", "/files/").status_code == 200
+        assert node.request("GET", "/files/").status_code == 200
         assert node.stop() == Exit.OK
     assert not list((tmp_path / "a").glob("root.key*"))

@@ -319,7 +319,7 @@ def arrives(node: NodeProcess, kept: FolderProcess, name: str) -> None:
     """Save a file, and wait until the server has it."""
     (kept.root / name).write_text(name)
     path = f"/files/{kept.root.parent.name}/{name}"
-    wait_until(lambda: node.ask("GET", path).text == name)
+    wait_until(lambda: node.request("GET", path).text == name)
 
 
 def test_deleted_client_state_is_recreated(node: NodeProcess, kept: FolderProcess) -> None:
@@ -355,7 +355,7 @@ def test_a_new_login_is_all_that_a_revoked_key_needs(
     del kept.environment["AEORSYNC_KEY"]
 
     def login() -> str:
-        made = node.ask("POST", "/auth/keys", json={"label": "laptop"}).json()
+        made = node.request("POST", "/auth/keys", json={"label": "laptop"}).json()
         words = [*kept.command()[:3], "login", node.url]
         subprocess.run(
             words,
@@ -369,7 +369,7 @@ def test_a_new_login_is_all_that_a_revoked_key_needs(
     first = login()
     kept.start()
     arrives(node, kept, "one")
-    assert node.ask("DELETE", f"/auth/keys/{first}").status_code < 300
+    assert node.request("DELETE", f"/auth/keys/{first}").status_code < 300
     (kept.root / "two").write_text("two")
     kept.await_state("offline")
     assert "aeorsync login" in kept.status()["reason"]
@@ -393,4 +393,6 @@ def test_client_output_files_inside_the_folder_are_not_uploaded(
     kept.start()
     arrives(node, kept, "one")
     for name in (kept.log_file.name, kept.errors_file.name):
-        assert node.ask("GET", f"/files/{kept.root.parent.name}/{quote(name)}").status_code == 404
+        assert (
+            node.request("GET", f"/files/{kept.root.parent.name}/{quote(name)}").status_code == 404
+        )

@@ -154,9 +154,9 @@ def test_cluster_with_automatic_tls_revokes_and_readmits_a_node(
                 assert "event: heartbeat" not in list(events)  # it ends before the first one
             a.put("/y")
             wait_until(lambda: all("was revoked" in str(n.peers()[0]["reason"]) for n in (a, b)))
-            refused = b.ask("PUT", "/files/z", content=b"z")
+            refused = b.request("PUT", "/files/z", content=b"z")
             assert (refused.status_code, refused.json()["code"]) == (403, "READ_ONLY")
-            assert b.ask("GET", "/files/y").status_code == 404
+            assert b.request("GET", "/files/y").status_code == 404
             b.stop()
             (b.data / "node.pem").unlink()
             time.sleep(1)  # keys are ordered by their creation time in whole seconds
@@ -176,4 +176,4 @@ def test_peer_connections_follow_when_all_nodes_switch_to_https_together(tmp_pat
         (peer,) = a.peers()
         assert peer["address"] in {b.url, f"https://localhost:{b.port}"}
         with pytest.raises(httpx.RemoteProtocolError):
-            a.ask("GET", a.url.replace("https", "http"))
+            a.request("GET", a.url.replace("https", "http"))

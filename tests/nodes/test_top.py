@@ -76,7 +76,7 @@ def test_peer_connection_is_paused_and_resumed_by_a_key_press(node: NodeProcess)
 def conflict(node: NodeProcess, path: str) -> None:
     """Create a conflict by two concurrent edits of a file."""
     url = f"/files{path}"
-    base = node.ask("PUT", url, content=b"one").headers["etag"]
+    base = node.request("PUT", url, content=b"one").headers["etag"]
     node.request_json("PUT", url, content=b"two")
     node.request_json("PUT", url, content=b"three", headers={"X-AeorSync-Base": base})
 

@@ -369,7 +369,7 @@ def test_a_user_who_is_disabled_at_start_up_resumes_when_enabled(
 ) -> None:
     guest = {"username": "guest", "rules": [{"/**": "crudlify"}]}
     user = node.request_json("POST", "/system/users", json=guest)["user_id"]
-    made = node.ask("POST", "/auth/keys", json={"user_id": user}).json()
+    made = node.request("POST", "/auth/keys", json={"user_id": user}).json()
     laptop.environment["AEORSYNC_KEY"] = made["key"]
     node.request_json("PATCH", f"/system/users/{user}", json={"is_active": False})
     laptop.start()

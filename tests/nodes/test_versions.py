@@ -98,7 +98,7 @@ def test_a_fork_is_written_on_two_nodes_and_promoted_with_a_conflict(nodes: Pair
     assert b.read("/x") == b"by a"
     assert b.read("/z") is None
     (conflict,) = b.get("/sync/conflicts")["items"]
-    found = {b.ask("GET", version["href"]).content for version in conflict["versions"]}
+    found = {b.request("GET", version["href"]).content for version in conflict["versions"]}
     assert (conflict["path"], found) == ("/y", {b"by b", b"meanwhile"})
 
 
@@ -204,14 +204,14 @@ def test_purge_leaves_no_trace_of_a_secret_on_any_node(nodes: Pair, run: Run) ->
     b.start()
 
     def is_done() -> bool:
-        [state] = a.ask("GET", "/system/purges").json()["items"]
+        [state] = a.request("GET", "/system/purges").json()["items"]
         return all(one["done"] for one in state["nodes"])
 
     wait_until(is_done)
     assert b"gone from all nodes" in run("purge", "--status").stdout
     assert traces(a.data) == []
     assert traces(b.data) == []
-    assert b.ask("GET", "/files/docs/secret").status_code == 404
+    assert b.request("GET", "/files/docs/secret").status_code == 404
     assert b.read("/docs/7") == b"7"
     assert b.read("/docs/7?snapshot=monday") == b"7"
-    assert b.ask("GET", "/files/docs/secret?snapshot=monday").status_code == 404
+    assert b.request("GET", "/files/docs/secret?snapshot=monday").status_code == 404

@@ -55,16 +55,16 @@ def test_versions_read_by_a_key_are_remembered_across_restarts_and_nodes(tmp_pat
         paths = ("/here", "/there", "/read-twice")
         for path in paths:
             a.put(path, b"first")
-            assert a.ask("GET", f"/dav{path}").content == b"first"
+            assert a.request("GET", f"/dav{path}").content == b"first"
         a.restart()
         for path in paths:
             a.put(path, b"ada")
         await_same_tree(a, b)
-        assert b.ask("GET", "/dav/read-twice").content == b"ada"
+        assert b.request("GET", "/dav/read-twice").content == b"ada"
         b.restart()
         b.put("/later")  # replicates after the reads
         await_same_tree(a, b)
         for node, path in zip((a, b, a), paths, strict=True):
-            assert node.ask("PUT", f"/dav{path}", content=b"bob").status_code == 204
+            assert node.request("PUT", f"/dav{path}", content=b"bob").status_code == 204
         await_same_tree(a, b)
         assert {one["path"] for one in a.get("/sync/conflicts")["items"]} == {"/here", "/there"}

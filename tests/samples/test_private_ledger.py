@@ -59,7 +59,7 @@ def test_changes_made_before_the_upgrade_are_sent_as_edits_and_deletions(
     run(sample, "sync", str(diary), f"{node.url}/diary")
     assert_only_ciphertext(node)
 
-    reply = node.ask("POST", "/files/download", json={"paths": ["/diary.private"]})
+    reply = node.request("POST", "/files/download", json={"paths": ["/diary.private"]})
     with zipfile.ZipFile(io.BytesIO(reply.raise_for_status().content)) as archive:
         archive.extractall(tmp_path)
     stored = second_reader.read(tmp_path / "diary.private", sample.facts["passphrase"])

@@ -152,14 +152,16 @@ class NodeProcess:
             verify=self.trust,
         )
 
-    def ask(self, method: str, url: str, key: str | None = None, **options: Any) -> httpx.Response:
+    def request(
+        self, method: str, url: str, key: str | None = None, **options: Any
+    ) -> httpx.Response:
         """Send a request and return the response, whatever its status."""
         with self.client(key) as client:
             return client.request(method, url, **options)
 
     def request_json(self, method: str, url: str, **options: Any) -> Any:
         """Make a request that has to succeed; return its JSON."""
-        response = self.ask(method, url, **options)
+        response = self.request(method, url, **options)
         assert response.is_success, response.text
         return response.json()
 
@@ -177,7 +179,7 @@ class NodeProcess:
 
     def read(self, path: str) -> bytes | None:
         """Return a file's content, or None if it is missing or not yet available."""
-        response = self.ask("GET", f"/files{path}")
+        response = self.request("GET", f"/files{path}")
         assert response.status_code in {200, 404, 503}, response.text
         return response.content if response.status_code == 200 else None
 
@@ -272,7 +274,7 @@ def _topologies(node: NodeProcess) -> list[str]:
 def is_active(node: NodeProcess) -> bool:
     """Return whether a node has peer connections and all of them are active."""
     try:
-        response = node.ask("GET", "/sync/peers")
+        response = node.request("GET", "/sync/peers")
     except httpx.TransportError:
         return False  # a node restarts after joining
     return response.is_success and {peer["state"] for peer in response.json()["items"]} == {

@@ -61,7 +61,7 @@ def create_key(node: NodeProcess, label: str) -> str:
 
 
 def upload(node: NodeProcess, key: str, path: str, text: str) -> None:
-    node.ask("PUT", f"/files{quote(path)}", key, content=text).raise_for_status()
+    node.request("PUT", f"/files{quote(path)}", key, content=text).raise_for_status()
 
 
 def write_screenshots(browser: Browser, output: Path) -> None:
