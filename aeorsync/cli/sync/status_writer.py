@@ -102,9 +102,9 @@ class StatusWriter:
         """Note that the user has stopped this watching client on purpose. Blocking."""
         # The stored note counts: another process may have synced or forgotten the folder.
         with suppress(OSError):
-            note = self.record.read()
-            if note is not None and note.pid == os.getpid():
-                self.record.write(msgspec.structs.replace(note, started_at=0, pid=0))
+            status_record = self.record.read()
+            if status_record is not None and status_record.pid == os.getpid():
+                self.record.write(msgspec.structs.replace(status_record, started_at=0, pid=0))
 
     def is_saved(self) -> bool:
         """Whether the last write of the note worked; if not, it is tried again. Blocking."""
@@ -158,15 +158,15 @@ class StatusWriter:
                 pass
 
     def _record_failure(self, failure: Failure) -> None:
-        note, now = self.note, self._clock.now_ms()
+        status_record, now = self.note, self._clock.now_ms()
         is_offline = isinstance(failure, events.Offline)
         self._update(
             state=FolderState.OFFLINE if is_offline else FolderState.STOPPED,
             reason=failure.reason,
             exit_code=0,
             cause=failure.cause.value,
-            since=note.since if note.cause == failure.cause.value else now,
-            offline_since=(note.offline_since or now) if is_offline else 0,
+            since=status_record.since if status_record.cause == failure.cause.value else now,
+            offline_since=(status_record.offline_since or now) if is_offline else 0,
         )
 
     def _record_waiting(self, event: events.Waiting) -> None:
@@ -192,15 +192,15 @@ class StatusWriter:
     def _write(self) -> None:
         # Under a lock, so that an older note never replaces a newer one.
         with self._lock:
-            note = self.note
-            if not self._is_real or (note == self._stored and not self._is_unsaved):
+            status_record = self.note
+            if not self._is_real or (status_record == self._stored and not self._is_unsaved):
                 return
             try:
-                self.record.write(note)
+                self.record.write(status_record)
             except OSError:
                 self._is_unsaved = True
             else:
-                self._stored, self._is_unsaved = note, False
+                self._stored, self._is_unsaved = status_record, False
 
     def _record_outcome(self, outcome: Outcome) -> None:
         if self._is_full_pass:
