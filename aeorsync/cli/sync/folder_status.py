@@ -82,66 +82,66 @@ def read_status(record: FolderRecord) -> FolderStatus | None:
     """Return the current status of a folder; None if its record has no note."""
     # The client writes the note before its first heartbeat, so the note is read last.
     liveness, is_running = heartbeat.read_liveness(record.folder), record.is_running
-    note = record.read()
-    if note is None:
+    stored = record.read()
+    if stored is None:
         return None
-    client = _derive_client_state(note, liveness, is_running=is_running)
-    is_silent = client in {ClientState.NONE, ClientState.NOT_RESPONDING} and not note.exit_code
+    client = _derive_client_state(stored, liveness, is_running=is_running)
+    is_silent = client in {ClientState.NONE, ClientState.NOT_RESPONDING} and not stored.exit_code
     if is_silent and not _is_writable(record):
         reason = f"{record.folder} is read-only or full, so no client can record its work"
-        stopped = replace(_mark_stopped(note, reason), exit_code=Exit.PROBLEMS)
+        stopped = replace(_mark_stopped(stored, reason), exit_code=Exit.PROBLEMS)
         return FolderStatus(stopped, client, "Make it writable, or free some space on its disk.")
     if client is not ClientState.NOT_RESPONDING and pause.is_requested(record.folder):
-        return FolderStatus(_mark_waiting(note), ClientState.PAUSED)
-    return _derive_folder_status(note, client)
+        return FolderStatus(_mark_waiting(stored), ClientState.PAUSED)
+    return _derive_folder_status(stored, client)
 
 
 def _derive_client_state(
-    note: StatusRecord, liveness: Liveness, *, is_running: bool
+    stored: StatusRecord, liveness: Liveness, *, is_running: bool
 ) -> ClientState:
     if liveness is Liveness.HUNG:
         return ClientState.NOT_RESPONDING
-    if liveness is Liveness.ALIVE and note.started_at:
-        if note.cause:
+    if liveness is Liveness.ALIVE and stored.started_at:
+        if stored.cause:
             return ClientState.WAITING
         return (
-            ClientState.WATCHING if is_running and not note.is_starting else ClientState.STARTING
+            ClientState.WATCHING if is_running and not stored.is_starting else ClientState.STARTING
         )
-    if is_running and not (note.started_at and liveness is Liveness.STARTING):
+    if is_running and not (stored.started_at and liveness is Liveness.STARTING):
         return ClientState.RUNNING
     return ClientState.NONE if liveness is Liveness.ABSENT else ClientState.STARTING
 
 
-def _derive_folder_status(note: StatusRecord, client: ClientState) -> FolderStatus:
-    restart = f"restart its service, or run `{note.command} --watch`."
+def _derive_folder_status(stored: StatusRecord, client: ClientState) -> FolderStatus:
+    restart = f"restart its service, or run `{stored.command} --watch`."
     if client is ClientState.WAITING:
         _, when = _CAUSE_CODES_AND_ADVICE.get(
-            note.cause, _CAUSE_CODES_AND_ADVICE[Cause.PRIVATE.value]
+            stored.cause, _CAUSE_CODES_AND_ADVICE[Cause.PRIVATE.value]
         )
-        return FolderStatus(note, client, f"Syncing resumes automatically when {when}.")
+        return FolderStatus(stored, client, f"Syncing resumes automatically when {when}.")
     if client is ClientState.STARTING:
-        return FolderStatus(_mark_waiting(note), client)
+        return FolderStatus(_mark_waiting(stored), client)
     if client is ClientState.NOT_RESPONDING:
         reason = "the watching client is suspended or hung, or the folder's disk is not responding"
-        advice = f"If this continues, end it with kill -9 {note.pid}. Then {restart}"
-        return FolderStatus(_mark_stopped(note, reason), client, advice if note.pid else "")
-    if client is ClientState.NONE and note.started_at:
+        advice = f"If this continues, end it with kill -9 {stored.pid}. Then {restart}"
+        return FolderStatus(_mark_stopped(stored, reason), client, advice if stored.pid else "")
+    if client is ClientState.NONE and stored.started_at:
         reason = "the watching client has exited"
-        if note.cause:
-            reason += f". It was waiting: {note.reason}"
-        forget = forget_command(note.local)
+        if stored.cause:
+            reason += f". It was waiting: {stored.reason}"
+        forget = forget_command(stored.local)
         advice = f"To continue, {restart} If you no longer sync this folder, run `{forget}`."
-        return FolderStatus(_mark_stopped(note, reason), client, advice)
-    return FolderStatus(note, client)
+        return FolderStatus(_mark_stopped(stored, reason), client, advice)
+    return FolderStatus(stored, client)
 
 
-def _mark_stopped(note: StatusRecord, reason: str) -> StatusRecord:
-    return replace(_mark_waiting(note), state=FolderState.STOPPED, reason=reason)
+def _mark_stopped(stored: StatusRecord, reason: str) -> StatusRecord:
+    return replace(_mark_waiting(stored), state=FolderState.STOPPED, reason=reason)
 
 
-def _mark_waiting(note: StatusRecord) -> StatusRecord:
+def _mark_waiting(stored: StatusRecord) -> StatusRecord:
     """Return a note that claims neither a completed sync nor an earlier failure."""
-    return replace(note.without_failure(), state=FolderState.WAITING)
+    return replace(stored.without_failure(), state=FolderState.WAITING)
 
 
 def _is_writable(record: FolderRecord) -> bool:
