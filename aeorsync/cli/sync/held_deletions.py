@@ -13,9 +13,9 @@ from aeorsync.folder.plan import holds
 _QUOTED_COMMAND_PATTERN: Final = re.compile(r" `(aeorsync .+?)`(?:\.? |\.?\Z)")
 
 
-def held_deletions_json(record: FolderRecord, note: StatusRecord) -> list[dict[str, Any]]:
+def held_deletions_json(record: FolderRecord, stored: StatusRecord) -> list[dict[str, Any]]:
     """Return one JSON object for each side of a folder on which deletions are held."""
-    root = Path(note.local)
+    root = Path(stored.local)
     with suppress(AeorError), Ledger(record.ledger, read_only=True) as ledger:
         return [
             {
