@@ -44,10 +44,10 @@ class KnownFolderAndCluster:
         """Whether `update_from_record` has found a ledger in which a pass has recorded the folder."""
         return self._root is not None
 
-    def update_from_record(self, record: FolderRecord, note: StatusRecord) -> None:
+    def update_from_record(self, record: FolderRecord, stored: StatusRecord) -> None:
         """Read the pair from the record, as far as that knows it. Blocking."""
-        self._was_synced |= bool(note.last_pass)
-        self._cluster = self._cluster or note.cluster
+        self._was_synced |= bool(stored.last_pass)
+        self._cluster = self._cluster or stored.cluster
         try:
             found = record.ledger.stat()
         except FileNotFoundError:
@@ -61,7 +61,7 @@ class KnownFolderAndCluster:
         with suppress(AeorError), Ledger(record.ledger, read_only=True) as ledger:
             if root := identity.stored_id(ledger):
                 self._root, self._ledger_stamp, self._was_synced = root, stamp, True
-                self._cluster = ledger.journal.cluster or note.cluster
+                self._cluster = ledger.journal.cluster or stored.cluster
             else:
                 self.has_lost_ledger = self._root is not None
 
