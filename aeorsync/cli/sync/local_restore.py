@@ -108,10 +108,10 @@ def find_local_folder(where: ServerPath) -> "LocalFolder | None":
         known = FolderRegistry(app_directory("XDG_STATE_HOME")).all()
     else:
         known = [(one.record, one.status) for one in find_synced_paths(str(where.local))]
-    for record, note in known:
-        is_inside = RemoteScope.from_path(note.path).relative(where.path.rstrip("/")) is not None
-        if is_inside and note.has_address(where.node.url) and record.ledger.exists():
-            return LocalFolder(where, record, note)
+    for record, stored in known:
+        is_inside = RemoteScope.from_path(stored.path).relative(where.path.rstrip("/")) is not None
+        if is_inside and stored.has_address(where.node.url) and record.ledger.exists():
+            return LocalFolder(where, record, stored)
     return None
 
 
@@ -124,22 +124,22 @@ class LocalFolder:
         folder: The whole folder, with the options of its last sync.
     """
 
-    def __init__(self, where: ServerPath, record: FolderRecord, note: StatusRecord) -> None:
+    def __init__(self, where: ServerPath, record: FolderRecord, stored: StatusRecord) -> None:
         self._node = where.node
         self._record = record
-        self._note = note
-        self._scope = RemoteScope.from_path(note.path)
+        self._note = stored
+        self._scope = RemoteScope.from_path(stored.path)
         self._restored_path = self._relative_path(where.path)
         self._problems: dict[str, Problem] = {}
         self._outcome = Outcome()
         self.path = self.local_path(where.path)
-        self.url = note.url + quote(where.path)
-        options = note.options or StoredOptions()
+        self.url = stored.url + quote(where.path)
+        options = stored.options or StoredOptions()
         self.folder = SyncFolder(
-            local=Path(note.local),
-            remote=RemoteLocation(note.url, parse(note.path)),
-            profile=note.profile,
-            direction=Direction(note.direction),
+            local=Path(stored.local),
+            remote=RemoteLocation(stored.url, parse(stored.path)),
+            profile=stored.profile,
+            direction=Direction(stored.direction),
             include=options.include,
             exclude=options.exclude,
             delete_local=options.delete_local,
@@ -157,7 +157,7 @@ class LocalFolder:
     def inner_folders(self) -> list[Path]:
         """Return the other synced folders inside the restored path."""
         known = {
-            Path(note.local) for _, note in FolderRegistry(app_directory("XDG_STATE_HOME")).all()
+            Path(stored.local) for _, stored in FolderRegistry(app_directory("XDG_STATE_HOME")).all()
         }
         return sorted(one for one in known if self.path in one.parents and one.is_dir())
 
