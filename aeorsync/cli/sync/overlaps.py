@@ -42,12 +42,12 @@ _PATH_HASH_BYTES: Final = 8
 
 
 def refuse_overlaps(
-    registry: FolderRegistry, folder: SyncFolder, own_record: FolderRecord, note: StatusRecord
+    registry: FolderRegistry, folder: SyncFolder, own_record: FolderRecord, stored: StatusRecord
 ) -> None:
     """Refuse a folder that overlaps with one that is or was synced. Blocking."""
-    here = mounts.physical_location(note.local)
+    here = mounts.physical_location(stored.local)
     for record, other in registry.all() if here else ():
-        if record.folder == own_record.folder or not _remote_paths_overlap(note, other):
+        if record.folder == own_record.folder or not _remote_paths_overlap(stored, other):
             continue
         there = mounts.physical_location(other.local)
         if here is None or there is None or here[0] != there[0]:
@@ -56,7 +56,7 @@ def refuse_overlaps(
             record.is_running or identity.is_ledger_folder_at(record.ledger, Path(other.local))
         ):
             continue
-        if (here[1], note.path) == (there[1], other.path):
+        if (here[1], stored.path) == (there[1], other.path):
             continue  # the same pair under another name: only one process at a time keeps it
         inner, outer = PurePosixPath(there[1]), PurePosixPath(here[1])
         if inner.is_relative_to(outer):
@@ -66,11 +66,11 @@ def refuse_overlaps(
             )
         elif outer.is_relative_to(inner):
             below = str(outer.relative_to(inner))
-            is_apart = note.is_private or _excludes_inner_folder(record, other, below)
+            is_apart = stored.is_private or _excludes_inner_folder(record, other, below)
         else:
             continue
         if not is_apart:
-            raise StartupError(_nested_folders_message(note, other), Exit.CONFIG)
+            raise StartupError(_nested_folders_message(stored, other), Exit.CONFIG)
 
 
 def _remote_paths_overlap(one: StatusRecord, other: StatusRecord) -> bool:
@@ -98,9 +98,9 @@ def _ignores_inner_folder(folder: SyncFolder, own_record: FolderRecord, inner: s
         return not PathFilter(root, rules).may_sync_inside(inner)
 
 
-def _excludes_inner_folder(record: FolderRecord, note: StatusRecord, inner: str) -> bool:
+def _excludes_inner_folder(record: FolderRecord, stored: StatusRecord, inner: str) -> bool:
     """Whether a previously synced folder excludes an inner folder."""
-    if inner == "." or not note.last_pass:
+    if inner == "." or not stored.last_pass:
         return False
     with suppress(AeorError), Ledger(record.ledger) as ledger:
         return (
@@ -143,33 +143,33 @@ class SyncMarker(msgspec.Struct, frozen=True):
         return is_inside and not self.direction == other.direction != "both"
 
 
-def write_sync_marker(folder: SyncFolder, own_record: FolderRecord, note: StatusRecord) -> None:
+def write_sync_marker(folder: SyncFolder, own_record: FolderRecord, stored: StatusRecord) -> None:
     """Mark a folder as synced, for other users. Blocking."""
     with suppress(OSError, AttributeError):
-        data = msgspec.json.encode(_make_sync_marker(folder, note))
+        data = msgspec.json.encode(_make_sync_marker(folder, stored))
         if _read_marker_attribute(folder.local, own_record.folder.name) != data:
             os.setxattr(folder.local, _XATTR_PREFIX + own_record.folder.name, data)
 
 
-def remove_sync_marker(own_record: FolderRecord, note: StatusRecord) -> None:
+def remove_sync_marker(own_record: FolderRecord, stored: StatusRecord) -> None:
     """Remove the marker of a folder that is no longer synced. Blocking."""
     with suppress(OSError, AttributeError):
-        os.removexattr(note.local, _XATTR_PREFIX + own_record.folder.name)
+        os.removexattr(stored.local, _XATTR_PREFIX + own_record.folder.name)
 
 
 def refuse_other_users_overlaps(
-    folder: SyncFolder, note: StatusRecord, own: Collection[str]
+    folder: SyncFolder, stored: StatusRecord, own: Collection[str]
 ) -> None:
     """Reject a folder inside another user's synced folder if their remote paths overlap.
 
     Blocking. ``own`` holds the names of this user's records, which `refuse_overlaps` checks.
     """
-    ours, here = _make_sync_marker(folder, note), Path(os.path.realpath(folder.local))
+    ours, here = _make_sync_marker(folder, stored), Path(os.path.realpath(folder.local))
     for top in _folder_and_ancestors(here):
         for marker in _read_other_markers(top, own):
             inner = str(here.relative_to(top))
             is_same = inner == "." and marker.places == ours.places
-            is_skipped = inner != "." and note.is_private
+            is_skipped = inner != "." and stored.is_private
             if (
                 not (is_same or is_skipped)
                 and ours.overlaps_with(marker)
@@ -178,10 +178,10 @@ def refuse_other_users_overlaps(
                 raise StartupError(_other_user_overlap_message(here, top, marker), Exit.CONFIG)
 
 
-def _make_sync_marker(folder: SyncFolder, note: StatusRecord) -> SyncMarker:
-    paths = note.path.strip("/").split("/") if note.path != "/" else []
+def _make_sync_marker(folder: SyncFolder, stored: StatusRecord) -> SyncMarker:
+    paths = stored.path.strip("/").split("/") if stored.path != "/" else []
     above = ["/".join(paths[:count]) for count in range(len(paths) + 1)]
-    server = note.cluster or note.url
+    server = stored.cluster or stored.url
     places = (content_hash(f"{server}\0{path}".encode(errors="surrogateescape")) for path in above)
     inode = 0
     with suppress(OSError):
@@ -190,7 +190,7 @@ def _make_sync_marker(folder: SyncFolder, note: StatusRecord) -> SyncMarker:
         os.geteuid(),
         inode,
         tuple(own_record[:_PATH_HASH_BYTES].hex() for own_record in places),
-        note.direction,
+        stored.direction,
         folder.include,
         folder.exclude,
     )
