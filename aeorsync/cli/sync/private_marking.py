@@ -30,14 +30,14 @@ def _plaintext_upload_warnings(local: Path, registry: FolderRegistry) -> Iterato
     if private_marker.is_marked(local):
         return
     real = Path(os.path.realpath(local))
-    for record, note in registry.all():
-        outer = os.path.realpath(note.local)
-        if note.is_private or not real.is_relative_to(outer) or not record.ledger.exists():
+    for record, stored in registry.all():
+        outer = os.path.realpath(stored.local)
+        if stored.is_private or not real.is_relative_to(outer) or not record.ledger.exists():
             continue
         inner = "/".join(real.relative_to(outer).parts)
         with suppress(AeorError), Ledger(record.ledger, read_only=True) as ledger:
             if next(ledger.synced_below(inner), None) is not None:
-                url = f"{note.url}{note.path.rstrip('/')}/{inner}".rstrip("/")
+                url = f"{stored.url}{stored.path.rstrip('/')}/{inner}".rstrip("/")
                 yield (
                     f"files of {local} were uploaded unencrypted before, and are still on the"
                     f" node. To remove them: {shlex.join(['aeorsync', 'purge', url])}"
