@@ -24,7 +24,7 @@ async def find_record_and_cluster(
     """Return the record of a folder and the name of its cluster, which old servers leave empty."""
     url, path = folder.remote.url, folder.remote.path
     known = await blocking.run(registry.records_for, folder.local, path)
-    if not any(note.has_address(url) and record.ledger.exists() for record, note in known):
+    if not any(stored.has_address(url) and record.ledger.exists() for record, stored in known):
         known = await blocking.run(_add_records_of_moved_folder, registry, folder, known)
     latest = next((one for one in known if one[1].has_address(url)), None)
     # A record without a cluster was last written by an older version. It must not be ignored, so
@@ -33,12 +33,12 @@ async def find_record_and_cluster(
         return latest[0], latest[1].cluster
     server = await client.blob_config()
     names = server.cluster, *server.formerly
-    for record, note in known:
-        if note.cluster and server.cluster:
-            is_match = note.cluster in names
+    for record, stored in known:
+        if stored.cluster and server.cluster:
+            is_match = stored.cluster in names
         else:
-            is_match = note.has_address(url)
-            if server.cluster and record.ledger.exists() and not note.is_private:
+            is_match = stored.has_address(url)
+            if server.cluster and record.ledger.exists() and not stored.is_private:
                 is_match |= await server_recognizes_ledger(
                     client, RemoteScope.from_path(path), record.ledger, server.cluster
                 )
@@ -52,11 +52,11 @@ def _add_records_of_moved_folder(
 ) -> list[tuple[FolderRecord, StatusRecord]]:
     """Return also the records that this folder has under other paths; these first."""
     found = [
-        (record, note)
-        for record, note in registry.all()
-        if note.path == folder.remote.path
-        and note.local != str(folder.local)
+        (record, stored)
+        for record, stored in registry.all()
+        if stored.path == folder.remote.path
+        and stored.local != str(folder.local)
         and record.ledger.exists()
-        and identity.is_same_folder_at_new_path(record.ledger, Path(note.local), folder.local)
+        and identity.is_same_folder_at_new_path(record.ledger, Path(stored.local), folder.local)
     ]
     return [*found, *known]
