@@ -30,25 +30,25 @@ def forget_folder(text: str | None, *, as_json: bool) -> int:
 
     ``text`` is the folder; or the URL it was synced with, if one folder has several.
     """
-    record, note = _find_synced_folder(text, "forget")
+    record, stored = _find_synced_folder(text, "forget")
     # Afterwards only the marker says that the folder is private.
     PrivateFolders(app_directory("XDG_STATE_HOME")).write_missing_markers()
     is_watched = heartbeat.read_liveness(record.folder) is not heartbeat.Liveness.ABSENT
     try:
         record.forget(dismiss_watchers=True)
-        remove_sync_marker(record, note)
+        remove_sync_marker(record, stored)
     except BusyError as error:
-        reason = f"a process is syncing {redact(note.local)}: stop it first"
+        reason = f"a process is syncing {redact(stored.local)}: stop it first"
         raise StartupError(f"{reason}. Nothing was forgotten", Exit.DATA_LOCKED) from error
     except OSError as error:
         reason = f"{error.filename or record.folder} cannot be removed: {error.strerror}"
         raise StartupError(reason, Exit.DATA_UNUSABLE) from error
     if as_json:
-        fields = {"local": note.local, "url": note.url, "path": note.path}
+        fields = {"local": stored.local, "url": stored.url, "path": stored.path}
         print(json.dumps({"forgotten": fields}))  # noqa: T201 - this line is the product
         return Exit.OK
     print(  # noqa: T201 - these lines are the product
-        f"forgot {_format_sync_pair(note)}\nAll local and remote files are unchanged. If the two "
+        f"forgot {_format_sync_pair(stored)}\nAll local and remote files are unchanged. If the two "
         "are synced again, they are\ncompared from scratch. A file that differs becomes a "
         "conflict, unless the server\nkeeps it as an older version. An unchanged file that was "
         "deleted on the server\nis deleted locally too, if the server can restore it."
@@ -58,12 +58,12 @@ def forget_folder(text: str | None, *, as_json: bool) -> int:
             "The waiting client no longer syncs it, until you sync it again or restart that\n"
             "client. If aeorsync.toml lists the folder and you want to stop, remove it there."
         )
-    for problem in note.problems:
+    for problem in stored.problems:
         if problem.why == ProblemReason.WITHHELD.value:
             text = "is no longer withheld: ignore or move it, or the next sync uploads it"
             print(f"Warning: {redact(problem.path)} {text}")  # noqa: T201
-    if note.is_private and private_marker.is_marked(Path(note.local)):
-        unmark = shlex.join(["aeorsync", "private", "unmark", note.local])
+    if stored.is_private and private_marker.is_marked(Path(stored.local)):
+        unmark = shlex.join(["aeorsync", "private", "unmark", stored.local])
         print(f"It stays private. To allow unencrypted uploads: {redact(unmark)}")  # noqa: T201
     return Exit.OK
 
@@ -74,8 +74,8 @@ def release_held_changes(text: str | None, sides: Sequence[Side] = (), *, as_jso
     ``text`` is the folder; or the URL it was synced with, if one folder has several. Without
     ``sides``, there must be no doubt which deletions the user means.
     """
-    record, note = _find_synced_folder(text, "release")
-    name = redact(note.local)
+    record, stored = _find_synced_folder(text, "release")
+    name = redact(stored.local)
     if not record.ledger.exists():
         raise StartupError(f"{name} has never completed a sync; nothing is held", Exit.USAGE)
     # A process that syncs the folder checks the ledger for this every second.
@@ -83,18 +83,18 @@ def release_held_changes(text: str | None, sides: Sequence[Side] = (), *, as_jso
         ledger.detect_external_writes()
         # Release one kind at a time: replacing forged files must not confirm a mass deletion.
         forged = 0 if sides else holds.release_forged(ledger)
-        chosen = () if forged else sides or _only_held_side(ledger, Path(note.local))
+        chosen = () if forged else sides or _only_held_side(ledger, Path(stored.local))
         counts = {
             side: count for side in chosen if (count := holds.release_deletions(ledger, side))
         }
     if not (forged or counts):
         where = f" {holds.SIDE_PHRASES[sides[0]]}" if len(sides) == 1 else ""
         reason = f"no deletions are held{where} in {name}; nothing was changed"
-        if any(problem.why == ProblemReason.WITHHELD.value for problem in note.problems):
+        if any(problem.why == ProblemReason.WITHHELD.value for problem in stored.problems):
             reason += ". To upload withheld files: aeorsync sync release --withheld PATH"
         raise StartupError(reason, Exit.USAGE)
     if as_json:
-        fields = {"local": note.local, "count": forged or sum(counts.values())}
+        fields = {"local": stored.local, "count": forged or sum(counts.values())}
         by_side = {"sides": {side.value: count for side, count in counts.items()}}
         print(json.dumps({"released": fields | by_side}))  # noqa: T201
         return Exit.OK
@@ -149,7 +149,7 @@ def _find_synced_folder(text: str | None, verb: str) -> tuple[FolderRecord, Stat
     if not found:
         raise StartupError(f"{redact(text)} is not a synced folder; {advice}", Exit.USAGE)
     if len(found) > 1:
-        pairs = "".join(f"\n  {_format_sync_pair(note)}" for _, note in found)
+        pairs = "".join(f"\n  {_format_sync_pair(stored)}" for _, stored in found)
         raise StartupError(
             f"several synced folders match. Specify one by its local path or its URL:{pairs}",
             Exit.USAGE,
@@ -157,5 +157,5 @@ def _find_synced_folder(text: str | None, verb: str) -> tuple[FolderRecord, Stat
     return found[0]
 
 
-def _format_sync_pair(note: StatusRecord) -> str:
-    return redact(f"{note.local} <-> {note.url}{note.path}")
+def _format_sync_pair(stored: StatusRecord) -> str:
+    return redact(f"{stored.local} <-> {stored.url}{stored.path}")
