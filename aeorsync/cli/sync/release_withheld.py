@@ -22,13 +22,13 @@ def release_withheld(text: str | None, *, as_json: bool) -> int:
         raise StartupError(f"specify the path to release; {advice}", Exit.USAGE)
     path = parse_local(RawValue(text, "PATH"))
     released: dict[Path, bool] = {}
-    for record, note in FolderRegistry(app_directory("XDG_STATE_HOME")).containing(path):
+    for record, stored in FolderRegistry(app_directory("XDG_STATE_HOME")).containing(path):
         if record.ledger.exists():
-            inner = "/".join(path.relative_to(note.local).parts)
+            inner = "/".join(path.relative_to(stored.local).parts)
             with Ledger(record.ledger) as ledger:
                 _refuse_part_of_directory(ledger, inner)
                 for one in withheld.release_withheld(ledger, inner):
-                    released[Path(note.local, one)] = record.is_running
+                    released[Path(stored.local, one)] = record.is_running
     if not released:
         reason = f"nothing is withheld at or below {redact(str(path))}, so nothing was changed"
         raise StartupError(f"{reason}; {advice}", Exit.USAGE)
