@@ -114,39 +114,39 @@ def _status_to_dict(status: FolderStatus, record: FolderRecord) -> dict[str, Any
 
 
 def _status_lines(status: FolderStatus, code: str, width: int | None) -> Iterator[Text]:
-    note = status.note
-    arrow = {"pull": "<-", "push": "->"}.get(note.direction, "<->")
-    remote = redact(f"{note.url}{note.path}")
-    yield Text.assemble((redact(note.local), "bold"), f" {arrow} {remote}")
+    stored = status.note
+    arrow = {"pull": "<-", "push": "->"}.get(stored.direction, "<->")
+    remote = redact(f"{stored.url}{stored.path}")
+    yield Text.assemble((redact(stored.local), "bold"), f" {arrow} {remote}")
     yield Text.assemble(
         "  ",
-        (_describe_state(note, status.client), _STATE_STYLES[note.state]),
-        f"; {_CLIENT_STATE_LABELS[status.client]}; last pass {format_time_ago(note.last_pass)}",
+        (_describe_state(stored, status.client), _STATE_STYLES[stored.state]),
+        f"; {_CLIENT_STATE_LABELS[status.client]}; last pass {format_time_ago(stored.last_pass)}",
     )
-    yield from _wrap_message(note.reason, width)
+    yield from _wrap_message(stored.reason, width)
     yield from _wrap_message(status.advice, width)
     if code:
         yield Text(f"  private; state {code}, the same on every device that is in sync")
-    if note.waiting and note.state is not FolderState.WAITING:
-        yield Text(f"  {note.waiting} path{'s' * (note.waiting != 1)} not synced yet")
-    for late in note.late[:_MAX_SHOWN]:
+    if stored.waiting and stored.state is not FolderState.WAITING:
+        yield Text(f"  {stored.waiting} path{'s' * (stored.waiting != 1)} not synced yet")
+    for late in stored.late[:_MAX_SHOWN]:
         yield Text.assemble(
             "  ", (late.why, "yellow"), f" {redact(late.path)}{_format_transferred(late)}"
         )
-    for copies in note.conflicts[:_MAX_SHOWN]:
+    for copies in stored.conflicts[:_MAX_SHOWN]:
         beside = ", ".join(map(redact, copies.copies)) or "one side deleted it"
         yield Text.assemble("  ", ("conflict", "yellow"), f" {redact(copies.path)}: {beside}")
-    yield from _and_more_line(note.conflict_count, len(note.conflicts[:_MAX_SHOWN]))
-    for problem in note.problems[:_MAX_SHOWN]:
+    yield from _and_more_line(stored.conflict_count, len(stored.conflicts[:_MAX_SHOWN]))
+    for problem in stored.problems[:_MAX_SHOWN]:
         first, *rest = _wrap_message(
             f"{problem.why} {prefix_with_path(problem.path, problem.message)}", width
         )
         first.stylize("red", 2, 2 + len(problem.why))
         yield from (first, *rest)
-    count = max(note.problem_count, len(note.problems))
-    yield from _and_more_line(count, len(note.problems[:_MAX_SHOWN]))
-    if note.conflict_count:
-        command = shlex.join(["aeorsync", "conflicts", "list", note.local])
+    count = max(stored.problem_count, len(stored.problems))
+    yield from _and_more_line(count, len(stored.problems[:_MAX_SHOWN]))
+    if stored.conflict_count:
+        command = shlex.join(["aeorsync", "conflicts", "list", stored.local])
         yield Text(f"  To resolve them, start with: {redact(command)}", "dim")
 
 
@@ -162,28 +162,28 @@ def _wrap_message(message: str, width: int | None) -> Iterator[Text]:
             yield Text(line)
 
 
-def _describe_state(note: StatusRecord, client: ClientState) -> str:
+def _describe_state(stored: StatusRecord, client: ClientState) -> str:
     text = ""
     # Without a client, nothing is known about the time since the last pass.
     is_current = client is not ClientState.NONE
-    match note.state:
+    match stored.state:
         case FolderState.SYNCED:
             text = "in sync" if is_current else "in sync at the last pass"
         case FolderState.WAITING:
-            count = max(note.waiting, note.problem_count)
-            left = f", {decimal(note.bytes_left)} to go" if note.bytes_left else ""
+            count = max(stored.waiting, stored.problem_count)
+            left = f", {decimal(stored.bytes_left)} to go" if stored.bytes_left else ""
             text = "not in sync yet" + f": {count} path{'s' * (count != 1)}{left}" * bool(count)
         case FolderState.CONFLICTS:
-            text = "in sync, " * is_current + f"{note.conflict_count} in conflict"
+            text = "in sync, " * is_current + f"{stored.conflict_count} in conflict"
         case FolderState.PROBLEMS:
-            text = f"not in sync: {note.problem_count} problem{'s' * (note.problem_count != 1)}"
+            text = f"not in sync: {stored.problem_count} problem{'s' * (stored.problem_count != 1)}"
         case FolderState.OFFLINE:
-            since = format_time_ago(note.offline_since)
+            since = format_time_ago(stored.offline_since)
             text = f"offline for {_strip_ago(since)}" if is_current else f"went offline {since}"
         case FolderState.STOPPED:
-            is_waiting = note.cause and is_current
+            is_waiting = stored.cause and is_current
             text = (
-                f"waiting for {_strip_ago(format_time_ago(note.since))}"
+                f"waiting for {_strip_ago(format_time_ago(stored.since))}"
                 if is_waiting
                 else "stopped"
             )
