@@ -181,10 +181,10 @@ class Watcher:
         folder, pair = self._folder, KnownFolderAndCluster(self._folder)
         record = self._registry.find_or_new(folder.local, folder.remote.url, folder.remote.path)
         options = StoredOptions.from_options(folder.options(folder.max_delete))
-        note = record.read()
-        if note is None or (note.direction, note.options) != (folder.direction.value, options):
+        stored = record.read()
+        if stored is None or (stored.direction, stored.options) != (folder.direction.value, options):
             return False
-        pair.update_from_record(record, note)
+        pair.update_from_record(record, stored)
         if pair.knows_folder:
             with self._heartbeat_lock:
                 self._heartbeat.close()
@@ -203,11 +203,11 @@ class Watcher:
 
     def _read_login_and_start_time(self) -> tuple[TargetNode | None, int | None]:
         """Return what a login, a single run and ``sync forget`` change. Blocking."""
-        node = note = None
+        node = stored = None
         with suppress(AeorError, OSError):
-            note = self._status.record.read()
+            stored = self._status.record.read()
             node = self._find_node()
-        return node, None if note is None else note.started_at
+        return node, None if stored is None else stored.started_at
 
     async def _is_paused(self) -> bool:
         is_paused = await blocking.run(pause.is_requested, self._status.record.folder)
