@@ -127,13 +127,13 @@ def start(  # noqa: PLR0913  # one flag per setting; a test compares them with t
         except UnknownAuthorityError as error:
             if not sys.stdin.isatty():
                 raise
-            confirm(error.prompt, is_agreed=False)
+            confirm(error.prompt, assume_yes=False)
             flags["fingerprint"] = error.fingerprint  # for SIGHUP, too
             settings = msgspec.structs.replace(settings, fingerprint=error.fingerprint)
         except MergeError as error:
             if not sys.stdin.isatty():
                 raise
-            confirm("\n".join((*error.lines, "Merge the two clusters?")), is_agreed=False)
+            confirm("\n".join((*error.lines, "Merge the two clusters?")), assume_yes=False)
             settings = msgspec.structs.replace(settings, merge=True)
         except RetryableStartupError as error:
             # Machines and volumes start in any order, and a service manager soon stops retrying.

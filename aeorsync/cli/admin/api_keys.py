@@ -105,7 +105,7 @@ def create(
         question = (
             "Without --read, --write or another rule, the key has full access. Create a root key?"
         )
-        confirm(question, is_agreed=root)
+        confirm(question, assume_yes=root)
     elif root:
         raise CommandError("only a root key without rules can create root keys", Exit.NODE_REFUSED)
     body: dict[str, Any] = {"rules": api_rules}
@@ -146,10 +146,10 @@ def revoke(
     """
     found = _find_key(caller.node, name)
     if found["is_current"]:
-        confirm("This is the key you are using. Revoke it?", is_agreed=yes)
+        confirm("This is the key you are using. Revoke it?", assume_yes=yes)
     else:
         confirm_at_terminal(
-            f"Revoke the key {escape_unprintable(name)} permanently?", is_agreed=yes
+            f"Revoke the key {escape_unprintable(name)} permanently?", assume_yes=yes
         )
     query = urlencode({"with_made": str(with_descendants).lower()})
     reply = caller.request("DELETE", f"/auth/keys/{found['key_id']}?{query}")

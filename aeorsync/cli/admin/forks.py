@@ -99,7 +99,7 @@ def abandon(fork: ForkArgument, *, yes: YesOption = False, caller: RequestOption
     """Delete a fork and discard its changes permanently."""
     confirm_at_terminal(
         f"Delete the fork {escape_unprintable(fork)}? Its changes cannot be restored.",
-        is_agreed=yes,
+        assume_yes=yes,
     )
     run_with_client(caller.node, lambda client: client.abandon(fork))
     caller.show({"abandoned": fork}, lambda it: [Text(f"deleted fork {it['abandoned']}")])

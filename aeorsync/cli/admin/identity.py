@@ -196,7 +196,7 @@ def leave(
             f"Leave cluster {old} with {data}? It keeps its files, keys and users and runs "
             "standalone. Future changes will not sync in either direction."
         )
-        confirm("\n".join((*lines, question)), is_agreed=yes)
+        confirm("\n".join((*lines, question)), assume_yes=yes)
         new = make_standalone(folder, repository).fingerprint
         contents, now = count_cluster_contents(repository), repository.head.node
     result = {"left": old, "cluster": new, "node_id": str(node), "new_node_id": str(now)}
@@ -238,7 +238,7 @@ def emergency_reset(
     with closing(open_repository(folder, new_node_id())) as repository:
         confirm(
             f"Revoke all root keys of {data}, here and on every node of its cluster?",
-            is_agreed=yes,
+            assume_yes=yes,
         )
         text, revoked = Accounts(repository).reset_root(SystemClock().now_ms())
     keys = format_count(revoked, "root key was", "root keys were")

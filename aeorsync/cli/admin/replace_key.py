@@ -61,7 +61,7 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
                 f"{consequences}Replace the signing key {known} of "
                 f"{location} with {key.fingerprint}? "
                 "All tokens, ETags and bases it signed become invalid.",
-                is_agreed=is_agreed,
+                assume_yes=is_agreed,
             )
         if repository is not None:
             approve_key(repository, key)

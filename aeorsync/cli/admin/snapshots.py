@@ -77,7 +77,7 @@ def delete(snapshot: SnapshotArgument, *, yes: YesOption = False, caller: Reques
         f"Delete the snapshot {escape_unprintable(snapshot)}? Files "
         "that exist only in it cannot be "
         "restored.",
-        is_agreed=yes,
+        assume_yes=yes,
     )
     reply = caller.request("DELETE", f"/versions/snapshots/{quote(snapshot, safe='')}")
     caller.show(reply, lambda it: [Text(f"deleted snapshot {it['name']}")])

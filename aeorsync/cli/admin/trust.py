@@ -97,7 +97,7 @@ def _confirm_fingerprint(address: str, found: str, before: str | None) -> None:
             "key is replaced. If neither happened, someone may be impersonating the "
             f"node.\n{question}"
         )
-    confirm(question, is_agreed=False)
+    confirm(question, assume_yes=False)
 
 
 class RedeemedCode(msgspec.Struct, frozen=True):

@@ -142,7 +142,7 @@ def remove(user: UserArgument, *, yes: YesOption = False, caller: RequestOptions
     To suspend a user instead, use aeorsync users set --disable.
     """
     found = find_user_id(caller.node, user)
-    confirm(f"Delete the user {user} and permanently revoke all their keys?", is_agreed=yes)
+    confirm(f"Delete the user {user} and permanently revoke all their keys?", assume_yes=yes)
     reply = caller.request("DELETE", f"/system/users/{found}")
     caller.show(reply, lambda _: [Text(f"deleted user {user} and revoked all their keys")])
     warn_of_disconnected_peers(caller.node)

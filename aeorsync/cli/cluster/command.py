@@ -216,7 +216,7 @@ def _confirm_orphaned_data(orphans: str, question: str, *, is_agreed: bool) -> N
     """List what a node leaves behind and ask to confirm. Also listed with ``--yes``."""
     if orphans and is_agreed:
         typer.echo(orphans, err=True)
-    confirm("\n".join(filter(None, (orphans, question))), is_agreed=is_agreed)
+    confirm("\n".join(filter(None, (orphans, question))), assume_yes=is_agreed)
 
 
 @peer.command("add")
@@ -371,14 +371,14 @@ def _join_cluster(
             # Imported here: it loads what makes connections.
             from aeorsync.remote.ca_bootstrap import trust_prompt  # noqa: PLC0415
 
-            confirm(trust_prompt(address, found), is_agreed=False)
+            confirm(trust_prompt(address, found), assume_yes=False)
             return _join_cluster(node, address, key, found, is_merging=is_merging)
         if not isinstance(lines, tuple) or is_merging:
             raise
         question = "\n".join((*lines, "Merge the two clusters?"))
         if not sys.stdin.isatty():
             raise CommandError(f"{question} Pass --merge to confirm", error.exit_code) from error
-        confirm(question, is_agreed=False)
+        confirm(question, assume_yes=False)
         return _join_cluster(node, address, key, fingerprint, is_merging=True)
     _await_ready(node)
     return reply

@@ -246,7 +246,7 @@ def rm(
     wanted = resolve_paths(paths, caller)
     if recursive:
         shown = join_printable(one.path for one in wanted)
-        confirm(f"Delete {shown} and all contents on {wanted[0].node.url}?", is_agreed=yes)
+        confirm(f"Delete {shown} and all contents on {wanted[0].node.url}?", assume_yes=yes)
 
     with report_progress_on_error("deleted") as deleted:
         failed = run_on_paths(

@@ -126,7 +126,7 @@ def purge(
             print_lines(*_describe_remaining_copies(where, found, is_private=is_inside), err=True)
     what = "the old versions of " * old_versions + "the history of the marker file " * is_root
     what += escape_unprintable(where.path)
-    confirm(f"Permanently remove {what} from all nodes of {where.node.url}?", is_agreed=yes)
+    confirm(f"Permanently remove {what} from all nodes of {where.node.url}?", assume_yes=yes)
     if is_inside and not old_versions:
         run_on_paths(
             [where],

@@ -213,7 +213,7 @@ def _confirm_restore(
     deletes_all = any(one.path == where.path and one.change == "gone" for one in plan.changes)
     if sys.stdin.isatty() or (deletes_all and not plan.content_checked):
         print_lines(*_preview_lines(target, moment, plan, expected), err=True)
-        confirm(f"Restore {display_path(where)} to {format_moment(moment)}?", is_agreed=False)
+        confirm(f"Restore {display_path(where)} to {format_moment(moment)}?", assume_yes=False)
 
 
 def _format_summary(

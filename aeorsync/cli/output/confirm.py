@@ -23,9 +23,9 @@ def ask_yes_no(question: str) -> bool:
     return typer.confirm("\n".join(lines), err=True)
 
 
-def confirm(question: str, *, is_agreed: bool) -> None:
+def confirm(question: str, *, assume_yes: bool) -> None:
     """Ask for confirmation, unless a flag gave it. Fails on "no" and without a terminal."""
-    if is_agreed:
+    if assume_yes:
         return
     if not sys.stdin.isatty():
         text = (
@@ -37,7 +37,7 @@ def confirm(question: str, *, is_agreed: bool) -> None:
         raise StartupError("nothing was changed", Exit.FAILED)
 
 
-def confirm_at_terminal(question: str, *, is_agreed: bool) -> None:
+def confirm_at_terminal(question: str, *, assume_yes: bool) -> None:
     """Ask for confirmation only if there is a terminal and no flag gave it."""
     if sys.stdin.isatty():
-        confirm(question, is_agreed=is_agreed)
+        confirm(question, assume_yes=assume_yes)

@@ -155,7 +155,7 @@ def _confirm_conversion(
         " local folder, and private too. Other machines that sync it stop until they get"
         " --private; those that sync a folder above it delete their unchanged copies."
     )
-    confirm(escape_unprintable(question), is_agreed=is_agreed)
+    confirm(escape_unprintable(question), assume_yes=is_agreed)
 
 
 def _make_local_sync_private(

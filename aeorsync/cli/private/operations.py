@@ -109,7 +109,7 @@ def remove_passphrase(where: ServerPath, name: str, *, is_agreed: bool, as_json:
 
     _run_on_store(where, chosen)
     confirm(
-        escape_unprintable(f"Remove {name}'s passphrase for {where.path}?"), is_agreed=is_agreed
+        escape_unprintable(f"Remove {name}'s passphrase for {where.path}?"), assume_yes=is_agreed
     )
     _run_on_store(where, take_back)
     if as_json:
@@ -165,7 +165,7 @@ def renew_folder_key(where: ServerPath, *, is_agreed: bool, as_json: bool) -> No
     confirm(
         f"Upload all of {escape_unprintable(root)} again with a new key? All passphrases become "
         "invalid, and every machine that syncs it must be set up again.",
-        is_agreed=is_agreed,
+        assume_yes=is_agreed,
     )
     new = ask_new_passphrase(root)
 

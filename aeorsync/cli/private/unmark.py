@@ -28,7 +28,7 @@ def unmark(folder: Path, *, is_agreed: bool, as_json: bool) -> None:
     if was_private:
         _require_not_synced(folder)
         question = f"Allow {name} to be uploaded unencrypted, also by a sync of a folder above it?"
-        confirm(question, is_agreed=is_agreed)
+        confirm(question, assume_yes=is_agreed)
         try:
             private_marker.unmark(folder)
             # It may be inside another private folder, or be a copy with the id of one.
