@@ -159,7 +159,7 @@ def convert(
     from aeorsync.cli.private.convert import convert_folder  # noqa: PLC0415
 
     convert_folder(
-        _local_folder_path(folder), parse_server_path(root, caller), caller, is_agreed=yes
+        _local_folder_path(folder), parse_server_path(root, caller), caller, assume_yes=yes
     )
 
 

@@ -48,7 +48,7 @@ _MAX_COPIES: Final = 100
 
 
 def convert_folder(
-    local: Path, where: ServerPath, caller: RequestOptions, *, is_agreed: bool
+    local: Path, where: ServerPath, caller: RequestOptions, *, assume_yes: bool
 ) -> None:
     """Make a folder private on the node and on this machine.
 
@@ -64,7 +64,7 @@ def convert_folder(
     cluster = run_with_client(where.node, lambda client: client.blob_config()).cluster
     record = _find_or_create_record(registry, local, where, cluster)
     before = _preview_purge(where, root)
-    _confirm_conversion(local, where, before, is_agreed=is_agreed)
+    _confirm_conversion(local, where, before, assume_yes=assume_yes)
     passphrase = ask_passphrase(root, is_new=is_new)
     key, recovery = run_with_client(
         where.node,
@@ -145,7 +145,7 @@ def _preview_purge(where: ServerPath, path: str) -> JsonResponse | None:
 
 
 def _confirm_conversion(
-    local: Path, where: ServerPath, found: JsonResponse | None, *, is_agreed: bool
+    local: Path, where: ServerPath, found: JsonResponse | None, *, assume_yes: bool
 ) -> None:
     snapshots = len(found["snapshots"]) if found else 0
     also = f", also in {format_count(snapshots, 'snapshot or fork', 'snapshots and forks')}"
@@ -155,7 +155,7 @@ def _confirm_conversion(
         " local folder, and private too. Other machines that sync it stop until they get"
         " --private; those that sync a folder above it delete their unchanged copies."
     )
-    confirm(escape_unprintable(question), assume_yes=is_agreed)
+    confirm(escape_unprintable(question), assume_yes=assume_yes)
 
 
 def _make_local_sync_private(
