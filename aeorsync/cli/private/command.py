@@ -120,7 +120,7 @@ def remove(
     from aeorsync.cli.private import operations  # noqa: PLC0415
 
     operations.remove_passphrase(
-        resolve_path(root, caller), name, is_agreed=yes, as_json=caller.as_json
+        resolve_path(root, caller), name, assume_yes=yes, as_json=caller.as_json
     )
 
 
@@ -133,7 +133,7 @@ def renew(root: RootArgument, *, yes: YesOption = False, caller: RequestOptions)
     """
     from aeorsync.cli.private import operations  # noqa: PLC0415
 
-    operations.renew_folder_key(resolve_path(root, caller), is_agreed=yes, as_json=caller.as_json)
+    operations.renew_folder_key(resolve_path(root, caller), assume_yes=yes, as_json=caller.as_json)
 
 
 @private.command("convert")

@@ -95,7 +95,7 @@ def invite(where: ServerPath, name: str, *, as_json: bool) -> None:
     print_lines(Text(f"        --url {shlex.quote(where.node.url)}", "cyan"))
 
 
-def remove_passphrase(where: ServerPath, name: str, *, is_agreed: bool, as_json: bool) -> None:
+def remove_passphrase(where: ServerPath, name: str, *, assume_yes: bool, as_json: bool) -> None:
     """Delete the slots of a name."""
 
     async def chosen(store: EncryptedStore) -> list[StoredSlot]:
@@ -109,7 +109,7 @@ def remove_passphrase(where: ServerPath, name: str, *, is_agreed: bool, as_json:
 
     _run_on_store(where, chosen)
     confirm(
-        escape_unprintable(f"Remove {name}'s passphrase for {where.path}?"), assume_yes=is_agreed
+        escape_unprintable(f"Remove {name}'s passphrase for {where.path}?"), assume_yes=assume_yes
     )
     _run_on_store(where, take_back)
     if as_json:
@@ -154,7 +154,7 @@ def change_passphrase(where: ServerPath, name: str | None, *, as_json: bool) -> 
     )
 
 
-def renew_folder_key(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
+def renew_folder_key(where: ServerPath, *, assume_yes: bool, as_json: bool) -> None:
     """Give a folder a new key."""
     root = where.path
     _require_root(where)
@@ -165,7 +165,7 @@ def renew_folder_key(where: ServerPath, *, is_agreed: bool, as_json: bool) -> No
     confirm(
         f"Upload all of {escape_unprintable(root)} again with a new key? All passphrases become "
         "invalid, and every machine that syncs it must be set up again.",
-        assume_yes=is_agreed,
+        assume_yes=assume_yes,
     )
     new = ask_new_passphrase(root)
 
