@@ -172,7 +172,7 @@ def unmark(folder: LocalArgument, *, yes: YesOption = False, as_json: JsonOption
     """
     from aeorsync.cli.private import unmark  # noqa: PLC0415
 
-    unmark.unmark(_local_folder_path(folder), is_agreed=yes, as_json=as_json)
+    unmark.unmark(_local_folder_path(folder), assume_yes=yes, as_json=as_json)
 
 
 def _local_folder_path(text: str) -> Path:

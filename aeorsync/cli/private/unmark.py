@@ -18,7 +18,7 @@ from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.redact import escape_unprintable
 
 
-def unmark(folder: Path, *, is_agreed: bool, as_json: bool) -> None:
+def unmark(folder: Path, *, assume_yes: bool, as_json: bool) -> None:
     """Make a local directory an ordinary one; nothing changes on a node."""
     name = escape_unprintable(str(folder))
     if not folder.is_dir():
@@ -28,7 +28,7 @@ def unmark(folder: Path, *, is_agreed: bool, as_json: bool) -> None:
     if was_private:
         _require_not_synced(folder)
         question = f"Allow {name} to be uploaded unencrypted, also by a sync of a folder above it?"
-        confirm(question, assume_yes=is_agreed)
+        confirm(question, assume_yes=assume_yes)
         try:
             private_marker.unmark(folder)
             # It may be inside another private folder, or be a copy with the id of one.
