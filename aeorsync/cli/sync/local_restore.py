@@ -127,7 +127,7 @@ class LocalFolder:
     def __init__(self, where: ServerPath, record: FolderRecord, stored: StatusRecord) -> None:
         self._node = where.node
         self._record = record
-        self._note = stored
+        self._stored = stored
         self._scope = RemoteScope.from_path(stored.path)
         self._restored_path = self._relative_path(where.path)
         self._problems: dict[str, Problem] = {}
@@ -148,7 +148,7 @@ class LocalFolder:
 
     def local_path(self, path: str) -> Path:
         """Return where a path of the server is on this disk."""
-        return Path(self._note.local, self._relative_path(path))
+        return Path(self._stored.local, self._relative_path(path))
 
     def exists_locally(self, path: str) -> bool:
         """Whether anything is at a path on this disk."""
@@ -167,7 +167,7 @@ class LocalFolder:
         Raises:
             FolderUnusableError: Syncing the folder needs the user's attention first.
         """
-        if self._note.options is None:
+        if self._stored.options is None:
             raise FolderUnusableError(
                 "an older aeorsync synced it last, so its options are not known. Sync it with this"
                 " version (restart a watching client), then run this command again"
@@ -203,7 +203,7 @@ class LocalFolder:
                     async with self._make_folder_sync(client, RestoreStep.COMPARE, ledger) as sync:
                         outcome = await sync.run_once(collect)
                 except RootGoneError as error:
-                    forget = forget_command(self._note.local)
+                    forget = forget_command(self._stored.local)
                     advice = f"If it is lost, run {forget} and sync again to download it"
                     raise FolderUnusableError(f"{error.message}. {advice}") from error
                 except FolderMismatchError as error:
@@ -222,15 +222,15 @@ class LocalFolder:
             CommandError: Another process does not close the folder.
         """
         registry = FolderRegistry(app_directory("XDG_STATE_HOME"))
-        refuse_overlaps(registry, self.folder, self._record, self._note)
+        refuse_overlaps(registry, self.folder, self._record, self._stored)
         refuse_other_users_overlaps(
-            self.folder, self._note, {one.folder.name for one, _ in registry.all()}
+            self.folder, self._stored, {one.folder.name for one, _ in registry.all()}
         )
         with ExitStack() as held:
             try:
                 held.enter_context(pause.request_pause(self._record.folder))
                 run_with_client(self._node, lambda _: self._wait_until_closed())
-                lock_name = f"{self._note.cluster or self._note.url}\0{self._note.path}"
+                lock_name = f"{self._stored.cluster or self._stored.url}\0{self._stored.path}"
                 held.callback(FolderLock(self.folder.local, lock_name).release)
             except BusyError as error:
                 raise CommandError(error.message, Exit.DATA_LOCKED) from error
