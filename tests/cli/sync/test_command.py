@@ -55,7 +55,7 @@ class Session:
     """A fake `FolderSync`, whose behavior a test sets in ``play``."""
 
     play: Play
-    standing = Status()
+    current_status = Status()
     made: list["Session"]
 
     def __init__(
@@ -83,7 +83,7 @@ class Session:
         await asyncio.Event().wait()
 
     def status(self) -> Status:
-        return Session.standing
+        return Session.current_status
 
 
 async def meet(
@@ -119,7 +119,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr(runner, "find_record_and_cluster", meet)
     monkeypatch.setattr(runner, "find_root", no_root)
     Session.play = plays(Outcome())
-    Session.standing = Status(last_pass=1)
+    Session.current_status = Status(last_pass=1)
     Session.made = []
     return tmp_path
 
@@ -178,7 +178,7 @@ def test_conflicts_and_problems_have_exit_codes(
     sync: Call, home: Path, outcome: Outcome, standing: Status, code: Exit, words: str
 ) -> None:
     Session.play = plays(outcome)
-    Session.standing = standing
+    Session.current_status = standing
     assert words in sync("docs", URL, code=code).out
     sync("status", home / "docs", code=code)
 
@@ -216,7 +216,7 @@ def test_json_is_one_event_a_line(sync: Call, home: Path) -> None:
         TROUBLE,
     )
     Session.play = plays(Outcome(deleted_remote=1, conflicts=1, problems=(TROUBLE,)), *told)
-    Session.standing = Status(problems=(TROUBLE,))
+    Session.current_status = Status(problems=(TROUBLE,))
     lines = [
         json.loads(line)
         for line in sync("docs", URL, "--json", code=Exit.PROBLEMS).out.splitlines()
@@ -505,7 +505,7 @@ def test_errors_name_the_invalid_input(sync: Call, arguments: list[str], words: 
 
 def test_status_lists_problems_conflicts_and_pending_paths(sync: Call, home: Path) -> None:
     Session.play = plays(Outcome(problems=(TROUBLE,)))
-    Session.standing = Status(conflicts=(COPIES,), problems=(TROUBLE,), waiting=3)
+    Session.current_status = Status(conflicts=(COPIES,), problems=(TROUBLE,), waiting=3)
     sync("docs", URL, code=None)
     out = sync("status", home / "docs" / "sub" / "x.txt", code=Exit.PROBLEMS).out
     assert "not in sync: 1 problem" in out
