@@ -56,7 +56,7 @@ class Session:
 
     play: Play
     current_status = Status()
-    made: list["Session"]
+    instances: list["Session"]
 
     def __init__(
         self, root: Path, _: object, path: str, options: Options, ledger: Path, **more: object
@@ -65,7 +65,7 @@ class Session:
         self.root, self.remote_path, self.options, self.ledger = root, path, options, ledger
         assert root.is_dir()
         assert ledger.parent.is_dir()
-        Session.made.append(self)
+        Session.instances.append(self)
 
     async def __aenter__(self) -> Self:
         return self
@@ -120,7 +120,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr(runner, "find_root", no_root)
     Session.play = plays(Outcome())
     Session.current_status = Status(last_pass=1)
-    Session.made = []
+    Session.instances = []
     return tmp_path
 
 
@@ -148,7 +148,7 @@ def test_a_folder_in_sync_exits_with_0_and_is_recorded(sync: Call, home: Path) -
 def test_every_option_reaches_the_session(sync: Call) -> None:
     flags = "--direction push --include *.txt --include *.md --exclude build/ --max-delete 7"
     sync("docs", URL, *flags.split(), "--no-delete-local", "--no-delete-remote")
-    (made,) = Session.made
+    (made,) = Session.instances
     options = made.options
     assert options.direction.value == "push"
     assert (options.include, options.exclude) == (("*.txt", "*.md"), ("build/",))
@@ -160,7 +160,7 @@ def test_every_option_reaches_the_session(sync: Call) -> None:
 def test_each_pair_of_folder_and_remote_path_has_its_own_ledger(sync: Call, home: Path) -> None:
     for url in (URL, f"{URL}/", f"{URL}/more"):
         sync("docs", url)
-    first, second, third = (session.ledger for session in Session.made)
+    first, second, third = (session.ledger for session in Session.instances)
     assert first == second
     assert first != third
     assert not first.is_relative_to(home / "docs")
@@ -253,12 +253,12 @@ def test_a_dry_run_changes_nothing_at_all(sync: Call, home: Path) -> None:
     assert "1 would be uploaded" in out
     assert not (home / "docs").exists()
     assert not (home / "state").exists()
-    assert Session.made[0].options.dry_run
+    assert Session.instances[0].options.dry_run
 
 
 def test_a_dry_run_uses_a_copy_of_the_ledger(sync: Call) -> None:
     sync("docs", URL)
-    ledger = Session.made[0].ledger
+    ledger = Session.instances[0].ledger
     with closing(sqlite3.connect(ledger)) as db, db:
         db.execute("CREATE TABLE agreed (path TEXT)")
 
@@ -269,20 +269,20 @@ def test_a_dry_run_uses_a_copy_of_the_ledger(sync: Call) -> None:
 
     Session.play = play
     sync("docs", URL, "--dry-run")
-    assert Session.made[1].ledger != ledger
+    assert Session.instances[1].ledger != ledger
     with closing(sqlite3.connect(ledger)) as db:
         assert db.execute("SELECT count(*) FROM agreed").fetchone() == (0,)
 
 
 def test_a_dry_run_reports_a_damaged_ledger(sync: Call) -> None:
     sync("docs", URL)
-    Session.made[0].ledger.write_text("no database " * 100)
+    Session.instances[0].ledger.write_text("no database " * 100)
     assert "move it away" in sync("docs", URL, "--dry-run", code=Exit.DAMAGED).out
 
 
 def test_a_missing_synced_folder_is_not_recreated(sync: Call, home: Path) -> None:
     sync("docs", URL)
-    Session.made[0].ledger.touch()
+    Session.instances[0].ledger.touch()
     (home / "docs").rmdir()
     with pytest.raises(AssertionError):
         runner.run(
@@ -469,7 +469,7 @@ def test_the_recommended_sync_command_has_all_options_of_the_folder(sync: Call) 
     )
     folder = command.folder_from_arguments("my docs", f"{URL}/50%25 off", flags)
     sync(*shlex.split(sync_command(folder))[2:])
-    (made,) = Session.made
+    (made,) = Session.instances
     assert (made.root, made.remote_path) == (folder.local, "/docs/50% off")
     assert made.options == folder.options(folder.max_delete)
 
