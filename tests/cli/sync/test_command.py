@@ -51,12 +51,12 @@ COPIES = events.Conflicted("a.txt", ("a (conflict ab12 2026-11-21 10-00-00).txt"
 Play = Callable[["Session", Report], Awaitable[Outcome]]
 
 
-class Session:
+class FakeFolderSync:
     """A fake `FolderSync`, whose behavior a test sets in ``play``."""
 
     play: Play
     current_status = Status()
-    instances: list["Session"]
+    instances: list["FakeFolderSync"]
 
     def __init__(
         self, root: Path, _: object, path: str, options: Options, ledger: Path, **more: object
@@ -65,7 +65,7 @@ class Session:
         self.root, self.remote_path, self.options, self.ledger = root, path, options, ledger
         assert root.is_dir()
         assert ledger.parent.is_dir()
-        Session.instances.append(self)
+        FakeFolderSync.instances.append(self)
 
     async def __aenter__(self) -> Self:
         return self
@@ -74,7 +74,7 @@ class Session:
         pass
 
     async def run_once(self, report: Report) -> Outcome:
-        outcome = await Session.play(self, report)
+        outcome = await FakeFolderSync.play(self, report)
         report(events.PassEnded(outcome))
         return outcome
 
@@ -83,7 +83,7 @@ class Session:
         await asyncio.Event().wait()
 
     def status(self) -> Status:
-        return Session.current_status
+        return FakeFolderSync.current_status
 
 
 async def meet(
@@ -98,7 +98,7 @@ async def no_root(*_: object) -> None:
 
 
 def plays(outcome: Outcome, *told: events.Event) -> Play:
-    async def play(_session: Session, report: Report) -> Outcome:
+    async def play(_session: FakeFolderSync, report: Report) -> Outcome:
         for event in told:
             report(event)
         return outcome
@@ -107,7 +107,7 @@ def plays(outcome: Outcome, *told: events.Event) -> Play:
 
 
 def fails(error: Exception) -> Play:
-    async def play(_session: Session, _report: Report) -> Outcome:
+    async def play(_session: FakeFolderSync, _report: Report) -> Outcome:
         raise error
 
     return play
@@ -115,12 +115,12 @@ def fails(error: Exception) -> Play:
 
 @pytest.fixture(autouse=True)
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    monkeypatch.setattr(runner, "FolderSync", Session)
+    monkeypatch.setattr(runner, "FolderSync", FakeFolderSync)
     monkeypatch.setattr(runner, "find_record_and_cluster", meet)
     monkeypatch.setattr(runner, "find_root", no_root)
-    Session.play = plays(Outcome())
-    Session.current_status = Status(last_pass=1)
-    Session.instances = []
+    FakeFolderSync.play = plays(Outcome())
+    FakeFolderSync.current_status = Status(last_pass=1)
+    FakeFolderSync.instances = []
     return tmp_path
 
 
@@ -135,7 +135,7 @@ def note_in(home: Path) -> StatusRecord:
 
 
 def test_a_folder_in_sync_exits_with_0_and_is_recorded(sync: Call, home: Path) -> None:
-    Session.play = plays(Outcome(uploaded=1), events.Uploaded("a.txt", 1200, is_new=True))
+    FakeFolderSync.play = plays(Outcome(uploaded=1), events.Uploaded("a.txt", 1200, is_new=True))
     out = sync("docs", URL).out
     assert "uploaded a.txt (1.2 kB)" in out
     assert "1 uploaded" in out
@@ -148,7 +148,7 @@ def test_a_folder_in_sync_exits_with_0_and_is_recorded(sync: Call, home: Path) -
 def test_every_option_reaches_the_session(sync: Call) -> None:
     flags = "--direction push --include *.txt --include *.md --exclude build/ --max-delete 7"
     sync("docs", URL, *flags.split(), "--no-delete-local", "--no-delete-remote")
-    (made,) = Session.instances
+    (made,) = FakeFolderSync.instances
     options = made.options
     assert options.direction.value == "push"
     assert (options.include, options.exclude) == (("*.txt", "*.md"), ("build/",))
@@ -160,7 +160,7 @@ def test_every_option_reaches_the_session(sync: Call) -> None:
 def test_each_pair_of_folder_and_remote_path_has_its_own_ledger(sync: Call, home: Path) -> None:
     for url in (URL, f"{URL}/", f"{URL}/more"):
         sync("docs", url)
-    first, second, third = (session.ledger for session in Session.instances)
+    first, second, third = (session.ledger for session in FakeFolderSync.instances)
     assert first == second
     assert first != third
     assert not first.is_relative_to(home / "docs")
@@ -177,8 +177,8 @@ def test_each_pair_of_folder_and_remote_path_has_its_own_ledger(sync: Call, home
 def test_conflicts_and_problems_have_exit_codes(
     sync: Call, home: Path, outcome: Outcome, standing: Status, code: Exit, words: str
 ) -> None:
-    Session.play = plays(outcome)
-    Session.current_status = standing
+    FakeFolderSync.play = plays(outcome)
+    FakeFolderSync.current_status = standing
     assert words in sync("docs", URL, code=code).out
     sync("status", home / "docs", code=code)
 
@@ -200,7 +200,7 @@ def test_a_failed_pass_has_an_exit_code_and_is_recorded(
     sync: Call, home: Path, monkeypatch: pytest.MonkeyPatch, error: AeorError, code: Exit
 ) -> None:
     monkeypatch.setenv("AEORSYNC_KEY", "aeor_k_some")
-    Session.play = fails(error)
+    FakeFolderSync.play = fails(error)
     assert error.message in sync("docs", URL, code=code).out
     note = note_in(home)
     assert note.reason.startswith(error.message)
@@ -215,8 +215,8 @@ def test_json_is_one_event_a_line(sync: Call, home: Path) -> None:
         events.Conflicted("a.txt", COPIES.copies),
         TROUBLE,
     )
-    Session.play = plays(Outcome(deleted_remote=1, conflicts=1, problems=(TROUBLE,)), *told)
-    Session.current_status = Status(problems=(TROUBLE,))
+    FakeFolderSync.play = plays(Outcome(deleted_remote=1, conflicts=1, problems=(TROUBLE,)), *told)
+    FakeFolderSync.current_status = Status(problems=(TROUBLE,))
     lines = [
         json.loads(line)
         for line in sync("docs", URL, "--json", code=Exit.PROBLEMS).out.splitlines()
@@ -232,13 +232,13 @@ def test_json_is_one_event_a_line(sync: Call, home: Path) -> None:
 
 def test_quiet_prints_only_conflicts_and_problems(sync: Call) -> None:
     told = (events.Uploaded("a", 1, is_new=True), TROUBLE, TROUBLE)
-    Session.play = plays(Outcome(uploaded=1), *told)
+    FakeFolderSync.play = plays(Outcome(uploaded=1), *told)
     out = sync("docs", URL, "--quiet").out
     assert out.splitlines() == [f"problem pipe: {TROUBLE.message}"]
 
 
 def test_names_cannot_write_to_the_terminal(sync: Call) -> None:
-    Session.play = plays(Outcome(), events.Uploaded("[red]\x1b[2Jx\n", 1, is_new=True))
+    FakeFolderSync.play = plays(Outcome(), events.Uploaded("[red]\x1b[2Jx\n", 1, is_new=True))
     out = sync("docs", URL).out
     assert "\x1b" not in out
     assert "[red]\\x1b[2Jx\\n" in out
@@ -246,43 +246,43 @@ def test_names_cannot_write_to_the_terminal(sync: Call) -> None:
 
 def test_a_dry_run_changes_nothing_at_all(sync: Call, home: Path) -> None:
     planned = [events.Planned(f"{act.value}.txt", act, 5) for act in PlannedAction]
-    Session.play = plays(Outcome(uploaded=1, is_dry=True), *planned)
+    FakeFolderSync.play = plays(Outcome(uploaded=1, is_dry=True), *planned)
     out = sync("docs", URL, "--dry-run", "--watch").out
     assert "would upload upload.txt" in out
     assert "would delete locally delete-local.txt" in out
     assert "1 would be uploaded" in out
     assert not (home / "docs").exists()
     assert not (home / "state").exists()
-    assert Session.instances[0].options.dry_run
+    assert FakeFolderSync.instances[0].options.dry_run
 
 
 def test_a_dry_run_uses_a_copy_of_the_ledger(sync: Call) -> None:
     sync("docs", URL)
-    ledger = Session.instances[0].ledger
+    ledger = FakeFolderSync.instances[0].ledger
     with closing(sqlite3.connect(ledger)) as db, db:
         db.execute("CREATE TABLE agreed (path TEXT)")
 
-    async def play(session: Session, _report: Report) -> Outcome:
+    async def play(session: FakeFolderSync, _report: Report) -> Outcome:
         with closing(sqlite3.connect(session.ledger)) as db, db:
             db.execute("DROP TABLE agreed")
         return Outcome(is_dry=True)
 
-    Session.play = play
+    FakeFolderSync.play = play
     sync("docs", URL, "--dry-run")
-    assert Session.instances[1].ledger != ledger
+    assert FakeFolderSync.instances[1].ledger != ledger
     with closing(sqlite3.connect(ledger)) as db:
         assert db.execute("SELECT count(*) FROM agreed").fetchone() == (0,)
 
 
 def test_a_dry_run_reports_a_damaged_ledger(sync: Call) -> None:
     sync("docs", URL)
-    Session.instances[0].ledger.write_text("no database " * 100)
+    FakeFolderSync.instances[0].ledger.write_text("no database " * 100)
     assert "move it away" in sync("docs", URL, "--dry-run", code=Exit.DAMAGED).out
 
 
 def test_a_missing_synced_folder_is_not_recreated(sync: Call, home: Path) -> None:
     sync("docs", URL)
-    Session.instances[0].ledger.touch()
+    FakeFolderSync.instances[0].ledger.touch()
     (home / "docs").rmdir()
     with pytest.raises(AssertionError):
         runner.run(
@@ -306,7 +306,7 @@ def test_a_signal_stops_the_sync_with_the_right_exit_code(
 ) -> None:
     ended: list[bool] = []
 
-    async def play(_session: Session, report: Report) -> Outcome:
+    async def play(_session: FakeFolderSync, report: Report) -> Outcome:
         report(events.Uploaded("a.txt", 1, is_new=True))
         os.kill(os.getpid(), number)
         try:
@@ -315,14 +315,14 @@ def test_a_signal_stops_the_sync_with_the_right_exit_code(
             ended.append(True)
         return Outcome()
 
-    Session.play = play
+    FakeFolderSync.play = play
     out = sync("docs", URL, *flags, code=code).out
     assert ended
     assert flags or "after 1 changes; the next run resumes" in out
 
 
 def test_the_watcher_reports_a_problem_once_and_again_if_it_recurs(sync: Call) -> None:
-    async def play(_session: Session, report: Report) -> Outcome:
+    async def play(_session: FakeFolderSync, report: Report) -> Outcome:
         for _ in range(2):
             for _ in range(3):
                 report(TROUBLE)
@@ -332,7 +332,7 @@ def test_the_watcher_reports_a_problem_once_and_again_if_it_recurs(sync: Call) -
         os.kill(os.getpid(), signal.SIGTERM)
         return Outcome()
 
-    Session.play = play
+    FakeFolderSync.play = play
     lines = sync("docs", URL, "--watch").out.splitlines()
     assert [line.split()[0] for line in lines] == ["problem", "nothing"] * 2
 
@@ -347,12 +347,12 @@ def test_all_configured_folders_are_synced_and_the_worst_exit_code_wins(
         f"[[sync]]\nlocal = '{home}/b'\nremote = '{URL}/b'\ndirection = 'pull'\n"
     )
 
-    async def play(session: Session, _report: Report) -> Outcome:
+    async def play(session: FakeFolderSync, _report: Report) -> Outcome:
         if session.root.name == "a":
             raise StartupError("no answer", code)
         return Outcome(downloaded=2)
 
-    Session.play = play
+    FakeFolderSync.play = play
     out = sync("--all", code=code).out
     assert f"{home}/a: stopped: no answer" in out
     assert f"{home}/b: 2 downloaded" in out
@@ -361,7 +361,7 @@ def test_all_configured_folders_are_synced_and_the_worst_exit_code_wins(
 
 
 def test_a_bug_ends_a_single_run_and_is_recorded(sync: Call, home: Path) -> None:
-    Session.play = fails(ValueError("unforeseen"))
+    FakeFolderSync.play = fails(ValueError("unforeseen"))
     assert "stopped: ValueError" in sync("docs", URL, code=Exit.FAILED).out
     assert note_in(home).state is FolderState.STOPPED
 
@@ -400,7 +400,7 @@ def test_the_watcher_retries_and_reports_the_cause_once_while_other_folders_sync
     noted: list[str] = []
     other_has_synced = asyncio.Event()
 
-    async def play(session: Session, _report: Report) -> Outcome:
+    async def play(session: FakeFolderSync, _report: Report) -> Outcome:
         if session.root.name == "b":
             other_has_synced.set()
             return Outcome(downloaded=2)
@@ -411,7 +411,7 @@ def test_the_watcher_retries_and_reports_the_cause_once_while_other_folders_sync
         os.kill(os.getpid(), signal.SIGTERM)
         return Outcome()
 
-    Session.play = play
+    FakeFolderSync.play = play
     lines = sync("--all", "--watch").out.splitlines()
     assert noted == ["", cause, cause, cause]
     assert sum("will keep trying" in line for line in lines) == 1
@@ -429,7 +429,7 @@ def test_the_watcher_retries_and_reports_the_cause_once_while_other_folders_sync
 def test_wrong_usage_or_configuration_ends_a_watching_client(
     sync: Call, error: AeorError, code: Exit
 ) -> None:
-    Session.play = fails(error)
+    FakeFolderSync.play = fails(error)
     assert error.message in sync("docs", URL, "--watch", code=code).out
     assert error.message in sync("status", code=code).out
 
@@ -457,7 +457,7 @@ def test_status_says_that_the_state_directory_is_read_only(
 def test_a_read_only_state_directory_does_not_hide_why_a_run_failed(
     sync: Call, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    Session.play = fails(CorruptError("the ledger is damaged"))
+    FakeFolderSync.play = fails(CorruptError("the ledger is damaged"))
     sync("docs", URL, code=Exit.DAMAGED)
     monkeypatch.setattr(os, "access", lambda *_: False)
     assert "the ledger is damaged" in sync("status", code=Exit.DAMAGED).out
@@ -469,7 +469,7 @@ def test_the_recommended_sync_command_has_all_options_of_the_folder(sync: Call) 
     )
     folder = command.folder_from_arguments("my docs", f"{URL}/50%25 off", flags)
     sync(*shlex.split(sync_command(folder))[2:])
-    (made,) = Session.instances
+    (made,) = FakeFolderSync.instances
     assert (made.root, made.remote_path) == (folder.local, "/docs/50% off")
     assert made.options == folder.options(folder.max_delete)
 
@@ -504,8 +504,8 @@ def test_errors_name_the_invalid_input(sync: Call, arguments: list[str], words: 
 
 
 def test_status_lists_problems_conflicts_and_pending_paths(sync: Call, home: Path) -> None:
-    Session.play = plays(Outcome(problems=(TROUBLE,)))
-    Session.current_status = Status(conflicts=(COPIES,), problems=(TROUBLE,), waiting=3)
+    FakeFolderSync.play = plays(Outcome(problems=(TROUBLE,)))
+    FakeFolderSync.current_status = Status(conflicts=(COPIES,), problems=(TROUBLE,), waiting=3)
     sync("docs", URL, code=None)
     out = sync("status", home / "docs" / "sub" / "x.txt", code=Exit.PROBLEMS).out
     assert "not in sync: 1 problem" in out
@@ -519,7 +519,7 @@ def test_status_lists_problems_conflicts_and_pending_paths(sync: Call, home: Pat
 
 def test_status_counts_the_problems_that_it_does_not_show(sync: Call) -> None:
     many = tuple(events.Problem(f"{at}", ProblemReason.DISK, "is too large") for at in range(1200))
-    Session.play = plays(Outcome(problems=many))
+    FakeFolderSync.play = plays(Outcome(problems=many))
     sync("docs", URL, code=Exit.PROBLEMS)
     out = sync("status", code=Exit.PROBLEMS).out
     assert "not in sync: 1200 problems" in out
@@ -534,13 +534,13 @@ def test_status_of_a_folder_that_was_never_synced_says_so(sync: Call, home: Path
 def test_a_fixed_problem_is_cleared(sync: Call, home: Path) -> None:
     inside = events.Problem("d/x", ProblemReason.CLASH, "is a folder on the other side")
 
-    async def play(_session: Session, report: Report) -> Outcome:
+    async def play(_session: FakeFolderSync, report: Report) -> Outcome:
         report(events.PassEnded(Outcome(problems=(inside, TROUBLE))))
         report(events.PassStarted("local", is_full=False))
         report(events.Mended("d/x"))
         return Outcome()
 
-    Session.play = play
+    FakeFolderSync.play = play
     sync("docs", URL)
     note = note_in(home)
     assert [problem.path for problem in note.problems] == [TROUBLE.path]
