@@ -86,7 +86,7 @@ class FakeFolderSync:
         return FakeFolderSync.current_status
 
 
-async def meet(
+async def find_record_without_server(
     places: FolderRegistry, folder: SyncFolder, *_: object, **__: object
 ) -> tuple[FolderRecord, str]:
     """Replace the request for the server's cluster ID."""
@@ -116,7 +116,7 @@ def fails(error: Exception) -> Play:
 @pytest.fixture(autouse=True)
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr(runner, "FolderSync", FakeFolderSync)
-    monkeypatch.setattr(runner, "find_record_and_cluster", meet)
+    monkeypatch.setattr(runner, "find_record_and_cluster", find_record_without_server)
     monkeypatch.setattr(runner, "find_root", no_root)
     FakeFolderSync.play = plays(Outcome())
     FakeFolderSync.current_status = Status(last_pass=1)
