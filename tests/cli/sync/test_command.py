@@ -93,7 +93,7 @@ async def find_record_without_server(
     return places.find_or_new(folder.local, folder.remote.url, folder.remote.path), ""
 
 
-async def no_root(*_: object) -> None:
+async def find_no_private_root(*_: object) -> None:
     """Replace the request that checks whether a path is private."""
 
 
@@ -117,7 +117,7 @@ def fails(error: Exception) -> Play:
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr(runner, "FolderSync", FakeFolderSync)
     monkeypatch.setattr(runner, "find_record_and_cluster", find_record_without_server)
-    monkeypatch.setattr(runner, "find_root", no_root)
+    monkeypatch.setattr(runner, "find_root", find_no_private_root)
     FakeFolderSync.play = plays(Outcome())
     FakeFolderSync.current_status = Status(last_pass=1)
     FakeFolderSync.instances = []
