@@ -97,7 +97,7 @@ async def find_no_private_root(*_: object) -> None:
     """Replace the request that checks whether a path is private."""
 
 
-def plays(outcome: Outcome, *told: events.Event) -> Play:
+def pass_returning(outcome: Outcome, *told: events.Event) -> Play:
     async def play(_session: FakeFolderSync, report: Report) -> Outcome:
         for event in told:
             report(event)
@@ -118,7 +118,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr(runner, "FolderSync", FakeFolderSync)
     monkeypatch.setattr(runner, "find_record_and_cluster", find_record_without_server)
     monkeypatch.setattr(runner, "find_root", find_no_private_root)
-    FakeFolderSync.play = plays(Outcome())
+    FakeFolderSync.play = pass_returning(Outcome())
     FakeFolderSync.current_status = Status(last_pass=1)
     FakeFolderSync.instances = []
     return tmp_path
@@ -135,7 +135,7 @@ def note_in(home: Path) -> StatusRecord:
 
 
 def test_a_folder_in_sync_exits_with_0_and_is_recorded(sync: Call, home: Path) -> None:
-    FakeFolderSync.play = plays(Outcome(uploaded=1), events.Uploaded("a.txt", 1200, is_new=True))
+    FakeFolderSync.play = pass_returning(Outcome(uploaded=1), events.Uploaded("a.txt", 1200, is_new=True))
     out = sync("docs", URL).out
     assert "uploaded a.txt (1.2 kB)" in out
     assert "1 uploaded" in out
@@ -177,7 +177,7 @@ def test_each_pair_of_folder_and_remote_path_has_its_own_ledger(sync: Call, home
 def test_conflicts_and_problems_have_exit_codes(
     sync: Call, home: Path, outcome: Outcome, standing: Status, code: Exit, words: str
 ) -> None:
-    FakeFolderSync.play = plays(outcome)
+    FakeFolderSync.play = pass_returning(outcome)
     FakeFolderSync.current_status = standing
     assert words in sync("docs", URL, code=code).out
     sync("status", home / "docs", code=code)
@@ -215,7 +215,7 @@ def test_json_is_one_event_a_line(sync: Call, home: Path) -> None:
         events.Conflicted("a.txt", COPIES.copies),
         TROUBLE,
     )
-    FakeFolderSync.play = plays(Outcome(deleted_remote=1, conflicts=1, problems=(TROUBLE,)), *told)
+    FakeFolderSync.play = pass_returning(Outcome(deleted_remote=1, conflicts=1, problems=(TROUBLE,)), *told)
     FakeFolderSync.current_status = Status(problems=(TROUBLE,))
     lines = [
         json.loads(line)
@@ -232,13 +232,13 @@ def test_json_is_one_event_a_line(sync: Call, home: Path) -> None:
 
 def test_quiet_prints_only_conflicts_and_problems(sync: Call) -> None:
     told = (events.Uploaded("a", 1, is_new=True), TROUBLE, TROUBLE)
-    FakeFolderSync.play = plays(Outcome(uploaded=1), *told)
+    FakeFolderSync.play = pass_returning(Outcome(uploaded=1), *told)
     out = sync("docs", URL, "--quiet").out
     assert out.splitlines() == [f"problem pipe: {TROUBLE.message}"]
 
 
 def test_names_cannot_write_to_the_terminal(sync: Call) -> None:
-    FakeFolderSync.play = plays(Outcome(), events.Uploaded("[red]\x1b[2Jx\n", 1, is_new=True))
+    FakeFolderSync.play = pass_returning(Outcome(), events.Uploaded("[red]\x1b[2Jx\n", 1, is_new=True))
     out = sync("docs", URL).out
     assert "\x1b" not in out
     assert "[red]\\x1b[2Jx\\n" in out
@@ -246,7 +246,7 @@ def test_names_cannot_write_to_the_terminal(sync: Call) -> None:
 
 def test_a_dry_run_changes_nothing_at_all(sync: Call, home: Path) -> None:
     planned = [events.Planned(f"{act.value}.txt", act, 5) for act in PlannedAction]
-    FakeFolderSync.play = plays(Outcome(uploaded=1, is_dry=True), *planned)
+    FakeFolderSync.play = pass_returning(Outcome(uploaded=1, is_dry=True), *planned)
     out = sync("docs", URL, "--dry-run", "--watch").out
     assert "would upload upload.txt" in out
     assert "would delete locally delete-local.txt" in out
@@ -504,7 +504,7 @@ def test_errors_name_the_invalid_input(sync: Call, arguments: list[str], words: 
 
 
 def test_status_lists_problems_conflicts_and_pending_paths(sync: Call, home: Path) -> None:
-    FakeFolderSync.play = plays(Outcome(problems=(TROUBLE,)))
+    FakeFolderSync.play = pass_returning(Outcome(problems=(TROUBLE,)))
     FakeFolderSync.current_status = Status(conflicts=(COPIES,), problems=(TROUBLE,), waiting=3)
     sync("docs", URL, code=None)
     out = sync("status", home / "docs" / "sub" / "x.txt", code=Exit.PROBLEMS).out
@@ -519,7 +519,7 @@ def test_status_lists_problems_conflicts_and_pending_paths(sync: Call, home: Pat
 
 def test_status_counts_the_problems_that_it_does_not_show(sync: Call) -> None:
     many = tuple(events.Problem(f"{at}", ProblemReason.DISK, "is too large") for at in range(1200))
-    FakeFolderSync.play = plays(Outcome(problems=many))
+    FakeFolderSync.play = pass_returning(Outcome(problems=many))
     sync("docs", URL, code=Exit.PROBLEMS)
     out = sync("status", code=Exit.PROBLEMS).out
     assert "not in sync: 1200 problems" in out
