@@ -106,7 +106,7 @@ def pass_returning(outcome: Outcome, *told: events.Event) -> Play:
     return play
 
 
-def fails(error: Exception) -> Play:
+def pass_raising(error: Exception) -> Play:
     async def play(_session: FakeFolderSync, _report: Report) -> Outcome:
         raise error
 
@@ -200,7 +200,7 @@ def test_a_failed_pass_has_an_exit_code_and_is_recorded(
     sync: Call, home: Path, monkeypatch: pytest.MonkeyPatch, error: AeorError, code: Exit
 ) -> None:
     monkeypatch.setenv("AEORSYNC_KEY", "aeor_k_some")
-    FakeFolderSync.play = fails(error)
+    FakeFolderSync.play = pass_raising(error)
     assert error.message in sync("docs", URL, code=code).out
     note = note_in(home)
     assert note.reason.startswith(error.message)
@@ -361,7 +361,7 @@ def test_all_configured_folders_are_synced_and_the_worst_exit_code_wins(
 
 
 def test_a_bug_ends_a_single_run_and_is_recorded(sync: Call, home: Path) -> None:
-    FakeFolderSync.play = fails(ValueError("unforeseen"))
+    FakeFolderSync.play = pass_raising(ValueError("unforeseen"))
     assert "stopped: ValueError" in sync("docs", URL, code=Exit.FAILED).out
     assert note_in(home).state is FolderState.STOPPED
 
@@ -429,7 +429,7 @@ def test_the_watcher_retries_and_reports_the_cause_once_while_other_folders_sync
 def test_wrong_usage_or_configuration_ends_a_watching_client(
     sync: Call, error: AeorError, code: Exit
 ) -> None:
-    FakeFolderSync.play = fails(error)
+    FakeFolderSync.play = pass_raising(error)
     assert error.message in sync("docs", URL, "--watch", code=code).out
     assert error.message in sync("status", code=code).out
 
@@ -457,7 +457,7 @@ def test_status_says_that_the_state_directory_is_read_only(
 def test_a_read_only_state_directory_does_not_hide_why_a_run_failed(
     sync: Call, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    FakeFolderSync.play = fails(CorruptError("the ledger is damaged"))
+    FakeFolderSync.play = pass_raising(CorruptError("the ledger is damaged"))
     sync("docs", URL, code=Exit.DAMAGED)
     monkeypatch.setattr(os, "access", lambda *_: False)
     assert "the ledger is damaged" in sync("status", code=Exit.DAMAGED).out
