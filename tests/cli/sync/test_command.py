@@ -129,7 +129,7 @@ def sync(aeorsync: Call) -> Call:
     return partial(aeorsync, "sync")
 
 
-def note_in(home: Path) -> StatusRecord:
+def read_status_record(home: Path) -> StatusRecord:
     ((_, note),) = FolderRegistry(home / "state" / "aeorsync").all()
     return note
 
@@ -139,7 +139,7 @@ def test_a_folder_in_sync_exits_with_0_and_is_recorded(sync: Call, home: Path) -
     out = sync("docs", URL).out
     assert "uploaded a.txt (1.2 kB)" in out
     assert "1 uploaded" in out
-    note = note_in(home)
+    note = read_status_record(home)
     assert note.local == str(home / "docs")
     assert (note.url, note.path) == ("http://files.example:6830", "/docs")
     assert note.state is FolderState.SYNCED
@@ -202,7 +202,7 @@ def test_a_failed_pass_has_an_exit_code_and_is_recorded(
     monkeypatch.setenv("AEORSYNC_KEY", "aeor_k_some")
     FakeFolderSync.play = pass_raising(error)
     assert error.message in sync("docs", URL, code=code).out
-    note = note_in(home)
+    note = read_status_record(home)
     assert note.reason.startswith(error.message)
     sync("status", code=code)
 
@@ -363,7 +363,7 @@ def test_all_configured_folders_are_synced_and_the_worst_exit_code_wins(
 def test_a_bug_ends_a_single_run_and_is_recorded(sync: Call, home: Path) -> None:
     FakeFolderSync.play = pass_raising(ValueError("unforeseen"))
     assert "stopped: ValueError" in sync("docs", URL, code=Exit.FAILED).out
-    assert note_in(home).state is FolderState.STOPPED
+    assert read_status_record(home).state is FolderState.STOPPED
 
 
 @pytest.fixture
@@ -542,5 +542,5 @@ def test_a_fixed_problem_is_cleared(sync: Call, home: Path) -> None:
 
     FakeFolderSync.play = play
     sync("docs", URL)
-    note = note_in(home)
+    note = read_status_record(home)
     assert [problem.path for problem in note.problems] == [TROUBLE.path]
