@@ -23,7 +23,7 @@ def place(tmp_path: Path) -> FolderRecord:
     return place
 
 
-def noter(place: FolderRecord) -> StatusWriter:
+def make_writer(place: FolderRecord) -> StatusWriter:
     folder = SyncFolder(Path("/f"), RemoteLocation("http://a:1", parse("/")))
     return StatusWriter(place, folder, is_real=True)
 
@@ -34,7 +34,7 @@ def state(place: FolderRecord) -> FolderState | None:
 
 
 async def test_a_state_change_is_written_immediately(place: FolderRecord) -> None:
-    keeping = noter(place)
+    keeping = make_writer(place)
     async with keeping.write_in_background(Status):
         for problems, expected in (
             ((), FolderState.SYNCED),
@@ -51,7 +51,7 @@ async def test_an_older_status_never_overwrites_a_newer_one(
 ) -> None:
     monkeypatch.setattr(status_writer, "_WRITE_INTERVAL_S", 0.0)
 
-    keeping = noter(place)
+    keeping = make_writer(place)
     async with keeping.write_in_background(Status):
         for number in range(50):
             problems = (PROBLEM,) if number % 2 else ()
@@ -65,7 +65,7 @@ async def test_a_disk_problem_of_the_whole_folder_is_not_listed_after_it_has_pas
 ) -> None:
     unreadable = Problem("", ProblemReason.DISK, "the folder cannot be read (Too many open files)")
     limited = Problem("", ProblemReason.DISK, f"{NOT_ALL_WATCHED}; scanning every 10 s")
-    keeping = noter(place)
+    keeping = make_writer(place)
     async with keeping.write_in_background(Status):
         for event in (limited, unreadable, PassEnded(Outcome(problems=(unreadable,)))):
             keeping.handle_event(event)
@@ -76,7 +76,7 @@ async def test_a_disk_problem_of_the_whole_folder_is_not_listed_after_it_has_pas
 async def test_finished_transfers_are_no_longer_pending(place: FolderRecord) -> None:
     standing = Status(waiting=3)
 
-    keeping = noter(place)
+    keeping = make_writer(place)
     async with keeping.write_in_background(lambda: standing):
         keeping.handle_event(PassStarted("start", is_full=True))
         keeping.handle_event(PassEnded(Outcome(problems=(PROBLEM,))))
