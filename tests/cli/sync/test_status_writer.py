@@ -28,7 +28,7 @@ def make_writer(place: FolderRecord) -> StatusWriter:
     return StatusWriter(place, folder, is_real=True)
 
 
-def state(place: FolderRecord) -> FolderState | None:
+def stored_state(place: FolderRecord) -> FolderState | None:
     note = place.read()
     return None if note is None else note.state
 
@@ -43,7 +43,7 @@ async def test_a_state_change_is_written_immediately(place: FolderRecord) -> Non
         ):
             keeping.handle_event(PassStarted("start", is_full=True))
             keeping.handle_event(PassEnded(Outcome(problems=problems)))
-            assert state(place) is expected
+            assert stored_state(place) is expected
 
 
 async def test_an_older_status_never_overwrites_a_newer_one(
@@ -57,7 +57,7 @@ async def test_an_older_status_never_overwrites_a_newer_one(
             problems = (PROBLEM,) if number % 2 else ()
             keeping.handle_event(PassEnded(Outcome(problems=problems)))
             await keeping.write()
-            assert state(place) is keeping.note.state
+            assert stored_state(place) is keeping.note.state
 
 
 async def test_a_disk_problem_of_the_whole_folder_is_not_listed_after_it_has_passed(
