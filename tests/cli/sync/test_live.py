@@ -15,7 +15,7 @@ from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Outcome, Phase
 
 
-def shown(row: ProgressRow, now: float) -> str:
+def render_row(row: ProgressRow, now: float) -> str:
     text = io.StringIO()
     Console(file=text, width=120, no_color=True).print(*row.render_cells(now))
     return text.getvalue()
@@ -23,21 +23,21 @@ def shown(row: ProgressRow, now: float) -> str:
 
 def test_a_row_shows_files_bytes_rate_time_left_and_the_current_file() -> None:
     row = ProgressRow("/home/ada/docs")
-    assert "connecting" in shown(row, 0)
+    assert "connecting" in render_row(row, 0)
     row.update(events.PassStarted("start", is_full=True), 0)
     row.update(events.Progress(Phase.PUSH, 0, 100, 0, 10_000_000), 0)
     row.update(events.Uploaded("a\x1b.txt", 5, is_new=True), 1)
     row.update(events.Progress(Phase.PUSH, 20, 100, 2_000_000, 10_000_000), 2)
-    text = shown(row, 2)
+    text = render_row(row, 2)
     for words in ("uploading", "20/100 files", "2.0 MB/10.0 MB", "1.0 MB/s", "0:08 left"):
         assert words in text
     assert "a\\x1b.txt" in text
     row.update(events.PassEnded(Outcome()), 3)
-    assert "in sync, watching" in shown(row, 3)
+    assert "in sync, watching" in render_row(row, 3)
     row.update(
         events.PassEnded(Outcome(problems=(events.Problem("", events.ProblemReason.HELD, ""),))), 4
     )
-    assert "not in sync yet" in shown(row, 4)
+    assert "not in sync yet" in render_row(row, 4)
 
 
 def test_the_transfer_rate_covers_only_the_last_seconds() -> None:
@@ -45,7 +45,7 @@ def test_the_transfer_rate_covers_only_the_last_seconds() -> None:
     for second in range(10):
         size = second * 1_000_000 if second < 5 else 5_000_000
         row.update(events.Progress(Phase.PULL, second, 10, size, 50_000_000), second)
-    assert "MB/s" not in shown(row, 9)
+    assert "MB/s" not in render_row(row, 9)
 
 
 def test_the_lines_of_a_pass_are_limited() -> None:
