@@ -21,7 +21,7 @@ def home(tmp_path: Path) -> Iterator[Path]:
     assert (tmp_path / "docs/a.txt").read_text() == "a"
 
 
-def synced(home: Path, url: str, state: FolderState = FolderState.SYNCED) -> FolderRecord:
+def create_folder_record(home: Path, url: str, state: FolderState = FolderState.SYNCED) -> FolderRecord:
     place = FolderRegistry(home / "state/aeorsync").new_record(home / "docs", url, "/docs")
     place.create_directory()
     place.write(StatusRecord(local=str(home / "docs"), url=url, path="/docs", state=state))
@@ -30,7 +30,7 @@ def synced(home: Path, url: str, state: FolderState = FolderState.SYNCED) -> Fol
 
 
 def test_a_forgotten_folder_no_longer_affects_the_status(aeorsync: Call, home: Path) -> None:
-    place = synced(home, WRONG, FolderState.OFFLINE)
+    place = create_folder_record(home, WRONG, FolderState.OFFLINE)
     aeorsync("sync", "status", code=Exit.NODE_UNREACHABLE)
     assert "remote files are unchanged" in aeorsync("sync", "forget", home / "docs").out
     assert not place.folder.exists()
@@ -39,14 +39,14 @@ def test_a_forgotten_folder_no_longer_affects_the_status(aeorsync: Call, home: P
 
 
 def test_forget_selects_one_of_several_folders_by_url(aeorsync: Call, home: Path) -> None:
-    good, wrong = synced(home, GOOD), synced(home, WRONG)
+    good, wrong = create_folder_record(home, GOOD), create_folder_record(home, WRONG)
     assert f"{WRONG}/docs" in aeorsync("sync", "forget", home / "docs", code=Exit.USAGE).err
     aeorsync("sync", "forget", f"{WRONG}/docs")
     assert (good.ledger.exists(), wrong.folder.exists()) == (True, False)
 
 
 def test_a_folder_that_is_being_synced_cannot_be_forgotten(aeorsync: Call, home: Path) -> None:
-    place = synced(home, GOOD)
+    place = create_folder_record(home, GOOD)
     lock = PairLock(lock_path(place.ledger))
     assert "stop it first" in aeorsync("sync", "forget", home / "docs", code=Exit.DATA_LOCKED).err
     lock.release()
