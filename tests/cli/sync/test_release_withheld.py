@@ -33,7 +33,7 @@ def place(tmp_path: Path) -> FolderRecord:
     return place
 
 
-def withheld(place: FolderRecord) -> list[str]:
+def withheld_paths(place: FolderRecord) -> list[str]:
     with Ledger(place.ledger) as ledger:
         return list(ledger.journal.withheld.all())
 
@@ -43,9 +43,9 @@ def test_release_withheld_releases_only_what_is_at_or_below_the_path(
 ) -> None:
     done = aeorsync("sync", "release", "--withheld", tmp_path / "docs/shop", "--json")
     assert json.loads(done.out)["released"]["count"] == 2
-    assert withheld(place) == ["shopping"]
+    assert withheld_paths(place) == ["shopping"]
     assert "shopping" in aeorsync("sync", "release", "--withheld", tmp_path / "docs").out
-    assert withheld(place) == []
+    assert withheld_paths(place) == []
 
 
 def test_nothing_else_releases_withheld_files(
@@ -58,4 +58,4 @@ def test_nothing_else_releases_withheld_files(
     aeorsync("sync", "status", "--withheld", code=Exit.USAGE)
     inside = aeorsync("sync", "release", "--withheld", docs / "shop/build/x", code=Exit.USAGE)
     assert "all of shop/build is withheld" in inside.err
-    assert withheld(place) == PATHS
+    assert withheld_paths(place) == PATHS
