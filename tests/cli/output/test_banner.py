@@ -14,7 +14,7 @@ from aeorsync.server.node import ReadyInfo
 KEY = "aeor_k_" + "0" * 16 + "_" + "1" * 64
 
 
-def shown(capsys: pytest.CaptureFixture[str], host: str, url: str, **facts: Any) -> str:
+def render_banner(capsys: pytest.CaptureFixture[str], host: str, url: str, **facts: Any) -> str:
     usual = {"version": "1", "data": Path("/data"), "node_id": 1, "root_key": KEY, "joined": None}
     usual |= {"shares_keys": True, "is_open": False}
     banner.print_banner(ReadyInfo(url=url, host=host, **usual | facts), as_json=False)
@@ -24,19 +24,19 @@ def shown(capsys: pytest.CaptureFixture[str], host: str, url: str, **facts: Any)
 def test_the_banner_warns_about_reachability_and_missing_encryption(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    text = shown(capsys, "0.0.0.0", "http://localhost:6830")  # noqa: S104  # the default
+    text = render_banner(capsys, "0.0.0.0", "http://localhost:6830")  # noqa: S104  # the default
     assert "Other machines can reach it" in text
     assert "Nothing is encrypted" in text
-    text = shown(capsys, "0.0.0.0", "https://a.example:6830")  # noqa: S104
+    text = render_banner(capsys, "0.0.0.0", "https://a.example:6830")  # noqa: S104
     assert "Other machines can reach it" in text
     assert "Nothing is encrypted" not in text
-    assert "Other machines" not in shown(capsys, "127.0.0.1", "http://localhost:6830")
+    assert "Other machines" not in render_banner(capsys, "127.0.0.1", "http://localhost:6830")
 
 
 def test_the_banner_fits_80_columns_except_for_the_key_on_its_own_line(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    lines = shown(capsys, "0.0.0.0", "http://localhost:6830").splitlines()  # noqa: S104
+    lines = render_banner(capsys, "0.0.0.0", "http://localhost:6830").splitlines()  # noqa: S104
     assert [line for line in lines if len(line) > 80] == [KEY]
 
 
@@ -45,8 +45,8 @@ def test_the_banner_says_whether_keys_are_shared_after_joining(
 ) -> None:
     where = "127.0.0.1", "http://localhost:6831"
     joined = "http://localhost:6830"
-    assert "its keys are valid here too" in shown(capsys, *where, joined=joined)
-    text = shown(capsys, *where, joined=joined, shares_keys=False)
+    assert "its keys are valid here too" in render_banner(capsys, *where, joined=joined)
+    text = render_banner(capsys, *where, joined=joined, shares_keys=False)
     assert "its keys are not valid here, and local keys are not valid there" in text
 
 
@@ -54,8 +54,8 @@ def test_a_second_node_is_recommended_only_in_a_way_that_can_start(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     where = "127.0.0.1", "http://localhost:6831"
-    assert "start -D nodeC -p 6832 --join" in shown(capsys, *where, data=Path("/nodeB"))
-    assert "--join" not in shown(capsys, *where, is_open=True, root_key=None)
+    assert "start -D nodeC -p 6832 --join" in render_banner(capsys, *where, data=Path("/nodeB"))
+    assert "--join" not in render_banner(capsys, *where, is_open=True, root_key=None)
 
 
 @pytest.mark.parametrize("as_json", [False, True])
