@@ -17,7 +17,7 @@ PEER = {
 }
 
 
-def printed(*tables: object) -> str:
+def render_tables(*tables: object) -> str:
     console = Console(width=200)
     with console.capture() as shown:
         console.print(*tables)
@@ -25,7 +25,7 @@ def printed(*tables: object) -> str:
 
 
 def test_an_old_filter_that_matches_no_path_is_marked() -> None:
-    shown = printed(peers_table([{**PEER, "sync_paths": ["/docs/**", "photos/**"]}]))
+    shown = render_tables(peers_table([{**PEER, "sync_paths": ["/docs/**", "photos/**"]}]))
     assert "only /docs/**, photos/** (which matches nothing)" in shown
 
 
@@ -33,7 +33,7 @@ def test_an_unreachable_peer_shows_its_number_of_attempts() -> None:
     status = {"last_error": "refused", "consecutive_failures": 3, "last_attempt_at": 1}
     status["total_syncs"] = 500  # most succeeded before the peer went offline
     away = {**PEER, "state": "disconnected", "sync_paths": None, "sync_status": status}
-    shown = printed(peers_table([away]))
+    shown = render_tables(peers_table([away]))
     assert "tried 3 times, last" in shown
 
 
@@ -44,7 +44,7 @@ def test_control_characters_from_a_server_are_escaped_in_tables() -> None:
         "results": [{"node_id": 7, "ok": False, "error": evil}],
         "skipped": [{"node_id": 8, "state": "paused", "reason": evil}],
     }
-    shown = printed(peers_table([peer]), cycles_table(report, "pull"))
+    shown = render_tables(peers_table([peer]), cycles_table(report, "pull"))
     assert "\x1b" not in shown
     assert shown.count("\\x1b[2Jx") == 4
 
