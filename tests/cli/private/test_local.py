@@ -49,7 +49,7 @@ def output(done):
     return (done.stdout + done.stderr).decode()
 
 
-def as_set_up_by_the_release(folder):
+def remove_private_marker(folder):
     private_marker.unmark(folder)
 
 
@@ -63,7 +63,7 @@ def test_markers_have_names_that_clients_of_all_versions_ignore():
 @pytest.mark.parametrize("name", ["diary", "moved"])
 def test_an_outer_sync_skips_a_private_folder_and_says_so(run, local, plain, marked, name):
     if not marked:
-        as_set_up_by_the_release(local)
+        remove_private_marker(local)
     local.rename(local.with_name(name))
     assert "SECRET" not in output(run("sync", "docs", plain, "--dry-run"))
     assert f"{name} is a private folder, so this sync skips" in output(run("sync", "docs", plain))
@@ -73,7 +73,7 @@ def test_an_outer_sync_skips_a_private_folder_and_says_so(run, local, plain, mar
 @pytest.mark.parametrize("marked", [True, False], ids=["marked", "set up by the release"])
 def test_a_forgotten_private_folder_stays_private_also_as_a_copy(run, here, local, plain, marked):
     if not marked:
-        as_set_up_by_the_release(local)
+        remove_private_marker(local)
     assert "It stays private" in output(run("sync", "forget", str(local)))
     (here / "docs/copy").mkdir()
     for file in (PAGE, private_marker.FILE):  # as ``cp -r``: without extended attributes
