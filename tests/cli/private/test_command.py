@@ -13,7 +13,7 @@ from tests.support.ports import REFUSING_URL
 from tests.tools.folders.trees import look
 
 
-def names(run, root, **how):
+def passphrase_names(run, root, **how):
     return [one["name"] for one in told(run("private", "list", root, "--json", **how))["items"]]
 
 
@@ -35,7 +35,7 @@ def test_an_invited_user_has_access_with_the_printed_rules_until_removed(run, ro
     run("private", "renew", root, "-y", code=Exit.NODE_REFUSED, AEORSYNC_NEW_PASSPHRASE="x", **bob)
     run("get", root, "-o", "back", **bob)
     assert look(here / "back").tree == look(here / "from").tree
-    assert names(run, root, **bob) == ["Bob", "first", "recovery"]
+    assert passphrase_names(run, root, **bob) == ["Bob", "first", "recovery"]
     run("private", "remove", root, "Bob", "-y")
     run("ls", root, code=Exit.LOCKED, **bob)
 
@@ -45,7 +45,7 @@ def test_the_last_passphrase_cannot_be_removed(run, root):
     run("private", "remove", root, "recovery", code=Exit.USAGE)
     run("private", "remove", root, "recovery", "-y")
     run("private", "remove", root, "first", "-y", code=1)
-    assert names(run, root) == ["first"]
+    assert passphrase_names(run, root) == ["first"]
 
 
 def test_the_recovery_passphrase_replaces_a_lost_one_and_stays(run, client, root):
@@ -54,7 +54,7 @@ def test_the_recovery_passphrase_replaces_a_lost_one_and_stays(run, client, root
     run("private", "passphrase", root, AEORSYNC_PASSPHRASE=recovery, AEORSYNC_NEW_PASSPHRASE="new")
     run("ls", root, code=Exit.LOCKED)
     for passphrase in ("new", recovery):
-        assert names(run, root, AEORSYNC_PASSPHRASE=passphrase) == ["first", "recovery"]
+        assert passphrase_names(run, root, AEORSYNC_PASSPHRASE=passphrase) == ["first", "recovery"]
 
 
 def test_private_path_prints_the_encrypted_path(run, client, root, diary):
