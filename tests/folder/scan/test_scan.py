@@ -281,15 +281,15 @@ def apply_step(world: ScannedFolder, step: Step) -> set[str]:
     """Perform one user action, and return the paths that a watcher would report."""
     act, path, value = step
     paths = {path, value} if act is move else {path}
-    named = spots(world.path, paths)
+    named = with_real_locations(world.path, paths)
     with suppress(OSError):
         act(world.path, world.path / path, value)
-    named |= spots(world.path, paths)
+    named |= with_real_locations(world.path, paths)
     # A watcher also reports the parent directories that were created.
     return named | {str(above) for one in named for above in Path(one).parents} - {"."}
 
 
-def spots(root: Path, paths: set[str]) -> set[str]:
+def with_real_locations(root: Path, paths: set[str]) -> set[str]:
     """Add the real locations of paths that are written through a symlink."""
     places = {root / path for path in paths}
     real = {Path(os.path.realpath(path.parent)) / path.name for path in places}
