@@ -345,7 +345,7 @@ def test_a_scan_reports_all_changes_and_the_next_scan_none(
         world.record_synced(world.scan())
         for burst in bursts:
             named = {path for step in burst for path in apply_step(world, step)}
-            check(world, named if is_watched else set())
+            check_scan_matches_disk(world, named if is_watched else set())
 
 
 @settings(max_examples=20)
@@ -364,7 +364,7 @@ def test_changes_not_recorded_as_synced_are_reported_again(
             assert world.scan().keys() == left
 
 
-def check(world: ScannedFolder, named: set[str]) -> None:
+def check_scan_matches_disk(world: ScannedFolder, named: set[str]) -> None:
     before, now = synced_states(world), on_disk(world)
     found = world.scan(*named)
     differing = {path for path in before.keys() | now.keys() if before.get(path) != now.get(path)}
