@@ -34,7 +34,7 @@ REMOTE_ONLY_SCOPE = ScanScope("remote", frozenset())
 """A pass that fetches remote changes without scanning for local changes."""
 
 
-def shown(who: Person) -> list[str]:
+def contents_with_copies(who: Person) -> list[str]:
     """Return the content of ``f.txt``, followed by the contents of its conflict copies."""
     return [who.read(name) for name in ("f.txt", *who.copies)]
 
@@ -54,7 +54,7 @@ def test_both_clients_get_both_versions_and_conflict_copies_do_not_multiply(
     assert are_equal(a, b)
     for who in (a, b):
         assert who.sync().changes == 0
-        assert shown(who) == ["by b", "by a"]
+        assert contents_with_copies(who) == ["by b", "by a"]
         assert [conflict.path for conflict in who.status().conflicts] == ["f.txt"]
 
 
@@ -137,14 +137,14 @@ def test_editing_a_conflict_copy_updates_its_version_and_not_the_main_file(
     create_conflict(a, b)
     a.write(a.copies[0], "by a, better")
     sync(a, b, a)
-    assert shown(a) == shown(b) == ["by b", "by a, better"]
+    assert contents_with_copies(a) == contents_with_copies(b) == ["by b", "by a, better"]
 
 
 def test_editing_the_main_file_keeps_the_conflicting_version(a: Person, b: Person) -> None:
     create_conflict(a, b)
     b.write("f.txt", "by b, better")
     sync(b, a, b)
-    assert shown(a) == shown(b) == ["by b, better", "by a"]
+    assert contents_with_copies(a) == contents_with_copies(b) == ["by b, better", "by a"]
 
 
 RESOLUTIONS: dict[str, tuple[Callable[[Person], None], str, str]] = {
@@ -196,10 +196,10 @@ def test_moving_one_of_several_conflict_copies_over_the_main_file_keeps_it(
     a: Person, b: Person, c: Person
 ) -> None:
     create_conflict(a, b, c)
-    wanted = set(shown(a)[1:])
+    wanted = set(contents_with_copies(a)[1:])
     a.move(a.copies[0], "f.txt")
     sync(*(a, b, c) * 2)
-    assert set(shown(a)) == set(shown(b)) == set(shown(c)) == wanted
+    assert set(contents_with_copies(a)) == set(contents_with_copies(b)) == set(contents_with_copies(c)) == wanted
 
 
 # Several users act on a conflict concurrently
@@ -241,7 +241,7 @@ def test_an_edit_made_while_deleting_the_conflict_copy_is_kept(a: Person, b: Per
     a.write("f.txt", "by b, and then by a")
     b.delete("f.txt")
     sync(b, a, b, a)
-    assert shown(a) == shown(b) == ["by b, and then by a", "by a"]  # b kept it
+    assert contents_with_copies(a) == contents_with_copies(b) == ["by b, and then by a", "by a"]  # b kept it
 
 
 def test_three_different_concurrent_resolutions_do_not_lose_all_versions(
@@ -274,7 +274,7 @@ def test_a_copy_moved_over_a_concurrently_edited_file_is_kept(
     a.move(a.copies[0], "f.txt")
     c.write("f.txt", "by c, once more")
     sync(c, *(a, b, c) * 2)
-    assert all(kept in shown(who) for who in (a, b, c))
+    assert all(kept in contents_with_copies(who) for who in (a, b, c))
 
 
 def test_a_conflict_copy_that_was_only_touched_is_still_deleted(a: Person, b: Person) -> None:
@@ -350,7 +350,7 @@ def test_conflict_copies_follow_changes_of_the_conflict_policy(a: Person, b: Per
     say("newest")
     assert is_resolved({"f.txt": "by b"}, a, b)
     say("keep")
-    assert shown(a) == shown(b) == ["by b", "by a"]
+    assert contents_with_copies(a) == contents_with_copies(b) == ["by b", "by a"]
     say("newest")
     a.write("f.txt", "once more")
     assert a.sync().failures == b.sync().failures == ()
@@ -394,7 +394,7 @@ def test_a_conflict_copy_is_not_uploaded_to_a_second_server_of_the_folder(
     other.sync()
     assert other.names == ["f.txt"]
     sync(a, again)
-    assert shown(a) == ["by b", "by a"]
+    assert contents_with_copies(a) == ["by b", "by a"]
     assert a.status().conflicts
 
 
@@ -422,7 +422,7 @@ def test_an_upload_not_recorded_before_a_crash_is_not_duplicated_in_a_conflict(
     b.ledger.write_bytes(before)
     sync(a, b, a)
     assert are_equal(a, b)
-    assert sorted(shown(b)) == ["by a", "by b"]
+    assert sorted(contents_with_copies(b)) == ["by a", "by b"]
 
 
 def test_a_download_moved_away_immediately_deletes_no_replaced_version(
