@@ -20,7 +20,7 @@ from tests.support.cycles import random_bytes
 from tests.support.folders import ScannedFolder
 
 
-def started(who: Person, *stop: str) -> subprocess.Popen[bytes]:
+def start_sync_process(who: Person, *stop: str) -> subprocess.Popen[bytes]:
     """Start a sync pass in a subprocess, and wait until it has opened the folder."""
     command = [sys.executable, "-m", "tests.support.sync_once", who.node.url, who.key()]
     command += [str(who.path), who.remote, str(who.ledger), *stop]
@@ -41,7 +41,7 @@ def test_folders_converge_after_kills_during_uploads_and_downloads(a: Person, b:
             a.move("d2", f"moved{number}")
         for who in (a, b):
             for _ in range(2):
-                with started(who) as process:
+                with start_sync_process(who) as process:
                     time.sleep(pick.uniform(0, 0.2))
                     process.kill()
             assert not who.sync().problems
@@ -53,12 +53,12 @@ def test_folders_converge_after_kills_during_uploads_and_downloads(a: Person, b:
 def test_interrupted_uploads_and_downloads_are_resumed(a: Person, b: Person) -> None:
     size = 8_000_000
     a.write("large", random_bytes(size, 77))
-    with started(a, "SIGINT") as process:
+    with start_sync_process(a, "SIGINT") as process:
         assert process.wait(60) != 0
     outcome = a.sync()
     assert outcome.uploaded == 1
     assert outcome.bytes_sent < size
-    with started(b, "SIGKILL") as process:
+    with start_sync_process(b, "SIGKILL") as process:
         assert process.wait(60) == -signal.SIGKILL
     (part,) = b.path.glob(".aeorsync-tmp-*")
     arrived = part.stat().st_size
