@@ -107,7 +107,7 @@ def test_a_ledger_restored_from_backup_restores_and_deletes_nothing(a: Person, b
 
 
 # A new client starts with an outdated copy
-def versions(who: Person, *texts: str) -> None:
+def upload_versions(who: Person, *texts: str) -> None:
     """Write each text to ``x`` in turn and upload it."""
     for text in texts:
         who.write("x", text)
@@ -117,7 +117,7 @@ def versions(who: Person, *texts: str) -> None:
 def test_a_new_client_with_an_outdated_copy_is_updated_without_a_conflict(
     a: Person, b: Person
 ) -> None:
-    versions(a, "1", "2", "3")
+    upload_versions(a, "1", "2", "3")
     b.write("x", "1")
     create_and_sync(b, a, "y")
     assert a.texts == b.texts == {"x": "3", "y": "y"}
@@ -127,7 +127,7 @@ def test_a_new_client_with_an_outdated_copy_is_updated_without_a_conflict(
 
 
 def test_a_push_only_client_also_uploads_outdated_content(a: Person, b: Person) -> None:
-    versions(a, "1", "2")
+    upload_versions(a, "1", "2")
     b.write("x", "1")
     b.sync(PUSH)
     a.sync()
@@ -140,7 +140,7 @@ def test_an_unknown_old_copy_is_kept_as_a_conflict_copy(
 ) -> None:
     if server == "keeps no versions":
         host.repository.policies.update(parse("/"), {"keep_versions": 0}).result(10)
-    versions(a, "1", "2")
+    upload_versions(a, "1", "2")
     if server == "has only its name":
         GarbageCollector(host.repository, host.wall).run(deleted=True, erase_all=True)
     b.write("x", "1")
@@ -214,10 +214,10 @@ def test_a_disk_syncs_on_two_computers_when_one_mounts_it_over_nfs(
     a: Person, at_work: Person, b: Person
 ) -> None:
     for number in "02":
-        versions(b, number)
+        upload_versions(b, number)
         a.sync()
         assert [text for name, text in a.texts.items() if name[0] != "."] == [number]
-        versions(b, f"after {number}")
+        upload_versions(b, f"after {number}")
         with (
             patch.object(mounts, "file_system_type", lambda _: "nfs4"),
             patch.object(state_reset, "_GENERATION_ATTRIBUTE_PREFIX", "user.unseen."),
