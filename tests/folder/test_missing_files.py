@@ -389,7 +389,7 @@ def test_deleting_a_conflict_copy_while_it_is_not_synced_discards_no_version(
 
 
 # Incomplete directory listings
-def sync_seeing(who: Person, listed: set[str]) -> None:
+def sync_with_partial_listing(who: Person, listed: set[str]) -> None:
     """Sync on a disk that lists only some names. Expect a disk problem and no deletions."""
     real = listing.list_entries
     with patch.object(
@@ -407,7 +407,7 @@ def test_an_incomplete_directory_listing_deletes_nothing(
     a: Person, b: Person, listed: set[str]
 ) -> None:
     create_and_sync(a, b, "a", "b", "d/c")
-    sync_seeing(a, listed)
+    sync_with_partial_listing(a, listed)
     sync(b, a)
     assert a.all_contents == b.all_contents == ["a", "b", "d/c"]
 
@@ -419,6 +419,6 @@ def test_a_conflict_copy_missing_from_a_listing_is_not_treated_as_deleted(
     b.write("a", "by b")
     sync(a, b, a)
     before = a.texts
-    sync_seeing(a, {"a"})
+    sync_with_partial_listing(a, {"a"})
     sync(b, a)
     assert (a.texts, b.all_contents) == (before, ["by a", "by b"])
