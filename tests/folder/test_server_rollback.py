@@ -47,7 +47,7 @@ def unnamed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Node, "cluster", "")
 
 
-def killed_after_commit(who: Person) -> None:
+def sync_and_kill_after_commit(who: Person) -> None:
     """Run a pass that is killed before the first request after its commit."""
     answered: list[str] = []
 
@@ -72,7 +72,7 @@ def commit_and_lose(who: InProcessPerson, change: Callable[[], object]) -> None:
     who.sync()
     who.loop.run(who.host.back_up())
     change()
-    killed_after_commit(who)
+    sync_and_kill_after_commit(who)
     who.loop.run(who.host.restore_backup())
 
 
@@ -213,7 +213,7 @@ def test_a_deletion_by_a_client_that_saw_the_version_is_applied_locally(
     a: Person, b: Person
 ) -> None:
     a.create_files("x")
-    killed_after_commit(a)
+    sync_and_kill_after_commit(a)
     b.sync()
     b.delete("x")
     sync(b, a)
