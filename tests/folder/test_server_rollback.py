@@ -269,7 +269,7 @@ def test_edits_through_a_lagging_node_cause_no_conflict_with_own_versions(
     assert are_equal(a, b)
 
 
-class Lagging(NoMember):
+class LaggingMember(NoMember):
     """A member with a peer that has newer changes and is currently unreachable."""
 
     def peers(self) -> list[object]:
@@ -293,7 +293,7 @@ def test_a_version_that_a_node_has_not_received_yet_is_left_unchanged(
 ) -> None:
     if not is_named:
         monkeypatch.setattr(Node, "cluster", "")
-    switch_to_lagging_node(a, late := hosts(2, member=Lagging()))
+    switch_to_lagging_node(a, late := hosts(2, member=LaggingMember()))
     before = tree(a.path)
     for _ in range(2):
         a.sync(Options(direction=direction))
@@ -385,7 +385,7 @@ def test_a_lagging_node_does_not_bring_back_the_old_name_of_a_directory(
     inside: list[str],
     knows_of_lag: bool,
 ) -> None:
-    late = hosts(2, member=Lagging()) if knows_of_lag else hosts(2)
+    late = hosts(2, member=LaggingMember()) if knows_of_lag else hosts(2)
     a.create_files("other")
     for name in inside:
         (a.path / "old" / name).mkdir(parents=True) if name[-1] == "/" else a.create_files(
