@@ -57,7 +57,7 @@ def save(root: SafeRoot, text: str) -> None:
     (root.path / "saved").replace(root.path / "file")
 
 
-def every_change(root: SafeRoot, number: int) -> None:
+def run_every_file_operation(root: SafeRoot, number: int) -> None:
     """Perform each file system operation that a sync can perform, once."""
     name = f"file{number % 7}"
     with root.open_directory("a/b") as folder, translate_disk_errors("a/b"):
@@ -103,7 +103,7 @@ def test_nothing_outside_is_touched_while_folders_are_swapped_for_links(
     with running_concurrently(swap):
         while done < ROUNDS or refused < 2 * ROUNDS:
             try:
-                every_change(root, done + refused)
+                run_every_file_operation(root, done + refused)
                 done += 1
             except AeorError:
                 refused += 1
