@@ -257,7 +257,7 @@ def waiting(ledger: Ledger) -> int:
     return len(ledger.journal.held)
 
 
-async def hold(who: Person, *paths: str) -> None:
+async def trigger_deletion_hold(who: Person, *paths: str) -> None:
     """Exceed the deletion limit, and run the watcher until the deletions are held."""
     who.options = Options(max_delete=DeleteLimit.parse("0"))
     who.delete(*paths)
@@ -268,7 +268,7 @@ async def hold(who: Person, *paths: str) -> None:
 async def test_a_dry_run_does_not_use_up_a_release(a: Person) -> None:
     a.create_files("x", "y")
     await a.sync_async()
-    await hold(a, "x")
+    await trigger_deletion_hold(a, "x")
     with Ledger(a.ledger) as ledger:
         release_deletions(ledger, Side.REMOTE)
     assert not (await asyncio.to_thread(a.sync, replace(a.options, dry_run=True))).problems
@@ -279,7 +279,7 @@ async def test_a_held_deletion_of_a_file_also_holds_that_of_its_conflict_copy(
     a: Person, b: Person
 ) -> None:
     await asyncio.to_thread(create_conflict, a, b)
-    await hold(a, *a.names)
+    await trigger_deletion_hold(a, *a.names)
     await b.sync_async()
     assert b.all_contents == ["by a", "by b"]
     with Ledger(a.ledger) as ledger:
