@@ -41,7 +41,7 @@ def project(a: Person, b: Person) -> None:
     b.write("shop/build/deep/x", "secret")
 
 
-def leaked(who: Person) -> list[str]:
+def ignored_paths_on_server(who: Person) -> list[str]:
     """The ignored paths that the server has."""
     listed = who.root_request("POST", "/sync/diff", json={"paths": [f"{who.remote}/**"]}).json()[
         "changes"
@@ -74,11 +74,11 @@ def test_ignored_files_are_withheld_when_someone_else_removes_their_rule(
     a.sync()
     for _ in range(2):
         assert paths_and_reasons(b.sync().failures) == WITHHELD
-    assert leaked(a) == []
+    assert ignored_paths_on_server(a) == []
     assert b.read("shop/.env") == b.read("shop/build/deep/x") == "secret"
     assert release(b, "shop/.env") == ["shop/.env"]
     assert paths_and_reasons(b.sync().failures) == WITHHELD[1:]
-    assert leaked(a) == ["shop/.env"]
+    assert ignored_paths_on_server(a) == ["shop/.env"]
 
 
 @pytest.mark.usefixtures("project")
@@ -86,7 +86,7 @@ def test_ignored_files_are_uploaded_when_the_user_removes_their_rule(a: Person, 
     b.sync()
     b.write(RULES, "build/\n")
     assert not b.sync().problems
-    assert leaked(a) == ["shop/.env"]
+    assert ignored_paths_on_server(a) == ["shop/.env"]
 
 
 @pytest.mark.usefixtures("project")
@@ -95,7 +95,7 @@ def test_a_half_deleted_project_uploads_no_ignored_file(a: Person, b: Person) ->
     assert paths_and_reasons(b.sync().failures) == WITHHELD
     b.delete("shop")
     assert not b.sync().problems
-    assert leaked(a) == []
+    assert ignored_paths_on_server(a) == []
     b.write("shop/.env", "of another project")
     assert not b.sync().problems
 
@@ -105,7 +105,7 @@ def test_the_rules_of_a_project_that_was_moved_aside_withhold_nothing(b: Person)
     b.move("shop", "shop-old")
     b.write("shop/.env", "meant to be shared")
     assert not b.sync().problems
-    assert leaked(b) == ["shop/.env"]
+    assert ignored_paths_on_server(b) == ["shop/.env"]
 
 
 @pytest.mark.usefixtures("project")
@@ -122,7 +122,7 @@ def test_files_stay_withheld_through_saves_rebuilds_renames_and_other_rule_chang
     b.move("shop", "attic")
     for _ in range(2):
         assert [one.path for one in b.sync().failures] == ["attic/.env", "attic/build"]
-    assert leaked(a) == []
+    assert ignored_paths_on_server(a) == []
 
 
 @pytest.mark.usefixtures("project")
@@ -133,7 +133,7 @@ def test_a_file_that_is_ignored_again_is_no_longer_withheld(a: Person, b: Person
     assert not b.sync().problems
     b.write(RULES, "build/\n")
     assert not b.sync().problems
-    assert leaked(a) == ["shop/.env"]
+    assert ignored_paths_on_server(a) == ["shop/.env"]
 
 
 def test_an_edit_made_while_a_synced_file_was_ignored_is_withheld(a: Person, b: Person) -> None:
@@ -164,7 +164,7 @@ def test_ignored_files_are_withheld_whatever_happens_after_their_rule_was_remove
     if between == "dry run":
         assert paths_and_reasons(b.sync(Options(dry_run=True)).failures) == WITHHELD
     assert paths_and_reasons(b.sync().failures) == WITHHELD
-    assert leaked(a) == []
+    assert ignored_paths_on_server(a) == []
 
 
 @pytest.mark.usefixtures("project")
@@ -185,7 +185,7 @@ def test_a_directory_that_was_unreadable_when_a_rule_was_removed_is_withheld(
     with patch.object(listing, "read", fail):
         b.sync()
     assert [one.path for one in b.sync().failures] == ["shop/.env", "shop/sub"]
-    assert leaked(a) == []
+    assert ignored_paths_on_server(a) == []
 
 
 @pytest.mark.usefixtures("project")
@@ -205,7 +205,7 @@ async def test_a_watcher_withholds_ignored_files_and_uploads_them_once_released(
         await until(lambda: paths_and_reasons(b.folder.status().problems) == WITHHELD)
         b.create_files("shop/build/deep/y", "shop/later")
         await wait_for_content(a, "shop/later", "shop/later")
-        assert leaked(a) == []
+        assert ignored_paths_on_server(a) == []
         release(b, "")
         await wait_for_content(a, "shop/.env", "secret")
         await until(lambda: not b.folder.status().problems)
@@ -232,7 +232,7 @@ async def test_a_copied_project_is_not_uploaded_before_its_ignore_file_has_arriv
         a.create_files("shop/main.js")
         await wait_for_content(b, "shop/main.js", "shop/main.js")
         await wait_for_content(b, RULES, ".env\nbuild/\n")
-    assert leaked(a) == []
+    assert ignored_paths_on_server(a) == []
 
 
 async def test_a_renamed_directory_does_not_wait(
@@ -289,7 +289,7 @@ def test_a_single_run_waits_for_a_directory_that_grows_during_the_run(
     monkeypatch.setattr(_PlanBuilder, "build", copy_on)
     monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 0.1)
     assert a.sync().uploaded == 2
-    assert leaked(a) == []
+    assert ignored_paths_on_server(a) == []
 
 
 @pytest.mark.usefixtures("project")
