@@ -31,7 +31,7 @@ def _umask() -> Iterator[None]:
     os.umask(before)
 
 
-def sync_strictly(who: Person) -> None:
+def sync_with_strict_umask(who: Person) -> None:
     """Run one pass with umask 077."""
     os.umask(0o077)
     who.sync()
@@ -58,10 +58,10 @@ def test_an_edit_under_umask_077_leaves_the_mode_of_other_copies(
 ) -> None:
     b.create_files("f")
     b.sync()
-    sync_strictly(a)
+    sync_with_strict_umask(a)
     for text in ("edited", "edited again"):
         a.write("f", text)
-        sync_strictly(a) if strict_upload else a.sync()
+        sync_with_strict_umask(a) if strict_upload else a.sync()
         sync(b, c)
         assert (b.read("f"), mode(a), mode(b), mode(c)) == (text, 0o600, 0o644, 0o644)
 
@@ -71,10 +71,10 @@ def test_a_rename_under_umask_077_leaves_the_mode_of_other_copies(a: Person, b: 
     chmod(b, 0o600, "site/key")
     chmod(b, 0o700, "ssh")
     b.sync()
-    sync_strictly(a)
+    sync_with_strict_umask(a)
     a.move("site", "www")
     a.move("ssh", "keys")
-    sync_strictly(a)
+    sync_with_strict_umask(a)
     b.sync()
     expected = {"www": 0o755, "www/pages": 0o755, "www/pages/f": 0o644, "www/key": 0o600}
     expected |= {"keys": 0o700, "keys/id": 0o644}
@@ -86,9 +86,9 @@ def test_editing_a_conflict_copy_under_umask_077_leaves_its_mode(a: Person, b: P
     for path in sorted(a.path.iterdir()):
         path.unlink()
     a.ledger.unlink()
-    sync_strictly(a)
+    sync_with_strict_umask(a)
     a.write(a.copies[0], "edited copy")
-    sync_strictly(a)
+    sync_with_strict_umask(a)
     b.sync()
     assert (b.read(b.copies[0]), mode(b, b.copies[0]), mode(b)) == ("edited copy", 0o644, 0o644)
 
@@ -117,16 +117,16 @@ def test_a_widened_mode_reaches_offline_clients_as_far_as_their_umask_allows(
 ) -> None:
     a, away, strict, new = map(person, ("a", "away", "strict", "new"))
     share_private(a, away)
-    sync_strictly(strict)
+    sync_with_strict_umask(strict)
     chmod(a, 0o644)
     a.sync()
     reply = a.root_request("PUT", f"/files{a.remote}/f", content=b"edited through the API")
     sync(away, new)
-    sync_strictly(strict)
+    sync_with_strict_umask(strict)
     assert (mode(away), mode(new), mode(strict)) == (0o644, 0o644, 0o600)
     assert reply.json()["content_type"] == "text/plain"
     strict.write("f", "edited")
-    sync_strictly(strict)
+    sync_with_strict_umask(strict)
     away.sync()
     assert (away.read("f"), mode(away)) == ("edited", 0o644)
 
@@ -198,14 +198,14 @@ def test_permissions_are_learned_for_files_that_an_older_client_synced(
     b.create_files("open", "private")
     chmod(b, 0o600, "private")
     b.sync()
-    sync_strictly(a)
+    sync_with_strict_umask(a)
     for who in (a, b):
         forget_permissions(who.ledger)
-    sync_strictly(a)
+    sync_with_strict_umask(a)
     b.sync()
     a.write("open", "edited")
     chmod(b, 0o644, "private")
-    sync_strictly(a)
+    sync_with_strict_umask(a)
     b.sync()
     told = [
         a.root_request("GET", f"/files{a.remote}/{name}").headers for name in ("open", "private")
