@@ -45,17 +45,17 @@ def opened(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return names
 
 
-def numbered(head: str, count: int) -> list[str]:
+def numbered_names(head: str, count: int) -> list[str]:
     return [f"{head}{number:02}" for number in range(count)]
 
 
 def test_a_new_file_is_opened_once_and_the_mount_table_is_not_read_per_file(
     a: Person, b: Person, opened: list[str]
 ) -> None:
-    a.create_files(*numbered("folder/", 60))
+    a.create_files(*numbered_names("folder/", 60))
     with patch.object(mounts, "_read_mountinfo", wraps=mounts._read_mountinfo) as read:
         assert a.sync().uploaded == 61
-        assert sorted(opened) == numbered("", 60)
+        assert sorted(opened) == numbered_names("", 60)
         assert read.call_count < 50
         read.reset_mock()
         assert b.sync().downloaded == 61
@@ -78,7 +78,7 @@ def test_consecutive_download_batches_share_their_fsyncs(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(pull, "MAX_BATCH_FILES", 10)
-    a.create_files(*numbered("f", 30))
+    a.create_files(*numbered_names("f", 30))
     a.sync()
     synced = record_calls(monkeypatch, SafeRoot, "sync")
     assert b.sync().downloaded == 30
@@ -205,7 +205,7 @@ def test_a_directory_rename_transfers_no_content_and_is_no_mass_deletion(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a.options = Options()
-    create_and_sync(a, b, *numbered("old/deep/", 40))
+    create_and_sync(a, b, *numbered_names("old/deep/", 40))
     a.move("old", "new")
     sent = a.sync()
     assert Moved("old/deep/07", "new/deep/07", Side.REMOTE) in a.events
@@ -219,7 +219,7 @@ def test_a_directory_rename_transfers_no_content_and_is_no_mass_deletion(
 def test_only_edited_files_are_read_in_a_renamed_directory(
     a: Person, b: Person, opened: list[str]
 ) -> None:
-    a.create_files(*numbered("before/", 5))
+    a.create_files(*numbered_names("before/", 5))
     time.sleep(2 * TIMESTAMP_RESOLUTION_NS / 1e9)
     a.sync()
     was = (a.path / "before/03").stat()
@@ -236,7 +236,7 @@ def test_only_edited_files_are_read_in_a_renamed_directory(
 def test_both_halves_of_a_move_are_in_the_same_commit(
     a: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    a.create_files(*numbered("before/", 15))
+    a.create_files(*numbered_names("before/", 15))
     a.sync()
     a.move("before", "after")
     monkeypatch.setattr(push, "MAX_CHANGES_PER_COMMIT", 10)
@@ -266,7 +266,7 @@ def test_each_commit_needs_one_durable_ledger_transaction(
     monkeypatch.setattr(push, "MAX_CHANGES_PER_COMMIT", 2)
     for commits in (2, 7):
         lasting.append(0)
-        a.create_files(*numbered(f"new{commits}-", 2 * commits))
+        a.create_files(*numbered_names(f"new{commits}-", 2 * commits))
         assert a.sync().uploaded == 2 * commits
     # One durable write per commit, for its name. Its result is written with the next name.
     assert lasting[1] - lasting[0] == 5
@@ -277,7 +277,7 @@ def test_a_commit_is_recorded_during_the_next_one_even_if_that_one_fails(
 ) -> None:
     a.sync()
     monkeypatch.setattr(push, "MAX_CHANGES_PER_COMMIT", 2)
-    a.create_files(*numbered("file", 8))
+    a.create_files(*numbered_names("file", 8))
     commit, record, close = SyncCalls.commit, PassContext.record_commit, TransferManager.close
     begun = [threading.Event() for _ in range(3)]
     recorded, recorded_at_end, under_way = [], [], []
