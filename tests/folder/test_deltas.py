@@ -29,7 +29,7 @@ def data(a: Person, b: Person, big: bytes, size: int) -> bytes:
 small_and_large = pytest.mark.parametrize("size", [200_000, 1_500_000], ids=["small", "large"])
 
 
-def edited(data: bytes, count: int) -> bytes:
+def with_random_edits(data: bytes, count: int) -> bytes:
     source, changed = Random(3), bytearray(data)
     for _ in range(count):
         at = source.randrange(len(data) - 8)
@@ -49,7 +49,7 @@ def measure_transfer(a: Person, b: Person, data: bytes) -> tuple[int, int]:
 def test_edited_files_transfer_little_data_in_both_directions(
     a: Person, b: Person, data: bytes
 ) -> None:
-    data, half = edited(data, 10), len(data) // 2
+    data, half = with_random_edits(data, 10), len(data) // 2
     changes = {"edited": data, "grown": b"!" + data, "shrunk": data[:half] + data[half + 99 :]}
     for what, changed in changes.items():
         sent, received = measure_transfer(a, b, changed)
@@ -75,7 +75,7 @@ def test_a_server_without_delta_support_gets_no_delta_requests(
     for call in ("parts", "send_recipes"):
         monkeypatch.delattr(SyncCalls, call)
     with patch.object(SyncCalls, "supports_deltas", return_value=False):
-        assert min(measure_transfer(a, b, edited(data, 1))) > 60_000
+        assert min(measure_transfer(a, b, with_random_edits(data, 1))) > 60_000
 
 
 @small_and_large
@@ -98,7 +98,7 @@ def test_a_corrupt_delta_falls_back_to_whole_chunks_in_both_directions(
 
     monkeypatch.setattr(SyncCalls, "send_recipes", send_spoiled)
     monkeypatch.setattr(SyncCalls, "chunks", fetch_spoiled)
-    assert min(measure_transfer(a, b, edited(data, 3))) > 60_000
+    assert min(measure_transfer(a, b, with_random_edits(data, 3))) > 60_000
 
 
 @pytest.mark.parametrize("size", [1000, 200_000, 1_500_000])
