@@ -28,7 +28,7 @@ from tests.folder.scenarios import (
     paths_and_reasons,
     sync,
 )
-from tests.folder.test_git import commit, git, subjects
+from tests.folder.test_git import commit, git, commit_subjects
 from tests.support.hosts import Host
 from tests.support.nodes import NodeProcess
 from tests.support.private import PrivateFolderSetup
@@ -346,7 +346,7 @@ def test_a_deleted_repository_with_new_commits_stays_whole(a, b, repository: Pat
     sync(b, a)
     for place in (repository, a.path / "r"):
         git(place, "fsck --strict")
-        assert subjects(place) == ["two", "one"]
+        assert commit_subjects(place) == ["two", "one"]
 
 
 def test_a_deleted_branch_stays_deleted_and_its_objects_stay(a: Person, b: Person) -> None:
@@ -363,7 +363,7 @@ def test_a_deleted_branch_stays_deleted_and_its_objects_stay(a: Person, b: Perso
     delete_ledger(b)
     b.sync()
     assert git(b.path, "branch --format=%(refname:short)").split() == ["main", "mine"]
-    assert subjects(b.path, "mine") == ["two", "one"]
+    assert commit_subjects(b.path, "mine") == ["two", "one"]
 
 
 # Private folders

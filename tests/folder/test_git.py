@@ -38,7 +38,7 @@ def refresh(who: Person) -> None:
     git(who.path, "status")
 
 
-def subjects(place: Path, branch: str = "HEAD") -> list[str]:
+def commit_subjects(place: Path, branch: str = "HEAD") -> list[str]:
     return git(place, "log --format=%s", branch).split()
 
 
@@ -48,7 +48,7 @@ def branches(place: Path) -> list[str]:
 
 def is_intact(who: Person, *names: str) -> bool:
     git(who.path, "fsck --strict")
-    return git(who.path, "status --porcelain") == "" and subjects(who.path) == list(names)
+    return git(who.path, "status --porcelain") == "" and commit_subjects(who.path) == list(names)
 
 
 def sync_without_conflicts(*people: Person) -> None:
@@ -119,7 +119,7 @@ def test_git_open_in_a_submodule_makes_no_conflict(
     os.utime(b.path / "libs/ours/one")
     git(b.path / "libs/ours", "status")
     sync_without_conflicts(a, b, a)
-    assert subjects(a.path / "libs/ours") == subjects(b.path / "libs/ours") == ["two", "one"]
+    assert commit_subjects(a.path / "libs/ours") == commit_subjects(b.path / "libs/ours") == ["two", "one"]
 
 
 def test_a_submodule_branch_is_never_treated_as_git_bookkeeping(person: PersonFactory) -> None:
@@ -229,8 +229,8 @@ def test_commits_that_only_an_old_copy_has_stay_on_branches(
     assert any(isinstance(one, Noted) and rescued in one.message for one in copy.events)
     for who in (a, copy):
         assert branches(who.path) == ["main", rescued, "only/here"]
-        assert subjects(who.path) == ["two", "one"]
-        assert subjects(who.path, rescued) == ["three", "one"]
+        assert commit_subjects(who.path) == ["two", "one"]
+        assert commit_subjects(who.path, rescued) == ["three", "one"]
         assert not who.copies
 
 
@@ -248,7 +248,7 @@ def test_an_old_copy_of_a_bare_repository_rewinds_no_branch(
     git(a.path / "ours", "gc -q")
     sync(a, copy, a)
     for who in (a, copy):
-        assert (subjects(who.path / "ours"), branches(who.path / "ours")) == (
+        assert (commit_subjects(who.path / "ours"), branches(who.path / "ours")) == (
             ["two", "one"],
             ["main"],
         )
