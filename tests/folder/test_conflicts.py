@@ -199,7 +199,12 @@ def test_moving_one_of_several_conflict_copies_over_the_main_file_keeps_it(
     wanted = set(contents_with_copies(a)[1:])
     a.move(a.copies[0], "f.txt")
     sync(*(a, b, c) * 2)
-    assert set(contents_with_copies(a)) == set(contents_with_copies(b)) == set(contents_with_copies(c)) == wanted
+    assert (
+        set(contents_with_copies(a))
+        == set(contents_with_copies(b))
+        == set(contents_with_copies(c))
+        == wanted
+    )
 
 
 # Several users act on a conflict concurrently
@@ -241,7 +246,9 @@ def test_an_edit_made_while_deleting_the_conflict_copy_is_kept(a: Person, b: Per
     a.write("f.txt", "by b, and then by a")
     b.delete("f.txt")
     sync(b, a, b, a)
-    assert contents_with_copies(a) == contents_with_copies(b) == ["by b, and then by a", "by a"]  # b kept it
+    assert (
+        contents_with_copies(a) == contents_with_copies(b) == ["by b, and then by a", "by a"]
+    )  # b kept it
 
 
 def test_three_different_concurrent_resolutions_do_not_lose_all_versions(

@@ -28,7 +28,7 @@ from tests.folder.scenarios import (
     paths_and_reasons,
     sync,
 )
-from tests.folder.test_git import commit, git, commit_subjects
+from tests.folder.test_git import commit, commit_subjects, git
 from tests.support.hosts import Host
 from tests.support.nodes import NodeProcess
 from tests.support.private import PrivateFolderSetup

@@ -32,7 +32,7 @@ def init_repository(who: Person) -> None:
     commit(who, "one")
 
 
-def refresh(who: Person) -> None:
+def refresh_git_index(who: Person) -> None:
     """Run ``git status`` so that git rewrites its index, as editors often do."""
     os.utime(who.path / "one")
     git(who.path, "status")
@@ -78,7 +78,7 @@ def test_git_open_on_two_machines_makes_no_conflicts_and_loses_no_commit(
     a: Person, b: Person, *, is_first: bool
 ) -> None:
     commit(a, "two")
-    refresh(b)
+    refresh_git_index(b)
     sync_without_conflicts(*((a, b, a) if is_first else (b, a, b)))
     assert is_intact(a, "two", "one")
     assert is_intact(b, "two", "one")
@@ -119,7 +119,11 @@ def test_git_open_in_a_submodule_makes_no_conflict(
     os.utime(b.path / "libs/ours/one")
     git(b.path / "libs/ours", "status")
     sync_without_conflicts(a, b, a)
-    assert commit_subjects(a.path / "libs/ours") == commit_subjects(b.path / "libs/ours") == ["two", "one"]
+    assert (
+        commit_subjects(a.path / "libs/ours")
+        == commit_subjects(b.path / "libs/ours")
+        == ["two", "one"]
+    )
 
 
 def test_a_submodule_branch_is_never_treated_as_git_bookkeeping(person: PersonFactory) -> None:
@@ -166,7 +170,7 @@ def test_git_gc_on_an_outdated_machine_rewinds_no_branch(
     git(a.path, "gc -q")
     git(b.path, "branch other")
     git(b.path, "gc -q")
-    refresh(b)
+    refresh_git_index(b)
     sync_without_conflicts(*((a, b, a) if is_first else (b, a, b)))
     for who in (a, b):
         assert is_intact(who, "two", "one")

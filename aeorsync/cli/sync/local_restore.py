@@ -157,7 +157,8 @@ class LocalFolder:
     def inner_folders(self) -> list[Path]:
         """Return the other synced folders inside the restored path."""
         known = {
-            Path(stored.local) for _, stored in FolderRegistry(app_directory("XDG_STATE_HOME")).all()
+            Path(stored.local)
+            for _, stored in FolderRegistry(app_directory("XDG_STATE_HOME")).all()
         }
         return sorted(one for one in known if self.path in one.parents and one.is_dir())
 

@@ -176,7 +176,9 @@ def _describe_state(stored: StatusRecord, client: ClientState) -> str:
         case FolderState.CONFLICTS:
             text = "in sync, " * is_current + f"{stored.conflict_count} in conflict"
         case FolderState.PROBLEMS:
-            text = f"not in sync: {stored.problem_count} problem{'s' * (stored.problem_count != 1)}"
+            text = (
+                f"not in sync: {stored.problem_count} problem{'s' * (stored.problem_count != 1)}"
+            )
         case FolderState.OFFLINE:
             since = format_time_ago(stored.offline_since)
             text = f"offline for {_strip_ago(since)}" if is_current else f"went offline {since}"

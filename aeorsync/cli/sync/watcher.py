@@ -182,7 +182,10 @@ class Watcher:
         record = self._registry.find_or_new(folder.local, folder.remote.url, folder.remote.path)
         options = StoredOptions.from_options(folder.options(folder.max_delete))
         stored = record.read()
-        if stored is None or (stored.direction, stored.options) != (folder.direction.value, options):
+        if stored is None or (stored.direction, stored.options) != (
+            folder.direction.value,
+            options,
+        ):
             return False
         pair.update_from_record(record, stored)
         if pair.knows_folder:

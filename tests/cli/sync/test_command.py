@@ -135,7 +135,9 @@ def read_status_record(home: Path) -> StatusRecord:
 
 
 def test_a_folder_in_sync_exits_with_0_and_is_recorded(sync: Call, home: Path) -> None:
-    FakeFolderSync.play = pass_returning(Outcome(uploaded=1), events.Uploaded("a.txt", 1200, is_new=True))
+    FakeFolderSync.play = pass_returning(
+        Outcome(uploaded=1), events.Uploaded("a.txt", 1200, is_new=True)
+    )
     out = sync("docs", URL).out
     assert "uploaded a.txt (1.2 kB)" in out
     assert "1 uploaded" in out
@@ -215,7 +217,9 @@ def test_json_is_one_event_a_line(sync: Call, home: Path) -> None:
         events.Conflicted("a.txt", COPIES.copies),
         TROUBLE,
     )
-    FakeFolderSync.play = pass_returning(Outcome(deleted_remote=1, conflicts=1, problems=(TROUBLE,)), *told)
+    FakeFolderSync.play = pass_returning(
+        Outcome(deleted_remote=1, conflicts=1, problems=(TROUBLE,)), *told
+    )
     FakeFolderSync.current_status = Status(problems=(TROUBLE,))
     lines = [
         json.loads(line)
@@ -238,7 +242,9 @@ def test_quiet_prints_only_conflicts_and_problems(sync: Call) -> None:
 
 
 def test_names_cannot_write_to_the_terminal(sync: Call) -> None:
-    FakeFolderSync.play = pass_returning(Outcome(), events.Uploaded("[red]\x1b[2Jx\n", 1, is_new=True))
+    FakeFolderSync.play = pass_returning(
+        Outcome(), events.Uploaded("[red]\x1b[2Jx\n", 1, is_new=True)
+    )
     out = sync("docs", URL).out
     assert "\x1b" not in out
     assert "[red]\\x1b[2Jx\\n" in out

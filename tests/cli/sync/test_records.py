@@ -21,7 +21,9 @@ def home(tmp_path: Path) -> Iterator[Path]:
     assert (tmp_path / "docs/a.txt").read_text() == "a"
 
 
-def create_folder_record(home: Path, url: str, state: FolderState = FolderState.SYNCED) -> FolderRecord:
+def create_folder_record(
+    home: Path, url: str, state: FolderState = FolderState.SYNCED
+) -> FolderRecord:
     place = FolderRegistry(home / "state/aeorsync").new_record(home / "docs", url, "/docs")
     place.create_directory()
     place.write(StatusRecord(local=str(home / "docs"), url=url, path="/docs", state=state))
