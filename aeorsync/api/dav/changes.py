@@ -210,7 +210,7 @@ def _check_put(call: Call, headers: Headers, mtime: int | None) -> tuple[TreePat
         gate.require_writable(path, Op.CREATE, Op.UPDATE)
         existing = view.visible_at(path)
         base = ClientReads(call, view).base_vector_for_write(
-            path, names_etag=_is_etag_conditional(headers, gate.tags, existing)
+            path, names_etag=_is_etag_conditional(headers, gate.etags, existing)
         )
     # A restored file may have this very mtime, and still show another date.
     is_restored = (
@@ -328,7 +328,7 @@ def _check_delete(call: Call) -> tuple[TreePath, TreePath, bool]:
         reject_symlink_ancestor(view, parse_dav_path(call.raw_path), call.caller.access)
         gate.require_writable(gate.path, Op.DELETE, is_deep=True)
         names_etag = _is_etag_conditional(
-            request_headers(call), gate.tags, view.visible_at(gate.path)
+            request_headers(call), gate.etags, view.visible_at(gate.path)
         )
         return gate.path, gate.content_path(gate.path), names_etag
 

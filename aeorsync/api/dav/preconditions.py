@@ -144,7 +144,7 @@ class WritePreconditions:
         lists = [part for line in lines for part in parse_if(line)]
         named = [one for part in lists for one in part.conditions]
         self.lock_tokens = {one.token for one in named if one.token}  # the client's lock tokens
-        self.tags = {one.tag for one in named if one.tag and not one.is_negated}
+        self.etags = {one.tag for one in named if one.tag and not one.is_negated}
         if lists and not any(
             all(
                 self._evaluate_condition(part.address, one) != one.is_negated
