@@ -163,7 +163,7 @@ class _MoveOrCopy:
     path: TreePath
     content_path: TreePath  # where its content is; see `WritePreconditions.content_path`
     to: TreePath
-    replaces: bool  # whether it may replace an existing entry
+    may_overwrite: bool  # whether it may replace an existing entry
     is_move: bool
 
     @classmethod
@@ -196,7 +196,7 @@ class _MoveOrCopy:
     async def commit(self) -> Response:
         """Make the change, and return the response."""
         call = self.call
-        if self.replaces:
+        if self.may_overwrite:
             await snapshot_before_delete(call, self.to)
         ready = await prepare_if_large(call, self.path, self._apply)
         committing = call.commit(
@@ -216,7 +216,7 @@ class _MoveOrCopy:
             source = content = VisibleVersions(conflict_copy.version)
         kind = Kind.DIRECTORY if source is None else source.winner.kind
         exists = is_path_occupied(draft, self.to, access, kind)
-        if exists and not self.replaces:
+        if exists and not self.may_overwrite:
             raise PreconditionError(f"{self.to} already exists; nothing was changed")
         require_parent_folder(draft, self.to)
         if self.is_move:
