@@ -322,7 +322,7 @@ async def delete(call: Call) -> Response:
 
 
 def _check_delete(call: Call) -> tuple[TreePath, TreePath, bool]:
-    """Return the path to delete, its `WritePreconditions.content_path`, and `_is_etag_conditional`."""
+    """Return the path to delete, its content path, and whether the request names an ETag."""
     with call.node.tree.view() as view:
         gate = WritePreconditions(call, view)
         reject_symlink_ancestor(view, parse_dav_path(call.raw_path), call.caller.access)
