@@ -100,8 +100,8 @@ class DeadProperties:
                 > MAX_LENGTH_PER_PATH
             ):
                 raise DiskFullError(
-                    f"a file or folder may have at most {MAX_LENGTH_PER_PATH // KIB} KiB of properties;"
-                    " nothing was changed"
+                    f"a file or folder may have at most {MAX_LENGTH_PER_PATH // KIB} KiB of "
+                    "properties; nothing was changed"
                 )
             data = _RECORDS.encoding.encode(properties)
             cost = _record_cost(path, data)

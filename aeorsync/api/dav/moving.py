@@ -133,9 +133,9 @@ def _read_destination(call: Call) -> TreePath:
         raise BadRequestError(f"the Destination header is not a URL: {text[:200]}") from error
     if destination_url.hostname != request_host.hostname or is_other_port:
         raise OtherHostError(
-            f"the destination is on {destination_url.netloc[:200]}, but the request is for"
-            f" {request_host.netloc[:200]}; nothing was changed. A proxy must pass on the Host header, or"
-            " set X-Forwarded-For"
+            f"the destination is on {destination_url.netloc[:200]}, but the request is for "
+            f"{request_host.netloc[:200]}; nothing was changed. A proxy must pass on the Host "
+            "header, or set X-Forwarded-For"
         )
     return path
 
