@@ -182,7 +182,7 @@ def _is_hidden(view: View, visit: LinkVisit, path: TreePath, version: Version | 
 
 
 def _visible_item(
-    view: View, visit: LinkVisit, child: Child, counted: Callable[[], "_FolderTotals"]
+    view: View, visit: LinkVisit, child: Child, get_totals: Callable[[], "_FolderTotals"]
 ) -> SharedItem | None:
     """Return a listing item, or None if the link hides the entry."""
     if child.version is not None and child.kind == Kind.FILE:
@@ -196,7 +196,7 @@ def _visible_item(
     name = paths.name(child.path)
     if found.visible is not None and found.kind != Kind.DIRECTORY:
         return _file_item(name, found.visible.winner)
-    totals = counted()
+    totals = get_totals()
     is_counted = totals.is_complete and found.path == child.path
     return SharedItem(
         name=name,
@@ -256,12 +256,12 @@ async def send_contents(visit: LinkVisit) -> Response:
     name = paths.name(found.requested_path) or visit.link.title
     if found.kind == Kind.DIRECTORY:
         if is_head:
-            whole = Response(media_type="application/zip")
-            del whole.headers["content-length"]
+            archive = Response(media_type="application/zip")
+            del archive.headers["content-length"]
         else:
-            whole = await _download_archive(visit, found)
+            archive = await _download_archive(visit, found)
             await count_download(visit)
-        return _as_attachment(f"{name}.zip", whole)
+        return _as_attachment(f"{name}.zip", archive)
     headers = call.headers()
     if visit.link.downloads is not None and not visit.is_counted:
         headers.pop(b"range", None)  # each request counts, so send the whole file
