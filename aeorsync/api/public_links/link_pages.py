@@ -143,8 +143,8 @@ def _select_responder(call: Call) -> Callable[[LinkVisit], Awaitable[Response]] 
     fields = call.headers()
     if query.all_values("download") or query.all_values("preview"):
         return contents.send_contents
-    wanted = fields.get(b"accept", b"")
-    if b"application/json" in wanted and b"text/html" not in wanted:
+    accept = fields.get(b"accept", b"")
+    if b"application/json" in accept and b"text/html" not in accept:
         return contents.list_contents
     is_program = fields.get(b"user-agent", b"").lower().startswith(_DOWNLOAD_TOOL_AGENTS)
     return contents.send_contents if is_program else None
