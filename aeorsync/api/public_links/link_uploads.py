@@ -125,25 +125,25 @@ async def _store_upload(call: Call, link_visit: LinkVisit, body: UploadBody) -> 
     """Receive a file and commit it under an unused name."""
     headers = call.headers()
     head, store = await receive_file(call, body)
-    stated = headers.get(b"x-aeorsync-mtime")
-    kind = media_types.content_type(
+    mtime_header = headers.get(b"x-aeorsync-mtime")
+    content_type = media_types.content_type(
         headers.get(b"content-type"), paths.name(link_visit.path), head
     )
-    mtime = None if stated is None else parse_mtime(stated.decode("latin-1"))
+    mtime = None if mtime_header is None else parse_mtime(mtime_header.decode("latin-1"))
     intent = msgspec.structs.replace(call.intent, author=link_visit.call.caller.author_mark)
     await call.stop_if_retry()
     # During the upload, the link may have expired or its folder may have moved.
     link_visit = await authenticate_visit(call)
-    adding = _AddFileOperation(link_visit, lambda: FileState(store(), kind, mtime=mtime))
+    add_file = _AddFileOperation(link_visit, lambda: FileState(store(), content_type, mtime=mtime))
     try:
         reply = await replace(link_visit.call, intent=intent).commit(
-            lambda by: call.node.repository.commit(adding, by),
+            lambda by: call.node.repository.commit(add_file, by),
             lambda size: json_response(HandedIn(handed_in=True, size=size), 201),
         )
     except (NotFoundError, ConflictError, ReadOnlyError) as error:
         # These errors contain paths that the visitor must not see.
         raise DeniedError("this file cannot be uploaded now; contact the link's sender") from error
-    publish_link_use(link_visit, "hand_in", adding.path)
+    publish_link_use(link_visit, "hand_in", add_file.path)
     return reply
 
 
