@@ -81,21 +81,21 @@ class LinkVisit:
 
     def make_pass(self, purpose: str) -> str:
         """Return a new pass for this link."""
-        until = self.call.node.wall.now_ms() // 1000 + PASS_LIFETIME_S
-        return f"{until}.{self._signature(purpose, until)}"
+        expires_at = self.call.node.wall.now_ms() // 1000 + PASS_LIFETIME_S
+        return f"{expires_at}.{self._signature(purpose, expires_at)}"
 
     def is_valid_pass(self, text: str, purpose: str) -> bool:
         """Whether a string is an unexpired pass of this link for this purpose."""
         now_ms = self.call.node.wall.now_ms()
-        digits, _, proof = text.partition(".")
+        digits, _, signature = text.partition(".")
         if not (digits.isascii() and digits.isdigit() and len(digits) <= len(str(now_ms))):
             return False
-        until = int(digits)
-        wanted = self._signature(purpose, until)
-        return now_ms // 1000 < until and hmac.compare_digest(proof.encode(), wanted.encode())
+        expires_at = int(digits)
+        expected = self._signature(purpose, expires_at)
+        return now_ms // 1000 < expires_at and hmac.compare_digest(signature.encode(), expected.encode())
 
-    def _signature(self, purpose: str, until: int) -> str:
-        message = self.call.node.seal_secret + f"{until}\0{self.key.key_id}\0{purpose}".encode()
+    def _signature(self, purpose: str, expires_at: int) -> str:
+        message = self.call.node.seal_secret + f"{expires_at}\0{self.key.key_id}\0{purpose}".encode()
         return blake3(message, derive_key_context=_SIGNATURE_CONTEXT).hexdigest()[:32]
 
     def download_purpose(self) -> str:
@@ -119,7 +119,7 @@ async def authenticate_visit(call: Call) -> LinkVisit:
     found = await blocking.run(_find_link, node, secret)
     if found is None:
         raise NotFoundError("this link does not exist; check that you copied the whole URL")
-    key, link, access, use = found
+    key, link, access, usage = found
     if not key.is_usable(node.wall.now_ms()) or access is None:
         raise LinkExpiredError("this link is no longer valid; ask the sender for a new link")
     visit = LinkVisit(
@@ -130,7 +130,7 @@ async def authenticate_visit(call: Call) -> LinkVisit:
         subpath=below.strip("/"),
     )
     visit = replace(visit, is_counted=_has_download_pass(visit))
-    if link.downloads is not None and use.downloads >= link.downloads and not visit.is_counted:
+    if link.downloads is not None and usage.downloads >= link.downloads and not visit.is_counted:
         raise LinkExpiredError("this link has reached its download limit; contact the sender")
     visit = replace(visit, cookie=await _check_password(visit))
     if await blocking.run(_is_suspended, node, key, link):
@@ -185,19 +185,19 @@ async def _check_password(visit: LinkVisit) -> str | None:
         name, _, text = part.strip().partition("=")
         if name == _COOKIE_NAME and visit.is_valid_pass(text, stored):
             return None
-    kind, _, given = fields.get(b"authorization", b"").partition(b" ")
+    kind, _, encoded = fields.get(b"authorization", b"").partition(b" ")
     if kind.lower() != b"basic":
         raise UnauthorizedError("this link requires a password; ask the sender for it")
-    password = credentials.read_password(given).encode("latin-1").decode(errors="replace")
+    password = credentials.read_password(encoded).encode("latin-1").decode(errors="replace")
     address, _ = scope.get("client") or ("unknown", 0)
     if not await node.limits.link_passwords.check(
         visit.key.key_id, stored, password, address, node.wall.monotonic()
     ):
         raise UnauthorizedError("the password for this link is incorrect")
     secure = "; Secure" if scope.get("scheme") == "https" else ""
-    new_pass = visit.make_pass(stored)
+    access_token = visit.make_pass(stored)
     attributes = f"Path={visit.link_url}; Max-Age={PASS_LIFETIME_S}"
-    return f"{_COOKIE_NAME}={new_pass}; {attributes}; HttpOnly; SameSite=Lax{secure}"
+    return f"{_COOKIE_NAME}={access_token}; {attributes}; HttpOnly; SameSite=Lax{secure}"
 
 
 async def count_download(visit: LinkVisit) -> None:
@@ -208,10 +208,10 @@ async def count_download(visit: LinkVisit) -> None:
     if visit.is_counted:
         return
     node, key = visit.call.node, visit.key
-    use, record_use = LinkUsage(downloads=1, last_used_at=node.wall.now_ms()), node.record_link_use
+    usage, record_use = LinkUsage(downloads=1, last_used_at=node.wall.now_ms()), node.record_link_use
     if visit.link.downloads is not None:
-        await blocking.await_result(record_use(key, use))
-    elif not await node.limits.link_usage.count(key, use, node.wall.monotonic(), record_use):
+        await blocking.await_result(record_use(key, usage))
+    elif not await node.limits.link_usage.count(key, usage, node.wall.monotonic(), record_use):
         return
     publish_link_use(visit, "download", visit.path)
 
