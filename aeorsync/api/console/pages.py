@@ -143,9 +143,9 @@ class ConsolePages:
         return _not_ready_page(not_ready) if not_ready is not None and is_page else None
 
 
-def _load_static_files(folder: Traversable, above: str = "") -> Iterator[tuple[str, _StaticFile]]:
+def _load_static_files(folder: Traversable, prefix: str = "") -> Iterator[tuple[str, _StaticFile]]:
     for one in folder.iterdir():
-        name = above + one.name
+        name = prefix + one.name
         if one.is_dir():
             yield from _load_static_files(one, f"{name}/")
         else:
