@@ -153,7 +153,7 @@ class _MeteredBody(UploadBody):
     def __init__(
         self, link_visit: LinkVisit, headers: Headers, before: LinkUsage, meter: UploadMeter
     ) -> None:
-        self._link, self._before, self._meter = link_visit.link, before, meter
+        self._link, self._previous_usage, self._meter = link_visit.link, before, meter
         super().__init__(link_visit.call, headers)
 
     async def read_piece(self) -> bytes:
@@ -163,7 +163,7 @@ class _MeteredBody(UploadBody):
 
     def _check_max_size(self) -> None:
         super()._check_max_size()
-        check_link_limits(self._link, self._before + LinkUsage(handed_in=1, size=self._size))
+        check_link_limits(self._link, self._previous_usage + LinkUsage(handed_in=1, size=self._size))
 
 
 class _AddFileOperation:
