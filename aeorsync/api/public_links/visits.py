@@ -79,7 +79,7 @@ class LinkVisit:
         """The path in the tree."""
         return paths.parse(f"{self.link.path}/{self.subpath}")
 
-    def make_pass(self, purpose: str) -> str:
+    def create_access_token(self, purpose: str) -> str:
         """Return a new pass for this link."""
         expires_at = self.call.node.wall.now_ms() // 1000 + PASS_LIFETIME_S
         return f"{expires_at}.{self._signature(purpose, expires_at)}"
@@ -195,7 +195,7 @@ async def _check_password(visit: LinkVisit) -> str | None:
     ):
         raise UnauthorizedError("the password for this link is incorrect")
     secure = "; Secure" if scope.get("scheme") == "https" else ""
-    access_token = visit.make_pass(stored)
+    access_token = visit.create_access_token(stored)
     attributes = f"Path={visit.link_url}; Max-Age={PASS_LIFETIME_S}"
     return f"{_COOKIE_NAME}={access_token}; {attributes}; HttpOnly; SameSite=Lax{secure}"
 
