@@ -84,7 +84,7 @@ class LinkVisit:
         expires_at = self.call.node.wall.now_ms() // 1000 + PASS_LIFETIME_S
         return f"{expires_at}.{self._signature(purpose, expires_at)}"
 
-    def is_valid_pass(self, text: str, purpose: str) -> bool:
+    def is_valid_access_token(self, text: str, purpose: str) -> bool:
         """Whether a string is an unexpired pass of this link for this purpose."""
         now_ms = self.call.node.wall.now_ms()
         digits, _, signature = text.partition(".")
@@ -171,7 +171,7 @@ def _has_download_pass(visit: LinkVisit) -> bool:
     if visit.call.request.method == "POST":
         return False  # a POST starts a new download; a pass must not renew itself
     text = Query.from_call(visit.call).all_values("pass")
-    return bool(text) and visit.is_valid_pass(text[0], visit.download_purpose())
+    return bool(text) and visit.is_valid_access_token(text[0], visit.download_purpose())
 
 
 async def _check_password(visit: LinkVisit) -> str | None:
@@ -183,7 +183,7 @@ async def _check_password(visit: LinkVisit) -> str | None:
     fields = dict(scope["headers"])
     for part in fields.get(b"cookie", b"").decode("latin-1").split(";"):
         name, _, text = part.strip().partition("=")
-        if name == _COOKIE_NAME and visit.is_valid_pass(text, stored):
+        if name == _COOKIE_NAME and visit.is_valid_access_token(text, stored):
             return None
     kind, _, encoded = fields.get(b"authorization", b"").partition(b" ")
     if kind.lower() != b"basic":
