@@ -329,7 +329,7 @@ async def start_download(visit: LinkVisit) -> Json[DownloadAddress]:
         # Check the archive now, while the page can show an error and no download is used up.
         await _download_archive(visit, found)
     await count_download(visit)
-    download_pass = visit.create_access_token(visit.download_purpose())
+    download_pass = visit.create_access_token(visit.download_token_purpose())
     return json_response(
         DownloadAddress(f"{visit.path_url()}?download=1&pass={download_pass}"), 201
     )

@@ -98,7 +98,7 @@ class LinkVisit:
         message = self.call.node.seal_secret + f"{expires_at}\0{self.key.key_id}\0{purpose}".encode()
         return blake3(message, derive_key_context=_SIGNATURE_CONTEXT).hexdigest()[:32]
 
-    def download_purpose(self) -> str:
+    def download_token_purpose(self) -> str:
         """Return the purpose of a pass for the download of this path."""
         return f"download {self.subpath}"
 
@@ -171,7 +171,7 @@ def _has_download_pass(visit: LinkVisit) -> bool:
     if visit.call.request.method == "POST":
         return False  # a POST starts a new download; a pass must not renew itself
     text = Query.from_call(visit.call).all_values("pass")
-    return bool(text) and visit.is_valid_access_token(text[0], visit.download_purpose())
+    return bool(text) and visit.is_valid_access_token(text[0], visit.download_token_purpose())
 
 
 async def _check_password(visit: LinkVisit) -> str | None:
