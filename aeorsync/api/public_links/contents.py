@@ -263,7 +263,7 @@ async def send_contents(visit: LinkVisit) -> Response:
             await count_download(visit)
         return _as_attachment(f"{name}.zip", archive)
     headers = call.headers()
-    if visit.link.downloads is not None and not visit.is_counted:
+    if visit.link.downloads is not None and not visit.is_download_counted:
         headers.pop(b"range", None)  # each request counts, so send the whole file
     request = ReadRequest(
         path=found.requested_path,

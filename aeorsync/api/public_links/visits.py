@@ -70,7 +70,7 @@ class LinkVisit:
     link: PublicLink
     link_url: str  # the link's URL on this node, without a trailing slash
     subpath: str  # path below the shared entry, without outer slashes; may be empty
-    is_counted: bool = False  # whether the request continues a counted download
+    is_download_counted: bool = False  # whether the request continues a counted download
     # The cookie to set in the response, so that the password is not requested again.
     cookie: str | None = None
 
@@ -129,8 +129,8 @@ async def authenticate_visit(call: Call) -> LinkVisit:
         link_url=f"{LINK_PREFIX}{secret}",
         subpath=below.strip("/"),
     )
-    visit = replace(visit, is_counted=_has_download_pass(visit))
-    if link.downloads is not None and usage.downloads >= link.downloads and not visit.is_counted:
+    visit = replace(visit, is_download_counted=_has_download_pass(visit))
+    if link.downloads is not None and usage.downloads >= link.downloads and not visit.is_download_counted:
         raise LinkExpiredError("this link has reached its download limit; contact the sender")
     visit = replace(visit, cookie=await _check_password(visit))
     if await blocking.run(_is_suspended, node, key, link):
@@ -205,7 +205,7 @@ async def count_download(visit: LinkVisit) -> None:
 
     Raises `LinkExpiredError` if someone else has used the last download in the meantime.
     """
-    if visit.is_counted:
+    if visit.is_download_counted:
         return
     node, key = visit.call.node, visit.key
     usage, record_use = LinkUsage(downloads=1, last_used_at=node.wall.now_ms()), node.record_link_use
