@@ -79,7 +79,7 @@ class _StaticFile:
             if name.startswith("texts/")
             else None
         )
-        self.tag = blake3(body).hexdigest(16)
+        self.etag = blake3(body).hexdigest(16)
         self.media_type = _MEDIA_TYPES.get(name.rpartition(".")[2], "application/octet-stream")
 
     @cached_property
@@ -160,10 +160,10 @@ def _not_ready_page(reason: str) -> Response:
 
 def _static_response(file: _StaticFile, headers: dict[bytes, bytes]) -> Response:
     # The ETag is weak because it also covers the compressed form.
-    fields = {**PAGE_HEADERS, "ETag": f"W/{format_etag(file.tag)}", "Vary": "Accept-Encoding"}
+    fields = {**PAGE_HEADERS, "ETag": f"W/{format_etag(file.etag)}", "Vary": "Accept-Encoding"}
     if file.language is not None:
         fields |= {"Content-Language": file.language, "Vary": "Accept-Encoding, Accept-Language"}
-    if _matches_etag(file.tag, headers.get(b"if-none-match", b"").decode("latin-1")):
+    if _matches_etag(file.etag, headers.get(b"if-none-match", b"").decode("latin-1")):
         return Response(status_code=304, headers=fields)
     if accepts_gzip(headers.get(b"accept-encoding", b"").decode("latin-1")):
         fields["Content-Encoding"] = "gzip"
