@@ -103,7 +103,7 @@ class ConsolePages:
         """
         path = scope["raw_path"].decode("latin-1")
         if path.startswith(_LINK_PREFIX):
-            return self._respond_for_links(scope, path, not_ready)
+            return self._respond_to_public_link_path(scope, path, not_ready)
         if not self.has_console or (
             path not in {"/", CONSOLE_PREFIX[:-1]} and not path.startswith(CONSOLE_PREFIX)
         ):
@@ -131,7 +131,7 @@ class ConsolePages:
         wanted = [*(form for tag in tags for form in (tag, tag.partition("-")[0])), _ENGLISH]
         return next(filter(None, (self._files.get(f"texts/{tag}.json") for tag in wanted)), None)
 
-    def _respond_for_links(
+    def _respond_to_public_link_path(
         self, scope: Scope, path: str, not_ready: str | None
     ) -> Response | None:
         headers = dict(scope["headers"])
