@@ -127,13 +127,13 @@ class _QueryScope:
     secret: bytes
 
     @cached_property
-    def _key(self) -> bytes:
+    def _tree_name_key(self) -> bytes:
         material = self.secret + self.query.digest
         return blake3(material, derive_key_context=_TREE_NAME_CONTEXT).digest()
 
     def tree_name(self, root: bytes) -> str:
         """Return the name of a tree in event ids."""
-        return blake3(root, key=self._key).hexdigest(_NAME_BYTES)
+        return blake3(root, key=self._tree_name_key).hexdigest(_NAME_BYTES)
 
 
 @dataclass(slots=True)
