@@ -147,7 +147,7 @@ class _Transition:
     before: _QueryScope  # the query and permissions at the start
     after: _QueryScope  # the current query and permissions
     name: str  # names both trees in event ids
-    generated: int = 0  # number of events generated
+    events_generated: int = 0  # number of events generated
     already_received: int = 0  # number of events that the client had when it reconnected
 
 
@@ -175,7 +175,7 @@ class _LiveQueryStream:
     def event_id(self) -> str:
         """The event id of the client's current position."""
         if self._transition is not None:
-            count = max(self._transition.generated, self._transition.already_received)
+            count = max(self._transition.events_generated, self._transition.already_received)
             return f"{self._transition.name}-{count}"
         return f"{2 * self._scope.tree_name(_root_hash(self._head))}-0"
 
@@ -295,10 +295,10 @@ class _LiveQueryStream:
             kind, payload = "leave", Left(was.path, was.kind)
         else:
             return None
-        transition.generated += 1
+        transition.events_generated += 1
         return (
             self._format(kind, payload)
-            if transition.generated > transition.already_received
+            if transition.events_generated > transition.already_received
             else None
         )
 
