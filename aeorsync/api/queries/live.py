@@ -148,7 +148,7 @@ class _Transition:
     after: _QueryScope  # the current query and permissions
     name: str  # names both trees in event ids
     events_generated: int = 0  # number of events generated
-    already_received: int = 0  # number of events that the client had when it reconnected
+    events_already_received: int = 0  # number of events that the client had when it reconnected
 
 
 class _LiveQueryStream:
@@ -175,7 +175,7 @@ class _LiveQueryStream:
     def event_id(self) -> str:
         """The event id of the client's current position."""
         if self._transition is not None:
-            count = max(self._transition.events_generated, self._transition.already_received)
+            count = max(self._transition.events_generated, self._transition.events_already_received)
             return f"{self._transition.name}-{count}"
         return f"{2 * self._scope.tree_name(_root_hash(self._head))}-0"
 
@@ -192,7 +192,7 @@ class _LiveQueryStream:
                 start is not None or event_id[1] == self._scope.tree_name(EMPTY_ROOT)
             ):
                 self._transition = self._make_transition(start, end)
-                self._transition.already_received = int(event_id[3])
+                self._transition.events_already_received = int(event_id[3])
                 return []
         return self._reset_events(current)
 
@@ -298,7 +298,7 @@ class _LiveQueryStream:
         transition.events_generated += 1
         return (
             self._format(kind, payload)
-            if transition.events_generated > transition.already_received
+            if transition.events_generated > transition.events_already_received
             else None
         )
 
