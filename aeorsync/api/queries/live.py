@@ -106,7 +106,7 @@ async def _generate_events(
             yield event
         # Each wakeup checks the key. Send nothing between the check and the read, because a client
         # can delay a send.
-        while (wakeup := await watch.next_wakeup(waits=client.is_current)) is not None:
+        while (wakeup := await watch.next_wakeup(waits=client.is_caught_up)) is not None:
             client.apply_access(watch.access)
             events = await client.next_events()
             if not await watch.may_send():
@@ -166,7 +166,7 @@ class _LiveQueryStream:
         self._is_ready = False
 
     @property
-    def is_current(self) -> bool:
+    def is_caught_up(self) -> bool:
         """Whether the client has caught up and has received ``ready``."""
         root = self._node.repository.head.root
         return self._is_ready and self._transition is None and _root_hash(self._head) == root

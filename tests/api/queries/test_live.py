@@ -189,7 +189,7 @@ async def test_stream_resets_if_its_trees_are_released_midway(
     node.files.live_query_views.close_expired(before=node.repository.head.seq + 1)
     events = parsed([*await client.next_events()])
     assert (len(first), events[0][0]) == (5, "reset")
-    while not client.is_current:
+    while not client.is_caught_up:
         events += parsed([*await client.next_events()])
     assert len([event for event in events if event[0] == "enter"]) == 21
 
@@ -199,7 +199,7 @@ async def test_lagging_stream_resets_instead_of_using_a_released_tree(there: Ser
     first, second = clients = [live._LiveQueryStream(node, question()) for _ in range(2)]
     for client in clients:
         client.begin(None)
-        while not client.is_current:
+        while not client.is_caught_up:
             list(await client.next_events())
         assert list(await client.next_events()) == []
     await write(there, "/a")
@@ -228,7 +228,7 @@ async def test_many_streams_share_one_tree_comparison(
     clients = [live._LiveQueryStream(node, question(glob=f"{at % 10}")) for at in range(50)]
     for client in clients:
         client.begin(None)
-        while not client.is_current:
+        while not client.is_caught_up:
             list(await client.next_events())
     compared = []
     compare = live.SharedTreeDiffs._compare
@@ -361,7 +361,7 @@ class Replica:
         if self.client is None:
             self.client = live._LiveQueryStream(self.here.node, self.asked)
             self.take(parsed(self.client.begin(self.last)))
-        while not self.client.is_current:
+        while not self.client.is_caught_up:
             events = parsed([*await self.client.next_events()])
             if not all_of_it and self.chance.random() < 0.3:
                 self.take(events[: self.chance.randint(0, len(events))])
