@@ -157,7 +157,7 @@ class _LiveQueryStream:
     def __init__(self, node: Node, query: FileQuery, owner: bytes = b"") -> None:
         self._node = node
         self._owner = owner
-        self._scope = _QueryScope(query, node.seal_secret)
+        self._keyed_query = _QueryScope(query, node.seal_secret)
         self._diffs = _shared_diffs.setdefault(
             node.bus, SharedTreeDiffs(node.repository, node.files.live_query_views)
         )
@@ -177,7 +177,7 @@ class _LiveQueryStream:
         if self._transition is not None:
             count = max(self._transition.events_generated, self._transition.events_already_received)
             return f"{self._transition.name}-{count}"
-        return f"{2 * self._scope.tree_name(_root_hash(self._head))}-0"
+        return f"{2 * self._keyed_query.tree_name(_root_hash(self._head))}-0"
 
     def begin(self, last: str | None) -> list[bytes]:
         """Determine where the client resumes, and return the first events. Blocking."""
@@ -189,7 +189,7 @@ class _LiveQueryStream:
         if event_id is not None:
             start, end = self._find_tree(event_id[1]), self._find_tree(event_id[2])
             if end is not None and (
-                start is not None or event_id[1] == self._scope.tree_name(EMPTY_ROOT)
+                start is not None or event_id[1] == self._keyed_query.tree_name(EMPTY_ROOT)
             ):
                 self._transition = self._make_transition(start, end)
                 self._transition.events_already_received = int(event_id[3])
@@ -198,17 +198,17 @@ class _LiveQueryStream:
 
     def apply_access(self, access: Access) -> None:
         """Continue under the caller's new rules, if they have changed."""
-        before = self._scope
+        before = self._keyed_query
         if access is before.query.access:
             return
-        self._scope = replace(before, query=replace(before.query, access=access))
+        self._keyed_query = replace(before, query=replace(before.query, access=access))
         if access.digest == before.query.access.digest:
             return
         at, self._head = self._head, None
         if self._transition is None and at is not None:
             everything = ((key, new, new) for key, _, new in self._differences(None, at))
-            name = before.tree_name(at.root) + self._scope.tree_name(at.root)
-            self._transition = _Transition(at, (at,), everything, before, self._scope, name)
+            name = before.tree_name(at.root) + self._keyed_query.tree_name(at.root)
+            self._transition = _Transition(at, (at,), everything, before, self._keyed_query, name)
         else:
             self._transition = None
 
@@ -235,7 +235,7 @@ class _LiveQueryStream:
 
     def _find_tree(self, name: str) -> Head | None:
         return self._node.files.live_query_views.find(
-            lambda root: self._scope.tree_name(root) == name
+            lambda root: self._keyed_query.tree_name(root) == name
         )
 
     def _ready_events(self) -> list[bytes]:
@@ -255,11 +255,11 @@ class _LiveQueryStream:
         """Return the transition between two trees, using ``changes`` if they are known."""
         trees = tuple(head for head in (start, end) if head is not None and changes is None)
         found = self._differences(start, end) if changes is None else iter(changes)
-        name = self._scope.tree_name(_root_hash(start)) + self._scope.tree_name(end.root)
-        return _Transition(end, trees, found, self._scope, self._scope, name)
+        name = self._keyed_query.tree_name(_root_hash(start)) + self._keyed_query.tree_name(end.root)
+        return _Transition(end, trees, found, self._keyed_query, self._keyed_query, name)
 
     def _differences(self, start: Head | None, end: Head) -> Iterator[EntryChange]:
-        query, repository = self._scope.query, self._node.repository
+        query, repository = self._keyed_query.query, self._node.repository
         found = repository.diff_trees(_root_hash(start), end.root, to_key(query.folder))
         return takewhile(lambda change: not query.is_after_folder(change[0]), found)
 
