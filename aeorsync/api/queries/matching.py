@@ -90,7 +90,7 @@ class FileQuery:
     media_type: Glob | None
     ranges: tuple[tuple[NumericField, float, float], ...]  # fields with their minimum and maximum
     access: Access
-    _first: bytes = field(init=False, repr=False)
+    _first_key: bytes = field(init=False, repr=False)
     _stop: bytes | None = field(init=False, repr=False)
 
     def __post_init__(self) -> None:
@@ -139,7 +139,7 @@ class FileQuery:
     def match_entry(self, key: bytes, data: bytes | None) -> Child | None:
         """Return an entry if it matches and is visible. ``data`` is None for a missing entry."""
         raise_if_cancelled()
-        if data is None or key < self._first or self.is_after_folder(key):
+        if data is None or key < self._first_key or self.is_after_folder(key):
             return None
         if self.glob is not None and not is_selected(from_key(key), self.glob):
             return None
