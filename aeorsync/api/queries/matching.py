@@ -91,7 +91,7 @@ class FileQuery:
     ranges: tuple[tuple[NumericField, float, float], ...]  # fields with their minimum and maximum
     access: Access
     _first_key: bytes = field(init=False, repr=False)
-    _stop: bytes | None = field(init=False, repr=False)
+    _stop_key: bytes | None = field(init=False, repr=False)
 
     def __post_init__(self) -> None:
         first, stop = key_range_inside(to_key(self.folder))
@@ -134,7 +134,7 @@ class FileQuery:
 
     def is_after_folder(self, key: bytes) -> bool:
         """Whether a key sorts after everything in the folder."""
-        return self._stop is not None and key >= self._stop
+        return self._stop_key is not None and key >= self._stop_key
 
     def match_entry(self, key: bytes, data: bytes | None) -> Child | None:
         """Return an entry if it matches and is visible. ``data`` is None for a missing entry."""
