@@ -261,7 +261,7 @@ class _LiveQueryStream:
     def _differences(self, start: Head | None, end: Head) -> Iterator[EntryChange]:
         query, repository = self._keyed_query.query, self._node.repository
         found = repository.diff_trees(_root_hash(start), end.root, to_key(query.folder))
-        return takewhile(lambda change: not query.is_after_folder(change[0]), found)
+        return takewhile(lambda change: not query.sorts_after_folder(change[0]), found)
 
     def _read_joined_events(self, transition: _Transition) -> list[bytes]:
         """Return the next events in one piece, because there may be very many."""

@@ -132,14 +132,14 @@ class FileQuery:
         conditions = (self.folder, globs, self.kind, self.ranges)
         return blake3(repr(conditions).encode() + self.access.digest).digest()
 
-    def is_after_folder(self, key: bytes) -> bool:
+    def sorts_after_folder(self, key: bytes) -> bool:
         """Whether a key sorts after everything in the folder."""
         return self._stop_key is not None and key >= self._stop_key
 
     def match_entry(self, key: bytes, data: bytes | None) -> Child | None:
         """Return an entry if it matches and is visible. ``data`` is None for a missing entry."""
         raise_if_cancelled()
-        if data is None or key < self._first_key or self.is_after_folder(key):
+        if data is None or key < self._first_key or self.sorts_after_folder(key):
             return None
         if self.glob is not None and not is_selected(from_key(key), self.glob):
             return None
