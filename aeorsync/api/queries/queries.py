@@ -166,7 +166,7 @@ class _QueryPaging:
         """Return the cursor of the page after an entry."""
         return row.path if self.sort == "name" else f"{self.sort_value(row)}{row.path}"
 
-    def select_keys(self, keys: list[bytes]) -> list[bytes] | None:
+    def select_page_keys(self, keys: list[bytes]) -> list[bytes] | None:
         """Return the keys of the page, plus one more if there is another page.
 
         ``keys`` is a contiguous ascending range. Returns None if it does not cover the page.
@@ -221,11 +221,11 @@ def _sorted_page(
 ) -> Listing:
     with node.tree.view() as view:
         name = file_query.digest + page.sort.encode() + view.folder_digest(file_query.folder)
-        keys = page.select_keys(node.files.sorted_folders.get(name) or [])
+        keys = page.select_page_keys(node.files.sorted_folders.get(name) or [])
         if keys is None:
             known, size = _sorted_keys(view, file_query, page, memory)
             node.files.sorted_folders.put(name, known, size)
-            keys = page.select_keys(known) or []
+            keys = page.select_page_keys(known) or []
         found = (
             file_query.match_entry(
                 key[_SORT_VALUE_BYTES:], view.live_data(key[_SORT_VALUE_BYTES:])
