@@ -41,7 +41,7 @@ from aeorsync.storage.tree.views import Child, View
 from aeorsync.wire.headers import NS_PER_MS, format_attachment
 from aeorsync.wire.limits import MAX_DOWNLOAD_ENTRIES
 
-_ROW_COST: Final = 600
+_MEMORY_PER_ROW: Final = 600
 _MAX_COUNTED: Final = 20_000
 """Maximum number of entries counted for a page's folder totals. Beyond it, totals are omitted."""
 _ALLOWED_HEADERS: Final = frozenset(
@@ -147,7 +147,7 @@ def _visible_items(
     totals = cache(partial(_FolderTotals.count, view, visit, folder))
     for child in view.children(folder, after=tree_key_of(f"{folder}/{after}") if after else b""):
         raise_if_cancelled()
-        visit.call.memory.reserve(_ROW_COST)
+        visit.call.memory.reserve(_MEMORY_PER_ROW)
         item = _visible_item(view, visit, child, totals)
         if item is not None:
             yield item
