@@ -42,7 +42,7 @@ from aeorsync.wire.headers import NS_PER_MS, format_attachment
 from aeorsync.wire.limits import MAX_DOWNLOAD_ENTRIES
 
 _MEMORY_PER_ROW: Final = 600
-_MAX_COUNTED: Final = 20_000
+_MAX_COUNTED_ENTRIES: Final = 20_000
 """Maximum number of entries counted for a page's folder totals. Beyond it, totals are omitted."""
 _ALLOWED_HEADERS: Final = frozenset(
     {
@@ -229,7 +229,7 @@ class _FolderTotals:
         totals, access = cls(), visit.call.caller.access
         cut = len(to_key(folder)) + 1 if to_key(folder) else 0
         walk = view.walk(folder)
-        for key, data in islice(walk, _MAX_COUNTED):
+        for key, data in islice(walk, _MAX_COUNTED_ENTRIES):
             raise_if_cancelled()
             top, _, deeper = key[cut:].partition(b"\0")
             version = visible_versions(decode_entry(data)).winner if deeper else None
