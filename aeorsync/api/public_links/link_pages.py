@@ -44,7 +44,7 @@ from aeorsync.errors import (
 
 _DOWNLOAD_TOOL_AGENTS: Final = (b"aria2/", b"curl/", b"httpie/", b"wget/", b"wget2/", b"xh/")
 _STRING_SCHEMA: Final = {"type": "string"}
-_OPEN_PARAMETERS: Final = (
+_OPEN_LINK_PARAMETERS: Final = (
     *AUTH_HEADERS,
     Parameter("User-Agent", _STRING_SCHEMA, "Distinguishes download tools from browsers.", "header"),
     Parameter(
@@ -91,7 +91,7 @@ routes = Routes()
     summary="Get the headers of `GET /s/{path}`, without the body.",
     access=Access.OPEN,
     errors=(*_ERRORS, PreconditionError),
-    parameters=_OPEN_PARAMETERS,
+    parameters=_OPEN_LINK_PARAMETERS,
     extra_statuses=(304,),
     ignores_unknown_parameters=True,
     response_headers=(*VALIDATOR_HEADERS, ATTACHMENT),
@@ -103,7 +103,7 @@ routes = Routes()
     reply=SharedReply,
     media=("text/html", "*/*"),
     errors=(*_ERRORS, PreconditionError, BadRangeError),
-    parameters=_OPEN_PARAMETERS,
+    parameters=_OPEN_LINK_PARAMETERS,
     extra_statuses=(206, 304),
     ignores_unknown_parameters=True,
     response_headers=(*VALIDATOR_HEADERS, ATTACHMENT),
