@@ -57,7 +57,7 @@ AUTH_HEADERS: Final = (
 )
 """The headers that authenticate a visitor of a password-protected link."""
 _COOKIE_NAME: Final = "aeorsync-link"
-PASS_LIFETIME_S: Final = 86_400
+ACCESS_TOKEN_LIFETIME_S: Final = 86_400
 _SIGNATURE_CONTEXT: Final = "aeorsync 2026 passes of public links v1"
 
 
@@ -81,7 +81,7 @@ class LinkVisit:
 
     def create_access_token(self, purpose: str) -> str:
         """Return a new pass for this link."""
-        expires_at = self.call.node.wall.now_ms() // 1000 + PASS_LIFETIME_S
+        expires_at = self.call.node.wall.now_ms() // 1000 + ACCESS_TOKEN_LIFETIME_S
         return f"{expires_at}.{self._signature(purpose, expires_at)}"
 
     def is_valid_access_token(self, text: str, purpose: str) -> bool:
@@ -196,7 +196,7 @@ async def _check_password(visit: LinkVisit) -> str | None:
         raise UnauthorizedError("the password for this link is incorrect")
     secure = "; Secure" if scope.get("scheme") == "https" else ""
     access_token = visit.create_access_token(stored)
-    attributes = f"Path={visit.link_url}; Max-Age={PASS_LIFETIME_S}"
+    attributes = f"Path={visit.link_url}; Max-Age={ACCESS_TOKEN_LIFETIME_S}"
     return f"{_COOKIE_NAME}={access_token}; {attributes}; HttpOnly; SameSite=Lax{secure}"
 
 
