@@ -129,7 +129,7 @@ async def authenticate_visit(call: Call) -> LinkVisit:
         link_url=f"{LINK_PREFIX}{secret}",
         subpath=below.strip("/"),
     )
-    visit = replace(visit, is_download_counted=_has_download_pass(visit))
+    visit = replace(visit, is_download_counted=_has_download_token(visit))
     if link.downloads is not None and usage.downloads >= link.downloads and not visit.is_download_counted:
         raise LinkExpiredError("this link has reached its download limit; contact the sender")
     visit = replace(visit, cookie=await _check_password(visit))
@@ -167,7 +167,7 @@ def _is_suspended(node: Node, key: KeyRecord, link: PublicLink) -> bool:
         return link_state(node, view, key, link, LinkUsage()) != "open"
 
 
-def _has_download_pass(visit: LinkVisit) -> bool:
+def _has_download_token(visit: LinkVisit) -> bool:
     if visit.call.request.method == "POST":
         return False  # a POST starts a new download; a pass must not renew itself
     text = Query.from_call(visit.call).all_values("pass")
