@@ -34,7 +34,7 @@ _LINK_PREFIX: Final = "/s/"
 _INDEX: Final = "index.html"
 _TRANSLATIONS_FILE: Final = "texts.json"
 _ENGLISH: Final = "en"
-_MAX_ACCEPT_LANGUAGE: Final = 200  # characters of the header field that are read
+_MAX_ACCEPT_LANGUAGE_LENGTH: Final = 200  # characters of the header field that are read
 _MEDIA_TYPES: Final = {
     "css": "text/css; charset=utf-8",
     "html": "text/html; charset=utf-8",
@@ -123,7 +123,7 @@ class ConsolePages:
     def _find_file(self, name: str, scope: Scope) -> _StaticFile | None:
         if name != _TRANSLATIONS_FILE:
             return self._files.get(name)
-        languages = dict(scope["headers"]).get(b"accept-language", b"")[:_MAX_ACCEPT_LANGUAGE]
+        languages = dict(scope["headers"]).get(b"accept-language", b"")[:_MAX_ACCEPT_LANGUAGE_LENGTH]
         # Browsers list the preferred language first.
         tags = [
             one.partition(";")[0].strip().lower() for one in languages.decode("latin-1").split(",")
