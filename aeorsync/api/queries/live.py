@@ -61,7 +61,7 @@ from aeorsync.storage.store.base import Head
 from aeorsync.storage.tree.views import PinnedViews
 
 _EVENT_ID_PATTERN: Final = re.compile(r"([0-9a-f]{16})([0-9a-f]{16})-([0-9]{1,12})")
-_NAME_BYTES: Final = 8
+_TREE_NAME_BYTES: Final = 8
 _OVERLOAD_PAUSE_S: Final = 1.0
 _TREE_NAME_CONTEXT: Final = "aeorsync 2026 trees in event ids of live queries v1"
 CHANGES_PER_READ: Final = 500
@@ -133,7 +133,7 @@ class _QueryScope:
 
     def tree_name(self, root: bytes) -> str:
         """Return the name of a tree in event ids."""
-        return blake3(root, key=self._tree_name_key).hexdigest(_NAME_BYTES)
+        return blake3(root, key=self._tree_name_key).hexdigest(_TREE_NAME_BYTES)
 
 
 @dataclass(slots=True)
