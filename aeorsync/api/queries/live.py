@@ -120,7 +120,7 @@ async def _generate_events(
 
 
 @dataclass(frozen=True)
-class _QueryScope:
+class _KeyedQuery:
     """A client's query, with the secret from which its tree names are derived."""
 
     query: FileQuery
@@ -144,8 +144,8 @@ class _Transition:
     # The trees that must be read. Empty if all differences have already been read.
     trees: tuple[Head, ...]
     changes: Iterator[EntryChange]  # the differences that are not processed yet
-    before: _QueryScope  # the query and permissions at the start
-    after: _QueryScope  # the current query and permissions
+    before: _KeyedQuery  # the query and permissions at the start
+    after: _KeyedQuery  # the current query and permissions
     name: str  # names both trees in event ids
     events_generated: int = 0  # number of events generated
     events_already_received: int = 0  # number of events that the client had when it reconnected
@@ -157,7 +157,7 @@ class _LiveQueryStream:
     def __init__(self, node: Node, query: FileQuery, owner: bytes = b"") -> None:
         self._node = node
         self._owner = owner
-        self._keyed_query = _QueryScope(query, node.seal_secret)
+        self._keyed_query = _KeyedQuery(query, node.seal_secret)
         self._diffs = _shared_diffs.setdefault(
             node.bus, SharedTreeDiffs(node.repository, node.files.live_query_views)
         )
