@@ -137,7 +137,7 @@ class _KeyedQuery:
 
 
 @dataclass(slots=True)
-class _Transition:
+class _TreeTransition:
     """The transition of a client from one tree to a later one."""
 
     end: Head  # the later tree
@@ -162,7 +162,7 @@ class _LiveQueryStream:
             node.bus, SharedTreeDiffs(node.repository, node.files.live_query_views)
         )
         self._head: Head | None = None
-        self._transition: _Transition | None = None
+        self._transition: _TreeTransition | None = None
         self._is_ready = False
 
     @property
@@ -208,7 +208,7 @@ class _LiveQueryStream:
         if self._transition is None and at is not None:
             everything = ((key, new, new) for key, _, new in self._differences(None, at))
             name = before.tree_name(at.root) + self._keyed_query.tree_name(at.root)
-            self._transition = _Transition(at, (at,), everything, before, self._keyed_query, name)
+            self._transition = _TreeTransition(at, (at,), everything, before, self._keyed_query, name)
         else:
             self._transition = None
 
@@ -251,24 +251,24 @@ class _LiveQueryStream:
 
     def _make_transition(
         self, start: Head | None, end: Head, changes: list[EntryChange] | None = None
-    ) -> _Transition:
+    ) -> _TreeTransition:
         """Return the transition between two trees, using ``changes`` if they are known."""
         trees = tuple(head for head in (start, end) if head is not None and changes is None)
         found = self._differences(start, end) if changes is None else iter(changes)
         name = self._keyed_query.tree_name(_root_hash(start)) + self._keyed_query.tree_name(end.root)
-        return _Transition(end, trees, found, self._keyed_query, self._keyed_query, name)
+        return _TreeTransition(end, trees, found, self._keyed_query, self._keyed_query, name)
 
     def _differences(self, start: Head | None, end: Head) -> Iterator[EntryChange]:
         query, repository = self._keyed_query.query, self._node.repository
         found = repository.diff_trees(_root_hash(start), end.root, to_key(query.folder))
         return takewhile(lambda change: not query.sorts_after_folder(change[0]), found)
 
-    def _read_joined_events(self, transition: _Transition) -> list[bytes]:
+    def _read_joined_events(self, transition: _TreeTransition) -> list[bytes]:
         """Return the next events in one piece, because there may be very many."""
         with self._diffs.retain_trees(*transition.trees):
             return [*filter(None, [b"".join(self._events(transition))])]
 
-    def _events(self, transition: _Transition) -> Iterator[bytes]:
+    def _events(self, transition: _TreeTransition) -> Iterator[bytes]:
         """Yield the events of the next changes; after the last, the client has the later tree."""
         changes = list(islice(transition.changes, CHANGES_PER_READ))
         for change in changes:
@@ -279,7 +279,7 @@ class _LiveQueryStream:
             self._head, self._transition = transition.end, None
 
     def _event_for_change(
-        self, transition: _Transition, key: bytes, old: bytes | None, new: bytes | None
+        self, transition: _TreeTransition, key: bytes, old: bytes | None, new: bytes | None
     ) -> bytes | None:
         was, now = (
             transition.before.query.match_entry(key, old),
