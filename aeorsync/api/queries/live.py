@@ -227,7 +227,7 @@ class _LiveQueryStream:
             return await self._node.limits.walks.run(
                 partial(self._read_joined_events, self._transition), self._owner
             )
-        except LostTreeError:
+        except TreeNotRetainedError:
             return self._reset_events(await blocking.run(self._diffs.pin_current_head))
         except OverloadedError:
             await asyncio.sleep(_OVERLOAD_PAUSE_S)
@@ -316,7 +316,7 @@ def _root_hash(head: Head | None) -> bytes:
 # From one tree to the next
 
 
-class LostTreeError(Exception):
+class TreeNotRetainedError(Exception):
     """A past tree is no longer retained, so its client must start over."""
 
 
@@ -401,7 +401,7 @@ class SharedTreeDiffs:
 
     def _require_retained(self, heads: tuple[Head, ...]) -> None:
         if not all(map(self._pinned.touch, heads)):
-            raise LostTreeError
+            raise TreeNotRetainedError
 
 
 _shared_diffs: WeakKeyDictionary[Bus[Committed], SharedTreeDiffs] = WeakKeyDictionary()
