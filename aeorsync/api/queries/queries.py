@@ -58,7 +58,7 @@ _EVENT_STREAM_TYPE: Final = "text/event-stream"
 _CURSOR: Final = re.compile(r"(-?[0-9]{1,18})?(/.*)", re.DOTALL)
 _SIGN_OFFSET: Final = 1 << 63
 _SORT_VALUE_BYTES: Final = 9
-_KEY_COST: Final = 48
+_KEY_OVERHEAD_BYTES: Final = 48
 _START_KEY: Final = b""
 _END_KEY: Final = b"\xff"
 """Sentinels that sort before and after all keys, marking the ends of the results."""
@@ -254,14 +254,14 @@ def _sorted_keys(
         ):
             continue
         keys.append(sort_key)
-        size += len(sort_key) + _KEY_COST
+        size += len(sort_key) + _KEY_OVERHEAD_BYTES
         if size <= reserved:
             continue
         if reserved >= MAX_SORTED_KEYS_BYTES and len(keys) > 2 * page.limit + 4:
             keys.sort()
             keys = page.keep_half_after_cursor(keys)
             first, last = keys[0], keys[-1]
-            size = sum(map(len, keys)) + _KEY_COST * len(keys)
+            size = sum(map(len, keys)) + _KEY_OVERHEAD_BYTES * len(keys)
         else:
             memory.reserve(MIB)
             reserved += MIB
