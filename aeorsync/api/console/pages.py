@@ -123,7 +123,9 @@ class ConsolePages:
     def _find_file(self, name: str, scope: Scope) -> _StaticFile | None:
         if name != _TRANSLATIONS_FILE:
             return self._files.get(name)
-        languages = dict(scope["headers"]).get(b"accept-language", b"")[:_MAX_ACCEPT_LANGUAGE_LENGTH]
+        languages = dict(scope["headers"]).get(b"accept-language", b"")[
+            :_MAX_ACCEPT_LANGUAGE_LENGTH
+        ]
         # Browsers list the preferred language first.
         tags = [
             one.partition(";")[0].strip().lower() for one in languages.decode("latin-1").split(",")

@@ -280,7 +280,9 @@ async def send_contents(visit: LinkVisit) -> Response:
         response = await with_recovery(node, build_read_response, node, request)
     except NotFoundError as error:
         raise not_shared_error() from error
-    if response.status_code in {200, 206} and not (is_head or is_preview or _is_resumed_download(response)):
+    if response.status_code in {200, 206} and not (
+        is_head or is_preview or _is_resumed_download(response)
+    ):
         await count_download(visit)
     response.raw_headers[:] = [one for one in response.raw_headers if one[0] in _ALLOWED_HEADERS]
     return _as_attachment(name, response)

@@ -46,12 +46,16 @@ _DOWNLOAD_TOOL_AGENTS: Final = (b"aria2/", b"curl/", b"httpie/", b"wget/", b"wge
 _STRING_SCHEMA: Final = {"type": "string"}
 _OPEN_LINK_PARAMETERS: Final = (
     *AUTH_HEADERS,
-    Parameter("User-Agent", _STRING_SCHEMA, "Distinguishes download tools from browsers.", "header"),
+    Parameter(
+        "User-Agent", _STRING_SCHEMA, "Distinguishes download tools from browsers.", "header"
+    ),
     Parameter(
         "download", {"type": "boolean"}, "Download the file, or the folder as a ZIP archive."
     ),
     Parameter("preview", {"type": "boolean"}, "Return the file for a preview on the page."),
-    Parameter("pass", _STRING_SCHEMA, "The token that continues a download that was already counted."),
+    Parameter(
+        "pass", _STRING_SCHEMA, "The token that continues a download that was already counted."
+    ),
     *PAGING_PARAMETERS,
     *READ_CONDITIONS,
     *RANGE_HEADERS,

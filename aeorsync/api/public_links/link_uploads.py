@@ -163,7 +163,9 @@ class _MeteredBody(UploadBody):
 
     def _check_max_size(self) -> None:
         super()._check_max_size()
-        check_link_limits(self._link, self._previous_usage + LinkUsage(handed_in=1, size=self._size))
+        check_link_limits(
+            self._link, self._previous_usage + LinkUsage(handed_in=1, size=self._size)
+        )
 
 
 class _AddFileOperation:

@@ -92,10 +92,14 @@ class LinkVisit:
             return False
         expires_at = int(digits)
         expected = self._signature(purpose, expires_at)
-        return now_ms // 1000 < expires_at and hmac.compare_digest(signature.encode(), expected.encode())
+        return now_ms // 1000 < expires_at and hmac.compare_digest(
+            signature.encode(), expected.encode()
+        )
 
     def _signature(self, purpose: str, expires_at: int) -> str:
-        message = self.call.node.seal_secret + f"{expires_at}\0{self.key.key_id}\0{purpose}".encode()
+        message = (
+            self.call.node.seal_secret + f"{expires_at}\0{self.key.key_id}\0{purpose}".encode()
+        )
         return blake3(message, derive_key_context=_SIGNATURE_CONTEXT).hexdigest()[:32]
 
     def download_token_purpose(self) -> str:
@@ -130,7 +134,11 @@ async def authenticate_visit(call: Call) -> LinkVisit:
         subpath=below.strip("/"),
     )
     visit = replace(visit, is_download_counted=_has_download_token(visit))
-    if link.downloads is not None and usage.downloads >= link.downloads and not visit.is_download_counted:
+    if (
+        link.downloads is not None
+        and usage.downloads >= link.downloads
+        and not visit.is_download_counted
+    ):
         raise LinkExpiredError("this link has reached its download limit; contact the sender")
     visit = replace(visit, cookie=await _check_password(visit))
     if await blocking.run(_is_suspended, node, key, link):
@@ -208,7 +216,10 @@ async def count_download(visit: LinkVisit) -> None:
     if visit.is_download_counted:
         return
     node, key = visit.call.node, visit.key
-    usage, record_use = LinkUsage(downloads=1, last_used_at=node.wall.now_ms()), node.record_link_use
+    usage, record_use = (
+        LinkUsage(downloads=1, last_used_at=node.wall.now_ms()),
+        node.record_link_use,
+    )
     if visit.link.downloads is not None:
         await blocking.await_result(record_use(key, usage))
     elif not await node.limits.link_usage.count(key, usage, node.wall.monotonic(), record_use):

@@ -175,7 +175,9 @@ class _LiveQueryStream:
     def event_id(self) -> str:
         """The event id of the client's current position."""
         if self._transition is not None:
-            count = max(self._transition.events_generated, self._transition.events_already_received)
+            count = max(
+                self._transition.events_generated, self._transition.events_already_received
+            )
             return f"{self._transition.name}-{count}"
         return f"{2 * self._keyed_query.tree_name(_root_hash(self._head))}-0"
 
@@ -208,7 +210,9 @@ class _LiveQueryStream:
         if self._transition is None and at is not None:
             everything = ((key, new, new) for key, _, new in self._differences(None, at))
             name = before.tree_name(at.root) + self._keyed_query.tree_name(at.root)
-            self._transition = _TreeTransition(at, (at,), everything, before, self._keyed_query, name)
+            self._transition = _TreeTransition(
+                at, (at,), everything, before, self._keyed_query, name
+            )
         else:
             self._transition = None
 
@@ -255,7 +259,9 @@ class _LiveQueryStream:
         """Return the transition between two trees, using ``changes`` if they are known."""
         trees = tuple(head for head in (start, end) if head is not None and changes is None)
         found = self._differences(start, end) if changes is None else iter(changes)
-        name = self._keyed_query.tree_name(_root_hash(start)) + self._keyed_query.tree_name(end.root)
+        name = self._keyed_query.tree_name(_root_hash(start)) + self._keyed_query.tree_name(
+            end.root
+        )
         return _TreeTransition(end, trees, found, self._keyed_query, self._keyed_query, name)
 
     def _differences(self, start: Head | None, end: Head) -> Iterator[EntryChange]:

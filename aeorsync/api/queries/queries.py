@@ -55,7 +55,7 @@ from aeorsync.storage.tree.views import Child, View
 from aeorsync.wire.limits import MAX_PAGE, MAX_QUERY_JSON, MIB
 
 _EVENT_STREAM_TYPE: Final = "text/event-stream"
-_CURSOR: Final = re.compile(r"(-?[0-9]{1,18})?(/.*)", re.DOTALL)
+_CURSOR_PATTERN: Final = re.compile(r"(-?[0-9]{1,18})?(/.*)", re.DOTALL)
 _SIGN_OFFSET: Final = 1 << 63
 _SORT_VALUE_BYTES: Final = 9
 _KEY_OVERHEAD_BYTES: Final = 48
@@ -144,7 +144,7 @@ class _QueryPaging:
         is_descending = request.order == "desc"
         after = _END_KEY if is_descending else _START_KEY
         if request.after:
-            cursor = _CURSOR.fullmatch(request.after)
+            cursor = _CURSOR_PATTERN.fullmatch(request.after)
             if cursor is None or (cursor[1] is None) is not (request.sort == "name"):
                 raise BadRequestError(
                     "after must be the value of next from a response to the same query"
