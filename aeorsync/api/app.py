@@ -52,7 +52,7 @@ from aeorsync.api.cluster import (
     seen_versions,
     status,
 )
-from aeorsync.api.console import archives, links, qr_codes, sessions
+from aeorsync.api.console import archives, qr_codes, sessions, sign_in_links
 from aeorsync.api.console.pages import ConsolePages
 from aeorsync.api.dav import changes as dav_changes
 from aeorsync.api.dav import locking, moving, proppatch, reading
@@ -119,7 +119,17 @@ API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
         *(members, certificates, policies, joining, roles, placement, diverged),
         *(deleted_paths, absence, orphans, conflicts, events, peer_events),
         *(reading, dav_changes, moving, proppatch, locking),
-        *(metrics, stats, gc_endpoint, tasks, retention, sessions, links, qr_codes, archives),
+        *(
+            metrics,
+            stats,
+            gc_endpoint,
+            tasks,
+            retention,
+            sessions,
+            sign_in_links,
+            qr_codes,
+            archives,
+        ),
         *(link_pages, link_uploads),
     )
     for endpoint in module.routes

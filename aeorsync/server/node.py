@@ -28,7 +28,7 @@ from aeorsync import __version__
 from aeorsync.adapters.aeordb.peers import AeordbPeers
 from aeorsync.adapters.aeordb.state_store import FILE_NAME, AeordbStateStore
 from aeorsync.adapters.dnsplane.port import ClusterPort, apply_setting_overrides
-from aeorsync.api.console.links import startup_console_url
+from aeorsync.api.console.sign_in_links import startup_console_url
 from aeorsync.api.snapshots.import_export import remove_unfinished_imports
 from aeorsync.api.state.counters import Counters
 from aeorsync.api.state.files import FileServices
