@@ -12,9 +12,9 @@
 Errors never contain the shared path. The console's cookie is ignored here, so the link's owner
 sees what visitors see.
 
-A *pass* is a signed token that grants continued access for a day. Every node of the cluster can
-verify it, and nothing is stored. A browser that entered the password has a pass in a cookie, and a
-counted download has one in its URL.
+A signed access token grants continued access for a day. Every node of the cluster can verify the
+token, and nothing is stored. A browser that entered the password has a token in a cookie. A
+counted download has a token in the ``pass`` parameter of its URL.
 """
 
 import hmac
@@ -80,12 +80,12 @@ class LinkVisit:
         return paths.parse(f"{self.link.path}/{self.subpath}")
 
     def create_access_token(self, purpose: str) -> str:
-        """Return a new pass for this link."""
+        """Return a new access token for this link."""
         expires_at = self.call.node.wall.now_ms() // 1000 + ACCESS_TOKEN_LIFETIME_S
         return f"{expires_at}.{self._signature(purpose, expires_at)}"
 
     def is_valid_access_token(self, text: str, purpose: str) -> bool:
-        """Whether a string is an unexpired pass of this link for this purpose."""
+        """Whether a string is an unexpired access token of this link for this purpose."""
         now_ms = self.call.node.wall.now_ms()
         digits, _, signature = text.partition(".")
         if not (digits.isascii() and digits.isdigit() and len(digits) <= len(str(now_ms))):
@@ -103,7 +103,7 @@ class LinkVisit:
         return blake3(message, derive_key_context=_SIGNATURE_CONTEXT).hexdigest()[:32]
 
     def download_token_purpose(self) -> str:
-        """Return the purpose of a pass for the download of this path."""
+        """Return the purpose of an access token for the download of this path."""
         return f"download {self.subpath}"
 
     def path_url(self) -> str:
@@ -177,7 +177,7 @@ def _is_suspended(node: Node, key: KeyRecord, link: PublicLink) -> bool:
 
 def _has_download_token(visit: LinkVisit) -> bool:
     if visit.call.request.method == "POST":
-        return False  # a POST starts a new download; a pass must not renew itself
+        return False  # a POST starts a new download; a token must not renew itself
     text = Query.from_call(visit.call).all_values("pass")
     return bool(text) and visit.is_valid_access_token(text[0], visit.download_token_purpose())
 
