@@ -56,8 +56,8 @@ def send(dav: Dav, steps: Sequence[Step], **fields: str) -> None:
 def sides(call: Browser, path: str = "/doc") -> list[bytes]:
     """The contents at a path, the visible one first."""
     with call.repository.view() as view:
-        sight = view.visible_at(TreePath(path))
-    versions = (sight.winner, *sight.losers) if sight else ()
+        visible = view.visible_at(TreePath(path))
+    versions = (visible.winner, *visible.losers) if visible else ()
     return [b"".join(call.repository.read(one.content)) for one in versions]
 
 
@@ -296,12 +296,12 @@ def test_stored_reads_confirm_no_guess_at_a_path_or_content_without_the_key(
     call.run(call.here.node.files.dav_reads.flush())
     with call.repository.view() as view:
         [(_, slot)] = view.tombstones(DAV_READS, system=True)
-        sight = view.visible_at(TreePath("/doc"))
+        visible = view.visible_at(TreePath("/doc"))
     [read] = parse_slot(decode_entry(slot).versions[0].target)
-    assert sight is not None
+    assert visible is not None
     for known in (record.key_id.bytes, bytes.fromhex(record.key_hash)):
         assert read.file != digest(known, to_key(TreePath("/doc")))
-        assert read.seen.content != digest(known, sight.winner.content.hash)
+        assert read.seen.content != digest(known, visible.winner.content.hash)
 
 
 def test_key_is_the_same_client_as_a_password_and_as_a_bearer_token(
