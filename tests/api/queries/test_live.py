@@ -32,12 +32,12 @@ def _at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(live, "MIN_STEP_INTERVAL_S", 0.0)
 
 
-async def write(there: Served, path: str, size: int = 1) -> None:
-    await asyncio.to_thread(put, there.here.node.repository, path, b"x" * size)
+async def write(server: Served, path: str, size: int = 1) -> None:
+    await asyncio.to_thread(put, server.here.node.repository, path, b"x" * size)
 
 
-async def do(there: Served, method: str, path: str, **fields: Any) -> Any:
-    return (await there.call(method, path, **fields)).raise_for_status().json()
+async def do(server: Served, method: str, path: str, **fields: Any) -> Any:
+    return (await server.call(method, path, **fields)).raise_for_status().json()
 
 
 def name(event: Event) -> tuple[str | None, str | None]:
@@ -55,11 +55,11 @@ async def told(stream: Stream, count: int) -> Told:
 
 @asynccontextmanager
 async def watching(
-    there: Served, token: str | None = None, last: str | None = None, **asked: object
+    server: Served, token: str | None = None, last: str | None = None, **query_fields: object
 ) -> AsyncIterator[Stream]:
     """Open a live query without reading its initial matches."""
     headers = {} if last is None else {"Last-Event-ID": last}
-    async with there.listen("/query", token, asked, **headers) as stream:
+    async with server.listen("/query", token, query_fields, **headers) as stream:
         assert stream.response.status_code == 200, await stream.response.aread()
         yield stream
 
@@ -302,7 +302,7 @@ async def test_stream_ends_when_its_key_is_revoked_or_the_node_stops(
     ("query", "asked", "status"),
     [
         ("", {"path": "/none"}, 404),
-        *[("", asked, 400) for asked in ({"sort": "size"}, {"limit": 5}, {"after": "/a"})],
+        *[("", query_fields, 400) for query_fields in ({"sort": "size"}, {"limit": 5}, {"after": "/a"})],
         *[(query, {}, 400) for query in ("?fork=apart", "?snapshot=kept")],
     ],
 )
@@ -330,8 +330,8 @@ async def test_stream_can_be_resumed_after_its_folder_was_deleted(there: Served)
 PATHS = [f"/{top}/{name}" for top in ("in", "in/deep", "out") for name in "abc"]
 
 
-def question(**asked: object) -> FileQuery:
-    request = msgspec.convert(asked, QueryRequest)
+def question(**query_fields: object) -> FileQuery:
+    request = msgspec.convert(query_fields, QueryRequest)
     return FileQuery.read(request, TreePath(request.path), EVERYTHING)
 
 
@@ -348,8 +348,8 @@ def parsed(events: list[bytes]) -> list[tuple[str, str, Any]]:
 class Replica:
     """A client that applies the events it receives and is disconnected at random."""
 
-    def __init__(self, here: Running, chance: random.Random) -> None:
-        self.here, self.chance = here, chance
+    def __init__(self, here: Running, rng: random.Random) -> None:
+        self.here, self.chance = here, rng
         self.asked = question(path="/in", type="file", size={"min": 3})
         self.items: dict[str, Any] = {}
         self.last: str | None = None
@@ -384,14 +384,14 @@ class Replica:
                 self.items[payload["path"]] = payload
 
 
-async def change(here: Running, chance: random.Random) -> None:
+async def change(here: Running, rng: random.Random) -> None:
     """Make a random change, or none if the chosen change is impossible."""
-    path, other = (parse(path) for path in chance.sample(PATHS, 2))
+    path, other = (parse(path) for path in rng.sample(PATHS, 2))
     repository = here.node.repository
     with suppress(AeorError):
-        match chance.randint(0, 5):
+        match rng.randint(0, 5):
             case 0 | 1 | 2:
-                put(repository, path, b"x" * chance.randint(1, 5))
+                put(repository, path, b"x" * rng.randint(1, 5))
             case 3:
                 repository.commit(lambda draft: operations.delete(draft, path)).result(30)
             case 4:
@@ -408,23 +408,23 @@ async def test_client_that_applies_each_event_ends_with_the_query_result(
 ) -> None:
     monkeypatch.setattr(live, "CHANGES_PER_READ", 2 if seed % 2 else 500)
 
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     async with running(tmp_path, repository=memory_repository()) as here:
-        replicas = [Replica(here, chance) for _ in range(3)]
+        replicas = [Replica(here, rng) for _ in range(3)]
         given_up = 0
         for _ in range(60):
-            for _ in range(chance.randint(0, 3)):
-                await change(here, chance)
-            if chance.random() < 0.02:
+            for _ in range(rng.randint(0, 3)):
+                await change(here, rng)
+            if rng.random() < 0.02:
                 given_up += 1
                 here.node.files.live_query_views.close_expired(
                     before=here.node.repository.head.seq
                 )
-            await chance.choice(replicas).hear()
+            await rng.choice(replicas).hear()
         async with here.client() as client:
-            asked = {"path": "/in", "type": "file", "size": {"min": 3}}
+            query_fields = {"path": "/in", "type": "file", "size": {"min": 3}}
             await client.post("/files/mkdir", json={"path": "/in"})
-            reply = (await client.post("/query", json=asked)).json()
+            reply = (await client.post("/query", json=query_fields)).json()
         for replica in replicas:
             await replica.hear(all_of_it=True)
             assert replica.items == {item["path"]: item for item in reply["items"]}
