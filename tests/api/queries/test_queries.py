@@ -26,17 +26,17 @@ def fill(call: Browser, sizes: dict[str, int]) -> None:
         put(call, path, b"x" * size, mtime=str(1000 + at))
 
 
-def paged(call: Browser, **asked: object) -> list[list[Any]]:
-    told = pages(lambda after: call("POST", "/query", json={**asked, "after": after}), None)
-    return [page["items"] for page in told]
+def paged(call: Browser, **query_fields: object) -> list[list[Any]]:
+    responses = pages(lambda after: call("POST", "/query", json={**query_fields, "after": after}), None)
+    return [page["items"] for page in responses]
 
 
-def ask(call: Browser, token: str | None = None, **asked: object) -> Any:
-    return call.json("POST", "/query", json=asked, token=token)
+def ask(call: Browser, token: str | None = None, **query_fields: object) -> Any:
+    return call.json("POST", "/query", json=query_fields, token=token)
 
 
-def found(call: Browser, token: str | None = None, **asked: object) -> list[str]:
-    return [item["path"] for item in ask(call, token, **asked)["items"]]
+def found(call: Browser, token: str | None = None, **query_fields: object) -> list[str]:
+    return [item["path"] for item in ask(call, token, **query_fields)["items"]]
 
 
 def test_all_filters_must_match(call: Browser) -> None:
@@ -122,9 +122,9 @@ def test_one_walk_serves_many_pages_even_beyond_the_sort_cache(
         *[({"type": kind}, 400) for kind in ("dir", "")],
         ({"type": "folder", "size": {"min": 1}}, 400),
         *[({"glob": glob}, 400) for glob in ("[a", "docs/*")],
-        *[(asked, 400) for asked in ({"path": "../x"}, {"limit": 0}, {"after": "3/a"})],
+        *[(query_fields, 400) for query_fields in ({"path": "../x"}, {"limit": 0}, {"after": "3/a"})],
         *[({"after": after, "sort": "size"}, 400) for after in ("/a", "x", "9" * 22 + "/a")],
-        *[(asked, 422) for asked in ({"sort": "colour"}, {"size": 5}, {"size": {"least": 5}})],
+        *[(query_fields, 422) for query_fields in ({"sort": "colour"}, {"size": 5}, {"size": {"least": 5}})],
         *[({"path": path}, 404) for path in ("/none", "/a", "/.aeordb-system")],
     ],
     ids=str,
