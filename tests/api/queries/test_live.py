@@ -356,7 +356,7 @@ class Replica:
         self.client: live._LiveQueryStream | None = None
         self.resets = 0
 
-    async def hear(self, *, all_of_it: bool = False) -> None:
+    async def receive_events(self, *, all_of_it: bool = False) -> None:
         """Apply some events and lose the rest in a disconnect."""
         if self.client is None:
             self.client = live._LiveQueryStream(self.here.node, self.asked)
@@ -420,12 +420,12 @@ async def test_client_that_applies_each_event_ends_with_the_query_result(
                 here.node.files.live_query_views.close_expired(
                     before=here.node.repository.head.seq
                 )
-            await rng.choice(replicas).hear()
+            await rng.choice(replicas).receive_events()
         async with here.client() as client:
             query_fields = {"path": "/in", "type": "file", "size": {"min": 3}}
             await client.post("/files/mkdir", json={"path": "/in"})
             reply = (await client.post("/query", json=query_fields)).json()
         for replica in replicas:
-            await replica.hear(all_of_it=True)
+            await replica.receive_events(all_of_it=True)
             assert replica.items == {item["path"]: item for item in reply["items"]}
             assert replica.resets <= given_up
