@@ -360,16 +360,16 @@ class Replica:
         """Apply some events and lose the rest in a disconnect."""
         if self.client is None:
             self.client = live._LiveQueryStream(self.here.node, self.asked)
-            self.take(parsed(self.client.begin(self.last)))
+            self.apply_events(parsed(self.client.begin(self.last)))
         while not self.client.is_caught_up:
             events = parsed([*await self.client.next_events()])
             if not all_of_it and self.chance.random() < 0.3:
-                self.take(events[: self.chance.randint(0, len(events))])
+                self.apply_events(events[: self.chance.randint(0, len(events))])
                 self.client = None
                 return
-            self.take(events)
+            self.apply_events(events)
 
-    def take(self, events: list[tuple[str, str, Any]]) -> None:
+    def apply_events(self, events: list[tuple[str, str, Any]]) -> None:
         for kind, mark, payload in events:
             self.last = mark
             if kind == "reset":
