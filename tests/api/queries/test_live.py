@@ -350,7 +350,7 @@ class Replica:
 
     def __init__(self, here: Running, rng: random.Random) -> None:
         self.here, self.chance = here, rng
-        self.asked = question(path="/in", type="file", size={"min": 3})
+        self.query = question(path="/in", type="file", size={"min": 3})
         self.items: dict[str, Any] = {}
         self.last: str | None = None
         self.client: live._LiveQueryStream | None = None
@@ -359,7 +359,7 @@ class Replica:
     async def receive_events(self, *, all_of_it: bool = False) -> None:
         """Apply some events and lose the rest in a disconnect."""
         if self.client is None:
-            self.client = live._LiveQueryStream(self.here.node, self.asked)
+            self.client = live._LiveQueryStream(self.here.node, self.query)
             self.apply_events(parsed(self.client.begin(self.last)))
         while not self.client.is_caught_up:
             events = parsed([*await self.client.next_events()])
