@@ -20,7 +20,7 @@ LOCK = """<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><w
 <owner><href>Ada</href></owner></lockinfo>"""
 
 
-def rows(reply: httpx.Response, status: str = "200") -> Rows:
+def properties_by_path(reply: httpx.Response, status: str = "200") -> Rows:
     """The properties with a status, by path and name."""
     assert reply.status_code == 207, reply.text
     found: Rows = {}

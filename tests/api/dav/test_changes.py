@@ -8,7 +8,7 @@ from aeorsync.core.versions import Kind
 from tests.api.asking import fill, link, listed, put
 from tests.api.conflicted import conflicts
 from tests.api.conftest import Browser
-from tests.api.dav.conftest import LOCK, Dav, made_elsewhere, rows
+from tests.api.dav.conftest import LOCK, Dav, made_elsewhere, properties_by_path
 
 
 def test_put_creates_or_replaces_a_file_without_a_prior_read(call: Browser, dav: Dav) -> None:
@@ -109,7 +109,7 @@ def test_a_move_replaces_in_one_commit(call: Browser, dav: Dav) -> None:
     assert dav("MOVE", "/d/", destination="/x", overwrite="F").status_code == 412
     assert call.repository.head.seq == seq
     assert dav("MOVE", "/d/", destination="/x/").status_code == 204
-    assert list(rows(dav("PROPFIND", "/"))) == ["/dav/", "/dav/x/", "/dav/x/e/", "/dav/x/e/a"]
+    assert list(properties_by_path(dav("PROPFIND", "/"))) == ["/dav/", "/dav/x/", "/dav/x/e/", "/dav/x/e/a"]
 
 
 def test_a_copy_takes_a_folder_with_or_without_its_contents(call: Browser, dav: Dav) -> None:

@@ -7,7 +7,7 @@ import pytest
 from tests.api.asking import listed, put
 from tests.api.conflicted import conflicts
 from tests.api.conftest import Browser
-from tests.api.dav.conftest import LOCK, Dav, rows
+from tests.api.dav.conftest import LOCK, Dav, properties_by_path
 
 
 def make_conflict(call: Browser, dav: Dav, path: str = "/safe.kdbx") -> str:
@@ -15,7 +15,7 @@ def make_conflict(call: Browser, dav: Dav, path: str = "/safe.kdbx") -> str:
     dav("PUT", path, b"first")
     put(call, path, b"ada")
     dav("PUT", path, b"bob")
-    [copy] = (one[4:] for one in rows(dav("PROPFIND", "/", depth=1)) if "(conflict" in one)
+    [copy] = (one[4:] for one in properties_by_path(dav("PROPFIND", "/", depth=1)) if "(conflict" in one)
     return copy
 
 
@@ -30,10 +30,10 @@ def test_a_copy_is_listed_and_read_under_the_name_that_synced_folders_use(
 ) -> None:
     copy = make_conflict(call, dav, name)
     assert dav("GET", copy).content == b"ada"
-    assert list(rows(dav("PROPFIND", copy))) == [f"/dav{copy}"]
+    assert list(properties_by_path(dav("PROPFIND", copy))) == [f"/dav{copy}"]
     call.json("POST", f"/sync/conflicts{name}", json={"keep_both": ""})
     assert sorted(listed(call)) == sorted([name, copy])
-    assert len(rows(dav("PROPFIND", "/"))) == 3
+    assert len(properties_by_path(dav("PROPFIND", "/"))) == 3
 
 
 def test_deleting_a_copy_resolves_the_conflict(call: Browser, dav: Dav, copy: str) -> None:
@@ -84,7 +84,7 @@ def test_a_copy_gives_no_right_that_its_file_does_not(
 ) -> None:
     key = call.here.key(("/safe.kdbx", flags), ("/**", "crudl---"))
     may_read = "r" in flags
-    assert (f"/dav{copy}" in rows(dav("PROPFIND", "/", token=key))) == ("l" in flags)
+    assert (f"/dav{copy}" in properties_by_path(dav("PROPFIND", "/", token=key))) == ("l" in flags)
     assert dav("GET", copy, token=key).is_success == may_read
     assert dav("COPY", copy, destination="/out", token=key).is_success == may_read
     assert dav("MOVE", copy, destination="/moved", token=key).is_client_error

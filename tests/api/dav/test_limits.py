@@ -19,7 +19,7 @@ from aeorsync.core.paths import TreePath
 from aeorsync.wire.limits import KIB, MIB
 from tests.api.asking import fill, put
 from tests.api.conftest import EACH_STORE, Browser, browsing
-from tests.api.dav.conftest import DAV, LOCK, Dav, rows
+from tests.api.dav.conftest import DAV, LOCK, Dav, properties_by_path
 from tests.api.dav.test_proppatch import ASK, COLOR, color, update
 
 WRITER = ("**", "crudl---")
@@ -45,7 +45,7 @@ def test_a_doctype_is_refused_before_its_default_attributes_are_applied(dav: Dav
 def test_prop_elements_inside_a_value_are_no_further_properties(dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     reply = dav("PROPPATCH", "/a", update("<x:color><prop><x:inner/></prop></x:color>"))
-    assert set(rows(reply)["/dav/a"]) == {COLOR}
+    assert set(properties_by_path(reply)["/dav/a"]) == {COLOR}
 
 
 def test_a_proppatch_changes_at_most_1000_properties(dav: Dav) -> None:
@@ -57,11 +57,11 @@ def test_a_proppatch_changes_at_most_1000_properties(dav: Dav) -> None:
 def test_a_property_in_the_xml_namespace_keeps_responses_well_formed(dav: Dav) -> None:
     note = "{http://www.w3.org/XML/1998/namespace}note"
     dav("PUT", "/a", b"1")
-    assert note in rows(dav("PROPFIND", "/a", include("<xml:note/>")), "404")["/dav/a"]
-    assert note in rows(dav("PROPPATCH", "/a", update("<xml:note>a&#13;</xml:note>")))["/dav/a"]
-    assert rows(dav("PROPFIND", "/a"))["/dav/a"][note].text == "a\r"
+    assert note in properties_by_path(dav("PROPFIND", "/a", include("<xml:note/>")), "404")["/dav/a"]
+    assert note in properties_by_path(dav("PROPPATCH", "/a", update("<xml:note>a&#13;</xml:note>")))["/dav/a"]
+    assert properties_by_path(dav("PROPFIND", "/a"))["/dav/a"][note].text == "a\r"
     names = '<propfind xmlns="DAV:"><propname/></propfind>'
-    assert note in rows(dav("PROPFIND", "/a", names))["/dav/a"]
+    assert note in properties_by_path(dav("PROPFIND", "/a", names))["/dav/a"]
 
 
 # Memory
@@ -84,7 +84,7 @@ def test_a_listing_under_many_locks_is_sent_in_small_pages(call: Browser, dav: D
         peak = tracemalloc.get_traced_memory()[1]
     finally:
         tracemalloc.stop()
-    assert len(rows(reply)) == 41
+    assert len(properties_by_path(reply)) == 41
     assert len(reply.content) < 41 * 100 * KIB
     assert peak < 16 * MIB  # the test client holds the whole response
 
@@ -145,7 +145,7 @@ def test_parallel_listings_of_one_caller_read_two_pages_at_a_time(call: Browser)
 
     async def list_all() -> list[int]:
         requests = (call.client.request("PROPFIND", "/dav/d") for _ in range(40))
-        return [len(rows(reply)) for reply in await asyncio.gather(*requests)]
+        return [len(properties_by_path(reply)) for reply in await asyncio.gather(*requests)]
 
     with (
         patch.object(propfind, "_PAGE_ROWS", 2),
@@ -236,7 +236,7 @@ def test_properties_and_locks_in_the_released_format_are_read(
         lock |= {"is_shared": False, "is_deep": False, "timeout_s": 60, "until_ms": 1 << 50}
         call.repository.set_record("webdav locks", "urn:x", msgspec.msgpack.encode(lock))
     with browsing(loop, tmp_path) as call:
-        assert rows(call("PROPFIND", "/dav/d/a", content=ASK))["/dav/d/a"][COLOR].text == "red"
+        assert properties_by_path(call("PROPFIND", "/dav/d/a", content=ASK))["/dav/d/a"][COLOR].text == "red"
         assert call.status("PUT", "/dav/d/a", content=b"2") == 423
 
 
@@ -253,5 +253,5 @@ def test_a_key_that_may_only_list_gets_no_property_values_and_no_lock_owner(
     dav("COPY", "/d", destination="/own/d", token=key)
     for body in ("", ASK):
         reply = dav("PROPFIND", "/", body, token=key)
-        assert f"{DAV}getetag" in rows(reply)["/dav/d/a"] or body
+        assert f"{DAV}getetag" in properties_by_path(reply)["/dav/d/a"] or body
         assert (">red<" in reply.text, "Ada" in reply.text) == (False, False)

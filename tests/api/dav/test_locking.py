@@ -8,7 +8,7 @@ import pytest
 from aeorsync.api.dav import locks
 from tests.api.asking import fill, later, put
 from tests.api.conftest import EACH_STORE, Browser, browsing
-from tests.api.dav.conftest import DAV, LOCK, Dav, rows
+from tests.api.dav.conftest import DAV, LOCK, Dav, properties_by_path
 
 SHARED = LOCK.replace("exclusive", "shared")
 
@@ -89,7 +89,7 @@ def test_expired_lock_token_works_until_someone_else_writes(call: Browser, dav: 
 def test_lockdiscovery_reports_active_locks(dav: Dav) -> None:
     token = dav("LOCK", "/a", LOCK).headers["lock-token"]
     body = '<propfind xmlns="DAV:"><prop><lockdiscovery/></prop></propfind>'
-    told = rows(dav("PROPFIND", "/a", body, depth=0))["/dav/a"][f"{DAV}lockdiscovery"]
+    told = properties_by_path(dav("PROPFIND", "/a", body, depth=0))["/dav/a"][f"{DAV}lockdiscovery"]
     lock = told.find(f"{DAV}activelock")
     assert lock is not None
     assert lock.findtext(f"{DAV}locktoken/{DAV}href") == token.strip("<>")
@@ -140,7 +140,7 @@ def test_lock_is_released_when_its_key_is_revoked(call: Browser, dav: Dav) -> No
 
 def test_root_can_find_and_release_the_lock_of_any_key(call: Browser, dav: Dav) -> None:
     dav("LOCK", "/a", LOCK, token=call.here.key(("**", "crudl---")))
-    found = rows(dav("PROPFIND", "/a"))["/dav/a"][f"{DAV}lockdiscovery"]
+    found = properties_by_path(dav("PROPFIND", "/a"))["/dav/a"][f"{DAV}lockdiscovery"]
     token = found.findtext(f".//{DAV}locktoken/{DAV}href")
     assert dav("UNLOCK", "/a", lock_token=f"<{token}>").status_code == 204
     assert dav("PUT", "/a", b"2").status_code == 204

@@ -13,7 +13,7 @@ import pytest
 from tests.api.asking import listed, put
 from tests.api.conflicted import conflicts
 from tests.api.conftest import Browser
-from tests.api.dav.conftest import DAV, LOCK, Dav, rows
+from tests.api.dav.conftest import DAV, LOCK, Dav, properties_by_path
 
 EXPLORER = "Microsoft-WebDAV-MiniRedir/10.0.19045"
 FINDER = "WebDAVFS/3.0.0 (03008000) Darwin/23.1.0 (x86_64)"
@@ -104,7 +104,7 @@ def test_finder_copies_and_saves(call: Browser, dav: Dav) -> None:
     finder = Program(dav, FINDER)
     quota = """<?xml version="1.0" encoding="utf-8"?><D:propfind xmlns:D="DAV:"><D:prop>
         <D:quota-available-bytes/><D:quota-used-bytes/><D:quota/><D:quotaused/></D:prop></D:propfind>"""
-    room = rows(finder(207, "PROPFIND", "/", quota, depth=0))["/dav/"]
+    room = properties_by_path(finder(207, "PROPFIND", "/", quota, depth=0))["/dav/"]
     assert (len(room), int(room[f"{DAV}quota-available-bytes"].text or "") > 0) == (4, True)
     for path, text in (("/._note.txt", b"tags"), ("/note.txt", b"text")):
         finder(404, "PROPFIND", path, depth=0)
@@ -114,7 +114,7 @@ def test_finder_copies_and_saves(call: Browser, dav: Dav) -> None:
         finder(200, "GET", path)
         fields = {"user-agent": FINDER, "x-expected-entity-length": str(len(text)), **shown}
         assert call.status("PUT", f"/dav{path}", content=_pieces(text), headers=fields) == 204
-        size = rows(finder(207, "PROPFIND", path, depth=0))[f"/dav{path}"]
+        size = properties_by_path(finder(207, "PROPFIND", path, depth=0))[f"/dav{path}"]
         assert size[f"{DAV}getcontentlength"].text == str(len(text))
         finder(204, "UNLOCK", path, lock_token=token)
     finder(201, "MKCOL", "/untitled folder/")

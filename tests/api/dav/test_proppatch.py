@@ -10,7 +10,7 @@ from aeorsync.core.versions import Kind
 from tests.api.asking import put
 from tests.api.conflicted import conflicts
 from tests.api.conftest import Browser
-from tests.api.dav.conftest import DAV, Dav, made_elsewhere, rows
+from tests.api.dav.conftest import DAV, Dav, made_elsewhere, properties_by_path
 
 ASK = '<propfind xmlns="DAV:"><prop><x:color xmlns:x="urn:x"/></prop></propfind>'
 COLOR = "{urn:x}color"
@@ -24,7 +24,7 @@ def update(inner: str, *, remove: str = "") -> str:
 
 
 def color(dav: Dav, path: str) -> str | None:
-    found = rows(dav("PROPFIND", path, ASK, depth=0))
+    found = properties_by_path(dav("PROPFIND", path, ASK, depth=0))
     [properties] = found.values()
     return properties[COLOR].text if COLOR in properties else None
 
@@ -35,7 +35,7 @@ def test_dead_properties_follow_a_file_through_put_copy_and_move(dav: Dav) -> No
     assert dav("PROPPATCH", "/d/a", update("<x:color>red</x:color>")).status_code == 207
     dav("PUT", "/d/a", b"2")
     assert color(dav, "/d/a") == "red"
-    assert COLOR in rows(dav("PROPFIND", "/d/", depth=1))["/dav/d/a"]
+    assert COLOR in properties_by_path(dav("PROPFIND", "/d/", depth=1))["/dav/d/a"]
     dav("COPY", "/d", destination="/copy")
     dav("MOVE", "/d", destination="/e")
     assert (color(dav, "/copy/a"), color(dav, "/e/a")) == ("red", "red")
@@ -76,7 +76,7 @@ def test_concurrently_set_properties_are_all_kept(call: Browser, dav: Dav) -> No
     ask = call.client.request
     dav("PUT", "/a", b"1")
     call.run(note_all())
-    assert sum("urn:x" in name for name in rows(dav("PROPFIND", "/a", depth=0))["/dav/a"]) == 20
+    assert sum("urn:x" in name for name in properties_by_path(dav("PROPFIND", "/a", depth=0))["/dav/a"]) == 20
 
 
 def test_move_keeps_properties_during_a_concurrent_proppatch_elsewhere(
@@ -98,8 +98,8 @@ def test_move_keeps_properties_during_a_concurrent_proppatch_elsewhere(
 def test_all_properties_are_set_or_none(dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     reply = dav("PROPPATCH", "/a", update("<x:color>red</x:color><getetag>x</getetag>"))
-    assert set(rows(reply, "403")["/dav/a"]) == {f"{DAV}getetag"}
-    assert set(rows(reply, "424")["/dav/a"]) == {COLOR}
+    assert set(properties_by_path(reply, "403")["/dav/a"]) == {f"{DAV}getetag"}
+    assert set(properties_by_path(reply, "424")["/dav/a"]) == {COLOR}
     assert color(dav, "/a") is None
     dav("PROPPATCH", "/a", update("<x:color>red</x:color>", remove="<x:color/>"))
     assert color(dav, "/a") is None
@@ -118,7 +118,7 @@ def test_mtime_can_be_set_through_each_date_property(call: Browser, dav: Dav, to
     dav("PUT", "/d/a", b"1")
     for path in ("/d/a", "/d/"):
         assert "403" not in dav("PROPPATCH", path, update(told)).text
-    found = rows(dav("PROPFIND", "/d/", depth=1))
+    found = properties_by_path(dav("PROPFIND", "/d/", depth=1))
     dates = {one[f"{DAV}getlastmodified"].text for one in found.values()}
     assert dates == {DATE}
     assert call.json("GET", "/sync/conflicts")["items"] == []
@@ -128,7 +128,7 @@ def test_missing_file_and_invalid_date_are_rejected(dav: Dav) -> None:
     assert dav("PROPPATCH", "/a", update("<x:color>red</x:color>")).status_code == 404
     dav("PUT", "/a", b"1")
     reply = dav("PROPPATCH", "/a", update("<lastmodified>yesterday</lastmodified>"))
-    assert set(rows(reply, "409")["/dav/a"]) == {f"{DAV}lastmodified"}
+    assert set(properties_by_path(reply, "409")["/dav/a"]) == {f"{DAV}lastmodified"}
 
 
 def test_total_size_of_dead_properties_is_limited(

@@ -10,7 +10,7 @@ from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.runtime.clock import SystemClock
 from tests.api.asking import basic, fill, link, put
 from tests.api.conftest import Browser
-from tests.api.dav.conftest import DAV, Dav, rows
+from tests.api.dav.conftest import DAV, Dav, properties_by_path
 from tests.server.site import serving, statuses
 
 
@@ -18,14 +18,14 @@ def test_the_root_and_a_missing_slash_are_the_same_folder(call: Browser, dav: Da
     fill(call, "/a.txt")
     for url in ("/dav", "/dav/"):
         reply = call("PROPFIND", url, headers={"depth": "1"})
-        assert set(rows(reply)) == {"/dav/", "/dav/a.txt"}
+        assert set(properties_by_path(reply)) == {"/dav/", "/dav/a.txt"}
     assert dav("GET", "/").status_code == 200
 
 
 def test_listing_has_size_dates_etag_and_resource_type(call: Browser, dav: Dav) -> None:
     put(call, "/d/ä & b.txt", b"text", mtime="1700000000000")
     fill(call, "/d/e/f")
-    found = rows(dav("PROPFIND", "/d", depth=1))
+    found = properties_by_path(dav("PROPFIND", "/d", depth=1))
     assert set(found) == {"/dav/d/", "/dav/d/ä & b.txt", "/dav/d/e/"}
     file = found["/dav/d/ä & b.txt"]
     assert file[f"{DAV}getcontentlength"].text == "4"
@@ -44,11 +44,11 @@ def test_a_listing_has_every_name_once_as_deep_as_asked(
     deep = ["", "a", "d/", "d/b", "d/e/", "d/e/c", "d/e/f/", "d/e/f/g", "d/h", "x"]
     for at_once in (100, 1, 2, 3):
         monkeypatch.setattr(propfind, "_PAGE_ROWS", at_once)
-        assert list(rows(dav("PROPFIND", "/"))) == [f"/dav/{one}" for one in deep], at_once
-        top = list(rows(dav("PROPFIND", "/", depth=1)))
+        assert list(properties_by_path(dav("PROPFIND", "/"))) == [f"/dav/{one}" for one in deep], at_once
+        top = list(properties_by_path(dav("PROPFIND", "/", depth=1)))
         assert top == ["/dav/", "/dav/a", "/dav/d/", "/dav/x"], at_once
-    assert len(rows(dav("PROPFIND", "/", depth="infinity"))) == len(deep)
-    assert set(rows(dav("PROPFIND", "/", depth=0))) == {"/dav/"}
+    assert len(properties_by_path(dav("PROPFIND", "/", depth="infinity"))) == len(deep)
+    assert set(properties_by_path(dav("PROPFIND", "/", depth=0))) == {"/dav/"}
     assert dav("PROPFIND", "/", depth=2).status_code == 400
     for method in ("PROPFIND", "GET", "HEAD"):
         assert dav(method, "/nothing").status_code == 404
@@ -60,7 +60,7 @@ def test_allprop_has_the_live_properties_of_rfc_4918_each_once(call: Browser, da
     names += ["lockdiscovery", "resourcetype", "supportedlock"]
     for inner in ("<allprop/>", "<propname/>", "<allprop/><include><getetag/></include>"):
         reply = dav("PROPFIND", "/a.txt", f'<propfind xmlns="DAV:">{inner}</propfind>')
-        assert sorted(rows(reply)["/dav/a.txt"]) == [f"{DAV}{name}" for name in names]
+        assert sorted(properties_by_path(reply)["/dav/a.txt"]) == [f"{DAV}{name}" for name in names]
         assert reply.text.count("<D:getetag") == 1
 
 
@@ -69,9 +69,9 @@ def test_explorer_gets_short_rows_since_it_limits_the_size_of_a_listing(
 ) -> None:
     fill(call, "/a.txt")
     agent = "Microsoft-WebDAV-MiniRedir/10.0.19045"
-    assert len(rows(dav("PROPFIND", "/", depth=1))["/dav/a.txt"]) == 8
-    assert len(rows(dav("PROPFIND", "/", depth=1, agent=agent))["/dav/a.txt"]) == 5
-    assert len(rows(dav("PROPFIND", "/a.txt", depth=0, agent=agent))["/dav/a.txt"]) == 8
+    assert len(properties_by_path(dav("PROPFIND", "/", depth=1))["/dav/a.txt"]) == 8
+    assert len(properties_by_path(dav("PROPFIND", "/", depth=1, agent=agent))["/dav/a.txt"]) == 5
+    assert len(properties_by_path(dav("PROPFIND", "/a.txt", depth=0, agent=agent))["/dav/a.txt"]) == 8
 
 
 def test_named_properties_are_reported_as_found_or_missing(call: Browser, dav: Dav) -> None:
@@ -79,12 +79,12 @@ def test_named_properties_are_reported_as_found_or_missing(call: Browser, dav: D
     body = """<propfind xmlns="DAV:"><prop><getcontentlength/><getcontentlanguage/>
         <supportedlock/><lockdiscovery/><x xmlns="urn:y"/></prop></propfind>"""
     reply = dav("PROPFIND", "/a", body, depth=0)
-    found, lacking = rows(reply)["/dav/a"], rows(reply, "404")["/dav/a"]
+    found, lacking = properties_by_path(reply)["/dav/a"], properties_by_path(reply, "404")["/dav/a"]
     assert set(found) == {
         f"{DAV}{one}" for one in ("getcontentlength", "supportedlock", "lockdiscovery")
     }
     assert set(lacking) == {f"{DAV}getcontentlanguage", "{urn:y}x"}
-    names = rows(dav("PROPFIND", "/a", '<propfind xmlns="DAV:"><propname/></propfind>', depth=0))
+    names = properties_by_path(dav("PROPFIND", "/a", '<propfind xmlns="DAV:"><propname/></propfind>', depth=0))
     assert names["/dav/a"][f"{DAV}getcontentlength"].text is None
 
 
@@ -123,9 +123,9 @@ def test_symlinks_appear_as_their_targets(call: Browser, dav: Dav) -> None:
     fill(call, "/real/a", "/b")
     for name, target in (("to_file", "b"), ("to_folder", "real"), ("lost", "nothing")):
         link(call, f"/{name}", target)
-    found = rows(dav("PROPFIND", "/", depth=1))
+    found = properties_by_path(dav("PROPFIND", "/", depth=1))
     assert set(found) == {"/dav/", "/dav/b", "/dav/real/", "/dav/to_file", "/dav/to_folder/"}
-    inside = rows(dav("PROPFIND", "/to_folder", depth=1))
+    inside = properties_by_path(dav("PROPFIND", "/to_folder", depth=1))
     assert set(inside) == {"/dav/to_folder/", "/dav/to_folder/a"}
     assert dav("GET", "/to_folder/a").content == b"/real/a"
     assert dav("GET", "/to_file").content == b"/b"
@@ -139,10 +139,10 @@ def test_name_is_found_under_another_unicode_normalization(call: Browser, dav: D
 def test_restricted_key_can_list_the_ancestors_of_its_folder(call: Browser, dav: Dav) -> None:
     fill(call, "/assets/a", "/secret/b")
     key = call.here.key(("/assets/**", "-r--l---"))
-    assert set(rows(dav("PROPFIND", "/", depth=1, token=key))) == {"/dav/", "/dav/assets/"}
-    assert set(rows(dav("PROPFIND", "/", token=key))) == {"/dav/", "/dav/assets/", "/dav/assets/a"}
+    assert set(properties_by_path(dav("PROPFIND", "/", depth=1, token=key))) == {"/dav/", "/dav/assets/"}
+    assert set(properties_by_path(dav("PROPFIND", "/", token=key))) == {"/dav/", "/dav/assets/", "/dav/assets/a"}
     body = '<propfind xmlns="DAV:"><prop><supportedlock/><quota/></prop></propfind>'
-    found = rows(dav("PROPFIND", "/assets/", body, depth=0, token=key))
+    found = properties_by_path(dav("PROPFIND", "/assets/", body, depth=0, token=key))
     assert found == {"/dav/assets/": {}}
 
 
