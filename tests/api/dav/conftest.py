@@ -33,7 +33,7 @@ def properties_by_path(reply: httpx.Response, status: str = "200") -> Rows:
     return found
 
 
-def made_elsewhere(call: Browser, path: str, kind: Kind) -> None:
+def create_as_other_node(call: Browser, path: str, kind: Kind) -> None:
     """Create a file or folder as a concurrent write from another node would."""
 
     def operation(draft: Draft) -> None:

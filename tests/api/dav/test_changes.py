@@ -8,7 +8,7 @@ from aeorsync.core.versions import Kind
 from tests.api.asking import fill, link, listed, put
 from tests.api.conflicted import conflicts
 from tests.api.conftest import Browser
-from tests.api.dav.conftest import LOCK, Dav, made_elsewhere, properties_by_path
+from tests.api.dav.conftest import LOCK, Dav, create_as_other_node, properties_by_path
 
 
 def test_put_creates_or_replaces_a_file_without_a_prior_read(call: Browser, dav: Dav) -> None:
@@ -295,7 +295,7 @@ def test_an_unseen_edit_outlasts_the_deletion_of_its_folder(call: Browser, dav: 
 def test_a_deleted_folder_leaves_the_file_of_its_name(call: Browser, dav: Dav) -> None:
     """If a file and a folder share a name, clients see only the folder."""
     fill(call, "/x/a")
-    made_elsewhere(call, "/x", Kind.FILE)
+    create_as_other_node(call, "/x", Kind.FILE)
     assert dav("DELETE", "/x/").status_code == 204
     assert (call.read("/x/a"), call.read("/x")) == (None, b"file")
 

@@ -10,7 +10,7 @@ from aeorsync.core.versions import Kind
 from tests.api.asking import put
 from tests.api.conflicted import conflicts
 from tests.api.conftest import Browser
-from tests.api.dav.conftest import DAV, Dav, made_elsewhere, properties_by_path
+from tests.api.dav.conftest import DAV, Dav, create_as_other_node, properties_by_path
 
 ASK = '<propfind xmlns="DAV:"><prop><x:color xmlns:x="urn:x"/></prop></propfind>'
 COLOR = "{urn:x}color"
@@ -160,7 +160,7 @@ def test_mkcol_says_that_the_folder_exists_when_its_properties_do_not_fit(dav: D
 
 def test_a_new_date_of_a_folder_resolves_no_conflict(call: Browser, dav: Dav) -> None:
     put(call, "/x", b"Ada's")
-    made_elsewhere(call, "/x", Kind.DIRECTORY)
+    create_as_other_node(call, "/x", Kind.DIRECTORY)
     assert conflicts(call) == ["/x"]
     assert dav("PROPPATCH", "/x/", update("<lastmodified>1</lastmodified>")).status_code == 207
     assert conflicts(call) == ["/x"]
