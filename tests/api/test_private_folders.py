@@ -10,7 +10,7 @@ from aeorsync.core.private import layout
 from aeorsync.search.formats import extractor_for
 from tests.api.asking import later
 from tests.api.conftest import Browser
-from tests.api.dav.conftest import LOCK, Dav, dav
+from tests.api.dav.conftest import LOCK_BODY, Dav, dav
 from tests.api.files.test_search import Searcher, _in_this_process, node
 from tests.api.public_links.conftest import Make, ask, share
 
@@ -205,7 +205,7 @@ def test_webdav_can_read_a_private_folder_and_move_its_parent_but_not_write(
         ("PUT", f"{STORE}/pepperAAA", "plain", None),
         ("PUT", "/door/new.txt", "plain", None),
         ("MKCOL", f"{STORE}/new", "", None),
-        ("LOCK", f"{STORE}/new.txt", LOCK, None),
+        ("LOCK", f"{STORE}/new.txt", LOCK_BODY, None),
         ("DELETE", ROOT, "", None),
         ("DELETE", f"{STORE}/BBB", "", None),
         ("MOVE", STORE, "", "/away"),

@@ -16,7 +16,7 @@ from tests.api.conftest import Browser
 
 DAV = "{DAV:}"
 Rows = dict[str, dict[str, ET.Element]]
-LOCK = """<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype>
+LOCK_BODY = """<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype>
 <owner><href>Ada</href></owner></lockinfo>"""
 
 

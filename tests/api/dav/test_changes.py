@@ -8,7 +8,7 @@ from aeorsync.core.versions import Kind
 from tests.api.asking import fill, link, listed, put
 from tests.api.conflicted import conflicts
 from tests.api.conftest import Browser
-from tests.api.dav.conftest import LOCK, Dav, create_as_other_node, properties_by_path
+from tests.api.dav.conftest import LOCK_BODY, Dav, create_as_other_node, properties_by_path
 
 
 def test_put_creates_or_replaces_a_file_without_a_prior_read(call: Browser, dav: Dav) -> None:
@@ -187,7 +187,7 @@ def test_a_symlink_is_deleted_by_the_etag_that_it_shows(call: Browser, dav: Dav)
 def test_put_and_lock_on_a_symlink_apply_to_its_target(call: Browser, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     link(call, "/l", "a")
-    token = dav("LOCK", "/l", LOCK).headers["lock-token"]
+    token = dav("LOCK", "/l", LOCK_BODY).headers["lock-token"]
     assert dav("PUT", "/a", b"2").status_code == 423
     assert dav("PUT", "/l", b"2", holds=token).status_code == 204
     assert dav("UNLOCK", "/l", lock_token=token).status_code == 204
@@ -220,7 +220,7 @@ def test_restricted_key_gets_403_on_readable_paths_and_404_on_hidden_ones(
     put(call, "/secret/a", b"1")
     key = call.here.key(("/read/**", "-r--l---"))
     for method in ("PUT", "MKCOL", "LOCK", "DELETE", "PROPPATCH"):
-        body = {"LOCK": LOCK, "PROPPATCH": '<propertyupdate xmlns="DAV:"/>'}.get(method, "")
+        body = {"LOCK": LOCK_BODY, "PROPPATCH": '<propertyupdate xmlns="DAV:"/>'}.get(method, "")
         name = "new" if method == "MKCOL" else "a"
         assert dav(method, f"/read/{name}", body, token=key).status_code == 403
         assert dav(method, f"/secret/{name}", body, token=key).status_code == 404

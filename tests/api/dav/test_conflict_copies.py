@@ -7,7 +7,7 @@ import pytest
 from tests.api.asking import listed, put
 from tests.api.conflicted import conflicts
 from tests.api.conftest import Browser
-from tests.api.dav.conftest import LOCK, Dav, properties_by_path
+from tests.api.dav.conftest import LOCK_BODY, Dav, properties_by_path
 
 
 def make_conflict(call: Browser, dav: Dav, path: str = "/safe.kdbx") -> str:
@@ -72,7 +72,7 @@ def test_copying_a_copy_leaves_the_conflict(call: Browser, dav: Dav, copy: str) 
 
 
 def test_editing_a_copy_makes_it_a_file(call: Browser, dav: Dav, copy: str) -> None:
-    reply = dav("LOCK", copy, LOCK)
+    reply = dav("LOCK", copy, LOCK_BODY)
     assert (reply.status_code, dav("GET", copy).content) == (200, b"ada")
     assert dav("PUT", copy, b"ada 2", holds=reply.headers["lock-token"]).status_code == 204
     assert (call.read(copy), call.read("/safe.kdbx"), conflicts(call)) == (b"ada 2", b"bob", [])

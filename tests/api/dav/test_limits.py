@@ -19,7 +19,7 @@ from aeorsync.core.paths import TreePath
 from aeorsync.wire.limits import KIB, MIB
 from tests.api.asking import fill, put
 from tests.api.conftest import EACH_STORE, Browser, browsing
-from tests.api.dav.conftest import DAV, LOCK, Dav, properties_by_path
+from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
 from tests.api.dav.test_proppatch import ASK, COLOR, color, update
 
 WRITER = ("**", "crudl---")
@@ -76,7 +76,7 @@ def test_a_property_that_is_named_many_times_is_printed_once(dav: Dav) -> None:
 def test_a_listing_under_many_locks_is_sent_in_small_pages(call: Browser, dav: Dav) -> None:
     fill(call, *(f"/d/{number}" for number in range(40)))
     for _ in range(30):
-        dav("LOCK", "/d", LOCK.replace("exclusive", "shared").replace("Ada", "x" * 16000))
+        dav("LOCK", "/d", LOCK_BODY.replace("exclusive", "shared").replace("Ada", "x" * 16000))
     body = '<propfind xmlns="DAV:"><prop><lockdiscovery/></prop></propfind>'
     tracemalloc.start()
     try:
@@ -112,7 +112,7 @@ LONG_IF = {"if": "(Not <DAV:no-lock>)" * 100}
         ("COPY", "/d/a", "", {"destination": "/e", **LONG_IF}),
         ("MKCOL", "/e", "", LONG_IF),
         ("PROPPATCH", "/d/a", RED, LONG_IF),
-        ("LOCK", "/d/a", LOCK, LONG_IF),
+        ("LOCK", "/d/a", LOCK_BODY, LONG_IF),
         ("UNLOCK", "/d" * 100, "", {"lock_token": "<urn:x>"}),
     ],
     ids=lambda value: str(value)[:12],
@@ -164,7 +164,7 @@ def test_a_request_reads_only_the_properties_and_locks_of_its_paths(
     fill(call, "/a", *(f"/d/{number}" for number in range(20)))
     for number in range(20):
         dav("PROPPATCH", f"/d/{number}", RED)
-        dav("LOCK", f"/d/{number}", LOCK)
+        dav("LOCK", f"/d/{number}", LOCK_BODY)
     spaces: list[str] = []
 
     def spy(read: Callable[..., object]) -> Callable[..., object]:
@@ -175,7 +175,7 @@ def test_a_request_reads_only_the_properties_and_locks_of_its_paths(
         assert dav("PROPPATCH", "/a", RED).status_code == 207
         assert dav("MOVE", "/a", destination="/b").status_code == 201
         assert color(dav, "/b") == "red"
-        assert dav("LOCK", "/b", LOCK).status_code == 200
+        assert dav("LOCK", "/b", LOCK_BODY).status_code == 200
     assert not {"webdav properties", "webdav locks"} & set(spaces)
 
 
@@ -247,7 +247,7 @@ def test_a_key_that_may_only_list_gets_no_property_values_and_no_lock_owner(
     dav("PUT", "/d/a", b"1")
     for path in ("/d", "/d/a"):
         dav("PROPPATCH", path, RED)
-    dav("LOCK", "/d/a", LOCK)
+    dav("LOCK", "/d/a", LOCK_BODY)
     key = call.here.key(("/own{,/**}", "crudl---"), ("**", "----l---"))
     dav("MKCOL", "/own")
     dav("COPY", "/d", destination="/own/d", token=key)

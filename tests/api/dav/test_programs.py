@@ -13,7 +13,7 @@ import pytest
 from tests.api.asking import listed, put
 from tests.api.conflicted import conflicts
 from tests.api.conftest import Browser
-from tests.api.dav.conftest import DAV, LOCK, Dav, properties_by_path
+from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
 
 EXPLORER = "Microsoft-WebDAV-MiniRedir/10.0.19045"
 FINDER = "WebDAVFS/3.0.0 (03008000) Darwin/23.1.0 (x86_64)"
@@ -45,7 +45,7 @@ def explorer_copies(explorer: Program, path: str, text: bytes) -> None:
     """Copy a file onto a network drive."""
     explorer(404, "PROPFIND", path, depth=0)
     explorer(201, "PUT", path, b"")
-    token = explorer(200, "LOCK", path, LOCK, timeout="Second-3600").headers["lock-token"]
+    token = explorer(200, "LOCK", path, LOCK_BODY, timeout="Second-3600").headers["lock-token"]
     assert "200 OK" in explorer(207, "PROPPATCH", path, TIMES, holds=token).text
     explorer(200, "HEAD", path)
     explorer(204, "PUT", path, text, holds=token)
@@ -92,7 +92,7 @@ def test_office_opens_and_saves_a_url(call: Browser, dav: Dav) -> None:
     assert options.headers["ms-author-via"] == "DAV"
     assert "2" in options.headers["dav"]
     office(200, "HEAD", "/doc.docx")
-    token = office(200, "LOCK", "/doc.docx", LOCK, timeout="Second-3600").headers["lock-token"]
+    token = office(200, "LOCK", "/doc.docx", LOCK_BODY, timeout="Second-3600").headers["lock-token"]
     office(200, "GET", "/doc.docx")
     office(200, "LOCK", "/doc.docx", timeout="Second-3600", holds=token)
     office(204, "PUT", "/doc.docx", b"second", holds=token)
@@ -109,7 +109,7 @@ def test_finder_copies_and_saves(call: Browser, dav: Dav) -> None:
     for path, text in (("/._note.txt", b"tags"), ("/note.txt", b"text")):
         finder(404, "PROPFIND", path, depth=0)
         finder(201, "PUT", path, b"")
-        token = finder(200, "LOCK", path, LOCK, timeout="Second-600").headers["lock-token"]
+        token = finder(200, "LOCK", path, LOCK_BODY, timeout="Second-600").headers["lock-token"]
         shown = {"if": f"({token})"}
         finder(200, "GET", path)
         fields = {"user-agent": FINDER, "x-expected-entity-length": str(len(text)), **shown}
@@ -143,7 +143,7 @@ def test_libreoffice_looks_at_the_folder_before_it_saves(dav: Dav) -> None:
     office = Program(dav, "LibreOffice 7.4.7.2 denylistedbackend/7.88.1")
     office(201, "MKCOL", "/letters")
     office(201, "PUT", "/letters/a.odt", b"first")
-    token = office(200, "LOCK", "/letters/a.odt", LOCK, timeout="Second-180").headers["lock-token"]
+    token = office(200, "LOCK", "/letters/a.odt", LOCK_BODY, timeout="Second-180").headers["lock-token"]
     for method in ("HEAD", "GET"):
         for path in ("/letters", "/letters/"):
             office(200, method, path)
@@ -154,7 +154,7 @@ def test_davfs2_creates_a_file_by_locking_and_writes_with_if_match(
     call: Browser, dav: Dav
 ) -> None:
     davfs = Program(dav, "davfs2/1.6.1 neon/0.32.5")
-    token = davfs(201, "LOCK", "/a", LOCK).headers["lock-token"]
+    token = davfs(201, "LOCK", "/a", LOCK_BODY).headers["lock-token"]
     tag = davfs(200, "HEAD", "/a").headers["etag"]
     reply = davfs(204, "PUT", "/a", b"1", if_match=tag, holds=token)
     runs = """<propertyupdate xmlns="DAV:"><set><prop>

@@ -14,7 +14,7 @@ from aeorsync.storage.tree.snapshot_records import DAV_READS
 from tests.api.asking import listed, put
 from tests.api.conflicted import conflicts
 from tests.api.conftest import Browser, client_of
-from tests.api.dav.conftest import LOCK, Dav
+from tests.api.dav.conftest import LOCK_BODY, Dav
 
 Step = tuple[str, ...]
 TEMP: Step = ("PUT", "/~WRD1.tmp", "bob")
@@ -120,7 +120,7 @@ def test_saves_of_what_was_read_cause_no_conflict_and_keep_the_mode(
 @pytest.mark.usefixtures("edited")
 def test_a_file_that_a_lock_creates_continues_the_save(call: Browser, dav: Dav) -> None:
     dav("MOVE", "/doc", destination="/doc~")
-    token = dav("LOCK", "/doc", LOCK).headers["lock-token"]
+    token = dav("LOCK", "/doc", LOCK_BODY).headers["lock-token"]
     dav("PUT", "/doc", b"bob", holds=token, if_match=dav("HEAD", "/doc").headers["etag"])
     assert sides(call) == [b"bob", b"ada"]
 
@@ -201,7 +201,7 @@ def test_the_download_of_a_mount_between_lock_and_put_is_no_read(
     put(call, "/doc", b"first")
     dav("GET", "/doc", agent=agent)
     put(call, "/doc", b"ada")
-    token = dav("LOCK", "/doc", LOCK, agent=agent).headers["lock-token"]
+    token = dav("LOCK", "/doc", LOCK_BODY, agent=agent).headers["lock-token"]
     tag = dav("GET", "/doc", agent=agent).headers["etag"]
     call.here.wait(pause_ms)
     dav("PUT", "/doc", b"bob", agent=agent, holds=token, if_match=tag)
