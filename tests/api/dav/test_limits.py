@@ -22,7 +22,7 @@ from tests.api.conftest import EACH_STORE, Browser, browsing
 from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
 from tests.api.dav.test_proppatch import ASK, COLOR, color, update
 
-WRITER = ("**", "crudl---")
+WRITER_RULE = ("**", "crudl---")
 RED = update("<x:color>red</x:color>")
 LARGE = update(f"<x:color>{'r' * 1000}</x:color>")
 
@@ -186,7 +186,7 @@ def test_the_property_quota_is_per_caller_and_survives_a_restart(
     monkeypatch.setattr(dead_properties, "MAX_BYTES_PER_CALLER", 2000)
     with browsing(loop, tmp_path) as call:
         fill(call, "/a", "/b")
-        key = call.here.key(WRITER)
+        key = call.here.key(WRITER_RULE)
         assert call.status("PROPPATCH", "/dav/a", content=LARGE, token=key) == 207
         assert call.status("MOVE", "/dav/a", headers={"destination": "/dav/moved"}) == 201
     with browsing(loop, tmp_path) as call:
@@ -202,7 +202,7 @@ def test_properties_of_files_deleted_by_other_routes_free_their_quota(
     monkeypatch.setattr(dead_properties, "MAX_BYTES_PER_CALLER", 2000)
     monkeypatch.setattr(dead_properties, "_RECORDS_CHECKED_PER_WRITE", 1)
     fill(call, "/a", "/b", "/y", "/z")
-    key = call.here.key(WRITER)
+    key = call.here.key(WRITER_RULE)
     for path in ("/a", "/b"):
         dav("PROPPATCH", path, RED)
     assert dav("PROPPATCH", "/z", LARGE, token=key).status_code == 207
