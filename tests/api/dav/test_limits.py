@@ -23,7 +23,7 @@ from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
 from tests.api.dav.test_proppatch import ASK, COLOR, color, update
 
 WRITER_RULE = ("**", "crudl---")
-RED = update("<x:color>red</x:color>")
+SET_COLOR_RED = update("<x:color>red</x:color>")
 LARGE = update(f"<x:color>{'r' * 1000}</x:color>")
 
 
@@ -93,7 +93,7 @@ def test_a_parsed_body_counts_as_memory_of_its_caller(call: Browser, dav: Dav) -
     dav("PUT", "/a", b"1")
     call.here.node.limits.budget = caller_limits.MemoryBudget(4 * MIB)
     assert dav("PROPPATCH", "/a", update(f"<x:a>{'<b/>' * 5000}</x:a>")).status_code == 429
-    assert dav("PROPPATCH", "/a", RED).status_code == 207
+    assert dav("PROPPATCH", "/a", SET_COLOR_RED).status_code == 207
 
 
 # Threads
@@ -111,7 +111,7 @@ LONG_IF = {"if": "(Not <DAV:no-lock>)" * 100}
         ("DELETE", "/d/a", "", LONG_IF),
         ("COPY", "/d/a", "", {"destination": "/e", **LONG_IF}),
         ("MKCOL", "/e", "", LONG_IF),
-        ("PROPPATCH", "/d/a", RED, LONG_IF),
+        ("PROPPATCH", "/d/a", SET_COLOR_RED, LONG_IF),
         ("LOCK", "/d/a", LOCK_BODY, LONG_IF),
         ("UNLOCK", "/d" * 100, "", {"lock_token": "<urn:x>"}),
     ],
@@ -163,7 +163,7 @@ def test_a_request_reads_only_the_properties_and_locks_of_its_paths(
 ) -> None:
     fill(call, "/a", *(f"/d/{number}" for number in range(20)))
     for number in range(20):
-        dav("PROPPATCH", f"/d/{number}", RED)
+        dav("PROPPATCH", f"/d/{number}", SET_COLOR_RED)
         dav("LOCK", f"/d/{number}", LOCK_BODY)
     spaces: list[str] = []
 
@@ -172,7 +172,7 @@ def test_a_request_reads_only_the_properties_and_locks_of_its_paths(
 
     store = call.repository.store
     with patch.object(store, "list_records", spy(store.list_records)):
-        assert dav("PROPPATCH", "/a", RED).status_code == 207
+        assert dav("PROPPATCH", "/a", SET_COLOR_RED).status_code == 207
         assert dav("MOVE", "/a", destination="/b").status_code == 201
         assert color(dav, "/b") == "red"
         assert dav("LOCK", "/b", LOCK_BODY).status_code == 200
@@ -193,7 +193,7 @@ def test_the_property_quota_is_per_caller_and_survives_a_restart(
         assert call.status("PROPPATCH", "/dav/b", content=LARGE, token=key) == 507
         assert call.status("PROPPATCH", "/dav/b", content=LARGE) == 207
         # A smaller value is accepted even from a caller whose quota is used up.
-        assert call.status("PROPPATCH", "/dav/b", content=RED, token=key) == 207
+        assert call.status("PROPPATCH", "/dav/b", content=SET_COLOR_RED, token=key) == 207
 
 
 def test_properties_of_files_deleted_by_other_routes_free_their_quota(
@@ -204,7 +204,7 @@ def test_properties_of_files_deleted_by_other_routes_free_their_quota(
     fill(call, "/a", "/b", "/y", "/z")
     key = call.here.key(WRITER_RULE)
     for path in ("/a", "/b"):
-        dav("PROPPATCH", path, RED)
+        dav("PROPPATCH", path, SET_COLOR_RED)
     assert dav("PROPPATCH", "/z", LARGE, token=key).status_code == 207
     call("DELETE", "/files/z")
     assert dav("PROPPATCH", "/y", LARGE, token=key).status_code == 207
@@ -215,7 +215,7 @@ def test_properties_of_files_deleted_by_other_routes_free_their_quota(
 def test_a_refused_move_leaves_no_copies_of_properties(call: Browser, dav: Dav) -> None:
     fill(call, "/d/a", "/d.txt", "/e/b")
     for path in ("/d/a", "/d.txt"):
-        dav("PROPPATCH", path, RED)
+        dav("PROPPATCH", path, SET_COLOR_RED)
     before = call.repository.list_records("webdav properties")
     assert dav("MOVE", "/d", destination="/e", overwrite="F").status_code == 412
     assert call.repository.list_records("webdav properties") == before
@@ -246,7 +246,7 @@ def test_a_key_that_may_only_list_gets_no_property_values_and_no_lock_owner(
     dav("MKCOL", "/d")
     dav("PUT", "/d/a", b"1")
     for path in ("/d", "/d/a"):
-        dav("PROPPATCH", path, RED)
+        dav("PROPPATCH", path, SET_COLOR_RED)
     dav("LOCK", "/d/a", LOCK_BODY)
     key = call.here.key(("/own{,/**}", "crudl---"), ("**", "----l---"))
     dav("MKCOL", "/own")
