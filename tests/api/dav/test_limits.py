@@ -24,7 +24,7 @@ from tests.api.dav.test_proppatch import ASK, COLOR, color, update
 
 WRITER_RULE = ("**", "crudl---")
 SET_COLOR_RED = update("<x:color>red</x:color>")
-LARGE = update(f"<x:color>{'r' * 1000}</x:color>")
+SET_LARGE_COLOR = update(f"<x:color>{'r' * 1000}</x:color>")
 
 
 def include(names: str) -> str:
@@ -187,11 +187,11 @@ def test_the_property_quota_is_per_caller_and_survives_a_restart(
     with browsing(loop, tmp_path) as call:
         fill(call, "/a", "/b")
         key = call.here.key(WRITER_RULE)
-        assert call.status("PROPPATCH", "/dav/a", content=LARGE, token=key) == 207
+        assert call.status("PROPPATCH", "/dav/a", content=SET_LARGE_COLOR, token=key) == 207
         assert call.status("MOVE", "/dav/a", headers={"destination": "/dav/moved"}) == 201
     with browsing(loop, tmp_path) as call:
-        assert call.status("PROPPATCH", "/dav/b", content=LARGE, token=key) == 507
-        assert call.status("PROPPATCH", "/dav/b", content=LARGE) == 207
+        assert call.status("PROPPATCH", "/dav/b", content=SET_LARGE_COLOR, token=key) == 507
+        assert call.status("PROPPATCH", "/dav/b", content=SET_LARGE_COLOR) == 207
         # A smaller value is accepted even from a caller whose quota is used up.
         assert call.status("PROPPATCH", "/dav/b", content=SET_COLOR_RED, token=key) == 207
 
@@ -205,9 +205,9 @@ def test_properties_of_files_deleted_by_other_routes_free_their_quota(
     key = call.here.key(WRITER_RULE)
     for path in ("/a", "/b"):
         dav("PROPPATCH", path, SET_COLOR_RED)
-    assert dav("PROPPATCH", "/z", LARGE, token=key).status_code == 207
+    assert dav("PROPPATCH", "/z", SET_LARGE_COLOR, token=key).status_code == 207
     call("DELETE", "/files/z")
-    assert dav("PROPPATCH", "/y", LARGE, token=key).status_code == 207
+    assert dav("PROPPATCH", "/y", SET_LARGE_COLOR, token=key).status_code == 207
     assert len(call.repository.list_records("webdav properties")) == 3
     assert len(call.repository.list_records("webdav property payers")) == 1
 
