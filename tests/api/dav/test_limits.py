@@ -27,7 +27,7 @@ SET_COLOR_RED = update("<x:color>red</x:color>")
 SET_LARGE_COLOR = update(f"<x:color>{'r' * 1000}</x:color>")
 
 
-def include(names: str) -> str:
+def allprop_including(names: str) -> str:
     return f'<propfind xmlns="DAV:"><allprop/><include>{names}</include></propfind>'
 
 
@@ -57,7 +57,7 @@ def test_a_proppatch_changes_at_most_1000_properties(dav: Dav) -> None:
 def test_a_property_in_the_xml_namespace_keeps_responses_well_formed(dav: Dav) -> None:
     note = "{http://www.w3.org/XML/1998/namespace}note"
     dav("PUT", "/a", b"1")
-    assert note in properties_by_path(dav("PROPFIND", "/a", include("<xml:note/>")), "404")["/dav/a"]
+    assert note in properties_by_path(dav("PROPFIND", "/a", allprop_including("<xml:note/>")), "404")["/dav/a"]
     assert note in properties_by_path(dav("PROPPATCH", "/a", update("<xml:note>a&#13;</xml:note>")))["/dav/a"]
     assert properties_by_path(dav("PROPFIND", "/a"))["/dav/a"][note].text == "a\r"
     names = '<propfind xmlns="DAV:"><propname/></propfind>'
@@ -70,7 +70,7 @@ def test_a_property_in_the_xml_namespace_keeps_responses_well_formed(dav: Dav) -
 def test_a_property_that_is_named_many_times_is_printed_once(dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     dav("PROPPATCH", "/a", update("<note>value</note>"))
-    assert dav("PROPFIND", "/a", include("<note/>" * 500)).text.count("value") == 1
+    assert dav("PROPFIND", "/a", allprop_including("<note/>" * 500)).text.count("value") == 1
 
 
 def test_a_listing_under_many_locks_is_sent_in_small_pages(call: Browser, dav: Dav) -> None:
@@ -105,7 +105,7 @@ LONG_IF = {"if": "(Not <DAV:no-lock>)" * 100}
     ("method", "path", "body", "fields"),
     [
         ("PROPFIND", "/", "", {"depth": "infinity"}),
-        ("PROPFIND", "/d/a", include("<a/>" * 1100), {}),
+        ("PROPFIND", "/d/a", allprop_including("<a/>" * 1100), {}),
         ("PROPFIND", "/d" * 100, "", {}),
         ("PUT", "/d/a", "new", LONG_IF),
         ("DELETE", "/d/a", "", LONG_IF),
