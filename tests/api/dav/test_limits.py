@@ -98,7 +98,7 @@ def test_a_parsed_body_counts_as_memory_of_its_caller(call: Browser, dav: Dav) -
 
 # Threads
 
-LONG_IF = {"if": "(Not <DAV:no-lock>)" * 100}
+LONG_IF_HEADER = {"if": "(Not <DAV:no-lock>)" * 100}
 
 
 @pytest.mark.parametrize(
@@ -107,12 +107,12 @@ LONG_IF = {"if": "(Not <DAV:no-lock>)" * 100}
         ("PROPFIND", "/", "", {"depth": "infinity"}),
         ("PROPFIND", "/d/a", allprop_including("<a/>" * 1100), {}),
         ("PROPFIND", "/d" * 100, "", {}),
-        ("PUT", "/d/a", "new", LONG_IF),
-        ("DELETE", "/d/a", "", LONG_IF),
-        ("COPY", "/d/a", "", {"destination": "/e", **LONG_IF}),
-        ("MKCOL", "/e", "", LONG_IF),
-        ("PROPPATCH", "/d/a", SET_COLOR_RED, LONG_IF),
-        ("LOCK", "/d/a", LOCK_BODY, LONG_IF),
+        ("PUT", "/d/a", "new", LONG_IF_HEADER),
+        ("DELETE", "/d/a", "", LONG_IF_HEADER),
+        ("COPY", "/d/a", "", {"destination": "/e", **LONG_IF_HEADER}),
+        ("MKCOL", "/e", "", LONG_IF_HEADER),
+        ("PROPPATCH", "/d/a", SET_COLOR_RED, LONG_IF_HEADER),
+        ("LOCK", "/d/a", LOCK_BODY, LONG_IF_HEADER),
         ("UNLOCK", "/d" * 100, "", {"lock_token": "<urn:x>"}),
     ],
     ids=lambda value: str(value)[:12],
