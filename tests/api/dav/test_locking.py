@@ -10,7 +10,7 @@ from tests.api.asking import fill, later, put
 from tests.api.conftest import EACH_STORE, Browser, browsing
 from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
 
-SHARED = LOCK_BODY.replace("exclusive", "shared")
+SHARED_LOCK_BODY = LOCK_BODY.replace("exclusive", "shared")
 
 
 def test_a_lock_keeps_others_out_until_it_is_ended(dav: Dav) -> None:
@@ -55,8 +55,8 @@ def test_a_lock_of_a_folder_covers_what_is_in_it(dav: Dav) -> None:
 
 def test_shared_locks_can_coexist(dav: Dav) -> None:
     dav("PUT", "/a", b"1")
-    first = dav("LOCK", "/a", SHARED).headers["lock-token"]
-    assert dav("LOCK", "/a", SHARED).status_code == 200
+    first = dav("LOCK", "/a", SHARED_LOCK_BODY).headers["lock-token"]
+    assert dav("LOCK", "/a", SHARED_LOCK_BODY).status_code == 200
     assert dav("LOCK", "/a", LOCK_BODY).status_code == 423
     assert dav("PUT", "/a", b"2").status_code == 423
     assert dav("PUT", "/a", b"2", holds=first).status_code == 204
