@@ -20,7 +20,7 @@ from aeorsync.wire.limits import KIB, MIB
 from tests.api.asking import fill, put
 from tests.api.conftest import EACH_STORE, Browser, browsing
 from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
-from tests.api.dav.test_proppatch import ASK, COLOR, color, update
+from tests.api.dav.test_proppatch import COLOR_PROPFIND, COLOR, color, update
 
 WRITER_RULE = ("**", "crudl---")
 SET_COLOR_RED = update("<x:color>red</x:color>")
@@ -236,7 +236,7 @@ def test_properties_and_locks_in_the_released_format_are_read(
         lock |= {"is_shared": False, "is_deep": False, "timeout_s": 60, "until_ms": 1 << 50}
         call.repository.set_record("webdav locks", "urn:x", msgspec.msgpack.encode(lock))
     with browsing(loop, tmp_path) as call:
-        assert properties_by_path(call("PROPFIND", "/dav/d/a", content=ASK))["/dav/d/a"][COLOR].text == "red"
+        assert properties_by_path(call("PROPFIND", "/dav/d/a", content=COLOR_PROPFIND))["/dav/d/a"][COLOR].text == "red"
         assert call.status("PUT", "/dav/d/a", content=b"2") == 423
 
 
@@ -251,7 +251,7 @@ def test_a_key_that_may_only_list_gets_no_property_values_and_no_lock_owner(
     key = call.here.key(("/own{,/**}", "crudl---"), ("**", "----l---"))
     dav("MKCOL", "/own")
     dav("COPY", "/d", destination="/own/d", token=key)
-    for body in ("", ASK):
+    for body in ("", COLOR_PROPFIND):
         reply = dav("PROPFIND", "/", body, token=key)
         assert f"{DAV}getetag" in properties_by_path(reply)["/dav/d/a"] or body
         assert (">red<" in reply.text, "Ada" in reply.text) == (False, False)

@@ -12,7 +12,7 @@ from tests.api.conflicted import conflicts
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import DAV, Dav, create_as_other_node, properties_by_path
 
-ASK = '<propfind xmlns="DAV:"><prop><x:color xmlns:x="urn:x"/></prop></propfind>'
+COLOR_PROPFIND = '<propfind xmlns="DAV:"><prop><x:color xmlns:x="urn:x"/></prop></propfind>'
 COLOR = "{urn:x}color"
 DATE = "Tue, 14 Nov 2023 22:13:20 GMT"
 
@@ -24,7 +24,7 @@ def update(inner: str, *, remove: str = "") -> str:
 
 
 def color(dav: Dav, path: str) -> str | None:
-    found = properties_by_path(dav("PROPFIND", path, ASK, depth=0))
+    found = properties_by_path(dav("PROPFIND", path, COLOR_PROPFIND, depth=0))
     [properties] = found.values()
     return properties[COLOR].text if COLOR in properties else None
 
