@@ -20,11 +20,11 @@ from aeorsync.wire.limits import KIB, MIB
 from tests.api.asking import fill, put
 from tests.api.conftest import EACH_STORE, Browser, browsing
 from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
-from tests.api.dav.test_proppatch import COLOR_PROPFIND, COLOR, color, update
+from tests.api.dav.test_proppatch import COLOR_PROPFIND, COLOR, color, proppatch_body
 
 WRITER_RULE = ("**", "crudl---")
-SET_COLOR_RED = update("<x:color>red</x:color>")
-SET_LARGE_COLOR = update(f"<x:color>{'r' * 1000}</x:color>")
+SET_COLOR_RED = proppatch_body("<x:color>red</x:color>")
+SET_LARGE_COLOR = proppatch_body(f"<x:color>{'r' * 1000}</x:color>")
 
 
 def allprop_including(names: str) -> str:
@@ -44,21 +44,21 @@ def test_a_doctype_is_refused_before_its_default_attributes_are_applied(dav: Dav
 
 def test_prop_elements_inside_a_value_are_no_further_properties(dav: Dav) -> None:
     dav("PUT", "/a", b"1")
-    reply = dav("PROPPATCH", "/a", update("<x:color><prop><x:inner/></prop></x:color>"))
+    reply = dav("PROPPATCH", "/a", proppatch_body("<x:color><prop><x:inner/></prop></x:color>"))
     assert set(properties_by_path(reply)["/dav/a"]) == {COLOR}
 
 
 def test_a_proppatch_changes_at_most_1000_properties(dav: Dav) -> None:
     dav("PUT", "/a", b"1")
-    assert dav("PROPPATCH", "/a", update("<x:a/>" * 1000)).status_code == 207
-    assert dav("PROPPATCH", "/a", update("<x:a/>" * 1001)).status_code == 400
+    assert dav("PROPPATCH", "/a", proppatch_body("<x:a/>" * 1000)).status_code == 207
+    assert dav("PROPPATCH", "/a", proppatch_body("<x:a/>" * 1001)).status_code == 400
 
 
 def test_a_property_in_the_xml_namespace_keeps_responses_well_formed(dav: Dav) -> None:
     note = "{http://www.w3.org/XML/1998/namespace}note"
     dav("PUT", "/a", b"1")
     assert note in properties_by_path(dav("PROPFIND", "/a", allprop_including("<xml:note/>")), "404")["/dav/a"]
-    assert note in properties_by_path(dav("PROPPATCH", "/a", update("<xml:note>a&#13;</xml:note>")))["/dav/a"]
+    assert note in properties_by_path(dav("PROPPATCH", "/a", proppatch_body("<xml:note>a&#13;</xml:note>")))["/dav/a"]
     assert properties_by_path(dav("PROPFIND", "/a"))["/dav/a"][note].text == "a\r"
     names = '<propfind xmlns="DAV:"><propname/></propfind>'
     assert note in properties_by_path(dav("PROPFIND", "/a", names))["/dav/a"]
@@ -69,7 +69,7 @@ def test_a_property_in_the_xml_namespace_keeps_responses_well_formed(dav: Dav) -
 
 def test_a_property_that_is_named_many_times_is_printed_once(dav: Dav) -> None:
     dav("PUT", "/a", b"1")
-    dav("PROPPATCH", "/a", update("<note>value</note>"))
+    dav("PROPPATCH", "/a", proppatch_body("<note>value</note>"))
     assert dav("PROPFIND", "/a", allprop_including("<note/>" * 500)).text.count("value") == 1
 
 
@@ -92,7 +92,7 @@ def test_a_listing_under_many_locks_is_sent_in_small_pages(call: Browser, dav: D
 def test_a_parsed_body_counts_as_memory_of_its_caller(call: Browser, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     call.here.node.limits.budget = caller_limits.MemoryBudget(4 * MIB)
-    assert dav("PROPPATCH", "/a", update(f"<x:a>{'<b/>' * 5000}</x:a>")).status_code == 429
+    assert dav("PROPPATCH", "/a", proppatch_body(f"<x:a>{'<b/>' * 5000}</x:a>")).status_code == 429
     assert dav("PROPPATCH", "/a", SET_COLOR_RED).status_code == 207
 
 

@@ -17,7 +17,7 @@ COLOR = "{urn:x}color"
 DATE = "Tue, 14 Nov 2023 22:13:20 GMT"
 
 
-def update(inner: str, *, remove: str = "") -> str:
+def proppatch_body(inner: str, *, remove: str = "") -> str:
     removed = f"<remove><prop>{remove}</prop></remove>" if remove else ""
     return f"""<propertyupdate xmlns="DAV:" xmlns:x="urn:x" xmlns:w="urn:schemas-microsoft-com:">
         <set><prop>{inner}</prop></set>{removed}</propertyupdate>"""
@@ -32,7 +32,7 @@ def color(dav: Dav, path: str) -> str | None:
 def test_dead_properties_follow_a_file_through_put_copy_and_move(dav: Dav) -> None:
     dav("MKCOL", "/d")
     dav("PUT", "/d/a", b"1")
-    assert dav("PROPPATCH", "/d/a", update("<x:color>red</x:color>")).status_code == 207
+    assert dav("PROPPATCH", "/d/a", proppatch_body("<x:color>red</x:color>")).status_code == 207
     dav("PUT", "/d/a", b"2")
     assert color(dav, "/d/a") == "red"
     assert COLOR in properties_by_path(dav("PROPFIND", "/d/", depth=1))["/dav/d/a"]
@@ -49,10 +49,10 @@ def test_properties_of_a_temporary_file_survive_a_save_by_rename(
     call: Browser, dav: Dav, *, deletes_first: bool
 ) -> None:
     dav("PUT", "/doc", b"1")
-    dav("PROPPATCH", "/doc", update("<x:color>red</x:color>"))
+    dav("PROPPATCH", "/doc", proppatch_body("<x:color>red</x:color>"))
     call.here.node.wall.now += 1
     dav("PUT", "/doc.tmp", b"2")
-    dav("PROPPATCH", "/doc.tmp", update("<x:color>blue</x:color>"))
+    dav("PROPPATCH", "/doc.tmp", proppatch_body("<x:color>blue</x:color>"))
     if deletes_first:
         dav("DELETE", "/doc")
     dav("MOVE", "/doc.tmp", destination="/doc")
@@ -61,7 +61,7 @@ def test_properties_of_a_temporary_file_survive_a_save_by_rename(
 
 def test_recreated_file_has_no_old_properties(call: Browser, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
-    dav("PROPPATCH", "/a", update("<x:color>red</x:color>"))
+    dav("PROPPATCH", "/a", proppatch_body("<x:color>red</x:color>"))
     call("DELETE", "/files/a")
     call.here.node.wall.now += 1
     put(call, "/a", b"2")
@@ -70,7 +70,7 @@ def test_recreated_file_has_no_old_properties(call: Browser, dav: Dav) -> None:
 
 def test_concurrently_set_properties_are_all_kept(call: Browser, dav: Dav) -> None:
     async def note_all() -> None:
-        bodies = (update(f"<x:n{number}/>") for number in range(20))
+        bodies = (proppatch_body(f"<x:n{number}/>") for number in range(20))
         await asyncio.gather(*(ask("PROPPATCH", "/dav/a", content=body) for body in bodies))
 
     ask = call.client.request
@@ -83,13 +83,13 @@ def test_move_keeps_properties_during_a_concurrent_proppatch_elsewhere(
     call: Browser, dav: Dav
 ) -> None:
     async def later(*values: object) -> None:
-        await call.client.request("PROPPATCH", "/dav/b", content=update("<x:color/>"))
+        await call.client.request("PROPPATCH", "/dav/b", content=proppatch_body("<x:color/>"))
         await keep_before(*values)
 
     keep_before = changes.snapshot_before_delete
     dav("PUT", "/a", b"1")
     dav("PUT", "/b", b"1")
-    dav("PROPPATCH", "/a", update("<x:color>red</x:color>"))
+    dav("PROPPATCH", "/a", proppatch_body("<x:color>red</x:color>"))
     with patch.object(changes, "snapshot_before_delete", later):
         dav("MOVE", "/a", destination="/c")
     assert color(dav, "/c") == "red"
@@ -97,11 +97,11 @@ def test_move_keeps_properties_during_a_concurrent_proppatch_elsewhere(
 
 def test_all_properties_are_set_or_none(dav: Dav) -> None:
     dav("PUT", "/a", b"1")
-    reply = dav("PROPPATCH", "/a", update("<x:color>red</x:color><getetag>x</getetag>"))
+    reply = dav("PROPPATCH", "/a", proppatch_body("<x:color>red</x:color><getetag>x</getetag>"))
     assert set(properties_by_path(reply, "403")["/dav/a"]) == {f"{DAV}getetag"}
     assert set(properties_by_path(reply, "424")["/dav/a"]) == {COLOR}
     assert color(dav, "/a") is None
-    dav("PROPPATCH", "/a", update("<x:color>red</x:color>", remove="<x:color/>"))
+    dav("PROPPATCH", "/a", proppatch_body("<x:color>red</x:color>", remove="<x:color/>"))
     assert color(dav, "/a") is None
 
 
@@ -117,7 +117,7 @@ def test_mtime_can_be_set_through_each_date_property(call: Browser, dav: Dav, to
     dav("MKCOL", "/d")
     dav("PUT", "/d/a", b"1")
     for path in ("/d/a", "/d/"):
-        assert "403" not in dav("PROPPATCH", path, update(told)).text
+        assert "403" not in dav("PROPPATCH", path, proppatch_body(told)).text
     found = properties_by_path(dav("PROPFIND", "/d/", depth=1))
     dates = {one[f"{DAV}getlastmodified"].text for one in found.values()}
     assert dates == {DATE}
@@ -125,9 +125,9 @@ def test_mtime_can_be_set_through_each_date_property(call: Browser, dav: Dav, to
 
 
 def test_missing_file_and_invalid_date_are_rejected(dav: Dav) -> None:
-    assert dav("PROPPATCH", "/a", update("<x:color>red</x:color>")).status_code == 404
+    assert dav("PROPPATCH", "/a", proppatch_body("<x:color>red</x:color>")).status_code == 404
     dav("PUT", "/a", b"1")
-    reply = dav("PROPPATCH", "/a", update("<lastmodified>yesterday</lastmodified>"))
+    reply = dav("PROPPATCH", "/a", proppatch_body("<lastmodified>yesterday</lastmodified>"))
     assert set(properties_by_path(reply, "409")["/dav/a"]) == {f"{DAV}lastmodified"}
 
 
@@ -137,8 +137,8 @@ def test_total_size_of_dead_properties_is_limited(
     dav("PUT", "/a", b"1")
     dav("PUT", "/b", b"1")
     monkeypatch.setattr(dead_properties, "MAX_TOTAL_BYTES", 300)
-    assert dav("PROPPATCH", "/a", update(f"<x:color>{'r' * 40}</x:color>")).status_code == 207
-    assert dav("PROPPATCH", "/b", update("<x:color>red</x:color>")).status_code == 507
+    assert dav("PROPPATCH", "/a", proppatch_body(f"<x:color>{'r' * 40}</x:color>")).status_code == 207
+    assert dav("PROPPATCH", "/b", proppatch_body("<x:color>red</x:color>")).status_code == 507
     assert color(dav, "/b") is None
     assert dav("COPY", "/a", destination="/c").status_code == 201
     assert color(dav, "/c") is None
@@ -162,11 +162,11 @@ def test_a_new_date_of_a_folder_resolves_no_conflict(call: Browser, dav: Dav) ->
     put(call, "/x", b"Ada's")
     create_as_other_node(call, "/x", Kind.DIRECTORY)
     assert conflicts(call) == ["/x"]
-    assert dav("PROPPATCH", "/x/", update("<lastmodified>1</lastmodified>")).status_code == 207
+    assert dav("PROPPATCH", "/x/", proppatch_body("<lastmodified>1</lastmodified>")).status_code == 207
     assert conflicts(call) == ["/x"]
 
 
 def test_the_first_second_of_1970_is_a_date(dav: Dav) -> None:
     dav("PUT", "/a", b"1")
-    dav("PROPPATCH", "/a", update("<lastmodified>0</lastmodified>"))
+    dav("PROPPATCH", "/a", proppatch_body("<lastmodified>0</lastmodified>"))
     assert dav("HEAD", "/a").headers["last-modified"] == "Thu, 01 Jan 1970 00:00:00 GMT"
