@@ -20,7 +20,7 @@ from aeorsync.wire.limits import KIB, MIB
 from tests.api.asking import fill, put
 from tests.api.conftest import EACH_STORE, Browser, browsing
 from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
-from tests.api.dav.test_proppatch import COLOR_PROPFIND, COLOR, color, proppatch_body
+from tests.api.dav.test_proppatch import COLOR_PROPFIND, COLOR, read_color, proppatch_body
 
 WRITER_RULE = ("**", "crudl---")
 SET_COLOR_RED = proppatch_body("<x:color>red</x:color>")
@@ -174,7 +174,7 @@ def test_a_request_reads_only_the_properties_and_locks_of_its_paths(
     with patch.object(store, "list_records", spy(store.list_records)):
         assert dav("PROPPATCH", "/a", SET_COLOR_RED).status_code == 207
         assert dav("MOVE", "/a", destination="/b").status_code == 201
-        assert color(dav, "/b") == "red"
+        assert read_color(dav, "/b") == "red"
         assert dav("LOCK", "/b", LOCK_BODY).status_code == 200
     assert not {"webdav properties", "webdav locks"} & set(spaces)
 

@@ -23,7 +23,7 @@ def proppatch_body(inner: str, *, remove: str = "") -> str:
         <set><prop>{inner}</prop></set>{removed}</propertyupdate>"""
 
 
-def color(dav: Dav, path: str) -> str | None:
+def read_color(dav: Dav, path: str) -> str | None:
     found = properties_by_path(dav("PROPFIND", path, COLOR_PROPFIND, depth=0))
     [properties] = found.values()
     return properties[COLOR].text if COLOR in properties else None
@@ -34,14 +34,14 @@ def test_dead_properties_follow_a_file_through_put_copy_and_move(dav: Dav) -> No
     dav("PUT", "/d/a", b"1")
     assert dav("PROPPATCH", "/d/a", proppatch_body("<x:color>red</x:color>")).status_code == 207
     dav("PUT", "/d/a", b"2")
-    assert color(dav, "/d/a") == "red"
+    assert read_color(dav, "/d/a") == "red"
     assert COLOR in properties_by_path(dav("PROPFIND", "/d/", depth=1))["/dav/d/a"]
     dav("COPY", "/d", destination="/copy")
     dav("MOVE", "/d", destination="/e")
-    assert (color(dav, "/copy/a"), color(dav, "/e/a")) == ("red", "red")
+    assert (read_color(dav, "/copy/a"), read_color(dav, "/e/a")) == ("red", "red")
     dav("DELETE", "/e/a")
     dav("PUT", "/e/a", b"another")
-    assert color(dav, "/e/a") is None
+    assert read_color(dav, "/e/a") is None
 
 
 @pytest.mark.parametrize("deletes_first", [False, True])
@@ -56,7 +56,7 @@ def test_properties_of_a_temporary_file_survive_a_save_by_rename(
     if deletes_first:
         dav("DELETE", "/doc")
     dav("MOVE", "/doc.tmp", destination="/doc")
-    assert color(dav, "/doc") == "blue"
+    assert read_color(dav, "/doc") == "blue"
 
 
 def test_recreated_file_has_no_old_properties(call: Browser, dav: Dav) -> None:
@@ -65,7 +65,7 @@ def test_recreated_file_has_no_old_properties(call: Browser, dav: Dav) -> None:
     call("DELETE", "/files/a")
     call.here.node.wall.now += 1
     put(call, "/a", b"2")
-    assert color(dav, "/a") is None
+    assert read_color(dav, "/a") is None
 
 
 def test_concurrently_set_properties_are_all_kept(call: Browser, dav: Dav) -> None:
@@ -92,7 +92,7 @@ def test_move_keeps_properties_during_a_concurrent_proppatch_elsewhere(
     dav("PROPPATCH", "/a", proppatch_body("<x:color>red</x:color>"))
     with patch.object(changes, "snapshot_before_delete", later):
         dav("MOVE", "/a", destination="/c")
-    assert color(dav, "/c") == "red"
+    assert read_color(dav, "/c") == "red"
 
 
 def test_all_properties_are_set_or_none(dav: Dav) -> None:
@@ -100,9 +100,9 @@ def test_all_properties_are_set_or_none(dav: Dav) -> None:
     reply = dav("PROPPATCH", "/a", proppatch_body("<x:color>red</x:color><getetag>x</getetag>"))
     assert set(properties_by_path(reply, "403")["/dav/a"]) == {f"{DAV}getetag"}
     assert set(properties_by_path(reply, "424")["/dav/a"]) == {COLOR}
-    assert color(dav, "/a") is None
+    assert read_color(dav, "/a") is None
     dav("PROPPATCH", "/a", proppatch_body("<x:color>red</x:color>", remove="<x:color/>"))
-    assert color(dav, "/a") is None
+    assert read_color(dav, "/a") is None
 
 
 @pytest.mark.parametrize(
@@ -139,23 +139,23 @@ def test_total_size_of_dead_properties_is_limited(
     monkeypatch.setattr(dead_properties, "MAX_TOTAL_BYTES", 300)
     assert dav("PROPPATCH", "/a", proppatch_body(f"<x:color>{'r' * 40}</x:color>")).status_code == 207
     assert dav("PROPPATCH", "/b", proppatch_body("<x:color>red</x:color>")).status_code == 507
-    assert color(dav, "/b") is None
+    assert read_color(dav, "/b") is None
     assert dav("COPY", "/a", destination="/c").status_code == 201
-    assert color(dav, "/c") is None
+    assert read_color(dav, "/c") is None
 
 
 def test_a_folder_is_made_with_its_properties(dav: Dav) -> None:
     body = """<mkcol xmlns="DAV:"><set><prop><resourcetype><collection/></resourcetype>
         <color xmlns="urn:x">red</color></prop></set></mkcol>"""
     assert dav("MKCOL", "/d", body).status_code == 201
-    assert color(dav, "/d/") == "red"
+    assert read_color(dav, "/d/") == "red"
 
 
 def test_mkcol_says_that_the_folder_exists_when_its_properties_do_not_fit(dav: Dav) -> None:
     body = f'<mkcol xmlns="DAV:"><set><prop><a>{"x" * 70_000}</a></prop></set></mkcol>'
     reply = dav("MKCOL", "/d", body)
     assert (reply.status_code, "/d was created" in reply.text) == (507, True)
-    assert color(dav, "/d/") is None
+    assert read_color(dav, "/d/") is None
 
 
 def test_a_new_date_of_a_folder_resolves_no_conflict(call: Browser, dav: Dav) -> None:
