@@ -18,7 +18,7 @@ from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
 EXPLORER = "Microsoft-WebDAV-MiniRedir/10.0.19045"
 FINDER = "WebDAVFS/3.0.0 (03008000) Darwin/23.1.0 (x86_64)"
 OFFICE = "Microsoft Office Word 2014"
-TIMES = """<?xml version="1.0" encoding="utf-8" ?><D:propertyupdate xmlns:D="DAV:"
+WIN32_TIMES_PROPPATCH = """<?xml version="1.0" encoding="utf-8" ?><D:propertyupdate xmlns:D="DAV:"
     xmlns:Z="urn:schemas-microsoft-com:"><D:set><D:prop>
     <Z:Win32CreationTime>Tue, 14 Nov 2023 22:13:20 GMT</Z:Win32CreationTime>
     <Z:Win32LastAccessTime>Tue, 14 Nov 2023 22:13:20 GMT</Z:Win32LastAccessTime>
@@ -46,10 +46,10 @@ def explorer_copies(explorer: Program, path: str, text: bytes) -> None:
     explorer(404, "PROPFIND", path, depth=0)
     explorer(201, "PUT", path, b"")
     token = explorer(200, "LOCK", path, LOCK_BODY, timeout="Second-3600").headers["lock-token"]
-    assert "200 OK" in explorer(207, "PROPPATCH", path, TIMES, holds=token).text
+    assert "200 OK" in explorer(207, "PROPPATCH", path, WIN32_TIMES_PROPPATCH, holds=token).text
     explorer(200, "HEAD", path)
     explorer(204, "PUT", path, text, holds=token)
-    explorer(207, "PROPPATCH", path, TIMES, holds=token)
+    explorer(207, "PROPPATCH", path, WIN32_TIMES_PROPPATCH, holds=token)
     explorer(204, "UNLOCK", path, lock_token=token)
 
 
@@ -57,7 +57,7 @@ def test_explorer_copies_makes_renames_and_deletes(call: Browser, dav: Dav) -> N
     explorer = Program(dav, EXPLORER)
     explorer(207, "PROPFIND", "/", depth=0)
     explorer(201, "MKCOL", "/New folder")
-    explorer(207, "PROPPATCH", "/New folder", TIMES)
+    explorer(207, "PROPPATCH", "/New folder", WIN32_TIMES_PROPPATCH)
     explorer(201, "MOVE", "/New%20folder", destination="/Photos", overwrite="F")
     explorer_copies(explorer, "/Photos/a.jpg", b"a")
     reply = explorer(200, "GET", "/Photos/a.jpg")
