@@ -41,7 +41,7 @@ class Program:
         return reply
 
 
-def explorer_copies(explorer: Program, path: str, text: bytes) -> None:
+def copy_like_explorer(explorer: Program, path: str, text: bytes) -> None:
     """Copy a file onto a network drive."""
     explorer(404, "PROPFIND", path, depth=0)
     explorer(201, "PUT", path, b"")
@@ -59,7 +59,7 @@ def test_explorer_copies_makes_renames_and_deletes(call: Browser, dav: Dav) -> N
     explorer(201, "MKCOL", "/New folder")
     explorer(207, "PROPPATCH", "/New folder", WIN32_TIMES_PROPPATCH)
     explorer(201, "MOVE", "/New%20folder", destination="/Photos", overwrite="F")
-    explorer_copies(explorer, "/Photos/a.jpg", b"a")
+    copy_like_explorer(explorer, "/Photos/a.jpg", b"a")
     reply = explorer(200, "GET", "/Photos/a.jpg")
     assert reply.headers["last-modified"] == "Tue, 14 Nov 2023 22:13:20 GMT"
     assert (reply.content, conflicts(call)) == (b"a", [])
@@ -71,12 +71,12 @@ def test_explorer_copies_makes_renames_and_deletes(call: Browser, dav: Dav) -> N
 @pytest.mark.parametrize("has_colleague", [False, True])
 def test_word_saves_a_document_on_a_drive(call: Browser, dav: Dav, *, has_colleague: bool) -> None:
     word = Program(dav, EXPLORER)
-    explorer_copies(word, "/doc.docx", b"first")
+    copy_like_explorer(word, "/doc.docx", b"first")
     word(200, "GET", "/doc.docx")
-    explorer_copies(word, "/~$doc.docx", b"Ada")
+    copy_like_explorer(word, "/~$doc.docx", b"Ada")
     if has_colleague:
         put(call, "/doc.docx", b"Bob's")
-    explorer_copies(word, "/1A2B3C.tmp", b"second")
+    copy_like_explorer(word, "/1A2B3C.tmp", b"second")
     word(201, "MOVE", "/doc.docx", destination="/4D5E6F.tmp", overwrite="F")
     word(201, "MOVE", "/1A2B3C.tmp", destination="/doc.docx", overwrite="F")
     word(204, "DELETE", "/4D5E6F.tmp")
