@@ -113,7 +113,7 @@ def test_finder_copies_and_saves(call: Browser, dav: Dav) -> None:
         shown = {"if": f"({token})"}
         finder(200, "GET", path)
         fields = {"user-agent": FINDER, "x-expected-entity-length": str(len(text)), **shown}
-        assert call.status("PUT", f"/dav{path}", content=_pieces(text), headers=fields) == 204
+        assert call.status("PUT", f"/dav{path}", content=_chunked_body(text), headers=fields) == 204
         size = properties_by_path(finder(207, "PROPFIND", path, depth=0))[f"/dav{path}"]
         assert size[f"{DAV}getcontentlength"].text == str(len(text))
         finder(204, "UNLOCK", path, lock_token=token)
@@ -123,7 +123,7 @@ def test_finder_copies_and_saves(call: Browser, dav: Dav) -> None:
     assert (call.read("/Letters/note.txt"), conflicts(call)) == (b"text", [])
 
 
-async def _pieces(text: bytes) -> AsyncIterator[bytes]:
+async def _chunked_body(text: bytes) -> AsyncIterator[bytes]:
     yield text[:1]
     yield text[1:]
 
