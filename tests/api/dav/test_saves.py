@@ -17,7 +17,7 @@ from tests.api.conftest import Browser, client_of
 from tests.api.dav.conftest import LOCK_BODY, Dav
 
 Step = tuple[str, ...]
-TEMP: Step = ("PUT", "/~WRD1.tmp", "bob")
+WRITE_TEMP_FILE: Step = ("PUT", "/~WRD1.tmp", "bob")
 ASIDE: Step = ("MOVE", "/doc", "/~WRL2.tmp")
 INTO_PLACE: Step = ("MOVE", "/~WRD1.tmp", "/doc")
 WRITE: Step = ("PUT", "/doc", "bob")
@@ -25,12 +25,12 @@ DELETE: Step = ("DELETE", "/doc")
 SAVES: dict[str, Sequence[Step]] = {
     "in place": [WRITE],
     "emptied first": [("PUT", "/doc", ""), WRITE],
-    "moved over": [TEMP, INTO_PLACE],
-    "copied over": [TEMP, ("COPY", "/~WRD1.tmp", "/doc"), ("DELETE", "/~WRD1.tmp")],
-    "KeePass": [TEMP, DELETE, INTO_PLACE],
+    "moved over": [WRITE_TEMP_FILE, INTO_PLACE],
+    "copied over": [WRITE_TEMP_FILE, ("COPY", "/~WRD1.tmp", "/doc"), ("DELETE", "/~WRD1.tmp")],
+    "KeePass": [WRITE_TEMP_FILE, DELETE, INTO_PLACE],
     "deleted and written": [DELETE, WRITE],
     "deleted and created empty": [DELETE, ("PUT", "/doc", ""), WRITE],
-    "Word": [TEMP, ASIDE, INTO_PLACE, ("DELETE", "/~WRL2.tmp")],
+    "Word": [WRITE_TEMP_FILE, ASIDE, INTO_PLACE, ("DELETE", "/~WRL2.tmp")],
     "vim": [("MOVE", "/doc", "/doc~"), WRITE, ("DELETE", "/doc~")],
     "macOS": [
         ("MKCOL", "/doc.sb"),
