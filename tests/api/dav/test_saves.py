@@ -18,7 +18,7 @@ from tests.api.dav.conftest import LOCK_BODY, Dav
 
 Step = tuple[str, ...]
 WRITE_TEMP_FILE: Step = ("PUT", "/~WRD1.tmp", "bob")
-ASIDE: Step = ("MOVE", "/doc", "/~WRL2.tmp")
+MOVE_TO_BACKUP: Step = ("MOVE", "/doc", "/~WRL2.tmp")
 INTO_PLACE: Step = ("MOVE", "/~WRD1.tmp", "/doc")
 WRITE: Step = ("PUT", "/doc", "bob")
 DELETE: Step = ("DELETE", "/doc")
@@ -30,7 +30,7 @@ SAVES: dict[str, Sequence[Step]] = {
     "KeePass": [WRITE_TEMP_FILE, DELETE, INTO_PLACE],
     "deleted and written": [DELETE, WRITE],
     "deleted and created empty": [DELETE, ("PUT", "/doc", ""), WRITE],
-    "Word": [WRITE_TEMP_FILE, ASIDE, INTO_PLACE, ("DELETE", "/~WRL2.tmp")],
+    "Word": [WRITE_TEMP_FILE, MOVE_TO_BACKUP, INTO_PLACE, ("DELETE", "/~WRL2.tmp")],
     "vim": [("MOVE", "/doc", "/doc~"), WRITE, ("DELETE", "/doc~")],
     "macOS": [
         ("MKCOL", "/doc.sb"),
