@@ -19,18 +19,18 @@ from tests.api.dav.conftest import LOCK_BODY, Dav
 Step = tuple[str, ...]
 WRITE_TEMP_FILE: Step = ("PUT", "/~WRD1.tmp", "bob")
 MOVE_TO_BACKUP: Step = ("MOVE", "/doc", "/~WRL2.tmp")
-INTO_PLACE: Step = ("MOVE", "/~WRD1.tmp", "/doc")
+MOVE_TEMP_OVER_DOCUMENT: Step = ("MOVE", "/~WRD1.tmp", "/doc")
 WRITE: Step = ("PUT", "/doc", "bob")
 DELETE: Step = ("DELETE", "/doc")
 SAVES: dict[str, Sequence[Step]] = {
     "in place": [WRITE],
     "emptied first": [("PUT", "/doc", ""), WRITE],
-    "moved over": [WRITE_TEMP_FILE, INTO_PLACE],
+    "moved over": [WRITE_TEMP_FILE, MOVE_TEMP_OVER_DOCUMENT],
     "copied over": [WRITE_TEMP_FILE, ("COPY", "/~WRD1.tmp", "/doc"), ("DELETE", "/~WRD1.tmp")],
-    "KeePass": [WRITE_TEMP_FILE, DELETE, INTO_PLACE],
+    "KeePass": [WRITE_TEMP_FILE, DELETE, MOVE_TEMP_OVER_DOCUMENT],
     "deleted and written": [DELETE, WRITE],
     "deleted and created empty": [DELETE, ("PUT", "/doc", ""), WRITE],
-    "Word": [WRITE_TEMP_FILE, MOVE_TO_BACKUP, INTO_PLACE, ("DELETE", "/~WRL2.tmp")],
+    "Word": [WRITE_TEMP_FILE, MOVE_TO_BACKUP, MOVE_TEMP_OVER_DOCUMENT, ("DELETE", "/~WRL2.tmp")],
     "vim": [("MOVE", "/doc", "/doc~"), WRITE, ("DELETE", "/doc~")],
     "macOS": [
         ("MKCOL", "/doc.sb"),
