@@ -43,7 +43,7 @@ SAVES: dict[str, Sequence[Step]] = {
 each_save = pytest.mark.parametrize("steps", SAVES.values(), ids=SAVES)
 
 
-def send(dav: Dav, steps: Sequence[Step], **fields: str) -> None:
+def send_save_steps(dav: Dav, steps: Sequence[Step], **fields: str) -> None:
     """Send the requests of a save. A refused deletion is repeated, as programs and people do."""
     for method, path, *rest in steps:
         extra = {"body": rest[0]} if method == "PUT" else {"destination": rest[0]} if rest else {}
@@ -74,7 +74,7 @@ def edited(call: Browser, dav: Dav) -> None:
 def test_a_save_over_an_unread_edit_is_a_conflict_on_the_document(
     call: Browser, dav: Dav, steps: Sequence[Step]
 ) -> None:
-    send(dav, steps)
+    send_save_steps(dav, steps)
     assert (sides(call), listed(call)) == ([b"bob", b"ada"], ["/doc"])
 
 
@@ -83,8 +83,8 @@ def test_a_save_over_an_unread_edit_is_a_conflict_on_the_document(
 def test_the_next_save_keeps_the_other_side_of_the_conflict(
     call: Browser, dav: Dav, steps: Sequence[Step]
 ) -> None:
-    send(dav, steps)
-    send(dav, [tuple(part.replace("bob", "bob again") for part in step) for step in steps])
+    send_save_steps(dav, steps)
+    send_save_steps(dav, [tuple(part.replace("bob", "bob again") for part in step) for step in steps])
     texts = [text for path in listed(call) for text in sides(call, path)]
     assert (sorted(texts), call.read("/doc")) == ([b"ada", b"bob again"], b"bob again")
     assert all(path.startswith("/doc") for path in listed(call))
@@ -99,9 +99,9 @@ def test_the_next_save_keeps_the_other_side_of_the_conflict(
 def test_a_discarded_side_does_not_come_back_with_the_next_save(
     call: Browser, dav: Dav, steps: Sequence[Step]
 ) -> None:
-    send(dav, steps)
+    send_save_steps(dav, steps)
     call.json("POST", "/sync/conflicts/doc", json={"pick": "winner"})
-    send(dav, steps)
+    send_save_steps(dav, steps)
     assert {text for path in listed(call) for text in sides(call, path)} == {b"bob"}
 
 
@@ -112,7 +112,7 @@ def test_saves_of_what_was_read_cause_no_conflict_and_keep_the_mode(
     call("PUT", "/files/doc", content=b"first", headers={"x-aeorsync-mode": "700"})
     dav("GET", "/doc")
     for _ in range(2):
-        send(dav, steps)
+        send_save_steps(dav, steps)
     assert (sides(call), listed(call), conflicts(call)) == ([b"bob"], ["/doc"], [])
     assert call("HEAD", "/files/doc").headers["x-aeorsync-mode"] == "700"
 
@@ -128,9 +128,9 @@ def test_a_file_that_a_lock_creates_continues_the_save(call: Browser, dav: Dav) 
 def test_a_file_created_by_someone_else_in_the_middle_of_a_save_stays(
     call: Browser, dav: Dav
 ) -> None:
-    send(dav, [("PUT", "/doc", "first"), DELETE])
+    send_save_steps(dav, [("PUT", "/doc", "first"), DELETE])
     put(call, "/doc", b"ada")
-    send(dav, [WRITE])
+    send_save_steps(dav, [WRITE])
     assert sides(call) == [b"bob", b"ada"]
 
 
@@ -154,9 +154,9 @@ def test_an_edit_can_be_deleted_after_reading_it(call: Browser, dav: Dav) -> Non
 def test_a_folder_with_an_unread_edit_is_neither_deleted_nor_replaced_at_first(
     call: Browser, dav: Dav, method: str
 ) -> None:
-    send(dav, [("MKCOL", "/a"), ("MKCOL", "/new"), ("PUT", "/a/doc", "1"), ("PUT", "/a/b", "2")])
+    send_save_steps(dav, [("MKCOL", "/a"), ("MKCOL", "/new"), ("PUT", "/a/doc", "1"), ("PUT", "/a/b", "2")])
     put(call, "/a/doc", b"ada")
-    send(dav, [("MOVE", "/a", "/d")])
+    send_save_steps(dav, [("MOVE", "/a", "/d")])
     assert dav("DELETE", "/d/doc").status_code == 403  # confirms nothing about the folder
     path, fields = ("/d", {}) if method == "DELETE" else ("/new", {"destination": "/d"})
     assert dav(method, path, **fields).status_code == 403
@@ -166,9 +166,9 @@ def test_a_folder_with_an_unread_edit_is_neither_deleted_nor_replaced_at_first(
 
 @pytest.mark.usefixtures("edited")
 def test_a_much_later_file_of_the_same_name_is_no_save(call: Browser, dav: Dav) -> None:
-    send(dav, [("MOVE", "/doc", "/old")])
+    send_save_steps(dav, [("MOVE", "/doc", "/old")])
     call.here.wait(SAVE_WINDOW_MS + 1)
-    send(dav, [WRITE])
+    send_save_steps(dav, [WRITE])
     assert (sides(call), sides(call, "/old")) == ([b"bob"], [b"ada"])
 
 
@@ -228,7 +228,7 @@ def test_client_is_identified_by_its_key_not_its_address(call: Browser) -> None:
 
 @pytest.mark.usefixtures("edited")
 def test_new_program_version_inherits_the_reads_of_its_key(call: Browser, dav: Dav) -> None:
-    send(dav, [WRITE], agent="test/2")
+    send_save_steps(dav, [WRITE], agent="test/2")
     assert sides(call) == [b"bob", b"ada"]
 
 
@@ -236,7 +236,7 @@ def test_new_program_version_inherits_the_reads_of_its_key(call: Browser, dav: D
 def test_the_read_of_another_key_or_program_does_not_count(call: Browser, dav: Dav) -> None:
     dav("GET", "/doc", token=call.here.make_key()[0])
     dav("GET", "/doc", agent="indexer")
-    send(dav, [WRITE])
+    send_save_steps(dav, [WRITE])
     assert sides(call) == [b"bob", b"ada"]
 
 
@@ -312,7 +312,7 @@ def test_key_is_the_same_client_as_a_password_and_as_a_bearer_token(
     password = b64encode(f"bob:{key}".encode()).decode()
     assert dav("GET", "/doc", authorization=f"Basic {password}").content == b"first"
     put(call, "/doc", b"ada")
-    send(dav, [WRITE], token=key)
+    send_save_steps(dav, [WRITE], token=key)
     assert sides(call) == [b"bob", b"ada"]
 
 
@@ -322,7 +322,7 @@ def test_new_files_share_one_commit_for_their_records(call: Browser, dav: Dav) -
     dav("PUT", "/doc", b"first")
     assert call.repository.head.graves == before
     put(call, "/doc", b"ada")
-    send(dav, [WRITE])
+    send_save_steps(dav, [WRITE])
     assert sides(call) == [b"bob", b"ada"]
 
 
@@ -333,7 +333,7 @@ def test_a_write_replaces_a_stored_record_in_its_own_commit(call: Browser, dav: 
     call.run(reads.flush())
     dav("PUT", "/doc", b"second")
     reads.pending.discard(reads.pending.batch())
-    send(dav, [WRITE])
+    send_save_steps(dav, [WRITE])
     assert sides(call) == [b"bob"]
 
 
@@ -351,7 +351,7 @@ def test_a_read_that_is_committed_during_the_next_save_still_counts(
         return base(client, path, names_etag=names_etag)
 
     monkeypatch.setattr(ClientReads, "base_vector_for_write", commit_first)
-    send(dav, [WRITE])
+    send_save_steps(dav, [WRITE])
     assert sides(call) == [b"bob"]
 
 
@@ -364,5 +364,5 @@ def test_reads_leave_the_reserve_of_a_full_disk_alone_and_still_count(
         patch.setattr(call.repository.store.disk_space, "available_bytes", lambda: 0)
         call.run(call.here.node.files.dav_reads.flush())
     assert call.repository.head == before
-    send(dav, [WRITE])
+    send_save_steps(dav, [WRITE])
     assert sides(call) == [b"bob", b"ada"]
