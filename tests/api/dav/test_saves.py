@@ -53,7 +53,7 @@ def send_save_steps(dav: Dav, steps: Sequence[Step], **fields: str) -> None:
         assert reply.is_success, f"{method} {path}: {reply.text}"
 
 
-def sides(call: Browser, path: str = "/doc") -> list[bytes]:
+def conflict_contents(call: Browser, path: str = "/doc") -> list[bytes]:
     """The contents at a path, the visible one first."""
     with call.repository.view() as view:
         visible = view.visible_at(TreePath(path))
@@ -75,7 +75,7 @@ def test_a_save_over_an_unread_edit_is_a_conflict_on_the_document(
     call: Browser, dav: Dav, steps: Sequence[Step]
 ) -> None:
     send_save_steps(dav, steps)
-    assert (sides(call), listed(call)) == ([b"bob", b"ada"], ["/doc"])
+    assert (conflict_contents(call), listed(call)) == ([b"bob", b"ada"], ["/doc"])
 
 
 @each_save
@@ -85,7 +85,7 @@ def test_the_next_save_keeps_the_other_side_of_the_conflict(
 ) -> None:
     send_save_steps(dav, steps)
     send_save_steps(dav, [tuple(part.replace("bob", "bob again") for part in step) for step in steps])
-    texts = [text for path in listed(call) for text in sides(call, path)]
+    texts = [text for path in listed(call) for text in conflict_contents(call, path)]
     assert (sorted(texts), call.read("/doc")) == ([b"ada", b"bob again"], b"bob again")
     assert all(path.startswith("/doc") for path in listed(call))
 
@@ -102,7 +102,7 @@ def test_a_discarded_side_does_not_come_back_with_the_next_save(
     send_save_steps(dav, steps)
     call.json("POST", "/sync/conflicts/doc", json={"pick": "winner"})
     send_save_steps(dav, steps)
-    assert {text for path in listed(call) for text in sides(call, path)} == {b"bob"}
+    assert {text for path in listed(call) for text in conflict_contents(call, path)} == {b"bob"}
 
 
 @each_save
@@ -113,7 +113,7 @@ def test_saves_of_what_was_read_cause_no_conflict_and_keep_the_mode(
     dav("GET", "/doc")
     for _ in range(2):
         send_save_steps(dav, steps)
-    assert (sides(call), listed(call), conflicts(call)) == ([b"bob"], ["/doc"], [])
+    assert (conflict_contents(call), listed(call), conflicts(call)) == ([b"bob"], ["/doc"], [])
     assert call("HEAD", "/files/doc").headers["x-aeorsync-mode"] == "700"
 
 
@@ -122,7 +122,7 @@ def test_a_file_that_a_lock_creates_continues_the_save(call: Browser, dav: Dav) 
     dav("MOVE", "/doc", destination="/doc~")
     token = dav("LOCK", "/doc", LOCK_BODY).headers["lock-token"]
     dav("PUT", "/doc", b"bob", holds=token, if_match=dav("HEAD", "/doc").headers["etag"])
-    assert sides(call) == [b"bob", b"ada"]
+    assert conflict_contents(call) == [b"bob", b"ada"]
 
 
 def test_a_file_created_by_someone_else_in_the_middle_of_a_save_stays(
@@ -131,14 +131,14 @@ def test_a_file_created_by_someone_else_in_the_middle_of_a_save_stays(
     send_save_steps(dav, [("PUT", "/doc", "first"), DELETE])
     put(call, "/doc", b"ada")
     send_save_steps(dav, [WRITE])
-    assert sides(call) == [b"bob", b"ada"]
+    assert conflict_contents(call) == [b"bob", b"ada"]
 
 
 @pytest.mark.usefixtures("edited")
 def test_deleting_an_unread_edit_is_refused_once_for_each_edit(call: Browser, dav: Dav) -> None:
     reply = dav("DELETE", "/doc")
     assert (reply.status_code, "nothing was deleted" in reply.text) == (403, True)
-    assert (sides(call), conflicts(call)) == ([b"ada"], [])
+    assert (conflict_contents(call), conflicts(call)) == ([b"ada"], [])
     put(call, "/doc", b"ada again")
     assert [dav("DELETE", "/doc").status_code for _ in range(2)] == [403, 204]
     assert listed(call) == []
@@ -169,7 +169,7 @@ def test_a_much_later_file_of_the_same_name_is_no_save(call: Browser, dav: Dav) 
     send_save_steps(dav, [("MOVE", "/doc", "/old")])
     call.here.wait(SAVE_WINDOW_MS + 1)
     send_save_steps(dav, [WRITE])
-    assert (sides(call), sides(call, "/old")) == ([b"bob"], [b"ada"])
+    assert (conflict_contents(call), conflict_contents(call, "/old")) == ([b"bob"], [b"ada"])
 
 
 def test_a_new_date_or_a_resolution_for_the_clients_text_is_no_unread_edit(
@@ -183,7 +183,7 @@ def test_a_new_date_or_a_resolution_for_the_clients_text_is_no_unread_edit(
     dav("PUT", "/doc", b"third")
     call.json("POST", "/sync/conflicts/doc", json={"pick": "winner"})
     dav("PUT", "/doc", b"fourth")
-    assert sides(call) == [b"fourth"]
+    assert conflict_contents(call) == [b"fourth"]
 
 
 @pytest.mark.parametrize(
@@ -205,7 +205,7 @@ def test_the_download_of_a_mount_between_lock_and_put_is_no_read(
     tag = dav("GET", "/doc", agent=agent).headers["etag"]
     call.here.wait(pause_ms)
     dav("PUT", "/doc", b"bob", agent=agent, holds=token, if_match=tag)
-    assert sides(call) == expected
+    assert conflict_contents(call) == expected
 
 
 def from_address(call: Browser, address: str, key: str) -> Callable[..., int]:
@@ -220,16 +220,16 @@ def test_client_is_identified_by_its_key_not_its_address(call: Browser) -> None:
     key, _ = call.here.make_key()
     home, train = (from_address(call, one, key) for one in ("192.0.2.5", "198.51.100.7"))
     assert [home("PUT", b"1"), train("PUT", b"2"), home("PUT", b"3")] == [201, 204, 204]
-    assert sides(call) == [b"3"]
+    assert conflict_contents(call) == [b"3"]
     put(call, "/doc", b"ada")
     train("PUT", b"bob")
-    assert sides(call) == [b"bob", b"ada"]
+    assert conflict_contents(call) == [b"bob", b"ada"]
 
 
 @pytest.mark.usefixtures("edited")
 def test_new_program_version_inherits_the_reads_of_its_key(call: Browser, dav: Dav) -> None:
     send_save_steps(dav, [WRITE], agent="test/2")
-    assert sides(call) == [b"bob", b"ada"]
+    assert conflict_contents(call) == [b"bob", b"ada"]
 
 
 @pytest.mark.usefixtures("edited")
@@ -237,7 +237,7 @@ def test_the_read_of_another_key_or_program_does_not_count(call: Browser, dav: D
     dav("GET", "/doc", token=call.here.make_key()[0])
     dav("GET", "/doc", agent="indexer")
     send_save_steps(dav, [WRITE])
-    assert sides(call) == [b"bob", b"ada"]
+    assert conflict_contents(call) == [b"bob", b"ada"]
 
 
 def test_reads_share_one_commit_and_change_no_file(call: Browser, dav: Dav) -> None:
@@ -313,7 +313,7 @@ def test_key_is_the_same_client_as_a_password_and_as_a_bearer_token(
     assert dav("GET", "/doc", authorization=f"Basic {password}").content == b"first"
     put(call, "/doc", b"ada")
     send_save_steps(dav, [WRITE], token=key)
-    assert sides(call) == [b"bob", b"ada"]
+    assert conflict_contents(call) == [b"bob", b"ada"]
 
 
 def test_new_files_share_one_commit_for_their_records(call: Browser, dav: Dav) -> None:
@@ -323,7 +323,7 @@ def test_new_files_share_one_commit_for_their_records(call: Browser, dav: Dav) -
     assert call.repository.head.graves == before
     put(call, "/doc", b"ada")
     send_save_steps(dav, [WRITE])
-    assert sides(call) == [b"bob", b"ada"]
+    assert conflict_contents(call) == [b"bob", b"ada"]
 
 
 def test_a_write_replaces_a_stored_record_in_its_own_commit(call: Browser, dav: Dav) -> None:
@@ -334,7 +334,7 @@ def test_a_write_replaces_a_stored_record_in_its_own_commit(call: Browser, dav: 
     dav("PUT", "/doc", b"second")
     reads.pending.discard(reads.pending.batch())
     send_save_steps(dav, [WRITE])
-    assert sides(call) == [b"bob"]
+    assert conflict_contents(call) == [b"bob"]
 
 
 def test_a_read_that_is_committed_during_the_next_save_still_counts(
@@ -352,7 +352,7 @@ def test_a_read_that_is_committed_during_the_next_save_still_counts(
 
     monkeypatch.setattr(ClientReads, "base_vector_for_write", commit_first)
     send_save_steps(dav, [WRITE])
-    assert sides(call) == [b"bob"]
+    assert conflict_contents(call) == [b"bob"]
 
 
 @pytest.mark.usefixtures("edited")
@@ -365,4 +365,4 @@ def test_reads_leave_the_reserve_of_a_full_disk_alone_and_still_count(
         call.run(call.here.node.files.dav_reads.flush())
     assert call.repository.head == before
     send_save_steps(dav, [WRITE])
-    assert sides(call) == [b"bob", b"ada"]
+    assert conflict_contents(call) == [b"bob", b"ada"]
