@@ -208,7 +208,7 @@ def test_the_download_of_a_mount_between_lock_and_put_is_no_read(
     assert conflict_contents(call) == expected
 
 
-def from_address(call: Browser, address: str, key: str) -> Callable[..., int]:
+def client_at_address(call: Browser, address: str, key: str) -> Callable[..., int]:
     client = client_of(call.here.app, address)
     headers = {"authorization": f"Bearer {key}"}
     return lambda method, body=b"": (
@@ -218,7 +218,7 @@ def from_address(call: Browser, address: str, key: str) -> Callable[..., int]:
 
 def test_client_is_identified_by_its_key_not_its_address(call: Browser) -> None:
     key, _ = call.here.make_key()
-    home, train = (from_address(call, one, key) for one in ("192.0.2.5", "198.51.100.7"))
+    home, train = (client_at_address(call, one, key) for one in ("192.0.2.5", "198.51.100.7"))
     assert [home("PUT", b"1"), train("PUT", b"2"), home("PUT", b"3")] == [201, 204, 204]
     assert conflict_contents(call) == [b"3"]
     put(call, "/doc", b"ada")
