@@ -12,7 +12,7 @@ from tests.api.asking import later
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import LOCK_BODY, Dav, dav
 from tests.api.files.test_search import Searcher, _in_this_process, node
-from tests.api.public_links.conftest import Make, ask, share
+from tests.api.public_links.conftest import CreateLink, ask, share
 
 __all__ = ["_in_this_process", "dav", "node", "share"]
 
@@ -226,7 +226,7 @@ def test_a_name_alone_makes_no_folder_private(dav: Dav) -> None:
     assert dav("PUT", "/notes", "plain").status_code == 201
 
 
-def test_upload_link_cannot_write_into_a_private_folder(call: Browser, share: Make) -> None:
+def test_upload_link_cannot_write_into_a_private_folder(call: Browser, share: CreateLink) -> None:
     post(call, "/files/mkdir", path=STORE)
     url = share(STORE, hand_in=True)["url"]  # no link can be created once the folder is private
     make(call)

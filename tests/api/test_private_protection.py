@@ -9,7 +9,7 @@ from aeorsync.core.paths import parse
 from aeorsync.core.private import layout
 from tests.api.asking import link
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import JSON, Make, ask, share
+from tests.api.public_links.conftest import JSON, CreateLink, ask, share
 from tests.api.test_limited_writers import key
 from tests.api.test_private_folders import ROOT, STORE, make, put
 
@@ -104,7 +104,7 @@ def test_a_policy_applies_to_the_store_from_the_moment_it_exists(call: Browser) 
 
 
 def test_public_link_to_the_parent_shows_nothing_of_a_private_folder(
-    call: Browser, share: Make
+    call: Browser, share: CreateLink
 ) -> None:
     make(call)
     put(call, "/home/notes.private/a", b"ordinary")

@@ -10,14 +10,14 @@ from nacl.pwhash import argon2id
 from tests.api.asking import basic
 from tests.api.conftest import Browser
 
-Make = Callable[..., dict[str, Any]]
+CreateLink = Callable[..., dict[str, Any]]
 CURL = {"user-agent": "curl/8.5.0"}
 JSON = {"accept": "application/json"}
 PAGE = {"user-agent": "Mozilla/5.0", "accept": "text/html,*/*;q=0.8"}
 
 
 @pytest.fixture
-def share(call: Browser) -> Make:
+def share(call: Browser) -> CreateLink:
     """Make a public link as root, or with another bearer."""
 
     def make(path: str, token: str | None = None, days: int | None = None, **link: Any) -> Any:

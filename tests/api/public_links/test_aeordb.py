@@ -5,14 +5,14 @@ from uuid import uuid4
 
 from tests.api.asking import put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import Make, ask
+from tests.api.public_links.conftest import CreateLink, ask
 
 
 def make(call: Browser, **fields: Any) -> Any:
     return call("POST", "/files/share-link", json=fields)
 
 
-def test_share_link_is_created_listed_and_revoked(call: Browser, share: Make) -> None:
+def test_share_link_is_created_listed_and_revoked(call: Browser, share: CreateLink) -> None:
     put(call, "/d/a", b"1")
     share("/d/a")
     made = make(

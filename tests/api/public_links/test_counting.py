@@ -14,12 +14,12 @@ from aeorsync.errors import DiskFullError
 from aeorsync.storage.records.public_links import LinkUsage, PublicLinks
 from tests.api.asking import later, put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import JSON, PAGE, Make, ask, newest
+from tests.api.public_links.conftest import JSON, PAGE, CreateLink, ask, newest
 from tests.api.streams import NO_TRUST, served
 from tests.support.loops import run
 
 
-def test_only_downloads_count(call: Browser, share: Make) -> None:
+def test_only_downloads_count(call: Browser, share: CreateLink) -> None:
     put(call, "/d/a", b"12345")
     url = share("/d")["url"]
     for kind in (PAGE, JSON):
@@ -37,7 +37,7 @@ def test_only_downloads_count(call: Browser, share: Make) -> None:
 
 
 def test_a_folder_that_cannot_be_sent_uses_up_no_download(
-    call: Browser, share: Make, monkeypatch: pytest.MonkeyPatch
+    call: Browser, share: CreateLink, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     put(call, "/d/a")
     url = share("/d", downloads=1)["url"]
@@ -49,7 +49,7 @@ def test_a_folder_that_cannot_be_sent_uses_up_no_download(
     assert ask(call, url).status_code == 410
 
 
-def test_link_expires_after_its_last_download(call: Browser, share: Make) -> None:
+def test_link_expires_after_its_last_download(call: Browser, share: CreateLink) -> None:
     put(call, "/d/a", b"12345")
     url = share("/d", downloads=2)["url"]
     assert ask(call, f"{url}/a?preview=1", PAGE).status_code == 403
@@ -68,7 +68,7 @@ def test_link_expires_after_its_last_download(call: Browser, share: Make) -> Non
     assert newest(call)["state"] == "ended"
 
 
-def test_downloads_counted_on_other_nodes_apply_to_the_limit(call: Browser, share: Make) -> None:
+def test_downloads_counted_on_other_nodes_apply_to_the_limit(call: Browser, share: CreateLink) -> None:
     put(call, "/a")
     made = share("/a", downloads=3)
     links = call.here.node.accounts.public_links
@@ -79,7 +79,7 @@ def test_downloads_counted_on_other_nodes_apply_to_the_limit(call: Browser, shar
     assert ask(call, made["url"]).status_code == 410
 
 
-def test_link_downloads_and_uploads_emit_events(call: Browser, share: Make) -> None:
+def test_link_downloads_and_uploads_emit_events(call: Browser, share: CreateLink) -> None:
     put(call, "/d/a")
     call("POST", "/files/mkdir", json={"path": "/in"})
     shown, inbox = (share(path, hand_in=path == "/in")["url"][11:] for path in ("/d", "/in"))
@@ -103,7 +103,7 @@ def test_link_downloads_and_uploads_emit_events(call: Browser, share: Make) -> N
 
 
 def test_a_download_is_counted_when_it_begins_though_commits_are_slow(
-    call: Browser, share: Make
+    call: Browser, share: CreateLink
 ) -> None:
     put(call, "/a")
     url = share("/a")["url"]
@@ -113,7 +113,7 @@ def test_a_download_is_counted_when_it_begins_though_commits_are_slow(
 
 
 def test_a_node_that_cannot_write_gives_downloads_and_counts_them_later(
-    call: Browser, share: Make, monkeypatch: pytest.MonkeyPatch
+    call: Browser, share: CreateLink, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def full(*_: object) -> None:
         raise DiskFullError("no room")
@@ -147,7 +147,7 @@ def test_failed_count_writes_are_logged_once_until_a_write_succeeds() -> None:
     assert [one["reason"] for one in logged] == ["the disk is full"] * 2
 
 
-def test_download_url_cannot_be_renewed(call: Browser, share: Make) -> None:
+def test_download_url_cannot_be_renewed(call: Browser, share: CreateLink) -> None:
     put(call, "/a")
     paid = ask(call, share("/a", downloads=1)["url"], PAGE, method="POST").json()["url"]
     assert ask(call, paid, PAGE, method="POST").status_code == 410

@@ -10,7 +10,7 @@ from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.records.public_links import LinkUsage
 from tests.api.asking import put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import CURL, JSON, PAGE, Make, ask, newest
+from tests.api.public_links.conftest import CURL, JSON, PAGE, CreateLink, ask, newest
 from tests.support.repositories import files
 
 INBOX = "/school/inbox"
@@ -30,7 +30,7 @@ def stored(call: Browser, folder: str = INBOX) -> dict[str, bytes]:
     return {path.removeprefix(f"{folder}/"): data for path, data in files(call.repository).items()}
 
 
-def test_uploads_get_unique_names(call: Browser, share: Make) -> None:
+def test_uploads_get_unique_names(call: Browser, share: CreateLink) -> None:
     put(call, f"{INBOX}/scan.pdf", b"of the teacher")
     url = share(INBOX, hand_in=True)["url"]
     for data in (b"one", b"two"):
@@ -48,7 +48,7 @@ def test_uploads_get_unique_names(call: Browser, share: Make) -> None:
     }
 
 
-def test_upload_link_does_not_reveal_uploaded_files(call: Browser, share: Make) -> None:
+def test_upload_link_does_not_reveal_uploaded_files(call: Browser, share: CreateLink) -> None:
     put(call, f"{INBOX}/a.txt", b"1")
     url = share(INBOX, hand_in=True, title="Photos")["url"]
     shown = ask(call, url, JSON).json()
@@ -61,7 +61,7 @@ def test_upload_link_does_not_reveal_uploaded_files(call: Browser, share: Make) 
     assert "Photos" in ask(call, url, PAGE).text
 
 
-def test_leading_dots_are_stripped_from_uploaded_names(call: Browser, share: Make) -> None:
+def test_leading_dots_are_stripped_from_uploaded_names(call: Browser, share: CreateLink) -> None:
     url = share(INBOX, hand_in=True)["url"]
     # The first name could stop a synced folder from receiving files. The second could run
     # commands.
@@ -70,7 +70,7 @@ def test_leading_dots_are_stripped_from_uploaded_names(call: Browser, share: Mak
     assert sorted(stored(call)) == ["aeorsyncignore", "file", "git/config"]
 
 
-def test_a_file_that_is_sent_again_is_stored_once(call: Browser, share: Make) -> None:
+def test_a_file_that_is_sent_again_is_stored_once(call: Browser, share: CreateLink) -> None:
     url = share(INBOX, hand_in=True, space=1)["url"]
     again = {**CURL, "idempotency-key": "5d3f1c9e-one"}
     for _ in range(2):
@@ -78,7 +78,7 @@ def test_a_file_that_is_sent_again_is_stored_once(call: Browser, share: Make) ->
     assert stored(call) == {"a": b"1"}
 
 
-def test_uploads_are_limited_to_the_space_of_the_link(call: Browser, share: Make) -> None:
+def test_uploads_are_limited_to_the_space_of_the_link(call: Browser, share: CreateLink) -> None:
     made = share(INBOX, hand_in=True, space=10)
     assert hand_in(call, made["url"], "a", b"123456").status_code == 201
     assert hand_in(call, made["url"], "b", b"12345").status_code == 413
@@ -90,7 +90,7 @@ def test_uploads_are_limited_to_the_space_of_the_link(call: Browser, share: Make
 
 @pytest.mark.parametrize(("space", "most"), [(1000, 10_000), (30 * 10**9, 30_000)])
 def test_number_of_empty_files_and_folders_is_limited_too(
-    call: Browser, share: Make, space: int, most: int
+    call: Browser, share: CreateLink, space: int, most: int
 ) -> None:
     url = share(INBOX, hand_in=True, space=space)["url"]
     links = call.here.node.accounts.public_links
@@ -106,7 +106,7 @@ def test_number_of_empty_files_and_folders_is_limited_too(
 
 
 def test_a_file_without_a_length_is_refused_as_soon_as_it_is_too_long(
-    call: Browser, share: Make
+    call: Browser, share: CreateLink
 ) -> None:
     url, sent = share(INBOX, hand_in=True, space=1_000_000)["url"], []
 
@@ -120,7 +120,7 @@ def test_a_file_without_a_length_is_refused_as_soon_as_it_is_too_long(
     assert len(sent) < 20
 
 
-def test_upload_follows_a_folder_that_is_moved_meanwhile(call: Browser, share: Make) -> None:
+def test_upload_follows_a_folder_that_is_moved_meanwhile(call: Browser, share: CreateLink) -> None:
     url = share(INBOX, hand_in=True)["url"]
 
     async def body() -> AsyncIterator[bytes]:
@@ -133,7 +133,7 @@ def test_upload_follows_a_folder_that_is_moved_meanwhile(call: Browser, share: M
     assert call.status("GET", f"/files{INBOX}") == 404
 
 
-def test_link_revoked_during_an_upload_stores_no_file(call: Browser, share: Make) -> None:
+def test_link_revoked_during_an_upload_stores_no_file(call: Browser, share: CreateLink) -> None:
     made = share(INBOX, hand_in=True)
 
     async def body() -> AsyncIterator[bytes]:
@@ -145,7 +145,7 @@ def test_link_revoked_during_an_upload_stores_no_file(call: Browser, share: Make
     assert stored(call) == {}
 
 
-def test_upload_error_reveals_no_server_path(call: Browser, share: Make) -> None:
+def test_upload_error_reveals_no_server_path(call: Browser, share: CreateLink) -> None:
     key = call.here.key((f"{INBOX}/*.jpg", "c-------"), ("/school/**", "-r--l---"))
     url = share(INBOX, token=key, hand_in=True)["url"]
     assert hand_in(call, url, "a.jpg").status_code == 201
@@ -157,7 +157,7 @@ def test_upload_error_reveals_no_server_path(call: Browser, share: Make) -> None
 
 
 def test_download_link_rejects_uploads_and_history_names_an_upload_link(
-    call: Browser, share: Make
+    call: Browser, share: CreateLink
 ) -> None:
     assert (hand_in(call, share(INBOX)["url"], "a").status_code, stored(call)) == (403, {})
     hand_in(call, share(INBOX, hand_in=True, title="Yearbook")["url"], "a")
@@ -165,14 +165,14 @@ def test_download_link_rejects_uploads_and_history_names_an_upload_link(
     assert told["author"]["label"] == "Yearbook"
 
 
-def test_name_that_is_invalid_after_stripping_dots_is_rejected(call: Browser, share: Make) -> None:
+def test_name_that_is_invalid_after_stripping_dots_is_rejected(call: Browser, share: CreateLink) -> None:
     url = share(INBOX, hand_in=True)["url"]
     statuses = [hand_in(call, url, name).status_code for name in ("...%252e", "...%252e/a")]
     assert (statuses, stored(call)) == ([400, 400], {})
 
 
 def test_folder_deleted_just_before_the_commit_is_not_recreated(
-    call: Browser, share: Make, monkeypatch: pytest.MonkeyPatch
+    call: Browser, share: CreateLink, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     url, commit = share(INBOX, hand_in=True)["url"], call.repository.commit
 

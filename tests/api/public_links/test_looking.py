@@ -14,7 +14,7 @@ from aeorsync.core.paths import parse
 from aeorsync.storage.changes.operations import FileState, put_file
 from tests.api.asking import fill, later, link, pages, problem, put, unchanged
 from tests.api.conftest import Browser, Start
-from tests.api.public_links.conftest import CURL, JSON, PAGE, Make, ask, newest
+from tests.api.public_links.conftest import CURL, JSON, PAGE, CreateLink, ask, newest
 
 ODD = "ä\"<b>&'\u05d0\u05d1 #?%.txt"
 
@@ -30,7 +30,7 @@ def ada(call: Browser, *rules: dict[str, str]) -> dict[str, str]:
     return {**call.json("POST", "/auth/keys", json={"user_id": user}), "user_id": user}
 
 
-def test_a_link_shows_what_was_shared_and_nothing_else(call: Browser, share: Make) -> None:
+def test_a_link_shows_what_was_shared_and_nothing_else(call: Browser, share: CreateLink) -> None:
     put(call, "/private/photos/a.jpg", b"12345")
     put(call, "/private/photos/Trip/b.jpg", b"123")
     put(call, "/private/letter.txt", b"secret")
@@ -52,7 +52,7 @@ def test_a_link_shows_what_was_shared_and_nothing_else(call: Browser, share: Mak
         assert ask(call, f"{made['url']}/none", kind).status_code == 404
 
 
-def test_a_program_gets_the_bytes_of_a_file_or_an_archive(call: Browser, share: Make) -> None:
+def test_a_program_gets_the_bytes_of_a_file_or_an_archive(call: Browser, share: CreateLink) -> None:
     put(call, "/d/a.txt", b"hello")
     put(call, "/d/deep/b", b"b")
     url = share("/d")["url"]
@@ -67,7 +67,7 @@ def test_a_program_gets_the_bytes_of_a_file_or_an_archive(call: Browser, share: 
     assert zipfile.ZipFile(io.BytesIO(reply.content)).read("deep/b") == b"b"
 
 
-def test_a_browser_gets_a_file_unless_it_has_it_already(call: Browser, share: Make) -> None:
+def test_a_browser_gets_a_file_unless_it_has_it_already(call: Browser, share: CreateLink) -> None:
     put(call, "/a.txt", b"hello")
     url = share("/a.txt")["url"]
     for way in ("preview", "download"):
@@ -76,7 +76,7 @@ def test_a_browser_gets_a_file_unless_it_has_it_already(call: Browser, share: Ma
         assert (first.content, again.status_code, again.content) == (b"hello", 304, b"")
 
 
-def test_symlink_does_not_expose_hidden_system_files(call: Browser, share: Make) -> None:
+def test_symlink_does_not_expose_hidden_system_files(call: Browser, share: CreateLink) -> None:
     put(call, "/.aeordb-config/mail.json", b"secret")
     put(call, "/a", b"1")
     link(call, "/mail", ".aeordb-config/mail.json")
@@ -86,7 +86,7 @@ def test_symlink_does_not_expose_hidden_system_files(call: Browser, share: Make)
         assert ask(call, f"{url}/{name}").status_code == 404
 
 
-def test_a_browser_gets_a_page_that_names_no_file(call: Browser, share: Make) -> None:
+def test_a_browser_gets_a_page_that_names_no_file(call: Browser, share: CreateLink) -> None:
     put(call, "/d/diary.txt")
     url = share("/d", title='<script>alert(1)</script> & "Söhne"')["url"]
     reply = ask(call, url, PAGE)
@@ -100,7 +100,7 @@ def test_a_browser_gets_a_page_that_names_no_file(call: Browser, share: Make) ->
     assert ask(call, url, {"user-agent": "WhatsApp/2"}).text == reply.text
 
 
-def test_files_are_served_as_sandboxed_attachments(call: Browser, share: Make) -> None:
+def test_files_are_served_as_sandboxed_attachments(call: Browser, share: CreateLink) -> None:
     put(call, "/d/x.html", b"<script>1</script>", content_type="text/html")
     put(call, "/d/x.pdf", b"%PDF", content_type="application/pdf")
     url = share("/d")["url"]
@@ -114,7 +114,7 @@ def test_files_are_served_as_sandboxed_attachments(call: Browser, share: Make) -
             assert not [field for field in reply.headers if field.startswith("x-aeor")]
 
 
-def test_names_with_special_characters_are_preserved(call: Browser, share: Make) -> None:
+def test_names_with_special_characters_are_preserved(call: Browser, share: CreateLink) -> None:
     put(call, quote(f"/odd [*]/{ODD}"), b"odd")
     url = share("/odd [*]")["url"]
     assert names(ask(call, url, JSON)) == [ODD]
@@ -123,7 +123,7 @@ def test_names_with_special_characters_are_preserved(call: Browser, share: Make)
     assert unquote(reply.headers["content-disposition"].rpartition("''")[2]) == ODD
 
 
-def test_file_recreated_at_a_shared_path_is_not_served(call: Browser, share: Make) -> None:
+def test_file_recreated_at_a_shared_path_is_not_served(call: Browser, share: CreateLink) -> None:
     for path in ("/d/a.txt", "/d"):
         put(call, "/d/a.txt", b"old")
         url = share(path)["url"]
@@ -137,7 +137,7 @@ def test_file_recreated_at_a_shared_path_is_not_served(call: Browser, share: Mak
         assert newest(call)["state"] == "resting"
 
 
-def test_revoked_or_expired_link_returns_410(call: Browser, share: Make) -> None:
+def test_revoked_or_expired_link_returns_410(call: Browser, share: CreateLink) -> None:
     put(call, "/a", b"1")
     made = share("/a")
     assert ask(call, made["url"]).status_code == 200
@@ -151,7 +151,7 @@ def test_revoked_or_expired_link_returns_410(call: Browser, share: Make) -> None
     assert ask(call, late).status_code == 410
 
 
-def test_link_stops_working_when_its_creator_loses_access(call: Browser, share: Make) -> None:
+def test_link_stops_working_when_its_creator_loses_access(call: Browser, share: CreateLink) -> None:
     put(call, "/docs/a")
     key = ada(call)
     url = share("/docs", token=key["key"])["url"]
@@ -165,7 +165,7 @@ def test_link_stops_working_when_its_creator_loses_access(call: Browser, share: 
 
 
 def test_transferred_link_outlives_its_creator_and_keeps_its_restrictions(
-    call: Browser, share: Make
+    call: Browser, share: CreateLink
 ) -> None:
     fill(call, "/docs/open", "/docs/closed")
     key = ada(call, {"/docs/closed": "--------"})
@@ -181,7 +181,7 @@ def test_transferred_link_outlives_its_creator_and_keeps_its_restrictions(
     assert ask(call, f"{made['url']}/closed").status_code == 404
 
 
-def test_link_never_grants_more_than_its_creator_has(call: Browser, share: Make) -> None:
+def test_link_never_grants_more_than_its_creator_has(call: Browser, share: CreateLink) -> None:
     put(call, "/docs/open/a", b"1")
     put(call, "/docs/closed/b", b"2")
     put(call, "/else/c", b"3")
@@ -197,7 +197,7 @@ def test_link_never_grants_more_than_its_creator_has(call: Browser, share: Make)
         assert refused.status_code == 404, refused.text
 
 
-def test_link_secret_is_not_a_bearer_token(call: Browser, share: Make) -> None:
+def test_link_secret_is_not_a_bearer_token(call: Browser, share: CreateLink) -> None:
     put(call, "/a", b"1")
     made = share("/a")
     secret = made["url"].rpartition("/")[2]
@@ -205,7 +205,7 @@ def test_link_secret_is_not_a_bearer_token(call: Browser, share: Make) -> None:
         assert call.status("GET", "/files/a", token=bearer) == 401
 
 
-def test_password_is_required_before_anything_is_revealed(call: Browser, share: Make) -> None:
+def test_password_is_required_before_anything_is_revealed(call: Browser, share: CreateLink) -> None:
     put(call, "/d/a.txt", b"hello")
     url = share("/d", title="Our plans", password="süß", days=2)["url"]
     for kind in (CURL, JSON, PAGE):
@@ -228,7 +228,7 @@ def test_password_is_required_before_anything_is_revealed(call: Browser, share: 
 
 
 def test_wrong_passwords_are_rate_limited_without_blocking_the_right_one(
-    call: Browser, share: Make
+    call: Browser, share: CreateLink
 ) -> None:
     put(call, "/a", b"1")
     one, other = (share("/a", password=word)["url"] for word in ("one", "other"))
@@ -265,7 +265,7 @@ def test_invalid_request_creates_no_link(call: Browser) -> None:
 
 
 def test_revoked_links_do_not_count_toward_the_key_limit(
-    call: Browser, share: Make, monkeypatch: pytest.MonkeyPatch
+    call: Browser, share: CreateLink, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("aeorsync.storage.records.accounts.MAX_KEYS", 3)
     put(call, "/docs/a")
@@ -292,7 +292,7 @@ def test_links_keys_and_tokens_honor_expires_in_minutes(call: Browser) -> None:
     assert statuses() == [410, 401, 401]
 
 
-def test_folder_listing_can_be_paginated(call: Browser, share: Make) -> None:
+def test_folder_listing_can_be_paginated(call: Browser, share: CreateLink) -> None:
     for path in ("a", "b/1", "b/2", "b.txt", "c/1", "d"):
         put(call, f"/d/{path}")
     link(call, "/d/bb", "/elsewhere")
@@ -304,7 +304,7 @@ def test_folder_listing_can_be_paginated(call: Browser, share: Make) -> None:
 
 
 def test_symlinks_in_an_archive_reveal_no_path_outside_the_share(
-    call: Browser, share: Make
+    call: Browser, share: CreateLink
 ) -> None:
     put(call, "/home/d/a")
     targets = {"near": "../a", "far": "/home/d/a", "out": "../../letter", "off": "/home/letter"}
@@ -331,7 +331,7 @@ def put_alone(call: Browser, path: str) -> None:
 
 
 def test_a_folder_without_an_entry_stays_shared_until_it_is_deleted(
-    call: Browser, share: Make
+    call: Browser, share: CreateLink
 ) -> None:
     put_alone(call, "/d/a")
     look, hand_in = share("/d")["url"], share("/d", hand_in=True)["url"]
@@ -343,7 +343,7 @@ def test_a_folder_without_an_entry_stays_shared_until_it_is_deleted(
 
 
 def test_link_by_a_read_only_key_writes_no_folder_and_reveals_no_hidden_file(
-    call: Browser, share: Make
+    call: Browser, share: CreateLink
 ) -> None:
     put_alone(call, "/docs/open/a")
     put_alone(call, "/docs/d/closed")
@@ -356,7 +356,7 @@ def test_link_by_a_read_only_key_writes_no_folder_and_reveals_no_hidden_file(
 
 
 def test_a_link_to_a_file_shows_nothing_of_a_folder_of_that_name(
-    call: Browser, share: Make
+    call: Browser, share: CreateLink
 ) -> None:
     put(call, "/plan", b"shared")
     url = share("/plan")["url"]
@@ -365,7 +365,7 @@ def test_a_link_to_a_file_shows_nothing_of_a_folder_of_that_name(
 
 
 def test_a_key_that_may_do_nothing_is_not_given_the_links_of_its_user(
-    call: Browser, share: Make
+    call: Browser, share: CreateLink
 ) -> None:
     put(call, "/docs/a")
     user = {"user_id": call.json("POST", "/system/users", json={"username": "bo"})["user_id"]}
@@ -378,7 +378,7 @@ def test_a_key_that_may_do_nothing_is_not_given_the_links_of_its_user(
 
 
 def test_link_whose_creator_lost_all_rules_cannot_be_transferred(
-    call: Browser, share: Make
+    call: Browser, share: CreateLink
 ) -> None:
     fill(call, "/docs/open", "/docs/closed")
     key = ada(call, {"/docs/closed": "--------"})

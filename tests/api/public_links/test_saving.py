@@ -4,7 +4,7 @@ import pytest
 
 from tests.api.asking import later, put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import Make, ask, newest
+from tests.api.public_links.conftest import CreateLink, ask, newest
 from tests.support.repositories import put_many
 
 ROUTES = pytest.mark.parametrize("route", ["webdav", "api", "batch"])
@@ -26,7 +26,7 @@ def move(call: Browser, route: str, path: str, to: str, token: str | None = None
 
 @ROUTES
 def test_a_link_is_suspended_while_its_file_is_in_a_trash_directory(
-    call: Browser, share: Make, route: str
+    call: Browser, share: CreateLink, route: str
 ) -> None:
     put(call, "/.Trash-0/files/other")
     put(call, "/d/pay", b"salaries")
@@ -42,7 +42,7 @@ def test_a_link_is_suspended_while_its_file_is_in_a_trash_directory(
 
 @REPLACING
 def test_a_link_serves_the_new_text_after_an_emacs_save(
-    call: Browser, share: Make, route: str
+    call: Browser, share: CreateLink, route: str
 ) -> None:
     put(call, "/plan.txt", b"old")
     url = share("/plan.txt")["url"]
@@ -56,7 +56,7 @@ def test_a_link_serves_the_new_text_after_an_emacs_save(
 
 @ROUTES
 def test_a_link_survives_a_save_by_delete_and_rename(
-    call: Browser, share: Make, route: str
+    call: Browser, share: CreateLink, route: str
 ) -> None:
     put(call, "/family.kdbx", b"old")
     url = share("/family.kdbx")["url"]
@@ -70,7 +70,7 @@ def test_a_link_survives_a_save_by_delete_and_rename(
 @pytest.mark.parametrize("doubt", ["late", "other key"])
 @ROUTES
 def test_a_file_that_comes_late_or_from_another_key_is_no_save(
-    call: Browser, share: Make, route: str, doubt: str
+    call: Browser, share: CreateLink, route: str, doubt: str
 ) -> None:
     put(call, "/plan", b"shared")
     url = share("/plan")["url"]
@@ -84,7 +84,7 @@ def test_a_file_that_comes_late_or_from_another_key_is_no_save(
 
 @REPLACING
 def test_another_document_that_is_moved_over_a_shared_one_is_not_served(
-    call: Browser, share: Make, route: str
+    call: Browser, share: CreateLink, route: str
 ) -> None:
     put_many(call.repository, ["/smith.pdf", "/jones.pdf"])
     smith, jones = (share(path)["url"] for path in ("/smith.pdf", "/jones.pdf"))

@@ -10,7 +10,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.maintenance.collector import GRACE_MS
 from aeorsync.wire.limits import MIB
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import Make, ask
+from tests.api.public_links.conftest import CreateLink, ask
 from tests.support.repositories import files
 
 SPACE = 10 * MIB
@@ -18,7 +18,7 @@ WRONG_CHECKSUM = {"X-AeorSync-Content-Hash": "00" * 32}
 
 
 @pytest.fixture
-def url(call: Browser, share: Make) -> str:
+def url(call: Browser, share: CreateLink) -> str:
     call.json("POST", "/files/mkdir", json={"path": "/inbox"})
     return str(share("/inbox", hand_in=True, space=SPACE)["url"])
 
@@ -34,7 +34,7 @@ def send(call: Browser, url: str, data: bytes, *, fails: bool, step: int = 300_0
 
 @pytest.mark.parametrize("size", [9 * MIB, MIB - 1])
 def test_failed_uploads_fill_no_more_disk_than_the_link_allows(
-    call: Browser, url: str, share: Make, size: int
+    call: Browser, url: str, share: CreateLink, size: int
 ) -> None:
     attempts = range(4 * SPACE // size)
     statuses = [send(call, url, Random(n).randbytes(size), fails=True) for n in attempts]

@@ -2,7 +2,7 @@
 
 from tests.api.asking import fill
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import Make
+from tests.api.public_links.conftest import CreateLink
 
 READ, DENY = "-r--l---", "--------"
 
@@ -12,7 +12,7 @@ def make_key(call: Browser, label: str, *rules: tuple[str, str]) -> str:
     return str(call.json("POST", "/auth/keys", json=body)["key"])
 
 
-def test_an_upload_link_names_the_links_and_keys_that_can_read(call: Browser, share: Make) -> None:
+def test_an_upload_link_names_the_links_and_keys_that_can_read(call: Browser, share: CreateLink) -> None:
     fill(call, "/docs/inbox/a", "/photos/a")
     assert "warnings" not in share("/docs/inbox", hand_in=True)
     share("/photos")
@@ -27,7 +27,7 @@ def test_an_upload_link_names_the_links_and_keys_that_can_read(call: Browser, sh
     ]
 
 
-def test_a_download_link_names_the_upload_links_below_it(call: Browser, share: Make) -> None:
+def test_a_download_link_names_the_upload_links_below_it(call: Browser, share: CreateLink) -> None:
     fill(call, "/docs/inbox/a", "/photos/a")
     share("/docs/inbox", hand_in=True)
     assert "warnings" not in share("/photos")
@@ -36,7 +36,7 @@ def test_a_download_link_names_the_upload_links_below_it(call: Browser, share: M
     ]
 
 
-def test_a_limited_key_learns_nothing_of_other_keys_and_links(call: Browser, share: Make) -> None:
+def test_a_limited_key_learns_nothing_of_other_keys_and_links(call: Browser, share: CreateLink) -> None:
     fill(call, "/docs/inbox/a")
     token = make_key(call, "mine", ("/docs{,/**}", "crudl---"))
     before = share("/docs/inbox", token, hand_in=True)["warnings"]
