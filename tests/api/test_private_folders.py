@@ -12,7 +12,7 @@ from tests.api.asking import later
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import LOCK_BODY, Dav, dav
 from tests.api.files.test_search import Searcher, _in_this_process, node
-from tests.api.public_links.conftest import CreateLink, ask, share
+from tests.api.public_links.conftest import CreateLink, request_as_visitor, share
 
 __all__ = ["_in_this_process", "dav", "node", "share"]
 
@@ -231,12 +231,12 @@ def test_upload_link_cannot_write_into_a_private_folder(call: Browser, share: Cr
     url = share(STORE, hand_in=True)["url"]  # no link can be created once the folder is private
     make(call)
     before = state(call)
-    reply = ask(call, f"{url}/a.txt", method="PUT", content=b"x")
+    reply = request_as_visitor(call, f"{url}/a.txt", method="PUT", content=b"x")
     assert (reply.status_code, "private folder" in reply.text) == (403, True)
     # An upload link on the parent reveals no names: they count as taken, like any other.
     above = share("/home", hand_in=True)["url"]
     for name in "diary", "diary.private/a.txt":
-        assert ask(call, f"{above}/{name}", method="PUT", content=b"x").status_code == 201
+        assert request_as_visitor(call, f"{above}/{name}", method="PUT", content=b"x").status_code == 201
     new = {f"{ROOT} (2)", f"{ROOT} (2).private/a.txt"}
     assert {path: one for path, one in state(call).items() if path not in new} == before
 

@@ -9,7 +9,7 @@ from aeorsync.core.paths import parse
 from aeorsync.core.private import layout
 from tests.api.asking import link
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import JSON, CreateLink, ask, share
+from tests.api.public_links.conftest import JSON, CreateLink, request_as_visitor, share
 from tests.api.test_limited_writers import key
 from tests.api.test_private_folders import ROOT, STORE, make, put
 
@@ -110,7 +110,7 @@ def test_public_link_to_the_parent_shows_nothing_of_a_private_folder(
     put(call, "/home/notes.private/a", b"ordinary")
     link(call, "/home/shortcut", "diary.private")
     url = share("/home")["url"]
-    names = [one["name"] for one in ask(call, url, JSON).json()["items"]]
+    names = [one["name"] for one in request_as_visitor(call, url, JSON).json()["items"]]
     assert names == ["notes.private", "plain.txt"]
     for path in (
         "diary",
@@ -118,11 +118,11 @@ def test_public_link_to_the_parent_shows_nothing_of_a_private_folder(
         f"diary.private/{layout.KDF_FILE}",
         "shortcut/pepperAAA",
     ):
-        assert ask(call, f"{url}/{path}").status_code == 404
-    with zipfile.ZipFile(io.BytesIO(ask(call, url).content)) as archive:
+        assert request_as_visitor(call, f"{url}/{path}").status_code == 404
+    with zipfile.ZipFile(io.BytesIO(request_as_visitor(call, url).content)) as archive:
         assert not [name for name in archive.namelist() if "diary" in name]
         assert archive.read("home/notes.private/a") == b"ordinary"
-    [home] = ask(call, share("/")["url"], JSON).json()["items"]
+    [home] = request_as_visitor(call, share("/")["url"], JSON).json()["items"]
     assert home["files"] == 2
 
 

@@ -5,7 +5,7 @@ from uuid import uuid4
 
 from tests.api.asking import put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import CreateLink, ask
+from tests.api.public_links.conftest import CreateLink, request_as_visitor
 
 
 def make(call: Browser, **fields: Any) -> Any:
@@ -21,12 +21,12 @@ def test_share_link_is_created_listed_and_revoked(call: Browser, share: CreateLi
     secret = made["token"]
     assert made["url"] == f"https://files.example/s/{secret}"
     assert (made["paths"], made["permissions"]) == (["/d"], "-r--l---")
-    assert ask(call, f"http://node/s/{secret}/a").content == b"1"
+    assert request_as_visitor(call, f"http://node/s/{secret}/a").content == b"1"
     listed = call.json("GET", "/files/share-links?path=/d")
     assert [one["key_id"] for one in listed["links"]] == [made["key_id"]]
     ended = call("DELETE", f"/files/share-links/{made['key_id']}")
     assert ended.json() == {"revoked": True, "key_id": made["key_id"]}
-    assert ask(call, f"http://node/s/{secret}/a").status_code == 410
+    assert request_as_visitor(call, f"http://node/s/{secret}/a").status_code == 410
     assert call.json("GET", "/files/share-links?path=/d")["links"] == []
 
 

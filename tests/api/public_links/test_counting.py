@@ -14,7 +14,7 @@ from aeorsync.errors import DiskFullError
 from aeorsync.storage.records.public_links import LinkUsage, PublicLinks
 from tests.api.asking import later, put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import JSON, PAGE, CreateLink, ask, newest
+from tests.api.public_links.conftest import JSON, PAGE, CreateLink, request_as_visitor, newest
 from tests.api.streams import NO_TRUST, served
 from tests.support.loops import run
 
@@ -23,16 +23,16 @@ def test_only_downloads_count(call: Browser, share: CreateLink) -> None:
     put(call, "/d/a", b"12345")
     url = share("/d")["url"]
     for kind in (PAGE, JSON):
-        ask(call, url, kind)
+        request_as_visitor(call, url, kind)
     for way in ("HEAD", "GET"):
-        ask(call, f"{url}/a?preview=1", PAGE, method=way)
-    ask(call, f"{url}/a", method="HEAD")
-    ask(call, f"{url}/none")
+        request_as_visitor(call, f"{url}/a?preview=1", PAGE, method=way)
+    request_as_visitor(call, f"{url}/a", method="HEAD")
+    request_as_visitor(call, f"{url}/none")
     assert newest(call)["downloads"] == 0
-    ask(call, f"{url}/a")
-    ask(call, f"{url}/a", headers={"range": "bytes=2-"})
+    request_as_visitor(call, f"{url}/a")
+    request_as_visitor(call, f"{url}/a", headers={"range": "bytes=2-"})
     assert newest(call)["downloads"] == 1
-    ask(call, url)
+    request_as_visitor(call, url)
     assert newest(call)["downloads"] == 2
 
 
@@ -43,27 +43,27 @@ def test_a_folder_that_cannot_be_sent_uses_up_no_download(
     url = share("/d", downloads=1)["url"]
     with monkeypatch.context() as patch:
         patch.setattr("aeorsync.wire.limits.MAX_DOWNLOAD_ENTRIES", 1)
-        assert ask(call, url).status_code == 413
-        assert ask(call, url, PAGE, method="POST").status_code == 413
-    assert ask(call, url).status_code == 200
-    assert ask(call, url).status_code == 410
+        assert request_as_visitor(call, url).status_code == 413
+        assert request_as_visitor(call, url, PAGE, method="POST").status_code == 413
+    assert request_as_visitor(call, url).status_code == 200
+    assert request_as_visitor(call, url).status_code == 410
 
 
 def test_link_expires_after_its_last_download(call: Browser, share: CreateLink) -> None:
     put(call, "/d/a", b"12345")
     url = share("/d", downloads=2)["url"]
-    assert ask(call, f"{url}/a?preview=1", PAGE).status_code == 403
-    whole = ask(call, f"{url}/a", headers={"range": "bytes=2-"})
+    assert request_as_visitor(call, f"{url}/a?preview=1", PAGE).status_code == 403
+    whole = request_as_visitor(call, f"{url}/a", headers={"range": "bytes=2-"})
     assert (whole.status_code, whole.content) == (200, b"12345")
-    begun = ask(call, f"{url}/a", PAGE, method="POST")
+    begun = request_as_visitor(call, f"{url}/a", PAGE, method="POST")
     assert begun.status_code == 201
     paid = f"http://node{begun.json()['url']}"
-    assert ask(call, url).status_code == 410
-    assert ask(call, url, PAGE).status_code == 410
+    assert request_as_visitor(call, url).status_code == 410
+    assert request_as_visitor(call, url, PAGE).status_code == 410
     for _ in range(2):
-        part = ask(call, paid, PAGE, headers={"range": "bytes=2-"})
+        part = request_as_visitor(call, paid, PAGE, headers={"range": "bytes=2-"})
         assert (part.status_code, part.content) == (206, b"345")
-    assert ask(call, paid.replace("/a?", "/b?"), PAGE).status_code == 410
+    assert request_as_visitor(call, paid.replace("/a?", "/b?"), PAGE).status_code == 410
     assert newest(call)["downloads"] == 2
     assert newest(call)["state"] == "ended"
 
@@ -75,8 +75,8 @@ def test_downloads_counted_on_other_nodes_apply_to_the_limit(call: Browser, shar
     key = links.find(made["url"].rpartition("/")[2])
     assert key is not None
     links.commit_usage(key, 99, LinkUsage(downloads=2)).result(30)
-    assert ask(call, made["url"]).status_code == 200
-    assert ask(call, made["url"]).status_code == 410
+    assert request_as_visitor(call, made["url"]).status_code == 200
+    assert request_as_visitor(call, made["url"]).status_code == 410
 
 
 def test_link_downloads_and_uploads_emit_events(call: Browser, share: CreateLink) -> None:
@@ -108,7 +108,7 @@ def test_a_download_is_counted_when_it_begins_though_commits_are_slow(
     put(call, "/a")
     url = share("/a")["url"]
     call.repository.commit(lambda _: time.sleep(0.3))
-    ask(call, url)
+    request_as_visitor(call, url)
     assert newest(call)["downloads"] == 1
 
 
@@ -122,10 +122,10 @@ def test_a_node_that_cannot_write_gives_downloads_and_counts_them_later(
     url = share("/a")["url"]
     with monkeypatch.context() as patch:
         patch.setattr(PublicLinks, "add_usage", full)
-        assert ask(call, url).status_code == 200
+        assert request_as_visitor(call, url).status_code == 200
     assert newest(call)["downloads"] == 1
     later(call, 2)
-    ask(call, url)
+    request_as_visitor(call, url)
     links = call.here.node.accounts.public_links
     assert links.total_usage(links.find(url.rpartition("/")[2]).key_id).downloads == 2
 
@@ -149,6 +149,6 @@ def test_failed_count_writes_are_logged_once_until_a_write_succeeds() -> None:
 
 def test_download_url_cannot_be_renewed(call: Browser, share: CreateLink) -> None:
     put(call, "/a")
-    paid = ask(call, share("/a", downloads=1)["url"], PAGE, method="POST").json()["url"]
-    assert ask(call, paid, PAGE, method="POST").status_code == 410
-    assert ask(call, paid, PAGE).status_code == 200
+    paid = request_as_visitor(call, share("/a", downloads=1)["url"], PAGE, method="POST").json()["url"]
+    assert request_as_visitor(call, paid, PAGE, method="POST").status_code == 410
+    assert request_as_visitor(call, paid, PAGE).status_code == 200

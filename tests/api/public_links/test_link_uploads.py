@@ -10,7 +10,7 @@ from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.records.public_links import LinkUsage
 from tests.api.asking import put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import CURL, JSON, PAGE, CreateLink, ask, newest
+from tests.api.public_links.conftest import CURL, JSON, PAGE, CreateLink, request_as_visitor, newest
 from tests.support.repositories import files
 
 INBOX = "/school/inbox"
@@ -23,7 +23,7 @@ def call(call: Browser) -> Browser:
 
 
 def hand_in(call: Browser, url: str, name: str, data: Any = b"x", **fields: Any) -> Any:
-    return ask(call, f"{url}/{name}", method="PUT", content=data, **fields)
+    return request_as_visitor(call, f"{url}/{name}", method="PUT", content=data, **fields)
 
 
 def stored(call: Browser, folder: str = INBOX) -> dict[str, bytes]:
@@ -51,14 +51,14 @@ def test_uploads_get_unique_names(call: Browser, share: CreateLink) -> None:
 def test_upload_link_does_not_reveal_uploaded_files(call: Browser, share: CreateLink) -> None:
     put(call, f"{INBOX}/a.txt", b"1")
     url = share(INBOX, hand_in=True, title="Photos")["url"]
-    shown = ask(call, url, JSON).json()
+    shown = request_as_visitor(call, url, JSON).json()
     assert (shown["title"], shown["hand_in"], shown["items"]) == ("Photos", True, [])
-    assert ask(call, f"{url}/a.txt", JSON).json()["items"] == []
+    assert request_as_visitor(call, f"{url}/a.txt", JSON).json()["items"] == []
     for place in ("", "/a.txt", "/none", "/a.txt?download=1", "/a.txt?preview=1"):
-        reply = ask(call, url + place)
+        reply = request_as_visitor(call, url + place)
         assert (reply.status_code, "curl -T" in reply.json()["error"]) == (403, True)
-    assert ask(call, f"{url}/a.txt", method="POST").status_code == 404
-    assert "Photos" in ask(call, url, PAGE).text
+    assert request_as_visitor(call, f"{url}/a.txt", method="POST").status_code == 404
+    assert "Photos" in request_as_visitor(call, url, PAGE).text
 
 
 def test_leading_dots_are_stripped_from_uploaded_names(call: Browser, share: CreateLink) -> None:

@@ -14,7 +14,7 @@ from aeorsync.core.paths import parse
 from aeorsync.storage.changes.operations import FileState, put_file
 from tests.api.asking import fill, later, link, pages, problem, put, unchanged
 from tests.api.conftest import Browser, Start
-from tests.api.public_links.conftest import CURL, JSON, PAGE, CreateLink, ask, newest
+from tests.api.public_links.conftest import CURL, JSON, PAGE, CreateLink, request_as_visitor, newest
 
 ODD = "ä\"<b>&'\u05d0\u05d1 #?%.txt"
 
@@ -37,32 +37,32 @@ def test_a_link_shows_what_was_shared_and_nothing_else(call: Browser, share: Cre
     made = share("/private/photos", title="Summer")
     assert made["url"].startswith("http://node/s/")
     assert "key" not in made
-    reply = ask(call, made["url"], JSON)
+    reply = request_as_visitor(call, made["url"], JSON)
     shown = reply.json()
     assert (shown["title"], shown["hand_in"]) == ("Summer", False)
     told = [(one["name"], one["size"], one["files"]) for one in shown["items"]]
     assert told == [("Trip", 3, 1), ("a.jpg", 5, None)]
-    assert names(ask(call, f"{made['url']}/Trip", JSON)) == ["b.jpg"]
+    assert names(request_as_visitor(call, f"{made['url']}/Trip", JSON)) == ["b.jpg"]
     assert "private" not in reply.text
     for way in ("..%2Fletter.txt", "../letter.txt", "%2e%2e/letter.txt", "none", "a.jpg/x"):
         refused = call.raw("GET", f"{made['url'][11:]}/{way}".encode())
         assert refused.status_code in {200, 400, 404}, way
         assert b"secret" not in refused.content, way
     for kind in (CURL, JSON):
-        assert ask(call, f"{made['url']}/none", kind).status_code == 404
+        assert request_as_visitor(call, f"{made['url']}/none", kind).status_code == 404
 
 
 def test_a_program_gets_the_bytes_of_a_file_or_an_archive(call: Browser, share: CreateLink) -> None:
     put(call, "/d/a.txt", b"hello")
     put(call, "/d/deep/b", b"b")
     url = share("/d")["url"]
-    whole = zipfile.ZipFile(io.BytesIO(ask(call, url).content))
+    whole = zipfile.ZipFile(io.BytesIO(request_as_visitor(call, url).content))
     assert sorted(whole.namelist()) == ["d/", "d/a.txt", "d/deep/", "d/deep/b"]
-    assert ask(call, f"{url}/a.txt").content == b"hello"
-    assert ask(call, share("/d/a.txt")["url"]).content == b"hello"
-    assert ask(call, f"{url}/a.txt", headers={"range": "bytes=1-2"}).content == b"el"
+    assert request_as_visitor(call, f"{url}/a.txt").content == b"hello"
+    assert request_as_visitor(call, share("/d/a.txt")["url"]).content == b"hello"
+    assert request_as_visitor(call, f"{url}/a.txt", headers={"range": "bytes=1-2"}).content == b"el"
     link(call, "/d/latest", "deep")
-    reply = ask(call, f"{url}/latest")
+    reply = request_as_visitor(call, f"{url}/latest")
     assert 'filename="latest.zip"' in reply.headers["content-disposition"]
     assert zipfile.ZipFile(io.BytesIO(reply.content)).read("deep/b") == b"b"
 
@@ -71,8 +71,8 @@ def test_a_browser_gets_a_file_unless_it_has_it_already(call: Browser, share: Cr
     put(call, "/a.txt", b"hello")
     url = share("/a.txt")["url"]
     for way in ("preview", "download"):
-        first = ask(call, f"{url}?{way}=1", PAGE)
-        again = ask(call, f"{url}?{way}=1", PAGE, headers={"if-none-match": first.headers["etag"]})
+        first = request_as_visitor(call, f"{url}?{way}=1", PAGE)
+        again = request_as_visitor(call, f"{url}?{way}=1", PAGE, headers={"if-none-match": first.headers["etag"]})
         assert (first.content, again.status_code, again.content) == (b"hello", 304, b"")
 
 
@@ -81,15 +81,15 @@ def test_symlink_does_not_expose_hidden_system_files(call: Browser, share: Creat
     put(call, "/a", b"1")
     link(call, "/mail", ".aeordb-config/mail.json")
     url = share("/")["url"]
-    assert names(ask(call, url, JSON)) == ["a"]
+    assert names(request_as_visitor(call, url, JSON)) == ["a"]
     for name in ("mail", ".aeordb-config/mail.json"):
-        assert ask(call, f"{url}/{name}").status_code == 404
+        assert request_as_visitor(call, f"{url}/{name}").status_code == 404
 
 
 def test_a_browser_gets_a_page_that_names_no_file(call: Browser, share: CreateLink) -> None:
     put(call, "/d/diary.txt")
     url = share("/d", title='<script>alert(1)</script> & "Söhne"')["url"]
-    reply = ask(call, url, PAGE)
+    reply = request_as_visitor(call, url, PAGE)
     assert reply.headers["content-type"] == "text/html; charset=utf-8"
     assert "&lt;script&gt;alert(1)&lt;/script&gt; &amp; &quot;Söhne&quot;" in reply.text
     assert "<script>alert" not in reply.text
@@ -97,7 +97,7 @@ def test_a_browser_gets_a_page_that_names_no_file(call: Browser, share: CreateLi
     assert reply.headers["x-robots-tag"] == "noindex"
     assert reply.headers["referrer-policy"] == "no-referrer"
     assert "default-src 'self'" in reply.headers["content-security-policy"]
-    assert ask(call, url, {"user-agent": "WhatsApp/2"}).text == reply.text
+    assert request_as_visitor(call, url, {"user-agent": "WhatsApp/2"}).text == reply.text
 
 
 def test_files_are_served_as_sandboxed_attachments(call: Browser, share: CreateLink) -> None:
@@ -106,7 +106,7 @@ def test_files_are_served_as_sandboxed_attachments(call: Browser, share: CreateL
     url = share("/d")["url"]
     for name in ("x.html", "x.pdf"):
         for way in ("download", "preview"):
-            reply = ask(call, f"{url}/{name}?{way}=1", PAGE)
+            reply = request_as_visitor(call, f"{url}/{name}?{way}=1", PAGE)
             assert reply.headers["content-disposition"].startswith("attachment")
             assert reply.headers["content-security-policy"] == "sandbox"
             assert reply.headers["x-content-type-options"] == "nosniff"
@@ -117,8 +117,8 @@ def test_files_are_served_as_sandboxed_attachments(call: Browser, share: CreateL
 def test_names_with_special_characters_are_preserved(call: Browser, share: CreateLink) -> None:
     put(call, quote(f"/odd [*]/{ODD}"), b"odd")
     url = share("/odd [*]")["url"]
-    assert names(ask(call, url, JSON)) == [ODD]
-    reply = ask(call, f"{url}/{quote(ODD)}")
+    assert names(request_as_visitor(call, url, JSON)) == [ODD]
+    reply = request_as_visitor(call, f"{url}/{quote(ODD)}")
     assert reply.content == b"odd"
     assert unquote(reply.headers["content-disposition"].rpartition("''")[2]) == ODD
 
@@ -128,27 +128,27 @@ def test_file_recreated_at_a_shared_path_is_not_served(call: Browser, share: Cre
         put(call, "/d/a.txt", b"old")
         url = share(path)["url"]
         put(call, "/d/a.txt", b"new")
-        assert ask(call, url, JSON).status_code == 200
+        assert request_as_visitor(call, url, JSON).status_code == 200
         assert call.status("DELETE", f"/files{path}?recursive=true") == 200
-        assert ask(call, url).status_code == 404
+        assert request_as_visitor(call, url).status_code == 404
         later(call, 1)
         put(call, "/d/a.txt", b"other")
-        assert ask(call, url).status_code == 404
+        assert request_as_visitor(call, url).status_code == 404
         assert newest(call)["state"] == "resting"
 
 
 def test_revoked_or_expired_link_returns_410(call: Browser, share: CreateLink) -> None:
     put(call, "/a", b"1")
     made = share("/a")
-    assert ask(call, made["url"]).status_code == 200
+    assert request_as_visitor(call, made["url"]).status_code == 200
     assert call.status("DELETE", f"/auth/keys/{made['key_id']}") == 200
-    gone = ask(call, made["url"])
+    gone = request_as_visitor(call, made["url"])
     assert problem(gone) == (410, "ENDED")
-    page = ask(call, made["url"], PAGE)
+    page = request_as_visitor(call, made["url"], PAGE)
     assert (page.status_code, 'data-state="ended"' in page.text) == (410, True)
     late = share("/a", days=1)["url"]
     later(call, 86_401)
-    assert ask(call, late).status_code == 410
+    assert request_as_visitor(call, late).status_code == 410
 
 
 def test_link_stops_working_when_its_creator_loses_access(call: Browser, share: CreateLink) -> None:
@@ -161,7 +161,7 @@ def test_link_stops_working_when_its_creator_loses_access(call: Browser, share: 
         ({"rules": [{"/else": "-r--l---"}]}, 404),
     ):
         call("PATCH", f"/system/users/{key['user_id']}", json=change)
-        assert ask(call, url).status_code == status, change
+        assert request_as_visitor(call, url).status_code == status, change
 
 
 def test_transferred_link_outlives_its_creator_and_keeps_its_restrictions(
@@ -170,15 +170,15 @@ def test_transferred_link_outlives_its_creator_and_keeps_its_restrictions(
     fill(call, "/docs/open", "/docs/closed")
     key = ada(call, {"/docs/closed": "--------"})
     made, patch = share("/docs", token=key["key"]), {"user_id": str(ROOT)}
-    assert names(ask(call, made["url"], JSON)) == ["open"]
+    assert names(request_as_visitor(call, made["url"], JSON)) == ["open"]
     assert call.status("PATCH", f"/auth/keys/admin/{key['key_id']}", json=patch) == 400
     own = f"/auth/keys/{made['key_id']}"
     assert call.status("PATCH", own, token=key["key"], json=patch) == 403
     assert call.status("PATCH", f"/auth/keys/admin/{made['key_id']}", json=patch) == 200
     assert call.status("DELETE", f"/system/users/{key['user_id']}") == 200
-    assert names(ask(call, made["url"], JSON)) == ["open"]
-    assert ask(call, f"{made['url']}/open").content == b"/docs/open"
-    assert ask(call, f"{made['url']}/closed").status_code == 404
+    assert names(request_as_visitor(call, made["url"], JSON)) == ["open"]
+    assert request_as_visitor(call, f"{made['url']}/open").content == b"/docs/open"
+    assert request_as_visitor(call, f"{made['url']}/closed").status_code == 404
 
 
 def test_link_never_grants_more_than_its_creator_has(call: Browser, share: CreateLink) -> None:
@@ -187,10 +187,10 @@ def test_link_never_grants_more_than_its_creator_has(call: Browser, share: Creat
     put(call, "/else/c", b"3")
     key = call.here.key(("/docs/closed/**", "--------"), ("/docs/**", "-r--l---"))
     url = share("/docs", token=key)["url"]
-    assert names(ask(call, f"{url}/open", JSON)) == ["a"]
-    assert names(ask(call, f"{url}/closed", JSON)) == []
-    assert ask(call, f"{url}/closed/b").status_code == 404
-    assert "closed/b" not in str(zipfile.ZipFile(io.BytesIO(ask(call, url).content)).namelist())
+    assert names(request_as_visitor(call, f"{url}/open", JSON)) == ["a"]
+    assert names(request_as_visitor(call, f"{url}/closed", JSON)) == []
+    assert request_as_visitor(call, f"{url}/closed/b").status_code == 404
+    assert "closed/b" not in str(zipfile.ZipFile(io.BytesIO(request_as_visitor(call, url).content)).namelist())
     for path, more in (("/else", {}), ("/docs", {"hand_in": True}), ("/none", {})):
         body = {"public_link": {"path": path, **more}}
         refused = call("POST", "/auth/keys", json=body, token=key)
@@ -210,21 +210,21 @@ def test_password_is_required_before_anything_is_revealed(call: Browser, share: 
     url = share("/d", title="Our plans", password="süß", days=2)["url"]
     for kind in (CURL, JSON, PAGE):
         for place in ("", "/a.txt", "/none", "?download=1"):
-            reply = ask(call, url + place, kind)
+            reply = request_as_visitor(call, url + place, kind)
             assert reply.status_code == 401
             assert "plans" not in reply.text
-    assert ask(call, url).headers["www-authenticate"].endswith('Basic realm="aeorsync"')
-    assert "basic" not in ask(call, url, PAGE).headers.get("www-authenticate", "").lower()
-    assert ask(call, url, password="suess").status_code == 401
-    right = ask(call, f"{url}/a.txt", password="süß")
+    assert request_as_visitor(call, url).headers["www-authenticate"].endswith('Basic realm="aeorsync"')
+    assert "basic" not in request_as_visitor(call, url, PAGE).headers.get("www-authenticate", "").lower()
+    assert request_as_visitor(call, url, password="suess").status_code == 401
+    right = request_as_visitor(call, f"{url}/a.txt", password="süß")
     assert right.content == b"hello"
     cookie = right.headers["set-cookie"]
     assert f"Path={url[11:]}" in cookie
     assert "HttpOnly" in cookie
     known = {"cookie": cookie.partition(";")[0]}
-    assert "Our plans" in ask(call, url, PAGE, headers=known).text
+    assert "Our plans" in request_as_visitor(call, url, PAGE, headers=known).text
     later(call, 86_401)
-    assert ask(call, url, PAGE, headers=known).status_code == 401
+    assert request_as_visitor(call, url, PAGE, headers=known).status_code == 401
 
 
 def test_wrong_passwords_are_rate_limited_without_blocking_the_right_one(
@@ -232,12 +232,12 @@ def test_wrong_passwords_are_rate_limited_without_blocking_the_right_one(
 ) -> None:
     put(call, "/a", b"1")
     one, other = (share("/a", password=word)["url"] for word in ("one", "other"))
-    assert ask(call, one, password="one").status_code == 200
-    statuses = [ask(call, one, password=f"no{n}").status_code for n in range(12)]
+    assert request_as_visitor(call, one, password="one").status_code == 200
+    statuses = [request_as_visitor(call, one, password=f"no{n}").status_code for n in range(12)]
     assert (statuses[0], statuses[-1]) == (401, 429)
-    assert ask(call, one, password="one").status_code == 200
+    assert request_as_visitor(call, one, password="one").status_code == 200
     later(call, 61)
-    assert ask(call, other, password="other").status_code == 200
+    assert request_as_visitor(call, other, password="other").status_code == 200
 
 
 def test_links_can_be_turned_off(start: Start) -> None:
@@ -284,7 +284,7 @@ def test_links_keys_and_tokens_honor_expires_in_minutes(call: Browser) -> None:
 
     def statuses() -> list[int]:
         by_key = [call.status("GET", "/files/a", token=one) for one in (key, token)]
-        return [ask(call, url).status_code, *by_key]
+        return [request_as_visitor(call, url).status_code, *by_key]
 
     later(call, 110)
     assert statuses() == [200, 200, 200]
@@ -297,10 +297,10 @@ def test_folder_listing_can_be_paginated(call: Browser, share: CreateLink) -> No
         put(call, f"/d/{path}")
     link(call, "/d/bb", "/elsewhere")
     url = share("/d")["url"]
-    told = pages(lambda after: ask(call, f"{url}?limit=2&after={after}", JSON))
+    told = pages(lambda after: request_as_visitor(call, f"{url}?limit=2&after={after}", JSON))
     found = [[(one["name"], one["files"]) for one in page["items"]] for page in told]
     assert found == [[("a", None), ("b", 2)], [("b.txt", None), ("c", 1)], [("d", None)]]
-    assert names(ask(call, url, JSON)) == ["b", "c", "a", "b.txt", "d"]
+    assert names(request_as_visitor(call, url, JSON)) == ["b", "c", "a", "b.txt", "d"]
 
 
 def test_symlinks_in_an_archive_reveal_no_path_outside_the_share(
@@ -310,7 +310,7 @@ def test_symlinks_in_an_archive_reveal_no_path_outside_the_share(
     targets = {"near": "../a", "far": "/home/d/a", "out": "../../letter", "off": "/home/letter"}
     for name, target in targets.items():
         link(call, f"/home/d/l/{name}", target)
-    whole = zipfile.ZipFile(io.BytesIO(ask(call, share("/home/d")["url"]).content))
+    whole = zipfile.ZipFile(io.BytesIO(request_as_visitor(call, share("/home/d")["url"]).content))
     told = {name: whole.read(name) for name in whole.namelist() if name.startswith("d/l/")}
     assert told == {"d/l/": b"", "d/l/near": b"../a", "d/l/far": b"../a"}
 
@@ -335,11 +335,11 @@ def test_a_folder_without_an_entry_stays_shared_until_it_is_deleted(
 ) -> None:
     put_alone(call, "/d/a")
     look, hand_in = share("/d")["url"], share("/d", hand_in=True)["url"]
-    assert ask(call, f"{hand_in}/b", method="PUT", content=b"b").status_code == 201
-    assert names(ask(call, look, JSON)) == ["a", "b"]
+    assert request_as_visitor(call, f"{hand_in}/b", method="PUT", content=b"b").status_code == 201
+    assert names(request_as_visitor(call, look, JSON)) == ["a", "b"]
     assert call.status("DELETE", "/files/d?recursive=true") == 200
     put(call, "/d/other")
-    assert ask(call, look, JSON).status_code == 404
+    assert request_as_visitor(call, look, JSON).status_code == 404
 
 
 def test_link_by_a_read_only_key_writes_no_folder_and_reveals_no_hidden_file(
@@ -361,7 +361,7 @@ def test_a_link_to_a_file_shows_nothing_of_a_folder_of_that_name(
     put(call, "/plan", b"shared")
     url = share("/plan")["url"]
     put_alone(call, "/plan/private")
-    assert (ask(call, url).content, ask(call, f"{url}/private").status_code) == (b"shared", 404)
+    assert (request_as_visitor(call, url).content, request_as_visitor(call, f"{url}/private").status_code) == (b"shared", 404)
 
 
 def test_a_key_that_may_do_nothing_is_not_given_the_links_of_its_user(
@@ -385,4 +385,4 @@ def test_link_whose_creator_lost_all_rules_cannot_be_transferred(
     made = share("/docs", token=key["key"])
     call.json("PATCH", f"/system/users/{key['user_id']}", json={"rules": []})
     taken = call("PATCH", f"/auth/keys/admin/{made['key_id']}", json={"user_id": str(ROOT)})
-    assert (ask(call, f"{made['url']}/closed").status_code, taken.status_code) == (404, 409)
+    assert (request_as_visitor(call, f"{made['url']}/closed").status_code, taken.status_code) == (404, 409)

@@ -4,7 +4,7 @@ import pytest
 
 from tests.api.asking import later, put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import CreateLink, ask, newest
+from tests.api.public_links.conftest import CreateLink, request_as_visitor, newest
 from tests.support.repositories import put_many
 
 
@@ -19,10 +19,10 @@ def test_links_follow_a_moved_folder_and_its_contents(call: Browser, share: Crea
     put(call, "/dd/b", b"b")
     urls = [share(path)["url"] for path in ("/d", "/d/deep", "/d/deep/a", "/dd/b")]
     assert move(call, "/d", "/new [place]") == 3
-    assert [ask(call, url).status_code for url in urls] == [200] * 4
-    assert ask(call, urls[2]).content == b"a"
+    assert [request_as_visitor(call, url).status_code for url in urls] == [200] * 4
+    assert request_as_visitor(call, urls[2]).content == b"a"
     put(call, "/d/deep/a", b"something else")
-    assert ask(call, urls[2]).content == b"a"
+    assert request_as_visitor(call, urls[2]).content == b"a"
     item = call.json("GET", "/auth/keys")[-2]
     assert item["public_link"]["path"] == "/new [place]/deep/a"
     glob = r"/new \[place\]/deep/a"
@@ -35,15 +35,15 @@ def test_a_file_that_is_saved_by_a_move_stays_shared(call: Browser, share: Creat
     put(call, "/a.tmp", b"new")
     to = {"destination": "http://node/dav/plan"}
     assert call.status("MOVE", "/dav/a.tmp", headers=to) == 204
-    assert ask(call, url).content == b"new"
+    assert request_as_visitor(call, url).content == b"new"
     put(call, "/b.tmp", b"newer")
     reply = call("PATCH", "/files/b.tmp", json={"to": "/plan", "replace": True})
     assert reply.status_code == 200
-    assert ask(call, url).content == b"newer"
+    assert request_as_visitor(call, url).content == b"newer"
     call("DELETE", "/files/plan")
     put(call, "/c.tmp", b"another")
     move(call, "/c.tmp", "/plan")
-    assert ask(call, url).status_code == 404
+    assert request_as_visitor(call, url).status_code == 404
 
 
 def dav(call: Browser, method: str, path: str, to: str = "", agent: str = "Word") -> None:
@@ -66,7 +66,7 @@ def test_a_file_stays_shared_when_word_sets_it_aside_to_save_it(
         dav(call, "MOVE", "/plan.docx", aside)
         dav(call, "MOVE", "/~WRD.tmp", "/plan.docx")
         dav(call, "DELETE", aside)
-        assert ask(call, url).content == text
+        assert request_as_visitor(call, url).content == text
     assert newest(call)["path"] == "/plan.docx"
 
 
@@ -78,10 +78,10 @@ def test_link_does_not_return_to_its_old_path_after_an_unrelated_deletion(
     url = share("/plan")["url"]
     dav(call, "MOVE", "/plan", "/plan 2025")
     put(call, "/plan", b"private")
-    assert ask(call, url).content == b"shared"
+    assert request_as_visitor(call, url).content == b"shared"
     later(call, seconds)
     dav(call, "DELETE", "/plan 2025", agent=agent)
-    assert ask(call, url).status_code == 404
+    assert request_as_visitor(call, url).status_code == 404
 
 
 def test_file_that_another_key_put_at_the_old_path_is_not_served(
@@ -93,7 +93,7 @@ def test_file_that_another_key_put_at_the_old_path_is_not_served(
     dav(call, "MOVE", "/plan", "/aside")
     assert call.status("PUT", "/files/plan", content=b"Bob's", token=bobs) == 201
     dav(call, "DELETE", "/aside")
-    assert ask(call, url).status_code == 404
+    assert request_as_visitor(call, url).status_code == 404
 
 
 def test_file_hidden_from_the_mover_stays_in_place_with_its_link(
@@ -104,7 +104,7 @@ def test_file_hidden_from_the_mover_stays_in_place_with_its_link(
     urls = [share(path)["url"] for path in ("/d/open", "/d/closed")]
     key = call.here.key(("/d/closed", "--------"), ("**", "crudl---"))
     assert move(call, "/d", "/e", token=key) == 1
-    assert [ask(call, url).content for url in urls] == [b"1", b"2"]
+    assert [request_as_visitor(call, url).content for url in urls] == [b"1", b"2"]
 
 
 def test_link_is_suspended_while_its_file_is_outside_the_rules_of_its_key(
@@ -114,9 +114,9 @@ def test_link_is_suspended_while_its_file_is_outside_the_rules_of_its_key(
     key = call.here.key(("/docs/**", "-r--l---"))
     url = share("/docs/a", token=key)["url"]
     move(call, "/docs/a", "/private")
-    assert ask(call, url).status_code == 404
+    assert request_as_visitor(call, url).status_code == 404
     move(call, "/private", "/docs/b")
-    assert ask(call, url).content == b"1"
+    assert request_as_visitor(call, url).content == b"1"
 
 
 def test_key_does_not_learn_the_hidden_path_that_its_shared_file_moved_to(
@@ -141,11 +141,11 @@ def test_move_in_a_fork_moves_no_link_and_a_restore_reactivates_a_link(
     url = share("/a")["url"]
     call.json("POST", "/versions/forks", json={"name": "try"})
     move(call, "/a?fork=try", "/b")
-    assert ask(call, url).content == b"1"
+    assert request_as_visitor(call, url).content == b"1"
     call("DELETE", "/files/a")
-    assert ask(call, url).status_code == 404
+    assert request_as_visitor(call, url).status_code == 404
     call.json("POST", "/files/restore", json={"path": "/a"})
-    assert ask(call, url).content == b"1"
+    assert request_as_visitor(call, url).content == b"1"
 
 
 @pytest.mark.parametrize(
@@ -159,4 +159,4 @@ def test_file_created_in_the_same_commit_is_not_mistaken_for_the_shared_one(
     url = share(shared)["url"]
     assert call.status("DELETE", f"/files{to}?recursive=true") == 200
     move(call, path, to)
-    assert ask(call, url).status_code == 404
+    assert request_as_visitor(call, url).status_code == 404

@@ -4,7 +4,7 @@ import pytest
 
 from tests.api.asking import later, put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import CreateLink, ask, newest
+from tests.api.public_links.conftest import CreateLink, request_as_visitor, newest
 from tests.support.repositories import put_many
 
 ROUTES = pytest.mark.parametrize("route", ["webdav", "api", "batch"])
@@ -32,12 +32,12 @@ def test_a_link_is_suspended_while_its_file_is_in_a_trash_directory(
     put(call, "/d/pay", b"salaries")
     urls = [share(path)["url"] for path in ("/d", "/d/pay")]
     move(call, route, "/d", "/.Trash-0/files/d")
-    assert [ask(call, url).status_code for url in urls] == [404, 404]
+    assert [request_as_visitor(call, url).status_code for url in urls] == [404, 404]
     move(call, route, "/.Trash-0/files/d", "/d")
-    assert [ask(call, url).status_code for url in urls] == [200, 200]
+    assert [request_as_visitor(call, url).status_code for url in urls] == [200, 200]
     move(call, route, "/d/pay", "/.Trash-0/files/pay")
     put(call, "/d/pay", b"another")
-    assert ask(call, urls[1]).status_code == 404
+    assert request_as_visitor(call, urls[1]).status_code == 404
 
 
 @REPLACING
@@ -48,9 +48,9 @@ def test_a_link_serves_the_new_text_after_an_emacs_save(
     url = share("/plan.txt")["url"]
     for text in (b"new", b"newer"):
         move(call, route, "/plan.txt", "/plan.txt~")
-        assert ask(call, url).status_code == 404
+        assert request_as_visitor(call, url).status_code == 404
         put(call, "/plan.txt", text)
-        assert ask(call, url).content == text
+        assert request_as_visitor(call, url).content == text
     assert newest(call)["path"] == "/plan.txt"
 
 
@@ -64,7 +64,7 @@ def test_a_link_survives_a_save_by_delete_and_rename(
     call("DELETE", "/files/family.kdbx")
     later(call, 1)
     move(call, route, "/family.kdbx.tmp.17", "/family.kdbx")
-    assert ask(call, url).content == b"new"
+    assert request_as_visitor(call, url).content == b"new"
 
 
 @pytest.mark.parametrize("doubt", ["late", "other key"])
@@ -79,7 +79,7 @@ def test_a_file_that_comes_late_or_from_another_key_is_no_save(
     later(call, 61 if doubt == "late" else 1)
     key = call.json("POST", "/auth/keys", json={})["key"] if doubt == "other key" else None
     move(call, route, "/new.tmp", "/plan", token=key)
-    assert ask(call, url).status_code == 404
+    assert request_as_visitor(call, url).status_code == 404
 
 
 @REPLACING
@@ -89,7 +89,7 @@ def test_another_document_that_is_moved_over_a_shared_one_is_not_served(
     put_many(call.repository, ["/smith.pdf", "/jones.pdf"])
     smith, jones = (share(path)["url"] for path in ("/smith.pdf", "/jones.pdf"))
     move(call, route, "/jones.pdf", "/smith.pdf")
-    assert [ask(call, url).status_code for url in (smith, jones)] == [404, 200]
+    assert [request_as_visitor(call, url).status_code for url in (smith, jones)] == [404, 200]
 
 
 @REPLACING

@@ -7,7 +7,7 @@ import pytest
 
 from tests.api.asking import put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import JSON, CreateLink, ask
+from tests.api.public_links.conftest import JSON, CreateLink, request_as_visitor
 
 
 @pytest.mark.parametrize("trash", [".Trash-0", "deep/.trash", "deep/$RECYCLE.BIN"])
@@ -19,11 +19,11 @@ def test_a_file_that_was_moved_to_a_trash_directory_is_not_served(
     url = share("/d")["url"]
     call.json("PATCH", "/files/d/pay", json={"to": f"/d/{trash}/files/pay"})
     for below in (trash, f"{trash}/files", f"{trash}/files/pay"):
-        assert ask(call, f"{url}/{below}", JSON).status_code == 404
-    [deep] = ask(call, url, JSON).json()["items"]
+        assert request_as_visitor(call, f"{url}/{below}", JSON).status_code == 404
+    [deep] = request_as_visitor(call, url, JSON).json()["items"]
     assert (deep["name"], deep["files"], deep["size"]) == ("deep", 1, 1)
-    assert [one["name"] for one in ask(call, f"{url}/deep", JSON).json()["items"]] == ["kept"]
-    archive = ZipFile(BytesIO(ask(call, f"{url}?download=1").content))
+    assert [one["name"] for one in request_as_visitor(call, f"{url}/deep", JSON).json()["items"]] == ["kept"]
+    archive = ZipFile(BytesIO(request_as_visitor(call, f"{url}?download=1").content))
     assert archive.namelist() == ["d/", "d/deep/", "d/deep/kept"]
 
 
@@ -32,4 +32,4 @@ def test_a_link_that_was_made_for_something_in_a_trash_directory_serves_it(
 ) -> None:
     put(call, "/.trash/d/a", b"1")
     for shared, below in (("/.trash", "/d/a"), ("/.trash/d", "/a"), ("/.trash/d/a", "")):
-        assert ask(call, share(shared)["url"] + below).content == b"1"
+        assert request_as_visitor(call, share(shared)["url"] + below).content == b"1"

@@ -10,7 +10,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.maintenance.collector import GRACE_MS
 from aeorsync.wire.limits import MIB
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import CreateLink, ask
+from tests.api.public_links.conftest import CreateLink, request_as_visitor
 from tests.support.repositories import files
 
 SPACE = 10 * MIB
@@ -29,7 +29,7 @@ def send(call: Browser, url: str, data: bytes, *, fails: bool, step: int = 300_0
             yield data[at : at + step]
 
     headers = WRONG_CHECKSUM if fails else {}
-    return ask(call, f"{url}/film", method="PUT", content=pieces(), headers=headers).status_code
+    return request_as_visitor(call, f"{url}/film", method="PUT", content=pieces(), headers=headers).status_code
 
 
 @pytest.mark.parametrize("size", [9 * MIB, MIB - 1])
@@ -56,10 +56,10 @@ def test_a_file_that_fills_the_link_can_be_retried_often(call: Browser, url: str
 
 
 def test_an_upload_is_at_most_64_directories_deep(call: Browser, url: str) -> None:
-    refused = ask(call, url + "/a" * 65 + "/f", method="PUT", content=b"x")
+    refused = request_as_visitor(call, url + "/a" * 65 + "/f", method="PUT", content=b"x")
     assert (refused.status_code, "64" in refused.text) == (400, True)
     assert not files(call.repository)
-    assert ask(call, url + "/a" * 64 + "/f", method="PUT", content=b"x").status_code == 201
+    assert request_as_visitor(call, url + "/a" * 64 + "/f", method="PUT", content=b"x").status_code == 201
 
 
 def test_a_taken_name_does_not_cost_a_lookup_for_each_earlier_upload(
