@@ -38,7 +38,7 @@ def request_as_visitor(call: Browser, url: str, kind: dict[str, str] = CURL, **f
     return call(fields.pop("method", "GET"), url, token=token, headers=headers, **fields)
 
 
-def newest(call: Browser) -> Any:
+def newest_link(call: Browser) -> Any:
     """Return the most recently created link, as root sees it."""
     return call.json("GET", "/auth/keys")[-1]["public_link"]
 

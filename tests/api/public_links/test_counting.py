@@ -14,7 +14,7 @@ from aeorsync.errors import DiskFullError
 from aeorsync.storage.records.public_links import LinkUsage, PublicLinks
 from tests.api.asking import later, put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import JSON, PAGE, CreateLink, request_as_visitor, newest
+from tests.api.public_links.conftest import JSON, PAGE, CreateLink, request_as_visitor, newest_link
 from tests.api.streams import NO_TRUST, served
 from tests.support.loops import run
 
@@ -28,12 +28,12 @@ def test_only_downloads_count(call: Browser, share: CreateLink) -> None:
         request_as_visitor(call, f"{url}/a?preview=1", PAGE, method=way)
     request_as_visitor(call, f"{url}/a", method="HEAD")
     request_as_visitor(call, f"{url}/none")
-    assert newest(call)["downloads"] == 0
+    assert newest_link(call)["downloads"] == 0
     request_as_visitor(call, f"{url}/a")
     request_as_visitor(call, f"{url}/a", headers={"range": "bytes=2-"})
-    assert newest(call)["downloads"] == 1
+    assert newest_link(call)["downloads"] == 1
     request_as_visitor(call, url)
-    assert newest(call)["downloads"] == 2
+    assert newest_link(call)["downloads"] == 2
 
 
 def test_a_folder_that_cannot_be_sent_uses_up_no_download(
@@ -64,8 +64,8 @@ def test_link_expires_after_its_last_download(call: Browser, share: CreateLink) 
         part = request_as_visitor(call, paid, PAGE, headers={"range": "bytes=2-"})
         assert (part.status_code, part.content) == (206, b"345")
     assert request_as_visitor(call, paid.replace("/a?", "/b?"), PAGE).status_code == 410
-    assert newest(call)["downloads"] == 2
-    assert newest(call)["state"] == "ended"
+    assert newest_link(call)["downloads"] == 2
+    assert newest_link(call)["state"] == "ended"
 
 
 def test_downloads_counted_on_other_nodes_apply_to_the_limit(call: Browser, share: CreateLink) -> None:
@@ -109,7 +109,7 @@ def test_a_download_is_counted_when_it_begins_though_commits_are_slow(
     url = share("/a")["url"]
     call.repository.commit(lambda _: time.sleep(0.3))
     request_as_visitor(call, url)
-    assert newest(call)["downloads"] == 1
+    assert newest_link(call)["downloads"] == 1
 
 
 def test_a_node_that_cannot_write_gives_downloads_and_counts_them_later(
@@ -123,7 +123,7 @@ def test_a_node_that_cannot_write_gives_downloads_and_counts_them_later(
     with monkeypatch.context() as patch:
         patch.setattr(PublicLinks, "add_usage", full)
         assert request_as_visitor(call, url).status_code == 200
-    assert newest(call)["downloads"] == 1
+    assert newest_link(call)["downloads"] == 1
     later(call, 2)
     request_as_visitor(call, url)
     links = call.here.node.accounts.public_links

@@ -10,7 +10,7 @@ from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.records.public_links import LinkUsage
 from tests.api.asking import put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import CURL, JSON, PAGE, CreateLink, request_as_visitor, newest
+from tests.api.public_links.conftest import CURL, JSON, PAGE, CreateLink, request_as_visitor, newest_link
 from tests.support.repositories import files
 
 INBOX = "/school/inbox"
@@ -84,7 +84,7 @@ def test_uploads_are_limited_to_the_space_of_the_link(call: Browser, share: Crea
     assert hand_in(call, made["url"], "b", b"12345").status_code == 413
     assert hand_in(call, made["url"], "c", b"1234").status_code == 201
     assert sorted(stored(call)) == ["a", "c"]
-    item = newest(call)
+    item = newest_link(call)
     assert (item["handed_in"], item["space"]) == (2, 10)
 
 

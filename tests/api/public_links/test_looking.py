@@ -14,7 +14,7 @@ from aeorsync.core.paths import parse
 from aeorsync.storage.changes.operations import FileState, put_file
 from tests.api.asking import fill, later, link, pages, problem, put, unchanged
 from tests.api.conftest import Browser, Start
-from tests.api.public_links.conftest import CURL, JSON, PAGE, CreateLink, request_as_visitor, newest
+from tests.api.public_links.conftest import CURL, JSON, PAGE, CreateLink, request_as_visitor, newest_link
 
 ODD = "ä\"<b>&'\u05d0\u05d1 #?%.txt"
 
@@ -134,7 +134,7 @@ def test_file_recreated_at_a_shared_path_is_not_served(call: Browser, share: Cre
         later(call, 1)
         put(call, "/d/a.txt", b"other")
         assert request_as_visitor(call, url).status_code == 404
-        assert newest(call)["state"] == "resting"
+        assert newest_link(call)["state"] == "resting"
 
 
 def test_revoked_or_expired_link_returns_410(call: Browser, share: CreateLink) -> None:

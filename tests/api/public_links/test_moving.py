@@ -4,7 +4,7 @@ import pytest
 
 from tests.api.asking import later, put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import CreateLink, request_as_visitor, newest
+from tests.api.public_links.conftest import CreateLink, request_as_visitor, newest_link
 from tests.support.repositories import put_many
 
 
@@ -67,7 +67,7 @@ def test_a_file_stays_shared_when_word_sets_it_aside_to_save_it(
         dav(call, "MOVE", "/~WRD.tmp", "/plan.docx")
         dav(call, "DELETE", aside)
         assert request_as_visitor(call, url).content == text
-    assert newest(call)["path"] == "/plan.docx"
+    assert newest_link(call)["path"] == "/plan.docx"
 
 
 @pytest.mark.parametrize(("seconds", "agent"), [(61, "Word"), (0, "Finder")])
@@ -131,7 +131,7 @@ def test_key_does_not_learn_the_hidden_path_that_its_shared_file_moved_to(
     assert "hidden" not in listed.text + renamed.raise_for_status().text
     assert listed.json()[-1]["public_link"]["state"] == "resting"
     assert call.json("GET", "/files/share-links?path=/hidden/place", token=key)["links"] == []
-    assert newest(call)["path"] == "/hidden/place"
+    assert newest_link(call)["path"] == "/hidden/place"
 
 
 def test_move_in_a_fork_moves_no_link_and_a_restore_reactivates_a_link(

@@ -4,7 +4,7 @@ import pytest
 
 from tests.api.asking import later, put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import CreateLink, request_as_visitor, newest
+from tests.api.public_links.conftest import CreateLink, request_as_visitor, newest_link
 from tests.support.repositories import put_many
 
 ROUTES = pytest.mark.parametrize("route", ["webdav", "api", "batch"])
@@ -51,7 +51,7 @@ def test_a_link_serves_the_new_text_after_an_emacs_save(
         assert request_as_visitor(call, url).status_code == 404
         put(call, "/plan.txt", text)
         assert request_as_visitor(call, url).content == text
-    assert newest(call)["path"] == "/plan.txt"
+    assert newest_link(call)["path"] == "/plan.txt"
 
 
 @ROUTES
