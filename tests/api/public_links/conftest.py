@@ -13,7 +13,7 @@ from tests.api.conftest import Browser
 CreateLink = Callable[..., dict[str, Any]]
 CURL = {"user-agent": "curl/8.5.0"}
 JSON = {"accept": "application/json"}
-PAGE = {"user-agent": "Mozilla/5.0", "accept": "text/html,*/*;q=0.8"}
+BROWSER_HEADERS = {"user-agent": "Mozilla/5.0", "accept": "text/html,*/*;q=0.8"}
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from aeorsync.errors import DiskFullError
 from aeorsync.storage.records.public_links import LinkUsage, PublicLinks
 from tests.api.asking import later, put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import JSON, PAGE, CreateLink, request_as_visitor, newest_link
+from tests.api.public_links.conftest import JSON, BROWSER_HEADERS, CreateLink, request_as_visitor, newest_link
 from tests.api.streams import NO_TRUST, served
 from tests.support.loops import run
 
@@ -22,10 +22,10 @@ from tests.support.loops import run
 def test_only_downloads_count(call: Browser, share: CreateLink) -> None:
     put(call, "/d/a", b"12345")
     url = share("/d")["url"]
-    for kind in (PAGE, JSON):
+    for kind in (BROWSER_HEADERS, JSON):
         request_as_visitor(call, url, kind)
     for way in ("HEAD", "GET"):
-        request_as_visitor(call, f"{url}/a?preview=1", PAGE, method=way)
+        request_as_visitor(call, f"{url}/a?preview=1", BROWSER_HEADERS, method=way)
     request_as_visitor(call, f"{url}/a", method="HEAD")
     request_as_visitor(call, f"{url}/none")
     assert newest_link(call)["downloads"] == 0
@@ -44,7 +44,7 @@ def test_a_folder_that_cannot_be_sent_uses_up_no_download(
     with monkeypatch.context() as patch:
         patch.setattr("aeorsync.wire.limits.MAX_DOWNLOAD_ENTRIES", 1)
         assert request_as_visitor(call, url).status_code == 413
-        assert request_as_visitor(call, url, PAGE, method="POST").status_code == 413
+        assert request_as_visitor(call, url, BROWSER_HEADERS, method="POST").status_code == 413
     assert request_as_visitor(call, url).status_code == 200
     assert request_as_visitor(call, url).status_code == 410
 
@@ -52,18 +52,18 @@ def test_a_folder_that_cannot_be_sent_uses_up_no_download(
 def test_link_expires_after_its_last_download(call: Browser, share: CreateLink) -> None:
     put(call, "/d/a", b"12345")
     url = share("/d", downloads=2)["url"]
-    assert request_as_visitor(call, f"{url}/a?preview=1", PAGE).status_code == 403
+    assert request_as_visitor(call, f"{url}/a?preview=1", BROWSER_HEADERS).status_code == 403
     whole = request_as_visitor(call, f"{url}/a", headers={"range": "bytes=2-"})
     assert (whole.status_code, whole.content) == (200, b"12345")
-    begun = request_as_visitor(call, f"{url}/a", PAGE, method="POST")
+    begun = request_as_visitor(call, f"{url}/a", BROWSER_HEADERS, method="POST")
     assert begun.status_code == 201
     paid = f"http://node{begun.json()['url']}"
     assert request_as_visitor(call, url).status_code == 410
-    assert request_as_visitor(call, url, PAGE).status_code == 410
+    assert request_as_visitor(call, url, BROWSER_HEADERS).status_code == 410
     for _ in range(2):
-        part = request_as_visitor(call, paid, PAGE, headers={"range": "bytes=2-"})
+        part = request_as_visitor(call, paid, BROWSER_HEADERS, headers={"range": "bytes=2-"})
         assert (part.status_code, part.content) == (206, b"345")
-    assert request_as_visitor(call, paid.replace("/a?", "/b?"), PAGE).status_code == 410
+    assert request_as_visitor(call, paid.replace("/a?", "/b?"), BROWSER_HEADERS).status_code == 410
     assert newest_link(call)["downloads"] == 2
     assert newest_link(call)["state"] == "ended"
 
@@ -149,6 +149,6 @@ def test_failed_count_writes_are_logged_once_until_a_write_succeeds() -> None:
 
 def test_download_url_cannot_be_renewed(call: Browser, share: CreateLink) -> None:
     put(call, "/a")
-    paid = request_as_visitor(call, share("/a", downloads=1)["url"], PAGE, method="POST").json()["url"]
-    assert request_as_visitor(call, paid, PAGE, method="POST").status_code == 410
-    assert request_as_visitor(call, paid, PAGE).status_code == 200
+    paid = request_as_visitor(call, share("/a", downloads=1)["url"], BROWSER_HEADERS, method="POST").json()["url"]
+    assert request_as_visitor(call, paid, BROWSER_HEADERS, method="POST").status_code == 410
+    assert request_as_visitor(call, paid, BROWSER_HEADERS).status_code == 200

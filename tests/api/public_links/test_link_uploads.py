@@ -10,7 +10,7 @@ from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.records.public_links import LinkUsage
 from tests.api.asking import put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import CURL, JSON, PAGE, CreateLink, request_as_visitor, newest_link
+from tests.api.public_links.conftest import CURL, JSON, BROWSER_HEADERS, CreateLink, request_as_visitor, newest_link
 from tests.support.repositories import files
 
 INBOX = "/school/inbox"
@@ -58,7 +58,7 @@ def test_upload_link_does_not_reveal_uploaded_files(call: Browser, share: Create
         reply = request_as_visitor(call, url + place)
         assert (reply.status_code, "curl -T" in reply.json()["error"]) == (403, True)
     assert request_as_visitor(call, f"{url}/a.txt", method="POST").status_code == 404
-    assert "Photos" in request_as_visitor(call, url, PAGE).text
+    assert "Photos" in request_as_visitor(call, url, BROWSER_HEADERS).text
 
 
 def test_leading_dots_are_stripped_from_uploaded_names(call: Browser, share: CreateLink) -> None:

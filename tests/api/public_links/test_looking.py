@@ -14,7 +14,7 @@ from aeorsync.core.paths import parse
 from aeorsync.storage.changes.operations import FileState, put_file
 from tests.api.asking import fill, later, link, pages, problem, put, unchanged
 from tests.api.conftest import Browser, Start
-from tests.api.public_links.conftest import CURL, JSON, PAGE, CreateLink, request_as_visitor, newest_link
+from tests.api.public_links.conftest import CURL, JSON, BROWSER_HEADERS, CreateLink, request_as_visitor, newest_link
 
 ODD = "ä\"<b>&'\u05d0\u05d1 #?%.txt"
 
@@ -71,8 +71,8 @@ def test_a_browser_gets_a_file_unless_it_has_it_already(call: Browser, share: Cr
     put(call, "/a.txt", b"hello")
     url = share("/a.txt")["url"]
     for way in ("preview", "download"):
-        first = request_as_visitor(call, f"{url}?{way}=1", PAGE)
-        again = request_as_visitor(call, f"{url}?{way}=1", PAGE, headers={"if-none-match": first.headers["etag"]})
+        first = request_as_visitor(call, f"{url}?{way}=1", BROWSER_HEADERS)
+        again = request_as_visitor(call, f"{url}?{way}=1", BROWSER_HEADERS, headers={"if-none-match": first.headers["etag"]})
         assert (first.content, again.status_code, again.content) == (b"hello", 304, b"")
 
 
@@ -89,7 +89,7 @@ def test_symlink_does_not_expose_hidden_system_files(call: Browser, share: Creat
 def test_a_browser_gets_a_page_that_names_no_file(call: Browser, share: CreateLink) -> None:
     put(call, "/d/diary.txt")
     url = share("/d", title='<script>alert(1)</script> & "Söhne"')["url"]
-    reply = request_as_visitor(call, url, PAGE)
+    reply = request_as_visitor(call, url, BROWSER_HEADERS)
     assert reply.headers["content-type"] == "text/html; charset=utf-8"
     assert "&lt;script&gt;alert(1)&lt;/script&gt; &amp; &quot;Söhne&quot;" in reply.text
     assert "<script>alert" not in reply.text
@@ -106,7 +106,7 @@ def test_files_are_served_as_sandboxed_attachments(call: Browser, share: CreateL
     url = share("/d")["url"]
     for name in ("x.html", "x.pdf"):
         for way in ("download", "preview"):
-            reply = request_as_visitor(call, f"{url}/{name}?{way}=1", PAGE)
+            reply = request_as_visitor(call, f"{url}/{name}?{way}=1", BROWSER_HEADERS)
             assert reply.headers["content-disposition"].startswith("attachment")
             assert reply.headers["content-security-policy"] == "sandbox"
             assert reply.headers["x-content-type-options"] == "nosniff"
@@ -144,7 +144,7 @@ def test_revoked_or_expired_link_returns_410(call: Browser, share: CreateLink) -
     assert call.status("DELETE", f"/auth/keys/{made['key_id']}") == 200
     gone = request_as_visitor(call, made["url"])
     assert problem(gone) == (410, "ENDED")
-    page = request_as_visitor(call, made["url"], PAGE)
+    page = request_as_visitor(call, made["url"], BROWSER_HEADERS)
     assert (page.status_code, 'data-state="ended"' in page.text) == (410, True)
     late = share("/a", days=1)["url"]
     later(call, 86_401)
@@ -208,13 +208,13 @@ def test_link_secret_is_not_a_bearer_token(call: Browser, share: CreateLink) -> 
 def test_password_is_required_before_anything_is_revealed(call: Browser, share: CreateLink) -> None:
     put(call, "/d/a.txt", b"hello")
     url = share("/d", title="Our plans", password="süß", days=2)["url"]
-    for kind in (CURL, JSON, PAGE):
+    for kind in (CURL, JSON, BROWSER_HEADERS):
         for place in ("", "/a.txt", "/none", "?download=1"):
             reply = request_as_visitor(call, url + place, kind)
             assert reply.status_code == 401
             assert "plans" not in reply.text
     assert request_as_visitor(call, url).headers["www-authenticate"].endswith('Basic realm="aeorsync"')
-    assert "basic" not in request_as_visitor(call, url, PAGE).headers.get("www-authenticate", "").lower()
+    assert "basic" not in request_as_visitor(call, url, BROWSER_HEADERS).headers.get("www-authenticate", "").lower()
     assert request_as_visitor(call, url, password="suess").status_code == 401
     right = request_as_visitor(call, f"{url}/a.txt", password="süß")
     assert right.content == b"hello"
@@ -222,9 +222,9 @@ def test_password_is_required_before_anything_is_revealed(call: Browser, share: 
     assert f"Path={url[11:]}" in cookie
     assert "HttpOnly" in cookie
     known = {"cookie": cookie.partition(";")[0]}
-    assert "Our plans" in request_as_visitor(call, url, PAGE, headers=known).text
+    assert "Our plans" in request_as_visitor(call, url, BROWSER_HEADERS, headers=known).text
     later(call, 86_401)
-    assert request_as_visitor(call, url, PAGE, headers=known).status_code == 401
+    assert request_as_visitor(call, url, BROWSER_HEADERS, headers=known).status_code == 401
 
 
 def test_wrong_passwords_are_rate_limited_without_blocking_the_right_one(
