@@ -8,14 +8,14 @@ from tests.api.conftest import Browser
 from tests.api.public_links.conftest import CreateLink, request_as_visitor
 
 
-def make(call: Browser, **fields: Any) -> Any:
+def create_share_link(call: Browser, **fields: Any) -> Any:
     return call("POST", "/files/share-link", json=fields)
 
 
 def test_share_link_is_created_listed_and_revoked(call: Browser, share: CreateLink) -> None:
     put(call, "/d/a", b"1")
     share("/d/a")
-    made = make(
+    made = create_share_link(
         call, paths=["/d"], permissions=".r..l...", base_url="https://files.example/portal"
     ).json()
     secret = made["token"]
@@ -34,7 +34,7 @@ def test_share_link_needs_exactly_one_path_and_read_only_permissions(call: Brows
     put(call, "/a")
     writing = {"paths": ["/a"], "permissions": "crud"}
     for fields in ({"paths": ["/a", "/b"]}, {"paths": []}, writing):
-        assert make(call, **fields).status_code == 400, fields
+        assert create_share_link(call, **fields).status_code == 400, fields
 
 
 def test_folder_named_share_links_remains_accessible(call: Browser) -> None:
