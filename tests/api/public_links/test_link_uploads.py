@@ -22,7 +22,7 @@ def call(call: Browser) -> Browser:
     return call
 
 
-def hand_in(call: Browser, url: str, name: str, data: Any = b"x", **fields: Any) -> Any:
+def upload(call: Browser, url: str, name: str, data: Any = b"x", **fields: Any) -> Any:
     return request_as_visitor(call, f"{url}/{name}", method="PUT", content=data, **fields)
 
 
@@ -34,11 +34,11 @@ def test_uploads_get_unique_names(call: Browser, share: CreateLink) -> None:
     put(call, f"{INBOX}/scan.pdf", b"of the teacher")
     url = share(INBOX, hand_in=True)["url"]
     for data in (b"one", b"two"):
-        reply = hand_in(call, url, "scan.pdf", data)
+        reply = upload(call, url, "scan.pdf", data)
         assert (reply.status_code, reply.json()) == (201, {"handed_in": True, "size": 3})
     big = bytes(200_000)
-    assert hand_in(call, url, "Noor/Trip/a.jpg", big).status_code == 201
-    assert hand_in(call, url, "scan.pdf/a.jpg", b"below a file").status_code == 201
+    assert upload(call, url, "Noor/Trip/a.jpg", big).status_code == 201
+    assert upload(call, url, "scan.pdf/a.jpg", b"below a file").status_code == 201
     assert stored(call) == {
         "scan.pdf": b"of the teacher",
         "scan (2).pdf": b"one",
@@ -66,7 +66,7 @@ def test_leading_dots_are_stripped_from_uploaded_names(call: Browser, share: Cre
     # The first name could stop a synced folder from receiving files. The second could run
     # commands.
     for name in (".aeorsyncignore", ".git/config", "..."):
-        assert hand_in(call, url, name).status_code == 201
+        assert upload(call, url, name).status_code == 201
     assert sorted(stored(call)) == ["aeorsyncignore", "file", "git/config"]
 
 
@@ -74,15 +74,15 @@ def test_a_file_that_is_sent_again_is_stored_once(call: Browser, share: CreateLi
     url = share(INBOX, hand_in=True, space=1)["url"]
     again = {**CURL, "idempotency-key": "5d3f1c9e-one"}
     for _ in range(2):
-        assert hand_in(call, url, "a", b"1", headers=again).status_code == 201
+        assert upload(call, url, "a", b"1", headers=again).status_code == 201
     assert stored(call) == {"a": b"1"}
 
 
 def test_uploads_are_limited_to_the_space_of_the_link(call: Browser, share: CreateLink) -> None:
     made = share(INBOX, hand_in=True, space=10)
-    assert hand_in(call, made["url"], "a", b"123456").status_code == 201
-    assert hand_in(call, made["url"], "b", b"12345").status_code == 413
-    assert hand_in(call, made["url"], "c", b"1234").status_code == 201
+    assert upload(call, made["url"], "a", b"123456").status_code == 201
+    assert upload(call, made["url"], "b", b"12345").status_code == 413
+    assert upload(call, made["url"], "c", b"1234").status_code == 201
     assert sorted(stored(call)) == ["a", "c"]
     item = newest_link(call)
     assert (item["handed_in"], item["space"]) == (2, 10)
@@ -97,10 +97,10 @@ def test_number_of_empty_files_and_folders_is_limited_too(
     links.commit_usage(
         links.find(url.rpartition("/")[2]), 99, LinkUsage(handed_in=most - 3)
     ).result(30)
-    assert hand_in(call, url, "a/b/c/d", b"").status_code == 413
+    assert upload(call, url, "a/b/c/d", b"").status_code == 413
     for name in ("a/1", "a/2"):
-        assert hand_in(call, url, name, b"").status_code == 201
-    refused = hand_in(call, url, "3", b"")
+        assert upload(call, url, name, b"").status_code == 201
+    refused = upload(call, url, "3", b"")
     assert (refused.status_code, "more files" in refused.text) == (413, True)
     assert sorted(stored(call)) == ["a/1", "a/2"]
 
@@ -115,7 +115,7 @@ def test_a_file_without_a_length_is_refused_as_soon_as_it_is_too_long(
             sent.append(number)
             yield bytes(100_000)
 
-    reply = hand_in(call, url, "a", body())
+    reply = upload(call, url, "a", body())
     assert (reply.status_code, "size limit" in reply.text) == (413, True)
     assert len(sent) < 20
 
@@ -128,7 +128,7 @@ def test_upload_follows_a_folder_that_is_moved_meanwhile(call: Browser, share: C
         await call.client.patch(f"/files{INBOX}", json={"to": "/moved"})
         yield b"2"
 
-    assert hand_in(call, url, "a", body()).status_code == 201
+    assert upload(call, url, "a", body()).status_code == 201
     assert stored(call, "/moved") == {"a": b"12"}
     assert call.status("GET", f"/files{INBOX}") == 404
 
@@ -141,33 +141,33 @@ def test_link_revoked_during_an_upload_stores_no_file(call: Browser, share: Crea
         await call.client.delete(f"/auth/keys/{made['key_id']}")
         yield b"2"
 
-    assert hand_in(call, made["url"], "a", body()).status_code == 410
+    assert upload(call, made["url"], "a", body()).status_code == 410
     assert stored(call) == {}
 
 
 def test_upload_error_reveals_no_server_path(call: Browser, share: CreateLink) -> None:
     key = call.here.key((f"{INBOX}/*.jpg", "c-------"), ("/school/**", "-r--l---"))
     url = share(INBOX, token=key, hand_in=True)["url"]
-    assert hand_in(call, url, "a.jpg").status_code == 201
-    refused = hand_in(call, url, "a.txt")
+    assert upload(call, url, "a.jpg").status_code == 201
+    refused = upload(call, url, "a.txt")
     assert refused.status_code == 403
     assert "school" not in refused.text
     for name in ("", "a/"):
-        assert hand_in(call, url, name).status_code == 400
+        assert upload(call, url, name).status_code == 400
 
 
 def test_download_link_rejects_uploads_and_history_names_an_upload_link(
     call: Browser, share: CreateLink
 ) -> None:
-    assert (hand_in(call, share(INBOX)["url"], "a").status_code, stored(call)) == (403, {})
-    hand_in(call, share(INBOX, hand_in=True, title="Yearbook")["url"], "a")
+    assert (upload(call, share(INBOX)["url"], "a").status_code, stored(call)) == (403, {})
+    upload(call, share(INBOX, hand_in=True, title="Yearbook")["url"], "a")
     told = call.json("GET", f"/versions/history{INBOX}/a")["history"][0]
     assert told["author"]["label"] == "Yearbook"
 
 
 def test_name_that_is_invalid_after_stripping_dots_is_rejected(call: Browser, share: CreateLink) -> None:
     url = share(INBOX, hand_in=True)["url"]
-    statuses = [hand_in(call, url, name).status_code for name in ("...%252e", "...%252e/a")]
+    statuses = [upload(call, url, name).status_code for name in ("...%252e", "...%252e/a")]
     assert (statuses, stored(call)) == ([400, 400], {})
 
 
@@ -182,5 +182,5 @@ def test_folder_deleted_just_before_the_commit_is_not_recreated(
 
     with monkeypatch.context() as patch:
         patch.setattr(call.repository, "commit", behind_a_deletion)
-        assert hand_in(call, url, "a").status_code == 403
+        assert upload(call, url, "a").status_code == 403
     assert call.status("GET", f"/files{INBOX}") == 404
