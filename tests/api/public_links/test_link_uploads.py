@@ -26,7 +26,7 @@ def upload(call: Browser, url: str, name: str, data: Any = b"x", **fields: Any) 
     return request_as_visitor(call, f"{url}/{name}", method="PUT", content=data, **fields)
 
 
-def stored(call: Browser, folder: str = INBOX) -> dict[str, bytes]:
+def stored_files(call: Browser, folder: str = INBOX) -> dict[str, bytes]:
     return {path.removeprefix(f"{folder}/"): data for path, data in files(call.repository).items()}
 
 
@@ -39,7 +39,7 @@ def test_uploads_get_unique_names(call: Browser, share: CreateLink) -> None:
     big = bytes(200_000)
     assert upload(call, url, "Noor/Trip/a.jpg", big).status_code == 201
     assert upload(call, url, "scan.pdf/a.jpg", b"below a file").status_code == 201
-    assert stored(call) == {
+    assert stored_files(call) == {
         "scan.pdf": b"of the teacher",
         "scan (2).pdf": b"one",
         "scan (3).pdf": b"two",
@@ -67,7 +67,7 @@ def test_leading_dots_are_stripped_from_uploaded_names(call: Browser, share: Cre
     # commands.
     for name in (".aeorsyncignore", ".git/config", "..."):
         assert upload(call, url, name).status_code == 201
-    assert sorted(stored(call)) == ["aeorsyncignore", "file", "git/config"]
+    assert sorted(stored_files(call)) == ["aeorsyncignore", "file", "git/config"]
 
 
 def test_a_file_that_is_sent_again_is_stored_once(call: Browser, share: CreateLink) -> None:
@@ -75,7 +75,7 @@ def test_a_file_that_is_sent_again_is_stored_once(call: Browser, share: CreateLi
     again = {**CURL, "idempotency-key": "5d3f1c9e-one"}
     for _ in range(2):
         assert upload(call, url, "a", b"1", headers=again).status_code == 201
-    assert stored(call) == {"a": b"1"}
+    assert stored_files(call) == {"a": b"1"}
 
 
 def test_uploads_are_limited_to_the_space_of_the_link(call: Browser, share: CreateLink) -> None:
@@ -83,7 +83,7 @@ def test_uploads_are_limited_to_the_space_of_the_link(call: Browser, share: Crea
     assert upload(call, made["url"], "a", b"123456").status_code == 201
     assert upload(call, made["url"], "b", b"12345").status_code == 413
     assert upload(call, made["url"], "c", b"1234").status_code == 201
-    assert sorted(stored(call)) == ["a", "c"]
+    assert sorted(stored_files(call)) == ["a", "c"]
     item = newest_link(call)
     assert (item["handed_in"], item["space"]) == (2, 10)
 
@@ -102,7 +102,7 @@ def test_number_of_empty_files_and_folders_is_limited_too(
         assert upload(call, url, name, b"").status_code == 201
     refused = upload(call, url, "3", b"")
     assert (refused.status_code, "more files" in refused.text) == (413, True)
-    assert sorted(stored(call)) == ["a/1", "a/2"]
+    assert sorted(stored_files(call)) == ["a/1", "a/2"]
 
 
 def test_a_file_without_a_length_is_refused_as_soon_as_it_is_too_long(
@@ -129,7 +129,7 @@ def test_upload_follows_a_folder_that_is_moved_meanwhile(call: Browser, share: C
         yield b"2"
 
     assert upload(call, url, "a", body()).status_code == 201
-    assert stored(call, "/moved") == {"a": b"12"}
+    assert stored_files(call, "/moved") == {"a": b"12"}
     assert call.status("GET", f"/files{INBOX}") == 404
 
 
@@ -142,7 +142,7 @@ def test_link_revoked_during_an_upload_stores_no_file(call: Browser, share: Crea
         yield b"2"
 
     assert upload(call, made["url"], "a", body()).status_code == 410
-    assert stored(call) == {}
+    assert stored_files(call) == {}
 
 
 def test_upload_error_reveals_no_server_path(call: Browser, share: CreateLink) -> None:
@@ -159,7 +159,7 @@ def test_upload_error_reveals_no_server_path(call: Browser, share: CreateLink) -
 def test_download_link_rejects_uploads_and_history_names_an_upload_link(
     call: Browser, share: CreateLink
 ) -> None:
-    assert (upload(call, share(INBOX)["url"], "a").status_code, stored(call)) == (403, {})
+    assert (upload(call, share(INBOX)["url"], "a").status_code, stored_files(call)) == (403, {})
     upload(call, share(INBOX, hand_in=True, title="Yearbook")["url"], "a")
     told = call.json("GET", f"/versions/history{INBOX}/a")["history"][0]
     assert told["author"]["label"] == "Yearbook"
@@ -168,7 +168,7 @@ def test_download_link_rejects_uploads_and_history_names_an_upload_link(
 def test_name_that_is_invalid_after_stripping_dots_is_rejected(call: Browser, share: CreateLink) -> None:
     url = share(INBOX, hand_in=True)["url"]
     statuses = [upload(call, url, name).status_code for name in ("...%252e", "...%252e/a")]
-    assert (statuses, stored(call)) == ([400, 400], {})
+    assert (statuses, stored_files(call)) == ([400, 400], {})
 
 
 def test_folder_deleted_just_before_the_commit_is_not_recreated(
