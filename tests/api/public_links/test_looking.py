@@ -16,7 +16,7 @@ from tests.api.asking import fill, later, link, pages, problem, put, unchanged
 from tests.api.conftest import Browser, Start
 from tests.api.public_links.conftest import CURL, JSON, BROWSER_HEADERS, CreateLink, request_as_visitor, newest_link
 
-ODD = "ä\"<b>&'\u05d0\u05d1 #?%.txt"
+SPECIAL_CHARACTER_NAME = "ä\"<b>&'\u05d0\u05d1 #?%.txt"
 
 
 def names(reply: Any) -> list[str]:
@@ -115,12 +115,12 @@ def test_files_are_served_as_sandboxed_attachments(call: Browser, share: CreateL
 
 
 def test_names_with_special_characters_are_preserved(call: Browser, share: CreateLink) -> None:
-    put(call, quote(f"/odd [*]/{ODD}"), b"odd")
+    put(call, quote(f"/odd [*]/{SPECIAL_CHARACTER_NAME}"), b"odd")
     url = share("/odd [*]")["url"]
-    assert names(request_as_visitor(call, url, JSON)) == [ODD]
-    reply = request_as_visitor(call, f"{url}/{quote(ODD)}")
+    assert names(request_as_visitor(call, url, JSON)) == [SPECIAL_CHARACTER_NAME]
+    reply = request_as_visitor(call, f"{url}/{quote(SPECIAL_CHARACTER_NAME)}")
     assert reply.content == b"odd"
-    assert unquote(reply.headers["content-disposition"].rpartition("''")[2]) == ODD
+    assert unquote(reply.headers["content-disposition"].rpartition("''")[2]) == SPECIAL_CHARACTER_NAME
 
 
 def test_file_recreated_at_a_shared_path_is_not_served(call: Browser, share: CreateLink) -> None:
