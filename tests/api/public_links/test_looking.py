@@ -19,7 +19,7 @@ from tests.api.public_links.conftest import CURL, JSON, BROWSER_HEADERS, CreateL
 SPECIAL_CHARACTER_NAME = "ä\"<b>&'\u05d0\u05d1 #?%.txt"
 
 
-def names(reply: Any) -> list[str]:
+def listed_names(reply: Any) -> list[str]:
     return [one["name"] for one in reply.raise_for_status().json()["items"]]
 
 
@@ -42,7 +42,7 @@ def test_a_link_shows_what_was_shared_and_nothing_else(call: Browser, share: Cre
     assert (shown["title"], shown["hand_in"]) == ("Summer", False)
     told = [(one["name"], one["size"], one["files"]) for one in shown["items"]]
     assert told == [("Trip", 3, 1), ("a.jpg", 5, None)]
-    assert names(request_as_visitor(call, f"{made['url']}/Trip", JSON)) == ["b.jpg"]
+    assert listed_names(request_as_visitor(call, f"{made['url']}/Trip", JSON)) == ["b.jpg"]
     assert "private" not in reply.text
     for way in ("..%2Fletter.txt", "../letter.txt", "%2e%2e/letter.txt", "none", "a.jpg/x"):
         refused = call.raw("GET", f"{made['url'][11:]}/{way}".encode())
@@ -81,7 +81,7 @@ def test_symlink_does_not_expose_hidden_system_files(call: Browser, share: Creat
     put(call, "/a", b"1")
     link(call, "/mail", ".aeordb-config/mail.json")
     url = share("/")["url"]
-    assert names(request_as_visitor(call, url, JSON)) == ["a"]
+    assert listed_names(request_as_visitor(call, url, JSON)) == ["a"]
     for name in ("mail", ".aeordb-config/mail.json"):
         assert request_as_visitor(call, f"{url}/{name}").status_code == 404
 
@@ -117,7 +117,7 @@ def test_files_are_served_as_sandboxed_attachments(call: Browser, share: CreateL
 def test_names_with_special_characters_are_preserved(call: Browser, share: CreateLink) -> None:
     put(call, quote(f"/odd [*]/{SPECIAL_CHARACTER_NAME}"), b"odd")
     url = share("/odd [*]")["url"]
-    assert names(request_as_visitor(call, url, JSON)) == [SPECIAL_CHARACTER_NAME]
+    assert listed_names(request_as_visitor(call, url, JSON)) == [SPECIAL_CHARACTER_NAME]
     reply = request_as_visitor(call, f"{url}/{quote(SPECIAL_CHARACTER_NAME)}")
     assert reply.content == b"odd"
     assert unquote(reply.headers["content-disposition"].rpartition("''")[2]) == SPECIAL_CHARACTER_NAME
@@ -170,13 +170,13 @@ def test_transferred_link_outlives_its_creator_and_keeps_its_restrictions(
     fill(call, "/docs/open", "/docs/closed")
     key = ada(call, {"/docs/closed": "--------"})
     made, patch = share("/docs", token=key["key"]), {"user_id": str(ROOT)}
-    assert names(request_as_visitor(call, made["url"], JSON)) == ["open"]
+    assert listed_names(request_as_visitor(call, made["url"], JSON)) == ["open"]
     assert call.status("PATCH", f"/auth/keys/admin/{key['key_id']}", json=patch) == 400
     own = f"/auth/keys/{made['key_id']}"
     assert call.status("PATCH", own, token=key["key"], json=patch) == 403
     assert call.status("PATCH", f"/auth/keys/admin/{made['key_id']}", json=patch) == 200
     assert call.status("DELETE", f"/system/users/{key['user_id']}") == 200
-    assert names(request_as_visitor(call, made["url"], JSON)) == ["open"]
+    assert listed_names(request_as_visitor(call, made["url"], JSON)) == ["open"]
     assert request_as_visitor(call, f"{made['url']}/open").content == b"/docs/open"
     assert request_as_visitor(call, f"{made['url']}/closed").status_code == 404
 
@@ -187,8 +187,8 @@ def test_link_never_grants_more_than_its_creator_has(call: Browser, share: Creat
     put(call, "/else/c", b"3")
     key = call.here.key(("/docs/closed/**", "--------"), ("/docs/**", "-r--l---"))
     url = share("/docs", token=key)["url"]
-    assert names(request_as_visitor(call, f"{url}/open", JSON)) == ["a"]
-    assert names(request_as_visitor(call, f"{url}/closed", JSON)) == []
+    assert listed_names(request_as_visitor(call, f"{url}/open", JSON)) == ["a"]
+    assert listed_names(request_as_visitor(call, f"{url}/closed", JSON)) == []
     assert request_as_visitor(call, f"{url}/closed/b").status_code == 404
     assert "closed/b" not in str(zipfile.ZipFile(io.BytesIO(request_as_visitor(call, url).content)).namelist())
     for path, more in (("/else", {}), ("/docs", {"hand_in": True}), ("/none", {})):
@@ -300,7 +300,7 @@ def test_folder_listing_can_be_paginated(call: Browser, share: CreateLink) -> No
     told = pages(lambda after: request_as_visitor(call, f"{url}?limit=2&after={after}", JSON))
     found = [[(one["name"], one["files"]) for one in page["items"]] for page in told]
     assert found == [[("a", None), ("b", 2)], [("b.txt", None), ("c", 1)], [("d", None)]]
-    assert names(request_as_visitor(call, url, JSON)) == ["b", "c", "a", "b.txt", "d"]
+    assert listed_names(request_as_visitor(call, url, JSON)) == ["b", "c", "a", "b.txt", "d"]
 
 
 def test_symlinks_in_an_archive_reveal_no_path_outside_the_share(
@@ -336,7 +336,7 @@ def test_a_folder_without_an_entry_stays_shared_until_it_is_deleted(
     put_alone(call, "/d/a")
     look, hand_in = share("/d")["url"], share("/d", hand_in=True)["url"]
     assert request_as_visitor(call, f"{hand_in}/b", method="PUT", content=b"b").status_code == 201
-    assert names(request_as_visitor(call, look, JSON)) == ["a", "b"]
+    assert listed_names(request_as_visitor(call, look, JSON)) == ["a", "b"]
     assert call.status("DELETE", "/files/d?recursive=true") == 200
     put(call, "/d/other")
     assert request_as_visitor(call, look, JSON).status_code == 404
