@@ -23,7 +23,7 @@ def listed_names(reply: Any) -> list[str]:
     return [one["name"] for one in reply.raise_for_status().json()["items"]]
 
 
-def ada(call: Browser, *rules: dict[str, str]) -> dict[str, str]:
+def create_reader_key(call: Browser, *rules: dict[str, str]) -> dict[str, str]:
     """Create a key for a new user who may read ``/docs``, except as ``rules`` say."""
     body = {"username": "ada", "rules": [*rules, {"/docs/**": "-r--l---"}, {"/docs": "-r--l---"}]}
     user = call.json("POST", "/system/users", json=body)["user_id"]
@@ -153,7 +153,7 @@ def test_revoked_or_expired_link_returns_410(call: Browser, share: CreateLink) -
 
 def test_link_stops_working_when_its_creator_loses_access(call: Browser, share: CreateLink) -> None:
     put(call, "/docs/a")
-    key = ada(call)
+    key = create_reader_key(call)
     url = share("/docs", token=key["key"])["url"]
     for change, status in (
         ({"is_active": False}, 410),
@@ -168,7 +168,7 @@ def test_transferred_link_outlives_its_creator_and_keeps_its_restrictions(
     call: Browser, share: CreateLink
 ) -> None:
     fill(call, "/docs/open", "/docs/closed")
-    key = ada(call, {"/docs/closed": "--------"})
+    key = create_reader_key(call, {"/docs/closed": "--------"})
     made, patch = share("/docs", token=key["key"]), {"user_id": str(ROOT)}
     assert listed_names(request_as_visitor(call, made["url"], JSON)) == ["open"]
     assert call.status("PATCH", f"/auth/keys/admin/{key['key_id']}", json=patch) == 400
@@ -269,7 +269,7 @@ def test_revoked_links_do_not_count_toward_the_key_limit(
 ) -> None:
     monkeypatch.setattr("aeorsync.storage.records.accounts.MAX_KEYS", 3)
     put(call, "/docs/a")
-    key = ada(call)["key"]
+    key = create_reader_key(call)["key"]
     for _ in range(5):
         made = share("/docs/a", token=key)
         assert call.status("DELETE", f"/auth/keys/{made['key_id']}") == 200
@@ -347,7 +347,7 @@ def test_link_by_a_read_only_key_writes_no_folder_and_reveals_no_hidden_file(
 ) -> None:
     put_alone(call, "/docs/open/a")
     put_alone(call, "/docs/d/closed")
-    key = ada(call, {"/docs/d/closed": "--------"})["key"]
+    key = create_reader_key(call, {"/docs/d/closed": "--------"})["key"]
     body = {"public_link": {"path": "/docs/d"}}
     assert call.status("POST", "/auth/keys", json=body, token=key) == 404
     share("/docs/open", token=key)
@@ -381,7 +381,7 @@ def test_link_whose_creator_lost_all_rules_cannot_be_transferred(
     call: Browser, share: CreateLink
 ) -> None:
     fill(call, "/docs/open", "/docs/closed")
-    key = ada(call, {"/docs/closed": "--------"})
+    key = create_reader_key(call, {"/docs/closed": "--------"})
     made = share("/docs", token=key["key"])
     call.json("PATCH", f"/system/users/{key['user_id']}", json={"rules": []})
     taken = call("PATCH", f"/auth/keys/admin/{made['key_id']}", json={"user_id": str(ROOT)})
