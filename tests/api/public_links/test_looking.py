@@ -324,7 +324,7 @@ def test_creating_a_link_does_not_reveal_whether_a_hidden_folder_exists(call: Br
         assert call.status("POST", "/auth/keys", json=body, token=key) == status, name
 
 
-def put_alone(call: Browser, path: str) -> None:
+def put_without_folder_entry(call: Browser, path: str) -> None:
     """Store a file without an entry for its folder, as a peer may."""
     file = FileState(call.repository.store_bytes(b"x"), "text/plain")
     call.repository.commit(lambda it: put_file(it, parse(path), file, has_folder=True)).result(30)
@@ -333,7 +333,7 @@ def put_alone(call: Browser, path: str) -> None:
 def test_a_folder_without_an_entry_stays_shared_until_it_is_deleted(
     call: Browser, share: CreateLink
 ) -> None:
-    put_alone(call, "/d/a")
+    put_without_folder_entry(call, "/d/a")
     look, hand_in = share("/d")["url"], share("/d", hand_in=True)["url"]
     assert request_as_visitor(call, f"{hand_in}/b", method="PUT", content=b"b").status_code == 201
     assert listed_names(request_as_visitor(call, look, JSON)) == ["a", "b"]
@@ -345,8 +345,8 @@ def test_a_folder_without_an_entry_stays_shared_until_it_is_deleted(
 def test_link_by_a_read_only_key_writes_no_folder_and_reveals_no_hidden_file(
     call: Browser, share: CreateLink
 ) -> None:
-    put_alone(call, "/docs/open/a")
-    put_alone(call, "/docs/d/closed")
+    put_without_folder_entry(call, "/docs/open/a")
+    put_without_folder_entry(call, "/docs/d/closed")
     key = create_reader_key(call, {"/docs/d/closed": "--------"})["key"]
     body = {"public_link": {"path": "/docs/d"}}
     assert call.status("POST", "/auth/keys", json=body, token=key) == 404
@@ -360,7 +360,7 @@ def test_a_link_to_a_file_shows_nothing_of_a_folder_of_that_name(
 ) -> None:
     put(call, "/plan", b"shared")
     url = share("/plan")["url"]
-    put_alone(call, "/plan/private")
+    put_without_folder_entry(call, "/plan/private")
     assert (request_as_visitor(call, url).content, request_as_visitor(call, f"{url}/private").status_code) == (b"shared", 404)
 
 
