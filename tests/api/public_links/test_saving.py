@@ -7,7 +7,7 @@ from tests.api.conftest import Browser
 from tests.api.public_links.conftest import CreateLink, request_as_visitor, newest_link
 from tests.support.repositories import put_many
 
-ROUTES = pytest.mark.parametrize("route", ["webdav", "api", "batch"])
+EACH_ROUTE = pytest.mark.parametrize("route", ["webdav", "api", "batch"])
 REPLACING = pytest.mark.parametrize("route", ["webdav", "api"])
 
 
@@ -24,7 +24,7 @@ def move(call: Browser, route: str, path: str, to: str, token: str | None = None
     assert call.status("GET", f"/files{path}") == 404, reply.text
 
 
-@ROUTES
+@EACH_ROUTE
 def test_a_link_is_suspended_while_its_file_is_in_a_trash_directory(
     call: Browser, share: CreateLink, route: str
 ) -> None:
@@ -54,7 +54,7 @@ def test_a_link_serves_the_new_text_after_an_emacs_save(
     assert newest_link(call)["path"] == "/plan.txt"
 
 
-@ROUTES
+@EACH_ROUTE
 def test_a_link_survives_a_save_by_delete_and_rename(
     call: Browser, share: CreateLink, route: str
 ) -> None:
@@ -68,7 +68,7 @@ def test_a_link_survives_a_save_by_delete_and_rename(
 
 
 @pytest.mark.parametrize("doubt", ["late", "other key"])
-@ROUTES
+@EACH_ROUTE
 def test_a_file_that_comes_late_or_from_another_key_is_no_save(
     call: Browser, share: CreateLink, route: str, doubt: str
 ) -> None:
