@@ -8,7 +8,7 @@ from tests.api.public_links.conftest import CreateLink, request_as_visitor, newe
 from tests.support.repositories import put_many
 
 EACH_ROUTE = pytest.mark.parametrize("route", ["webdav", "api", "batch"])
-REPLACING = pytest.mark.parametrize("route", ["webdav", "api"])
+EACH_REPLACING_ROUTE = pytest.mark.parametrize("route", ["webdav", "api"])
 
 
 def move(call: Browser, route: str, path: str, to: str, token: str | None = None) -> None:
@@ -40,7 +40,7 @@ def test_a_link_is_suspended_while_its_file_is_in_a_trash_directory(
     assert request_as_visitor(call, urls[1]).status_code == 404
 
 
-@REPLACING
+@EACH_REPLACING_ROUTE
 def test_a_link_serves_the_new_text_after_an_emacs_save(
     call: Browser, share: CreateLink, route: str
 ) -> None:
@@ -82,7 +82,7 @@ def test_a_file_that_comes_late_or_from_another_key_is_no_save(
     assert request_as_visitor(call, url).status_code == 404
 
 
-@REPLACING
+@EACH_REPLACING_ROUTE
 def test_another_document_that_is_moved_over_a_shared_one_is_not_served(
     call: Browser, share: CreateLink, route: str
 ) -> None:
@@ -92,7 +92,7 @@ def test_another_document_that_is_moved_over_a_shared_one_is_not_served(
     assert [request_as_visitor(call, url).status_code for url in (smith, jones)] == [404, 200]
 
 
-@REPLACING
+@EACH_REPLACING_ROUTE
 def test_a_save_by_temporary_file_keeps_the_permission_bits(call: Browser, route: str) -> None:
     headers = {"x-aeorsync-mode": "700"}
     assert call.status("PUT", "/files/run", content=b"old", headers=headers) == 201
