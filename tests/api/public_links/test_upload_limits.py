@@ -23,7 +23,7 @@ def url(call: Browser, share: CreateLink) -> str:
     return str(share("/inbox", hand_in=True, space=SPACE)["url"])
 
 
-def send(call: Browser, url: str, data: bytes, *, fails: bool, step: int = 300_000) -> int:
+def upload_in_pieces(call: Browser, url: str, data: bytes, *, fails: bool, step: int = 300_000) -> int:
     async def pieces() -> AsyncIterator[bytes]:
         for at in range(0, len(data), step):
             yield data[at : at + step]
@@ -37,21 +37,21 @@ def test_failed_uploads_fill_no_more_disk_than_the_link_allows(
     call: Browser, url: str, share: CreateLink, size: int
 ) -> None:
     attempts = range(4 * SPACE // size)
-    statuses = [send(call, url, Random(n).randbytes(size), fails=True) for n in attempts]
+    statuses = [upload_in_pieces(call, url, Random(n).randbytes(size), fails=True) for n in attempts]
     assert (statuses[0], statuses[-1]) == (400, 413)
     call.repository.store.flush()
     assert call.repository.store.sizes().chunk_bytes < SPACE + 17 * MIB
 
-    assert send(call, share("/inbox", hand_in=True)["url"], bytes(size), fails=False) == 201
+    assert upload_in_pieces(call, share("/inbox", hand_in=True)["url"], bytes(size), fails=False) == 201
     call.here.wait(GRACE_MS + 1)
-    assert send(call, url, bytes(size), fails=False) == 201
+    assert upload_in_pieces(call, url, bytes(size), fails=False) == 201
 
 
 def test_a_file_that_fills_the_link_can_be_retried_often(call: Browser, url: str) -> None:
     film = Random(0).randbytes(SPACE)
     for attempt in range(6):
-        assert send(call, url, film, fails=True, step=300_000 + attempt) == 400
-    assert send(call, url, film, fails=False) == 201
+        assert upload_in_pieces(call, url, film, fails=True, step=300_000 + attempt) == 400
+    assert upload_in_pieces(call, url, film, fails=False) == 201
     assert files(call.repository) == {"/inbox/film": film}
 
 
@@ -66,9 +66,9 @@ def test_a_taken_name_does_not_cost_a_lookup_for_each_earlier_upload(
     call: Browser, url: str
 ) -> None:
     for _ in range(300):
-        assert send(call, url, b"x", fails=False) == 201
+        assert upload_in_pieces(call, url, b"x", fails=False) == 201
     with patch.object(Draft, "live", autospec=True, side_effect=Draft.live) as lookups:
-        assert send(call, url, b"last", fails=False) == 201
+        assert upload_in_pieces(call, url, b"last", fails=False) == 201
     assert lookups.call_count < 100
     stored = files(call.repository)
     assert (len(stored), stored["/inbox/film (301)"]) == (301, b"last")
