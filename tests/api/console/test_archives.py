@@ -15,7 +15,7 @@ from aeorsync.errors import OverloadedError
 from tests.api.conftest import Browser
 from tests.support.repositories import put_many
 
-LARGE = ["/" + "x" * (MAX_BYTES_PER_CALLER * 9 // 10)]
+LARGE_SELECTION = ["/" + "x" * (MAX_BYTES_PER_CALLER * 9 // 10)]
 
 
 def test_archive_url_works_only_for_the_same_key_and_expires(call: Browser) -> None:
@@ -40,16 +40,16 @@ def test_missing_or_hidden_path_gets_no_archive_url(call: Browser) -> None:
 def test_large_selection_evicts_only_older_ones_of_the_same_caller() -> None:
     chosen = DownloadSelections()
     other = chosen.add(b"bob", ["/a", "/b"], 0)
-    old, new = (chosen.add(b"ada", LARGE, 0) for _ in range(2))
+    old, new = (chosen.add(b"ada", LARGE_SELECTION, 0) for _ in range(2))
     assert chosen.find(b"ada", old, 1) is None
-    assert chosen.find(b"ada", new, 1) == LARGE
+    assert chosen.find(b"ada", new, 1) == LARGE_SELECTION
     assert chosen.find(b"bob", other, 1) == ["/a", "/b"]
 
 
 def test_selections_of_all_callers_use_bounded_memory() -> None:
     chosen = DownloadSelections()
     for owner in range(MAX_TOTAL_BYTES // MAX_BYTES_PER_CALLER):
-        chosen.add(bytes([owner]), LARGE, 0)
+        chosen.add(bytes([owner]), LARGE_SELECTION, 0)
     with pytest.raises(OverloadedError):
-        chosen.add(b"late", LARGE, 0)
-    assert chosen.find(b"late", chosen.add(b"late", LARGE, LIFETIME_S), LIFETIME_S) == LARGE
+        chosen.add(b"late", LARGE_SELECTION, 0)
+    assert chosen.find(b"late", chosen.add(b"late", LARGE_SELECTION, LIFETIME_S), LIFETIME_S) == LARGE_SELECTION
