@@ -13,7 +13,7 @@ from aeorsync.core.auth.api_keys import KeyRule
 from tests.api.conftest import Browser
 from tests.support.repositories import put_many
 
-OWN = {"Sec-Fetch-Site": "same-origin"}
+SAME_ORIGIN = {"Sec-Fetch-Site": "same-origin"}
 DAY_MS = 86_400_000
 
 
@@ -67,7 +67,7 @@ def test_session_has_the_permissions_of_its_key_and_private_responses(call: Brow
     assert reply.headers["cross-origin-resource-policy"] == "same-origin"
     assert "cross-origin-resource-policy" not in call("GET", "/files/open/a").headers
     assert ask(call, "GET", "/files/shut/a", **mine).status_code == 404
-    assert ask(call, "PUT", "/files/open/a", **mine, **OWN).status_code in {403, 404}
+    assert ask(call, "PUT", "/files/open/a", **mine, **SAME_ORIGIN).status_code in {403, 404}
     assert ask(call, "GET", "/sync/peers", **mine).status_code == 403
     call("DELETE", f"/auth/keys/admin/{record.key_id}")
     assert ask(call, "GET", "/files", **mine).status_code == 401
@@ -106,7 +106,7 @@ def test_failed_sign_ins_share_the_rate_limit_of_token_logins(few_tries: Browser
 
 def test_signing_out_ends_the_session_and_not_only_the_cookie(common: Browser) -> None:
     mine, others = cookie(sign_in(common)), cookie(sign_in(common))
-    reply = ask(common, "DELETE", "/console/session", **mine, **OWN)
+    reply = ask(common, "DELETE", "/console/session", **mine, **SAME_ORIGIN)
     assert (reply.status_code, reply.content) == (204, b"")
     assert "Max-Age=0" in reply.headers["set-cookie"]
     assert ask(common, "GET", "/files", **mine).status_code == 401
@@ -181,7 +181,7 @@ def test_other_credentials_take_precedence_over_the_cookie(common: Browser) -> N
 def test_no_cookie_joins_a_node_or_syncs_a_tree(common: Browser) -> None:
     mine = cookie(sign_in(common))
     for url in ("/sync/join", "/sync/diff", "/sync/chunks"):
-        assert ask(common, "POST", url, **mine, **OWN).status_code == 401
+        assert ask(common, "POST", url, **mine, **SAME_ORIGIN).status_code == 401
 
 
 def test_nodes_of_one_host_have_cookies_of_their_own(common: Browser) -> None:
