@@ -30,7 +30,7 @@ def cookie(reply: httpx.Response) -> dict[str, str]:
     return {"Cookie": f"other=1; {name}={morsel.value}"}
 
 
-def ask(call: Browser, method: str, url: str, **fields: str) -> httpx.Response:
+def request_without_key(call: Browser, method: str, url: str, **fields: str) -> httpx.Response:
     return call(method, url, token="", headers=fields)
 
 
@@ -54,7 +54,7 @@ def test_sign_in_sets_an_http_only_cookie(call: Browser) -> None:
     assert {"HttpOnly", "SameSite=Strict", "Path=/"} <= set(facts)
     assert text not in name
     assert reply.headers["cache-control"] == "no-store"
-    told = ask(call, "GET", "/console/session", **cookie(reply))
+    told = request_without_key(call, "GET", "/console/session", **cookie(reply))
     assert told.json() == reply.json()
 
 
@@ -62,20 +62,20 @@ def test_session_has_the_permissions_of_its_key_and_private_responses(call: Brow
     put_many(call.repository, ["/open/a", "/shut/a"])
     text, record = call.here.make_key(user_id=uuid4(), rules=(KeyRule("/open/**", "-r--l---"),))
     mine = cookie(sign_in(call, text))
-    reply = ask(call, "GET", "/files/open/a", **mine)
+    reply = request_without_key(call, "GET", "/files/open/a", **mine)
     assert (reply.status_code, "private" in reply.headers["cache-control"]) == (200, True)
     assert reply.headers["cross-origin-resource-policy"] == "same-origin"
     assert "cross-origin-resource-policy" not in call("GET", "/files/open/a").headers
-    assert ask(call, "GET", "/files/shut/a", **mine).status_code == 404
-    assert ask(call, "PUT", "/files/open/a", **mine, **SAME_ORIGIN).status_code in {403, 404}
-    assert ask(call, "GET", "/sync/peers", **mine).status_code == 403
+    assert request_without_key(call, "GET", "/files/shut/a", **mine).status_code == 404
+    assert request_without_key(call, "PUT", "/files/open/a", **mine, **SAME_ORIGIN).status_code in {403, 404}
+    assert request_without_key(call, "GET", "/sync/peers", **mine).status_code == 403
     call("DELETE", f"/auth/keys/admin/{record.key_id}")
-    assert ask(call, "GET", "/files", **mine).status_code == 401
+    assert request_without_key(call, "GET", "/files", **mine).status_code == 401
 
 
 def test_session_is_null_without_a_valid_cookie(common: Browser) -> None:
     for fields in ({}, {"Cookie": "aeorsync=x"}, {"Cookie": "aeorsync=aeor_r_" + "0" * 64}):
-        reply = ask(common, "GET", "/console/session", **fields)
+        reply = request_without_key(common, "GET", "/console/session", **fields)
         assert (reply.status_code, reply.json()) == (200, None)
 
 
@@ -106,12 +106,12 @@ def test_failed_sign_ins_share_the_rate_limit_of_token_logins(few_tries: Browser
 
 def test_signing_out_ends_the_session_and_not_only_the_cookie(common: Browser) -> None:
     mine, others = cookie(sign_in(common)), cookie(sign_in(common))
-    reply = ask(common, "DELETE", "/console/session", **mine, **SAME_ORIGIN)
+    reply = request_without_key(common, "DELETE", "/console/session", **mine, **SAME_ORIGIN)
     assert (reply.status_code, reply.content) == (204, b"")
     assert "Max-Age=0" in reply.headers["set-cookie"]
-    assert ask(common, "GET", "/files", **mine).status_code == 401
-    assert ask(common, "GET", "/files", **others).status_code == 200
-    assert ask(common, "DELETE", "/console/session").status_code == 204
+    assert request_without_key(common, "GET", "/files", **mine).status_code == 401
+    assert request_without_key(common, "GET", "/files", **others).status_code == 200
+    assert request_without_key(common, "DELETE", "/console/session").status_code == 204
 
 
 def test_session_cookies_and_tokens_are_not_interchangeable(
@@ -122,10 +122,10 @@ def test_session_cookies_and_tokens_are_not_interchangeable(
     renewed = common("POST", "/auth/refresh", json={"refresh_token": token}, token="")
     assert renewed.status_code == 401
     assert common("GET", "/files", token=token).status_code == 401
-    assert ask(common, "GET", "/files", **mine).status_code == 200
+    assert request_without_key(common, "GET", "/files", **mine).status_code == 200
     body = {"api_key": common.here.make_key()[0], "include_refresh": True}
     others = common("POST", "/auth/token", json=body, token="").json()["refresh_token"]
-    assert ask(common, "GET", "/files", Cookie=f"aeorsync={others}").status_code == 401
+    assert request_without_key(common, "GET", "/files", Cookie=f"aeorsync={others}").status_code == 401
 
 
 def test_a_session_lasts_while_it_is_used_however_often_programs_log_in(call: Browser) -> None:
@@ -136,9 +136,9 @@ def test_a_session_lasts_while_it_is_used_however_often_programs_log_in(call: Br
             call.json("POST", "/auth/token", json={"api_key": key, "include_refresh": True})
     for ms in (DAY_MS + 1, refresh_tokens.LIFETIME_MS - 1000, refresh_tokens.LIFETIME_MS - 1000):
         call.here.wait(ms)
-        assert ask(call, "GET", "/files", **used).status_code == 200
+        assert request_without_key(call, "GET", "/files", **used).status_code == 200
         call.repository.commit(lambda _: None).result(30)
-    assert ask(call, "GET", "/files", **idle).status_code == 401
+    assert request_without_key(call, "GET", "/files", **idle).status_code == 401
 
 
 # Origin and Sec-Fetch headers
@@ -166,8 +166,8 @@ def test_the_cookie_counts_only_for_pages_of_this_node(
     common: Browser, fields: dict[str, str], write: int, read: int
 ) -> None:
     mine = cookie(sign_in(common))
-    assert ask(common, "PUT", "/files/a", **mine, **fields).status_code == write
-    assert ask(common, "GET", "/files", **mine, **fields).status_code == read
+    assert request_without_key(common, "PUT", "/files/a", **mine, **fields).status_code == write
+    assert request_without_key(common, "GET", "/files", **mine, **fields).status_code == read
 
 
 def test_other_credentials_take_precedence_over_the_cookie(common: Browser) -> None:
@@ -175,13 +175,13 @@ def test_other_credentials_take_precedence_over_the_cookie(common: Browser) -> N
     assert common("GET", "/files", token="nonsense", headers=mine).status_code == 401
     basic = {"Authorization": "Basic eDp5", **mine}
     assert common("GET", "/files", headers=basic).status_code == 401
-    assert ask(common, "GET", "/files?token=nonsense", **mine).status_code == 401
+    assert request_without_key(common, "GET", "/files?token=nonsense", **mine).status_code == 401
 
 
 def test_no_cookie_joins_a_node_or_syncs_a_tree(common: Browser) -> None:
     mine = cookie(sign_in(common))
     for url in ("/sync/join", "/sync/diff", "/sync/chunks"):
-        assert ask(common, "POST", url, **mine, **SAME_ORIGIN).status_code == 401
+        assert request_without_key(common, "POST", url, **mine, **SAME_ORIGIN).status_code == 401
 
 
 def test_nodes_of_one_host_have_cookies_of_their_own(common: Browser) -> None:
@@ -189,8 +189,8 @@ def test_nodes_of_one_host_have_cookies_of_their_own(common: Browser) -> None:
     assert first.headers["set-cookie"].startswith("aeorsync-6830=")
     assert first.json()["node_url"] == "http://nas:6830"
     mine = cookie(first)
-    assert ask(common, "GET", "/files", **mine, Host="nas:6830").status_code == 200
-    assert ask(common, "GET", "/files", **mine, Host="nas:6831").status_code == 401
+    assert request_without_key(common, "GET", "/files", **mine, Host="nas:6830").status_code == 200
+    assert request_without_key(common, "GET", "/files", **mine, Host="nas:6831").status_code == 401
 
 
 def test_over_tls_the_cookie_is_for_tls_and_this_host_alone(call: Browser) -> None:
@@ -198,6 +198,6 @@ def test_over_tls_the_cookie_is_for_tls_and_this_host_alone(call: Browser) -> No
     reply = sign_in(call)
     assert reply.headers["set-cookie"].startswith("__Host-aeorsync=")
     assert "; Secure" in reply.headers["set-cookie"]
-    assert ask(call, "GET", "/files", **cookie(reply)).status_code == 200
+    assert request_without_key(call, "GET", "/files", **cookie(reply)).status_code == 200
     plain = {"Cookie": cookie(reply)["Cookie"].replace("__Host-", "")}
-    assert ask(call, "GET", "/files", **plain).status_code == 401
+    assert request_without_key(call, "GET", "/files", **plain).status_code == 401
