@@ -24,7 +24,7 @@ from tests.api.conftest import Browser, Running, running
 from tests.api.streams import Event, Served, Stream, served
 from tests.support.repositories import memory_repository, pull, put, put_many
 
-Told = list[tuple[str | None, str | None]]
+EventSummaries = list[tuple[str | None, str | None]]
 
 
 @pytest.fixture(autouse=True)
@@ -44,9 +44,9 @@ def name(event: Event) -> tuple[str | None, str | None]:
     return event.kind, event.data["payload"].get("path")
 
 
-async def told(stream: Stream, count: int) -> Told:
+async def told(stream: Stream, count: int) -> EventSummaries:
     """Read the next ``count`` events as (kind, path)."""
-    found: Told = []
+    found: EventSummaries = []
     while len(found) < count:
         if (event := await stream.event()).kind is not None:
             found.append(name(event))
