@@ -36,7 +36,7 @@ async def write(server: Served, path: str, size: int = 1) -> None:
     await asyncio.to_thread(put, server.here.node.repository, path, b"x" * size)
 
 
-async def do(server: Served, method: str, path: str, **fields: Any) -> Any:
+async def request_json(server: Served, method: str, path: str, **fields: Any) -> Any:
     return (await server.call(method, path, **fields)).raise_for_status().json()
 
 
@@ -80,11 +80,11 @@ async def test_initial_matches_enter_and_each_change_is_reported_once(there: Ser
         await write(there, "/in/small", 4)
         assert await told(stream, 1) == [("leave", "/in/small")]
         await write(there, "/out/other", 10)
-        await do(there, "PATCH", "/files/in/old", json={"to": "/in/renamed"})
+        await request_json(there, "PATCH", "/files/in/old", json={"to": "/in/renamed"})
         assert await told(stream, 2) == [("leave", "/in/old"), ("enter", "/in/renamed")]
-        await do(there, "PATCH", "/files/in/renamed", json={"to": "/out/moved"})
+        await request_json(there, "PATCH", "/files/in/renamed", json={"to": "/out/moved"})
         assert await told(stream, 1) == [("leave", "/in/renamed")]
-        await do(there, "DELETE", "/files/in?recursive=true")
+        await request_json(there, "DELETE", "/files/in?recursive=true")
         assert await told(stream, 1) == [("leave", "/in/new")]
         await write(there, "/in/last", 10)
         assert await told(stream, 1) == [("enter", "/in/last")]
@@ -95,7 +95,7 @@ async def test_event_payload_is_the_listing_row(there: Served) -> None:
         await told(stream, 1)
         await write(there, "/a", 3)
         event = await stream.event()
-        [row] = (await do(there, "GET", "/files"))["items"]
+        [row] = (await request_json(there, "GET", "/files"))["items"]
         assert event.data == {
             "event_id": event.mark,
             "event_type": "enter",
@@ -103,7 +103,7 @@ async def test_event_payload_is_the_listing_row(there: Served) -> None:
             "user_id": "system",
             "payload": row,
         }
-        await do(there, "DELETE", "/files/a")
+        await request_json(there, "DELETE", "/files/a")
         assert (await stream.event()).data["payload"] == {"path": "/a", "entry_type": 2}
 
 
@@ -112,9 +112,9 @@ async def test_stream_can_be_resumed_from_any_event(there: Served) -> None:
         await write(there, f"/{at}")
     async with watching(there) as stream:
         await told(stream, 5)
-        await do(there, "POST", "/files/copy", json={"paths": ["/0", "/1"], "destination": "/d"})
+        await request_json(there, "POST", "/files/copy", json={"paths": ["/0", "/1"], "destination": "/d"})
         await told(stream, 3)
-        await do(there, "DELETE", "/files/2")
+        await request_json(there, "DELETE", "/files/2")
         await told(stream, 1)
     events = stream.seen
     await write(there, "/while/away")
@@ -217,7 +217,7 @@ async def test_large_change_is_reported_in_batches(
     put_many(there.here.node.repository, [f"/d/{at}" for at in range(7)])
     async with watching(there, type="file") as stream:
         assert len(await told(stream, 8)) == 8
-        await do(there, "DELETE", "/files/d?recursive=true")
+        await request_json(there, "DELETE", "/files/d?recursive=true")
         assert await told(stream, 7) == [("leave", f"/d/{at}") for at in range(7)]
 
 
@@ -255,8 +255,8 @@ async def test_key_receives_no_events_for_hidden_paths(there: Served) -> None:
         shown = [("enter", "/open"), ("enter", "/open/a"), ("ready", None)]
         assert await told(stream, 3) == shown
         await write(there, "/open/secret/c")
-        await do(there, "DELETE", "/files/open/secret/b")
-        await do(there, "PATCH", "/files/open/a", json={"to": "/open/secret/a"})
+        await request_json(there, "DELETE", "/files/open/secret/b")
+        await request_json(there, "PATCH", "/files/open/a", json={"to": "/open/secret/a"})
         assert await told(stream, 1) == [("leave", "/open/a")]
         root = there.here.node.repository.head.root.hex()
         assert all(event.mark[:16] not in root for event in stream.seen)
@@ -318,7 +318,7 @@ async def test_stream_can_be_resumed_after_its_folder_was_deleted(there: Served)
     await write(there, "/d/a")
     async with watching(there, path="/d") as stream:
         await told(stream, 2)
-    await do(there, "DELETE", "/files/d?recursive=true")
+    await request_json(there, "DELETE", "/files/d?recursive=true")
     async with watching(there, path="/d", last=stream.seen[-1].mark) as stream:
         assert await told(stream, 2) == [("leave", "/d/a"), ("ready", None)]
         await write(there, "/d/b")
