@@ -40,7 +40,7 @@ async def request_json(server: Served, method: str, path: str, **fields: Any) ->
     return (await server.call(method, path, **fields)).raise_for_status().json()
 
 
-def name(event: Event) -> tuple[str | None, str | None]:
+def kind_and_path(event: Event) -> tuple[str | None, str | None]:
     return event.kind, event.data["payload"].get("path")
 
 
@@ -49,7 +49,7 @@ async def told(stream: Stream, count: int) -> EventSummaries:
     found: EventSummaries = []
     while len(found) < count:
         if (event := await stream.event()).kind is not None:
-            found.append(name(event))
+            found.append(kind_and_path(event))
     return found
 
 
@@ -120,7 +120,7 @@ async def test_stream_can_be_resumed_from_any_event(there: Served) -> None:
     await write(there, "/while/away")
     for at, event in enumerate(events):
         async with watching(there, last=event.mark) as again:
-            rest = [name(one) for one in events[at + 1 :] if one.kind != "ready"]
+            rest = [kind_and_path(one) for one in events[at + 1 :] if one.kind != "ready"]
             rest += [("enter", "/while"), ("enter", "/while/away")]
             assert Counter(await told(again, len(rest))) == Counter(rest)
             assert await told(again, 1) == [("ready", None)]
