@@ -44,7 +44,7 @@ def kind_and_path(event: Event) -> tuple[str | None, str | None]:
     return event.kind, event.data["payload"].get("path")
 
 
-async def told(stream: Stream, count: int) -> EventSummaries:
+async def read_events(stream: Stream, count: int) -> EventSummaries:
     """Read the next ``count`` events as (kind, path)."""
     found: EventSummaries = []
     while len(found) < count:
@@ -70,29 +70,29 @@ async def test_initial_matches_enter_and_each_change_is_reported_once(there: Ser
     await write(there, "/out/big", 10)
     async with watching(there, path="/in", size={"min": 5}) as stream:
         assert stream.response.headers["content-type"].startswith("text/event-stream")
-        assert await told(stream, 2) == [("enter", "/in/old"), ("ready", None)]
+        assert await read_events(stream, 2) == [("enter", "/in/old"), ("ready", None)]
         await write(there, "/in/new", 10)
-        assert await told(stream, 1) == [("enter", "/in/new")]
+        assert await read_events(stream, 1) == [("enter", "/in/new")]
         await write(there, "/in/new", 11)
-        assert await told(stream, 1) == [("update", "/in/new")]
+        assert await read_events(stream, 1) == [("update", "/in/new")]
         await write(there, "/in/small", 5)
-        assert await told(stream, 1) == [("enter", "/in/small")]
+        assert await read_events(stream, 1) == [("enter", "/in/small")]
         await write(there, "/in/small", 4)
-        assert await told(stream, 1) == [("leave", "/in/small")]
+        assert await read_events(stream, 1) == [("leave", "/in/small")]
         await write(there, "/out/other", 10)
         await request_json(there, "PATCH", "/files/in/old", json={"to": "/in/renamed"})
-        assert await told(stream, 2) == [("leave", "/in/old"), ("enter", "/in/renamed")]
+        assert await read_events(stream, 2) == [("leave", "/in/old"), ("enter", "/in/renamed")]
         await request_json(there, "PATCH", "/files/in/renamed", json={"to": "/out/moved"})
-        assert await told(stream, 1) == [("leave", "/in/renamed")]
+        assert await read_events(stream, 1) == [("leave", "/in/renamed")]
         await request_json(there, "DELETE", "/files/in?recursive=true")
-        assert await told(stream, 1) == [("leave", "/in/new")]
+        assert await read_events(stream, 1) == [("leave", "/in/new")]
         await write(there, "/in/last", 10)
-        assert await told(stream, 1) == [("enter", "/in/last")]
+        assert await read_events(stream, 1) == [("enter", "/in/last")]
 
 
 async def test_event_payload_is_the_listing_row(there: Served) -> None:
     async with watching(there, type="file") as stream:
-        await told(stream, 1)
+        await read_events(stream, 1)
         await write(there, "/a", 3)
         event = await stream.event()
         [row] = (await request_json(there, "GET", "/files"))["items"]
@@ -111,19 +111,19 @@ async def test_stream_can_be_resumed_from_any_event(there: Served) -> None:
     for at in range(4):
         await write(there, f"/{at}")
     async with watching(there) as stream:
-        await told(stream, 5)
+        await read_events(stream, 5)
         await request_json(there, "POST", "/files/copy", json={"paths": ["/0", "/1"], "destination": "/d"})
-        await told(stream, 3)
+        await read_events(stream, 3)
         await request_json(there, "DELETE", "/files/2")
-        await told(stream, 1)
+        await read_events(stream, 1)
     events = stream.seen
     await write(there, "/while/away")
     for at, event in enumerate(events):
         async with watching(there, last=event.mark) as again:
             rest = [kind_and_path(one) for one in events[at + 1 :] if one.kind != "ready"]
             rest += [("enter", "/while"), ("enter", "/while/away")]
-            assert Counter(await told(again, len(rest))) == Counter(rest)
-            assert await told(again, 1) == [("ready", None)]
+            assert Counter(await read_events(again, len(rest))) == Counter(rest)
+            assert await read_events(again, 1) == [("ready", None)]
 
 
 async def test_another_node_with_the_same_tree_can_resume_a_stream(
@@ -131,14 +131,14 @@ async def test_another_node_with_the_same_tree_can_resume_a_stream(
 ) -> None:
     await write(there, "/a")
     async with watching(there) as stream:
-        await told(stream, 2)
+        await read_events(stream, 2)
         last = stream.seen[-1].mark
     (tmp_path / "twin").mkdir()
     async with running(tmp_path / "twin") as here, served(here) as twin:
         await asyncio.to_thread(pull, here.node.repository, there.here.node.repository)
         assert here.node.repository.head.root == there.here.node.repository.head.root
         async with watching(twin, last=last) as stream:
-            assert await told(stream, 1) == [("ready", None)]
+            assert await read_events(stream, 1) == [("ready", None)]
 
 
 async def test_unknown_event_id_or_one_of_another_query_causes_a_reset(
@@ -147,12 +147,12 @@ async def test_unknown_event_id_or_one_of_another_query_causes_a_reset(
     await write(there, "/a")
     for last in ("x", "0", "f" * 32 + "-1", "\u0661" * 32 + "-1"):
         async with there.listen("/query", None, {}, **{"Last-Event-ID": last.encode()}) as stream:
-            anew = await told(stream, 3)
+            anew = await read_events(stream, 3)
             assert anew == [("reset", None), ("enter", "/a"), ("ready", None)], last
     async with watching(there, last=stream.seen[0].mark) as again:
-        assert await told(again, 2) == [("enter", "/a"), ("ready", None)]
+        assert await read_events(again, 2) == [("enter", "/a"), ("ready", None)]
     async with watching(there, last=stream.seen[-1].mark, glob="b") as other:
-        assert await told(other, 2) == [("reset", None), ("ready", None)]
+        assert await read_events(other, 2) == [("reset", None), ("ready", None)]
 
 
 async def test_trees_are_kept_for_resuming_but_never_block_garbage_collection(
@@ -161,17 +161,17 @@ async def test_trees_are_kept_for_resuming_but_never_block_garbage_collection(
     node = there.here.node
     put_many(node.repository, [f"/{at}" for at in range(100)])
     async with watching(there) as stream:
-        await told(stream, 101)
+        await read_events(stream, 101)
     last = stream.seen[-1].mark
     for at in range(20):
         await write(there, f"/{at}", 2)
     async with watching(there, last=last) as stream:
-        assert {kind for kind, _ in await told(stream, 20)} == {"update"}
+        assert {kind for kind, _ in await read_events(stream, 20)} == {"update"}
     collected = await asyncio.to_thread(node.files.collector.run)
     assert collected.held_back is None
     async with watching(there, last=last) as stream:
-        assert (await told(stream, 1)) == [("reset", None)]
-        assert len(await told(stream, 101)) == 101
+        assert (await read_events(stream, 1)) == [("reset", None)]
+        assert len(await read_events(stream, 101)) == 101
 
 
 async def test_stream_resets_if_its_trees_are_released_midway(
@@ -216,9 +216,9 @@ async def test_large_change_is_reported_in_batches(
 
     put_many(there.here.node.repository, [f"/d/{at}" for at in range(7)])
     async with watching(there, type="file") as stream:
-        assert len(await told(stream, 8)) == 8
+        assert len(await read_events(stream, 8)) == 8
         await request_json(there, "DELETE", "/files/d?recursive=true")
-        assert await told(stream, 7) == [("leave", f"/d/{at}") for at in range(7)]
+        assert await read_events(stream, 7) == [("leave", f"/d/{at}") for at in range(7)]
 
 
 async def test_many_streams_share_one_tree_comparison(
@@ -253,11 +253,11 @@ async def test_key_receives_no_events_for_hidden_paths(there: Served) -> None:
     key, _ = await asyncio.to_thread(there.here.make_key, rules=RULES)
     async with watching(there, key) as stream:
         shown = [("enter", "/open"), ("enter", "/open/a"), ("ready", None)]
-        assert await told(stream, 3) == shown
+        assert await read_events(stream, 3) == shown
         await write(there, "/open/secret/c")
         await request_json(there, "DELETE", "/files/open/secret/b")
         await request_json(there, "PATCH", "/files/open/a", json={"to": "/open/secret/a"})
-        assert await told(stream, 1) == [("leave", "/open/a")]
+        assert await read_events(stream, 1) == [("leave", "/open/a")]
         root = there.here.node.repository.head.root.hex()
         assert all(event.mark[:16] not in root for event in stream.seen)
 
@@ -269,16 +269,16 @@ async def test_what_becomes_hidden_leaves_and_what_becomes_visible_enters(there:
     rules = (KeyRule("/{a,b}/**", "-r--l---"),)
     key, record = await asyncio.to_thread(here.make_key, rules=rules)
     async with watching(there, key, type="file") as stream:
-        assert (await told(stream, 3))[:2] == [("enter", "/a/1"), ("enter", "/b/2")]
+        assert (await read_events(stream, 3))[:2] == [("enter", "/a/1"), ("enter", "/b/2")]
         before = stream.seen[-1].mark
         now = msgspec.structs.replace(record, rules=(KeyRule("/{b,c}/**", "-r--l---"),))
         await asyncio.wrap_future(here.node.accounts.save(now))
-        assert await told(stream, 2) == [("leave", "/a/1"), ("enter", "/c/3")]
+        assert await read_events(stream, 2) == [("leave", "/a/1"), ("enter", "/c/3")]
         await write(there, "/a/1", 2)
         await write(there, "/c/3", 2)
-        assert await told(stream, 1) == [("update", "/c/3")]
+        assert await read_events(stream, 1) == [("update", "/c/3")]
     async with watching(there, key, last=before, type="file") as stream:
-        assert (await told(stream, 3))[:2] == [("reset", None), ("enter", "/b/2")]
+        assert (await read_events(stream, 3))[:2] == [("reset", None), ("enter", "/b/2")]
 
 
 async def test_stream_ends_when_its_key_is_revoked_or_the_node_stops(
@@ -289,8 +289,8 @@ async def test_stream_ends_when_its_key_is_revoked_or_the_node_stops(
     here = there.here
     key, record = await asyncio.to_thread(here.make_key)
     async with watching(there, key) as stream, watching(there) as other:
-        await told(stream, 1)
-        await told(other, 1)
+        await read_events(stream, 1)
+        await read_events(other, 1)
         gone = msgspec.structs.replace(record, is_revoked=True)
         await asyncio.wrap_future(here.node.accounts.save(gone))
         assert [event.kind for event in await stream.rest()] == []
@@ -317,12 +317,12 @@ def test_options_unsupported_by_streams_are_rejected(
 async def test_stream_can_be_resumed_after_its_folder_was_deleted(there: Served) -> None:
     await write(there, "/d/a")
     async with watching(there, path="/d") as stream:
-        await told(stream, 2)
+        await read_events(stream, 2)
     await request_json(there, "DELETE", "/files/d?recursive=true")
     async with watching(there, path="/d", last=stream.seen[-1].mark) as stream:
-        assert await told(stream, 2) == [("leave", "/d/a"), ("ready", None)]
+        assert await read_events(stream, 2) == [("leave", "/d/a"), ("ready", None)]
         await write(there, "/d/b")
-        assert await told(stream, 1) == [("enter", "/d/b")]
+        assert await read_events(stream, 1) == [("enter", "/d/b")]
 
 
 # Random histories
