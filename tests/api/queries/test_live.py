@@ -54,7 +54,7 @@ async def read_events(stream: Stream, count: int) -> EventSummaries:
 
 
 @asynccontextmanager
-async def watching(
+async def open_query_stream(
     server: Served, token: str | None = None, last: str | None = None, **query_fields: object
 ) -> AsyncIterator[Stream]:
     """Open a live query without reading its initial matches."""
@@ -68,7 +68,7 @@ async def test_initial_matches_enter_and_each_change_is_reported_once(there: Ser
     await write(there, "/in/old", 10)
     await write(there, "/in/small", 1)
     await write(there, "/out/big", 10)
-    async with watching(there, path="/in", size={"min": 5}) as stream:
+    async with open_query_stream(there, path="/in", size={"min": 5}) as stream:
         assert stream.response.headers["content-type"].startswith("text/event-stream")
         assert await read_events(stream, 2) == [("enter", "/in/old"), ("ready", None)]
         await write(there, "/in/new", 10)
@@ -91,7 +91,7 @@ async def test_initial_matches_enter_and_each_change_is_reported_once(there: Ser
 
 
 async def test_event_payload_is_the_listing_row(there: Served) -> None:
-    async with watching(there, type="file") as stream:
+    async with open_query_stream(there, type="file") as stream:
         await read_events(stream, 1)
         await write(there, "/a", 3)
         event = await stream.event()
@@ -110,7 +110,7 @@ async def test_event_payload_is_the_listing_row(there: Served) -> None:
 async def test_stream_can_be_resumed_from_any_event(there: Served) -> None:
     for at in range(4):
         await write(there, f"/{at}")
-    async with watching(there) as stream:
+    async with open_query_stream(there) as stream:
         await read_events(stream, 5)
         await request_json(there, "POST", "/files/copy", json={"paths": ["/0", "/1"], "destination": "/d"})
         await read_events(stream, 3)
@@ -119,7 +119,7 @@ async def test_stream_can_be_resumed_from_any_event(there: Served) -> None:
     events = stream.seen
     await write(there, "/while/away")
     for at, event in enumerate(events):
-        async with watching(there, last=event.mark) as again:
+        async with open_query_stream(there, last=event.mark) as again:
             rest = [kind_and_path(one) for one in events[at + 1 :] if one.kind != "ready"]
             rest += [("enter", "/while"), ("enter", "/while/away")]
             assert Counter(await read_events(again, len(rest))) == Counter(rest)
@@ -130,14 +130,14 @@ async def test_another_node_with_the_same_tree_can_resume_a_stream(
     there: Served, tmp_path: Path
 ) -> None:
     await write(there, "/a")
-    async with watching(there) as stream:
+    async with open_query_stream(there) as stream:
         await read_events(stream, 2)
         last = stream.seen[-1].mark
     (tmp_path / "twin").mkdir()
     async with running(tmp_path / "twin") as here, served(here) as twin:
         await asyncio.to_thread(pull, here.node.repository, there.here.node.repository)
         assert here.node.repository.head.root == there.here.node.repository.head.root
-        async with watching(twin, last=last) as stream:
+        async with open_query_stream(twin, last=last) as stream:
             assert await read_events(stream, 1) == [("ready", None)]
 
 
@@ -149,9 +149,9 @@ async def test_unknown_event_id_or_one_of_another_query_causes_a_reset(
         async with there.listen("/query", None, {}, **{"Last-Event-ID": last.encode()}) as stream:
             anew = await read_events(stream, 3)
             assert anew == [("reset", None), ("enter", "/a"), ("ready", None)], last
-    async with watching(there, last=stream.seen[0].mark) as again:
+    async with open_query_stream(there, last=stream.seen[0].mark) as again:
         assert await read_events(again, 2) == [("enter", "/a"), ("ready", None)]
-    async with watching(there, last=stream.seen[-1].mark, glob="b") as other:
+    async with open_query_stream(there, last=stream.seen[-1].mark, glob="b") as other:
         assert await read_events(other, 2) == [("reset", None), ("ready", None)]
 
 
@@ -160,16 +160,16 @@ async def test_trees_are_kept_for_resuming_but_never_block_garbage_collection(
 ) -> None:
     node = there.here.node
     put_many(node.repository, [f"/{at}" for at in range(100)])
-    async with watching(there) as stream:
+    async with open_query_stream(there) as stream:
         await read_events(stream, 101)
     last = stream.seen[-1].mark
     for at in range(20):
         await write(there, f"/{at}", 2)
-    async with watching(there, last=last) as stream:
+    async with open_query_stream(there, last=last) as stream:
         assert {kind for kind, _ in await read_events(stream, 20)} == {"update"}
     collected = await asyncio.to_thread(node.files.collector.run)
     assert collected.held_back is None
-    async with watching(there, last=last) as stream:
+    async with open_query_stream(there, last=last) as stream:
         assert (await read_events(stream, 1)) == [("reset", None)]
         assert len(await read_events(stream, 101)) == 101
 
@@ -215,7 +215,7 @@ async def test_large_change_is_reported_in_batches(
     monkeypatch.setattr(live, "CHANGES_PER_READ", 3)
 
     put_many(there.here.node.repository, [f"/d/{at}" for at in range(7)])
-    async with watching(there, type="file") as stream:
+    async with open_query_stream(there, type="file") as stream:
         assert len(await read_events(stream, 8)) == 8
         await request_json(there, "DELETE", "/files/d?recursive=true")
         assert await read_events(stream, 7) == [("leave", f"/d/{at}") for at in range(7)]
@@ -251,7 +251,7 @@ async def test_key_receives_no_events_for_hidden_paths(there: Served) -> None:
     await write(there, "/open/a")
     await write(there, "/open/secret/b")
     key, _ = await asyncio.to_thread(there.here.make_key, rules=RULES)
-    async with watching(there, key) as stream:
+    async with open_query_stream(there, key) as stream:
         shown = [("enter", "/open"), ("enter", "/open/a"), ("ready", None)]
         assert await read_events(stream, 3) == shown
         await write(there, "/open/secret/c")
@@ -268,7 +268,7 @@ async def test_what_becomes_hidden_leaves_and_what_becomes_visible_enters(there:
         await write(there, path)
     rules = (KeyRule("/{a,b}/**", "-r--l---"),)
     key, record = await asyncio.to_thread(here.make_key, rules=rules)
-    async with watching(there, key, type="file") as stream:
+    async with open_query_stream(there, key, type="file") as stream:
         assert (await read_events(stream, 3))[:2] == [("enter", "/a/1"), ("enter", "/b/2")]
         before = stream.seen[-1].mark
         now = msgspec.structs.replace(record, rules=(KeyRule("/{b,c}/**", "-r--l---"),))
@@ -277,7 +277,7 @@ async def test_what_becomes_hidden_leaves_and_what_becomes_visible_enters(there:
         await write(there, "/a/1", 2)
         await write(there, "/c/3", 2)
         assert await read_events(stream, 1) == [("update", "/c/3")]
-    async with watching(there, key, last=before, type="file") as stream:
+    async with open_query_stream(there, key, last=before, type="file") as stream:
         assert (await read_events(stream, 3))[:2] == [("reset", None), ("enter", "/b/2")]
 
 
@@ -288,7 +288,7 @@ async def test_stream_ends_when_its_key_is_revoked_or_the_node_stops(
 
     here = there.here
     key, record = await asyncio.to_thread(here.make_key)
-    async with watching(there, key) as stream, watching(there) as other:
+    async with open_query_stream(there, key) as stream, open_query_stream(there) as other:
         await read_events(stream, 1)
         await read_events(other, 1)
         gone = msgspec.structs.replace(record, is_revoked=True)
@@ -316,10 +316,10 @@ def test_options_unsupported_by_streams_are_rejected(
 
 async def test_stream_can_be_resumed_after_its_folder_was_deleted(there: Served) -> None:
     await write(there, "/d/a")
-    async with watching(there, path="/d") as stream:
+    async with open_query_stream(there, path="/d") as stream:
         await read_events(stream, 2)
     await request_json(there, "DELETE", "/files/d?recursive=true")
-    async with watching(there, path="/d", last=stream.seen[-1].mark) as stream:
+    async with open_query_stream(there, path="/d", last=stream.seen[-1].mark) as stream:
         assert await read_events(stream, 2) == [("leave", "/d/a"), ("ready", None)]
         await write(there, "/d/b")
         assert await read_events(stream, 1) == [("enter", "/d/b")]
