@@ -181,7 +181,7 @@ async def test_stream_resets_if_its_trees_are_released_midway(
 
     node = there.here.node
     put_many(node.repository, [f"/{at:02}" for at in range(20)])
-    client = live._LiveQueryStream(node, question())
+    client = live._LiveQueryStream(node, build_query())
     client.begin(None)
     first = parsed([*await client.next_events()])
     await write(there, "/00", 2)
@@ -196,7 +196,7 @@ async def test_stream_resets_if_its_trees_are_released_midway(
 
 async def test_lagging_stream_resets_instead_of_using_a_released_tree(there: Served) -> None:
     node = there.here.node
-    first, second = clients = [live._LiveQueryStream(node, question()) for _ in range(2)]
+    first, second = clients = [live._LiveQueryStream(node, build_query()) for _ in range(2)]
     for client in clients:
         client.begin(None)
         while not client.is_caught_up:
@@ -225,7 +225,7 @@ async def test_many_streams_share_one_tree_comparison(
     there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node = there.here.node
-    clients = [live._LiveQueryStream(node, question(glob=f"{at % 10}")) for at in range(50)]
+    clients = [live._LiveQueryStream(node, build_query(glob=f"{at % 10}")) for at in range(50)]
     for client in clients:
         client.begin(None)
         while not client.is_caught_up:
@@ -330,7 +330,7 @@ async def test_stream_can_be_resumed_after_its_folder_was_deleted(there: Served)
 PATHS = [f"/{top}/{name}" for top in ("in", "in/deep", "out") for name in "abc"]
 
 
-def question(**query_fields: object) -> FileQuery:
+def build_query(**query_fields: object) -> FileQuery:
     request = msgspec.convert(query_fields, QueryRequest)
     return FileQuery.read(request, TreePath(request.path), EVERYTHING)
 
@@ -350,7 +350,7 @@ class Replica:
 
     def __init__(self, here: Running, rng: random.Random) -> None:
         self.here, self.chance = here, rng
-        self.query = question(path="/in", type="file", size={"min": 3})
+        self.query = build_query(path="/in", type="file", size={"min": 3})
         self.items: dict[str, Any] = {}
         self.last: str | None = None
         self.client: live._LiveQueryStream | None = None
