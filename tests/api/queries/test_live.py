@@ -183,14 +183,14 @@ async def test_stream_resets_if_its_trees_are_released_midway(
     put_many(node.repository, [f"/{at:02}" for at in range(20)])
     client = live._LiveQueryStream(node, build_query())
     client.begin(None)
-    first = parsed([*await client.next_events()])
+    first = split_events([*await client.next_events()])
     await write(there, "/00", 2)
     await write(there, "/new")
     node.files.live_query_views.close_expired(before=node.repository.head.seq + 1)
-    events = parsed([*await client.next_events()])
+    events = split_events([*await client.next_events()])
     assert (len(first), events[0][0]) == (5, "reset")
     while not client.is_caught_up:
-        events += parsed([*await client.next_events()])
+        events += split_events([*await client.next_events()])
     assert len([event for event in events if event[0] == "enter"]) == 21
 
 
@@ -203,10 +203,10 @@ async def test_lagging_stream_resets_instead_of_using_a_released_tree(there: Ser
             list(await client.next_events())
         assert list(await client.next_events()) == []
     await write(there, "/a")
-    assert [kind for kind, *_ in parsed([*await first.next_events()])] == ["enter"]
+    assert [kind for kind, *_ in split_events([*await first.next_events()])] == ["enter"]
     await write(there, "/b")
     node.files.live_query_views.close_expired(before=node.repository.head.seq + 1)
-    assert [kind for kind, *_ in parsed([*await second.next_events()])] == ["reset"]
+    assert [kind for kind, *_ in split_events([*await second.next_events()])] == ["reset"]
 
 
 async def test_large_change_is_reported_in_batches(
@@ -335,7 +335,7 @@ def build_query(**query_fields: object) -> FileQuery:
     return FileQuery.read(request, TreePath(request.path), EVERYTHING)
 
 
-def parsed(events: list[bytes]) -> list[tuple[str, str, Any]]:
+def split_events(events: list[bytes]) -> list[tuple[str, str, Any]]:
     """Kind, id and payload of each event."""
     found = []
     for event in b"".join(events).decode().split("\n\n")[:-1]:
@@ -360,9 +360,9 @@ class Replica:
         """Apply some events and lose the rest in a disconnect."""
         if self.client is None:
             self.client = live._LiveQueryStream(self.here.node, self.query)
-            self.apply_events(parsed(self.client.begin(self.last)))
+            self.apply_events(split_events(self.client.begin(self.last)))
         while not self.client.is_caught_up:
-            events = parsed([*await self.client.next_events()])
+            events = split_events([*await self.client.next_events()])
             if not all_of_it and self.chance.random() < 0.3:
                 self.apply_events(events[: self.chance.randint(0, len(events))])
                 self.client = None
