@@ -384,7 +384,7 @@ class Replica:
                 self.items[payload["path"]] = payload
 
 
-async def change(here: Running, rng: random.Random) -> None:
+async def make_random_change(here: Running, rng: random.Random) -> None:
     """Make a random change, or none if the chosen change is impossible."""
     path, other = (parse(path) for path in rng.sample(PATHS, 2))
     repository = here.node.repository
@@ -414,7 +414,7 @@ async def test_client_that_applies_each_event_ends_with_the_query_result(
         given_up = 0
         for _ in range(60):
             for _ in range(rng.randint(0, 3)):
-                await change(here, rng)
+                await make_random_change(here, rng)
             if rng.random() < 0.02:
                 given_up += 1
                 here.node.files.live_query_views.close_expired(
