@@ -21,7 +21,7 @@ FILES = {
 }
 
 
-def fill(call: Browser, sizes: dict[str, int]) -> None:
+def create_files(call: Browser, sizes: dict[str, int]) -> None:
     for at, (path, size) in enumerate(sizes.items()):
         put(call, path, b"x" * size, mtime=str(1000 + at))
 
@@ -40,7 +40,7 @@ def found(call: Browser, token: str | None = None, **query_fields: object) -> li
 
 
 def test_all_filters_must_match(call: Browser) -> None:
-    fill(call, FILES)
+    create_files(call, FILES)
     link(call, "/d/l", "c.txt")
     assert found(call, glob="/d*") == ["/d", "/d!"]
     assert set(found(call)) == {*FILES, "/d", "/d/e", "/d/l", "/d!"}
@@ -59,7 +59,7 @@ def test_all_filters_must_match(call: Browser) -> None:
 
 
 def test_created_at_and_updated_at_filters_match_the_reported_values(call: Browser) -> None:
-    fill(call, FILES)
+    create_files(call, FILES)
     items = ask(call, type="file")["items"]
     for fact in ("created_at", "updated_at"):
         one = items[2][fact]
@@ -73,7 +73,7 @@ def test_pages_of_any_order_have_everything_once(
     call: Browser, monkeypatch: pytest.MonkeyPatch, held: int
 ) -> None:
     monkeypatch.setattr(queries, "MAX_SORTED_KEYS_BYTES", held)
-    fill(call, FILES)
+    create_files(call, FILES)
     for sort, order in product(
         ("name", "size", "mtime", "created_at", "updated_at"), ("asc", "desc")
     ):
@@ -87,17 +87,17 @@ def test_pages_of_any_order_have_everything_once(
 
 
 def test_unchanged_entries_appear_once_despite_changes_between_pages(call: Browser) -> None:
-    fill(call, {f"/{number}": number for number in range(1, 7)})
+    create_files(call, {f"/{number}": number for number in range(1, 7)})
     first = ask(call, sort="size", limit=3)
     call("DELETE", "/files/3")
-    fill(call, {"/new": 2, "/later": 9})
+    create_files(call, {"/new": 2, "/later": 9})
     second = ask(call, sort="size", after=first["next"])
     paths = [item["path"] for item in (*first["items"], *second["items"])]
     assert paths == ["/1", "/2", "/3", "/4", "/5", "/6", "/later"]
 
 
 def test_the_next_page_needs_no_second_walk(call: Browser) -> None:
-    fill(call, FILES)
+    create_files(call, FILES)
     first = ask(call, sort="size", limit=2)
     with patch.object(View, "walk", autospec=True, side_effect=View.walk) as walk:
         assert ask(call, sort="size", limit=2, after=first["next"])["items"]
@@ -108,7 +108,7 @@ def test_one_walk_serves_many_pages_even_beyond_the_sort_cache(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(queries, "MAX_SORTED_KEYS_BYTES", 0)
-    fill(call, {f"/{number}": number * 7 % 24 for number in range(24)})
+    create_files(call, {f"/{number}": number * 7 % 24 for number in range(24)})
     for order in ("asc", "desc"):
         with patch.object(View, "walk", autospec=True, side_effect=View.walk) as walk:
             sizes = [item["size"] for [item] in paged(call, sort="size", order=order, limit=1)]
@@ -134,7 +134,7 @@ def test_invalid_query_is_rejected(still: Browser, asked: object, status: int) -
 
 
 def test_snapshots_and_forks_can_be_queried(call: Browser) -> None:
-    fill(call, {"/a": 1, "/b": 2})
+    create_files(call, {"/a": 1, "/b": 2})
     snapshot(call, "then")
     call("POST", "/versions/forks", json={"name": "apart"})
     call("DELETE", "/files/a")
@@ -150,7 +150,7 @@ def test_snapshots_and_forks_can_be_queried(call: Browser) -> None:
 
 
 def test_a_key_finds_what_it_may_list_and_read(call: Browser) -> None:
-    fill(call, {"/open/a": 1, "/open/in/b": 2, "/open/shut/c": 3, "/open/seen/d": 4, "/e": 5})
+    create_files(call, {"/open/a": 1, "/open/in/b": 2, "/open/shut/c": 3, "/open/seen/d": 4, "/e": 5})
     hidden, names_only = ("/open/shut{,/**}", "--------"), ("/open/seen/**", "----l---")
     key = call.here.key(hidden, names_only, ("/open/**", "-r--l---"))
     assert found(call, key) == ["/open", "/open/a", "/open/in", "/open/in/b", "/open/seen"]
@@ -164,7 +164,7 @@ def test_long_walk_is_subject_to_the_concurrency_limit(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(queries, "MAX_INLINE_ROWS", 3)
-    fill(call, {f"/{number}": number for number in range(10)})
+    create_files(call, {f"/{number}": number for number in range(10)})
     turns = []
     run = call.here.node.limits.walks.run
     monkeypatch.setattr(
