@@ -26,7 +26,7 @@ def create_files(call: Browser, sizes: dict[str, int]) -> None:
         put(call, path, b"x" * size, mtime=str(1000 + at))
 
 
-def paged(call: Browser, **query_fields: object) -> list[list[Any]]:
+def query_pages(call: Browser, **query_fields: object) -> list[list[Any]]:
     responses = pages(lambda after: call("POST", "/query", json={**query_fields, "after": after}), None)
     return [page["items"] for page in responses]
 
@@ -77,12 +77,12 @@ def test_pages_of_any_order_have_everything_once(
     for sort, order in product(
         ("name", "size", "mtime", "created_at", "updated_at"), ("asc", "desc")
     ):
-        [whole] = paged(call, type="file", sort=sort, order=order)
+        [whole] = query_pages(call, type="file", sort=sort, order=order)
         assert sorted(item["path"] for item in whole) == sorted(FILES), (sort, order)
         if sort != "name":
             values = [item[sort] for item in whole]
             assert values == sorted(values, reverse=order == "desc"), (sort, order)
-        parts = paged(call, type="file", sort=sort, order=order, limit=2)
+        parts = query_pages(call, type="file", sort=sort, order=order, limit=2)
         assert parts == [whole[:2], whole[2:4], whole[4:]], (sort, order)
 
 
@@ -111,7 +111,7 @@ def test_one_walk_serves_many_pages_even_beyond_the_sort_cache(
     create_files(call, {f"/{number}": number * 7 % 24 for number in range(24)})
     for order in ("asc", "desc"):
         with patch.object(View, "walk", autospec=True, side_effect=View.walk) as walk:
-            sizes = [item["size"] for [item] in paged(call, sort="size", order=order, limit=1)]
+            sizes = [item["size"] for [item] in query_pages(call, sort="size", order=order, limit=1)]
         assert sizes == sorted(range(24), reverse=order == "desc")
         assert walk.call_count <= 12, order
 
