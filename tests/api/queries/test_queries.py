@@ -31,12 +31,12 @@ def query_pages(call: Browser, **query_fields: object) -> list[list[Any]]:
     return [page["items"] for page in responses]
 
 
-def ask(call: Browser, token: str | None = None, **query_fields: object) -> Any:
+def post_query(call: Browser, token: str | None = None, **query_fields: object) -> Any:
     return call.json("POST", "/query", json=query_fields, token=token)
 
 
 def found(call: Browser, token: str | None = None, **query_fields: object) -> list[str]:
-    return [item["path"] for item in ask(call, token, **query_fields)["items"]]
+    return [item["path"] for item in post_query(call, token, **query_fields)["items"]]
 
 
 def test_all_filters_must_match(call: Browser) -> None:
@@ -55,12 +55,12 @@ def test_all_filters_must_match(call: Browser) -> None:
     texts = found(call, mtime={"min": 1001, "max": 1003}, type="text/*")
     assert texts == ["/d/c.txt", "/d/e/f.txt"]
     assert found(call, order="desc") == found(call)[::-1]
-    assert ask(call, path="/d/e")["items"] == call.json("GET", "/files/d/e")["items"]
+    assert post_query(call, path="/d/e")["items"] == call.json("GET", "/files/d/e")["items"]
 
 
 def test_created_at_and_updated_at_filters_match_the_reported_values(call: Browser) -> None:
     create_files(call, FILES)
-    items = ask(call, type="file")["items"]
+    items = post_query(call, type="file")["items"]
     for fact in ("created_at", "updated_at"):
         one = items[2][fact]
         assert found(call, **{fact: {"min": one, "max": one}}, type="file") == [
@@ -88,19 +88,19 @@ def test_pages_of_any_order_have_everything_once(
 
 def test_unchanged_entries_appear_once_despite_changes_between_pages(call: Browser) -> None:
     create_files(call, {f"/{number}": number for number in range(1, 7)})
-    first = ask(call, sort="size", limit=3)
+    first = post_query(call, sort="size", limit=3)
     call("DELETE", "/files/3")
     create_files(call, {"/new": 2, "/later": 9})
-    second = ask(call, sort="size", after=first["next"])
+    second = post_query(call, sort="size", after=first["next"])
     paths = [item["path"] for item in (*first["items"], *second["items"])]
     assert paths == ["/1", "/2", "/3", "/4", "/5", "/6", "/later"]
 
 
 def test_the_next_page_needs_no_second_walk(call: Browser) -> None:
     create_files(call, FILES)
-    first = ask(call, sort="size", limit=2)
+    first = post_query(call, sort="size", limit=2)
     with patch.object(View, "walk", autospec=True, side_effect=View.walk) as walk:
-        assert ask(call, sort="size", limit=2, after=first["next"])["items"]
+        assert post_query(call, sort="size", limit=2, after=first["next"])["items"]
     walk.assert_not_called()
 
 
@@ -156,7 +156,7 @@ def test_a_key_finds_what_it_may_list_and_read(call: Browser) -> None:
     assert found(call, key) == ["/open", "/open/a", "/open/in", "/open/in/b", "/open/seen"]
     by_size = ["/open", "/open/in", "/open/seen", "/open/a", "/open/in/b"]
     assert found(call, key, sort="size") == by_size
-    page = ask(call, key, limit=5)
+    page = post_query(call, key, limit=5)
     assert (page["next"], page["items"][1]["effective_permissions"]) == (None, "-r--l---")
 
 
