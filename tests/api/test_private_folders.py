@@ -236,7 +236,10 @@ def test_upload_link_cannot_write_into_a_private_folder(call: Browser, share: Cr
     # An upload link on the parent reveals no names: they count as taken, like any other.
     above = share("/home", hand_in=True)["url"]
     for name in "diary", "diary.private/a.txt":
-        assert request_as_visitor(call, f"{above}/{name}", method="PUT", content=b"x").status_code == 201
+        assert (
+            request_as_visitor(call, f"{above}/{name}", method="PUT", content=b"x").status_code
+            == 201
+        )
     new = {f"{ROOT} (2)", f"{ROOT} (2).private/a.txt"}
     assert {path: one for path, one in state(call).items() if path not in new} == before
 

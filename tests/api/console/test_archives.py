@@ -52,4 +52,7 @@ def test_selections_of_all_callers_use_bounded_memory() -> None:
         chosen.add(bytes([owner]), LARGE_SELECTION, 0)
     with pytest.raises(OverloadedError):
         chosen.add(b"late", LARGE_SELECTION, 0)
-    assert chosen.find(b"late", chosen.add(b"late", LARGE_SELECTION, LIFETIME_S), LIFETIME_S) == LARGE_SELECTION
+    assert (
+        chosen.find(b"late", chosen.add(b"late", LARGE_SELECTION, LIFETIME_S), LIFETIME_S)
+        == LARGE_SELECTION
+    )

@@ -67,7 +67,9 @@ def test_session_has_the_permissions_of_its_key_and_private_responses(call: Brow
     assert reply.headers["cross-origin-resource-policy"] == "same-origin"
     assert "cross-origin-resource-policy" not in call("GET", "/files/open/a").headers
     assert request_without_key(call, "GET", "/files/shut/a", **mine).status_code == 404
-    assert request_without_key(call, "PUT", "/files/open/a", **mine, **SAME_ORIGIN).status_code in {403, 404}
+    assert request_without_key(
+        call, "PUT", "/files/open/a", **mine, **SAME_ORIGIN
+    ).status_code in {403, 404}
     assert request_without_key(call, "GET", "/sync/peers", **mine).status_code == 403
     call("DELETE", f"/auth/keys/admin/{record.key_id}")
     assert request_without_key(call, "GET", "/files", **mine).status_code == 401
@@ -125,7 +127,10 @@ def test_session_cookies_and_tokens_are_not_interchangeable(
     assert request_without_key(common, "GET", "/files", **mine).status_code == 200
     body = {"api_key": common.here.make_key()[0], "include_refresh": True}
     others = common("POST", "/auth/token", json=body, token="").json()["refresh_token"]
-    assert request_without_key(common, "GET", "/files", Cookie=f"aeorsync={others}").status_code == 401
+    assert (
+        request_without_key(common, "GET", "/files", Cookie=f"aeorsync={others}").status_code
+        == 401
+    )
 
 
 def test_a_session_lasts_while_it_is_used_however_often_programs_log_in(call: Browser) -> None:

@@ -109,7 +109,12 @@ def test_a_move_replaces_in_one_commit(call: Browser, dav: Dav) -> None:
     assert dav("MOVE", "/d/", destination="/x", overwrite="F").status_code == 412
     assert call.repository.head.seq == seq
     assert dav("MOVE", "/d/", destination="/x/").status_code == 204
-    assert list(properties_by_path(dav("PROPFIND", "/"))) == ["/dav/", "/dav/x/", "/dav/x/e/", "/dav/x/e/a"]
+    assert list(properties_by_path(dav("PROPFIND", "/"))) == [
+        "/dav/",
+        "/dav/x/",
+        "/dav/x/e/",
+        "/dav/x/e/a",
+    ]
 
 
 def test_a_copy_takes_a_folder_with_or_without_its_contents(call: Browser, dav: Dav) -> None:

@@ -15,7 +15,9 @@ def make_conflict(call: Browser, dav: Dav, path: str = "/safe.kdbx") -> str:
     dav("PUT", path, b"first")
     put(call, path, b"ada")
     dav("PUT", path, b"bob")
-    [copy] = (one[4:] for one in properties_by_path(dav("PROPFIND", "/", depth=1)) if "(conflict" in one)
+    [copy] = (
+        one[4:] for one in properties_by_path(dav("PROPFIND", "/", depth=1)) if "(conflict" in one
+    )
     return copy
 
 

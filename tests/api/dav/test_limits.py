@@ -20,7 +20,7 @@ from aeorsync.wire.limits import KIB, MIB
 from tests.api.asking import fill, put
 from tests.api.conftest import EACH_STORE, Browser, browsing
 from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
-from tests.api.dav.test_proppatch import COLOR_PROPFIND, COLOR, read_color, proppatch_body
+from tests.api.dav.test_proppatch import COLOR, COLOR_PROPFIND, proppatch_body, read_color
 
 WRITER_RULE = ("**", "crudl---")
 SET_COLOR_RED = proppatch_body("<x:color>red</x:color>")
@@ -57,8 +57,18 @@ def test_a_proppatch_changes_at_most_1000_properties(dav: Dav) -> None:
 def test_a_property_in_the_xml_namespace_keeps_responses_well_formed(dav: Dav) -> None:
     note = "{http://www.w3.org/XML/1998/namespace}note"
     dav("PUT", "/a", b"1")
-    assert note in properties_by_path(dav("PROPFIND", "/a", allprop_including("<xml:note/>")), "404")["/dav/a"]
-    assert note in properties_by_path(dav("PROPPATCH", "/a", proppatch_body("<xml:note>a&#13;</xml:note>")))["/dav/a"]
+    assert (
+        note
+        in properties_by_path(dav("PROPFIND", "/a", allprop_including("<xml:note/>")), "404")[
+            "/dav/a"
+        ]
+    )
+    assert (
+        note
+        in properties_by_path(
+            dav("PROPPATCH", "/a", proppatch_body("<xml:note>a&#13;</xml:note>"))
+        )["/dav/a"]
+    )
     assert properties_by_path(dav("PROPFIND", "/a"))["/dav/a"][note].text == "a\r"
     names = '<propfind xmlns="DAV:"><propname/></propfind>'
     assert note in properties_by_path(dav("PROPFIND", "/a", names))["/dav/a"]
@@ -236,7 +246,12 @@ def test_properties_and_locks_in_the_released_format_are_read(
         lock |= {"is_shared": False, "is_deep": False, "timeout_s": 60, "until_ms": 1 << 50}
         call.repository.set_record("webdav locks", "urn:x", msgspec.msgpack.encode(lock))
     with browsing(loop, tmp_path) as call:
-        assert properties_by_path(call("PROPFIND", "/dav/d/a", content=COLOR_PROPFIND))["/dav/d/a"][COLOR].text == "red"
+        assert (
+            properties_by_path(call("PROPFIND", "/dav/d/a", content=COLOR_PROPFIND))["/dav/d/a"][
+                COLOR
+            ].text
+            == "red"
+        )
         assert call.status("PUT", "/dav/d/a", content=b"2") == 423
 
 

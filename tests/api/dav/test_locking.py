@@ -89,7 +89,9 @@ def test_expired_lock_token_works_until_someone_else_writes(call: Browser, dav: 
 def test_lockdiscovery_reports_active_locks(dav: Dav) -> None:
     token = dav("LOCK", "/a", LOCK_BODY).headers["lock-token"]
     body = '<propfind xmlns="DAV:"><prop><lockdiscovery/></prop></propfind>'
-    told = properties_by_path(dav("PROPFIND", "/a", body, depth=0))["/dav/a"][f"{DAV}lockdiscovery"]
+    told = properties_by_path(dav("PROPFIND", "/a", body, depth=0))["/dav/a"][
+        f"{DAV}lockdiscovery"
+    ]
     lock = told.find(f"{DAV}activelock")
     assert lock is not None
     assert lock.findtext(f"{DAV}locktoken/{DAV}href") == token.strip("<>")
@@ -109,7 +111,12 @@ def test_a_lock_survives_a_restart_and_goes_with_its_file(loop: Runner, tmp_path
 
 @pytest.mark.parametrize(
     ("method", "path", "body"),
-    [("DELETE", "/d", ""), ("MOVE", "/d", ""), ("LOCK", "/d", LOCK_BODY), ("PUT", "/d/secret", "2")],
+    [
+        ("DELETE", "/d", ""),
+        ("MOVE", "/d", ""),
+        ("LOCK", "/d", LOCK_BODY),
+        ("PUT", "/d/secret", "2"),
+    ],
 )
 def test_the_lock_of_a_hidden_file_changes_no_response_and_stays(
     call: Browser, dav: Dav, method: str, path: str, body: str
@@ -172,7 +179,9 @@ def test_untagged_lock_tokens_of_children_count_for_their_folder(
 ) -> None:
     """Finder sends the tokens this way, one per If header."""
     dav("MKCOL", "/d")
-    tokens = [dav("LOCK", path, LOCK_BODY).headers["lock-token"] for path in ("/d/a", "/d/b", "/x")]
+    tokens = [
+        dav("LOCK", path, LOCK_BODY).headers["lock-token"] for path in ("/d/a", "/d/b", "/x")
+    ]
 
     def send(*shown: str) -> int:
         fields = [("destination", "/dav/e"), *(("if", f"({token})") for token in shown)]
@@ -185,7 +194,11 @@ def test_expired_locks_do_not_count_toward_the_limit(
     call: Browser, dav: Dav, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(locks, "MAX_LOCKS", 2)
-    assert [dav("LOCK", path, LOCK_BODY).status_code for path in ("/a", "/b", "/c")] == [201, 201, 507]
+    assert [dav("LOCK", path, LOCK_BODY).status_code for path in ("/a", "/b", "/c")] == [
+        201,
+        201,
+        507,
+    ]
     later(call, 3601)
     assert dav("LOCK", "/c", LOCK_BODY).status_code == 201
 

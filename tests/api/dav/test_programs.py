@@ -92,7 +92,9 @@ def test_office_opens_and_saves_a_url(call: Browser, dav: Dav) -> None:
     assert options.headers["ms-author-via"] == "DAV"
     assert "2" in options.headers["dav"]
     office(200, "HEAD", "/doc.docx")
-    token = office(200, "LOCK", "/doc.docx", LOCK_BODY, timeout="Second-3600").headers["lock-token"]
+    token = office(200, "LOCK", "/doc.docx", LOCK_BODY, timeout="Second-3600").headers[
+        "lock-token"
+    ]
     office(200, "GET", "/doc.docx")
     office(200, "LOCK", "/doc.docx", timeout="Second-3600", holds=token)
     office(204, "PUT", "/doc.docx", b"second", holds=token)
@@ -113,7 +115,9 @@ def test_finder_copies_and_saves(call: Browser, dav: Dav) -> None:
         shown = {"if": f"({token})"}
         finder(200, "GET", path)
         fields = {"user-agent": FINDER, "x-expected-entity-length": str(len(text)), **shown}
-        assert call.status("PUT", f"/dav{path}", content=_chunked_body(text), headers=fields) == 204
+        assert (
+            call.status("PUT", f"/dav{path}", content=_chunked_body(text), headers=fields) == 204
+        )
         size = properties_by_path(finder(207, "PROPFIND", path, depth=0))[f"/dav{path}"]
         assert size[f"{DAV}getcontentlength"].text == str(len(text))
         finder(204, "UNLOCK", path, lock_token=token)
@@ -143,7 +147,9 @@ def test_libreoffice_looks_at_the_folder_before_it_saves(dav: Dav) -> None:
     office = Program(dav, "LibreOffice 7.4.7.2 denylistedbackend/7.88.1")
     office(201, "MKCOL", "/letters")
     office(201, "PUT", "/letters/a.odt", b"first")
-    token = office(200, "LOCK", "/letters/a.odt", LOCK_BODY, timeout="Second-180").headers["lock-token"]
+    token = office(200, "LOCK", "/letters/a.odt", LOCK_BODY, timeout="Second-180").headers[
+        "lock-token"
+    ]
     for method in ("HEAD", "GET"):
         for path in ("/letters", "/letters/"):
             office(200, method, path)

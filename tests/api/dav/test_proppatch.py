@@ -76,7 +76,13 @@ def test_concurrently_set_properties_are_all_kept(call: Browser, dav: Dav) -> No
     ask = call.client.request
     dav("PUT", "/a", b"1")
     call.run(note_all())
-    assert sum("urn:x" in name for name in properties_by_path(dav("PROPFIND", "/a", depth=0))["/dav/a"]) == 20
+    assert (
+        sum(
+            "urn:x" in name
+            for name in properties_by_path(dav("PROPFIND", "/a", depth=0))["/dav/a"]
+        )
+        == 20
+    )
 
 
 def test_move_keeps_properties_during_a_concurrent_proppatch_elsewhere(
@@ -137,7 +143,9 @@ def test_total_size_of_dead_properties_is_limited(
     dav("PUT", "/a", b"1")
     dav("PUT", "/b", b"1")
     monkeypatch.setattr(dead_properties, "MAX_TOTAL_BYTES", 300)
-    assert dav("PROPPATCH", "/a", proppatch_body(f"<x:color>{'r' * 40}</x:color>")).status_code == 207
+    assert (
+        dav("PROPPATCH", "/a", proppatch_body(f"<x:color>{'r' * 40}</x:color>")).status_code == 207
+    )
     assert dav("PROPPATCH", "/b", proppatch_body("<x:color>red</x:color>")).status_code == 507
     assert read_color(dav, "/b") is None
     assert dav("COPY", "/a", destination="/c").status_code == 201
@@ -162,7 +170,10 @@ def test_a_new_date_of_a_folder_resolves_no_conflict(call: Browser, dav: Dav) ->
     put(call, "/x", b"Ada's")
     create_as_other_node(call, "/x", Kind.DIRECTORY)
     assert conflicts(call) == ["/x"]
-    assert dav("PROPPATCH", "/x/", proppatch_body("<lastmodified>1</lastmodified>")).status_code == 207
+    assert (
+        dav("PROPPATCH", "/x/", proppatch_body("<lastmodified>1</lastmodified>")).status_code
+        == 207
+    )
     assert conflicts(call) == ["/x"]
 
 

@@ -44,7 +44,9 @@ def test_a_listing_has_every_name_once_as_deep_as_asked(
     deep = ["", "a", "d/", "d/b", "d/e/", "d/e/c", "d/e/f/", "d/e/f/g", "d/h", "x"]
     for at_once in (100, 1, 2, 3):
         monkeypatch.setattr(propfind, "_PAGE_ROWS", at_once)
-        assert list(properties_by_path(dav("PROPFIND", "/"))) == [f"/dav/{one}" for one in deep], at_once
+        assert list(properties_by_path(dav("PROPFIND", "/"))) == [f"/dav/{one}" for one in deep], (
+            at_once
+        )
         top = list(properties_by_path(dav("PROPFIND", "/", depth=1)))
         assert top == ["/dav/", "/dav/a", "/dav/d/", "/dav/x"], at_once
     assert len(properties_by_path(dav("PROPFIND", "/", depth="infinity"))) == len(deep)
@@ -60,7 +62,9 @@ def test_allprop_has_the_live_properties_of_rfc_4918_each_once(call: Browser, da
     names += ["lockdiscovery", "resourcetype", "supportedlock"]
     for inner in ("<allprop/>", "<propname/>", "<allprop/><include><getetag/></include>"):
         reply = dav("PROPFIND", "/a.txt", f'<propfind xmlns="DAV:">{inner}</propfind>')
-        assert sorted(properties_by_path(reply)["/dav/a.txt"]) == [f"{DAV}{name}" for name in names]
+        assert sorted(properties_by_path(reply)["/dav/a.txt"]) == [
+            f"{DAV}{name}" for name in names
+        ]
         assert reply.text.count("<D:getetag") == 1
 
 
@@ -71,7 +75,9 @@ def test_explorer_gets_short_rows_since_it_limits_the_size_of_a_listing(
     agent = "Microsoft-WebDAV-MiniRedir/10.0.19045"
     assert len(properties_by_path(dav("PROPFIND", "/", depth=1))["/dav/a.txt"]) == 8
     assert len(properties_by_path(dav("PROPFIND", "/", depth=1, agent=agent))["/dav/a.txt"]) == 5
-    assert len(properties_by_path(dav("PROPFIND", "/a.txt", depth=0, agent=agent))["/dav/a.txt"]) == 8
+    assert (
+        len(properties_by_path(dav("PROPFIND", "/a.txt", depth=0, agent=agent))["/dav/a.txt"]) == 8
+    )
 
 
 def test_named_properties_are_reported_as_found_or_missing(call: Browser, dav: Dav) -> None:
@@ -79,12 +85,17 @@ def test_named_properties_are_reported_as_found_or_missing(call: Browser, dav: D
     body = """<propfind xmlns="DAV:"><prop><getcontentlength/><getcontentlanguage/>
         <supportedlock/><lockdiscovery/><x xmlns="urn:y"/></prop></propfind>"""
     reply = dav("PROPFIND", "/a", body, depth=0)
-    found, lacking = properties_by_path(reply)["/dav/a"], properties_by_path(reply, "404")["/dav/a"]
+    found, lacking = (
+        properties_by_path(reply)["/dav/a"],
+        properties_by_path(reply, "404")["/dav/a"],
+    )
     assert set(found) == {
         f"{DAV}{one}" for one in ("getcontentlength", "supportedlock", "lockdiscovery")
     }
     assert set(lacking) == {f"{DAV}getcontentlanguage", "{urn:y}x"}
-    names = properties_by_path(dav("PROPFIND", "/a", '<propfind xmlns="DAV:"><propname/></propfind>', depth=0))
+    names = properties_by_path(
+        dav("PROPFIND", "/a", '<propfind xmlns="DAV:"><propname/></propfind>', depth=0)
+    )
     assert names["/dav/a"][f"{DAV}getcontentlength"].text is None
 
 
@@ -139,8 +150,15 @@ def test_name_is_found_under_another_unicode_normalization(call: Browser, dav: D
 def test_restricted_key_can_list_the_ancestors_of_its_folder(call: Browser, dav: Dav) -> None:
     fill(call, "/assets/a", "/secret/b")
     key = call.here.key(("/assets/**", "-r--l---"))
-    assert set(properties_by_path(dav("PROPFIND", "/", depth=1, token=key))) == {"/dav/", "/dav/assets/"}
-    assert set(properties_by_path(dav("PROPFIND", "/", token=key))) == {"/dav/", "/dav/assets/", "/dav/assets/a"}
+    assert set(properties_by_path(dav("PROPFIND", "/", depth=1, token=key))) == {
+        "/dav/",
+        "/dav/assets/",
+    }
+    assert set(properties_by_path(dav("PROPFIND", "/", token=key))) == {
+        "/dav/",
+        "/dav/assets/",
+        "/dav/assets/a",
+    }
     body = '<propfind xmlns="DAV:"><prop><supportedlock/><quota/></prop></propfind>'
     found = properties_by_path(dav("PROPFIND", "/assets/", body, depth=0, token=key))
     assert found == {"/dav/assets/": {}}

@@ -84,7 +84,9 @@ def test_the_next_save_keeps_the_other_side_of_the_conflict(
     call: Browser, dav: Dav, steps: Sequence[Step]
 ) -> None:
     send_save_steps(dav, steps)
-    send_save_steps(dav, [tuple(part.replace("bob", "bob again") for part in step) for step in steps])
+    send_save_steps(
+        dav, [tuple(part.replace("bob", "bob again") for part in step) for step in steps]
+    )
     texts = [text for path in listed(call) for text in conflict_contents(call, path)]
     assert (sorted(texts), call.read("/doc")) == ([b"ada", b"bob again"], b"bob again")
     assert all(path.startswith("/doc") for path in listed(call))
@@ -154,7 +156,9 @@ def test_an_edit_can_be_deleted_after_reading_it(call: Browser, dav: Dav) -> Non
 def test_a_folder_with_an_unread_edit_is_neither_deleted_nor_replaced_at_first(
     call: Browser, dav: Dav, method: str
 ) -> None:
-    send_save_steps(dav, [("MKCOL", "/a"), ("MKCOL", "/new"), ("PUT", "/a/doc", "1"), ("PUT", "/a/b", "2")])
+    send_save_steps(
+        dav, [("MKCOL", "/a"), ("MKCOL", "/new"), ("PUT", "/a/doc", "1"), ("PUT", "/a/b", "2")]
+    )
     put(call, "/a/doc", b"ada")
     send_save_steps(dav, [("MOVE", "/a", "/d")])
     assert dav("DELETE", "/d/doc").status_code == 403  # confirms nothing about the folder

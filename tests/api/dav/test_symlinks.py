@@ -73,7 +73,9 @@ def test_a_walk_ends_whatever_the_symlinks(
         link(call, path, target)
     folders, found = ["/"], set[str]()
     while folders and len(found) < 50:
-        _, *names = (one[4:] for one in properties_by_path(dav("PROPFIND", folders.pop(), depth=1)))
+        _, *names = (
+            one[4:] for one in properties_by_path(dav("PROPFIND", folders.pop(), depth=1))
+        )
         found.update(names)
         folders += [name for name in names if name.endswith("/")]
     assert found == {"/a/", "/a/x", "/b/", "/b/y", *beyond}

@@ -29,7 +29,9 @@ def share(call: Browser) -> CreateLink:
     return make
 
 
-def request_as_visitor(call: Browser, url: str, kind: dict[str, str] = CURL, **fields: Any) -> Response:
+def request_as_visitor(
+    call: Browser, url: str, kind: dict[str, str] = CURL, **fields: Any
+) -> Response:
     """Send a request without a key."""
     call.client.cookies.clear()
     password = fields.pop("password", None)

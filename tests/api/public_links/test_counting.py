@@ -14,7 +14,13 @@ from aeorsync.errors import DiskFullError
 from aeorsync.storage.records.public_links import LinkUsage, PublicLinks
 from tests.api.asking import later, put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import JSON, BROWSER_HEADERS, CreateLink, request_as_visitor, newest_link
+from tests.api.public_links.conftest import (
+    BROWSER_HEADERS,
+    JSON,
+    CreateLink,
+    newest_link,
+    request_as_visitor,
+)
 from tests.api.streams import NO_TRUST, served
 from tests.support.loops import run
 
@@ -68,7 +74,9 @@ def test_link_expires_after_its_last_download(call: Browser, share: CreateLink) 
     assert newest_link(call)["state"] == "ended"
 
 
-def test_downloads_counted_on_other_nodes_apply_to_the_limit(call: Browser, share: CreateLink) -> None:
+def test_downloads_counted_on_other_nodes_apply_to_the_limit(
+    call: Browser, share: CreateLink
+) -> None:
     put(call, "/a")
     made = share("/a", downloads=3)
     links = call.here.node.accounts.public_links
@@ -149,6 +157,8 @@ def test_failed_count_writes_are_logged_once_until_a_write_succeeds() -> None:
 
 def test_download_url_cannot_be_renewed(call: Browser, share: CreateLink) -> None:
     put(call, "/a")
-    paid = request_as_visitor(call, share("/a", downloads=1)["url"], BROWSER_HEADERS, method="POST").json()["url"]
+    paid = request_as_visitor(
+        call, share("/a", downloads=1)["url"], BROWSER_HEADERS, method="POST"
+    ).json()["url"]
     assert request_as_visitor(call, paid, BROWSER_HEADERS, method="POST").status_code == 410
     assert request_as_visitor(call, paid, BROWSER_HEADERS).status_code == 200

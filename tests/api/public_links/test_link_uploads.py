@@ -10,7 +10,14 @@ from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.records.public_links import LinkUsage
 from tests.api.asking import put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import CURL, JSON, BROWSER_HEADERS, CreateLink, request_as_visitor, newest_link
+from tests.api.public_links.conftest import (
+    BROWSER_HEADERS,
+    CURL,
+    JSON,
+    CreateLink,
+    newest_link,
+    request_as_visitor,
+)
 from tests.support.repositories import files
 
 INBOX = "/school/inbox"
@@ -165,7 +172,9 @@ def test_download_link_rejects_uploads_and_history_names_an_upload_link(
     assert told["author"]["label"] == "Yearbook"
 
 
-def test_name_that_is_invalid_after_stripping_dots_is_rejected(call: Browser, share: CreateLink) -> None:
+def test_name_that_is_invalid_after_stripping_dots_is_rejected(
+    call: Browser, share: CreateLink
+) -> None:
     url = share(INBOX, hand_in=True)["url"]
     statuses = [upload(call, url, name).status_code for name in ("...%252e", "...%252e/a")]
     assert (statuses, stored_files(call)) == ([400, 400], {})

@@ -14,7 +14,14 @@ from aeorsync.core.paths import parse
 from aeorsync.storage.changes.operations import FileState, put_file
 from tests.api.asking import fill, later, link, pages, problem, put, unchanged
 from tests.api.conftest import Browser, Start
-from tests.api.public_links.conftest import CURL, JSON, BROWSER_HEADERS, CreateLink, request_as_visitor, newest_link
+from tests.api.public_links.conftest import (
+    BROWSER_HEADERS,
+    CURL,
+    JSON,
+    CreateLink,
+    newest_link,
+    request_as_visitor,
+)
 
 SPECIAL_CHARACTER_NAME = "ä\"<b>&'\u05d0\u05d1 #?%.txt"
 
@@ -52,7 +59,9 @@ def test_a_link_shows_what_was_shared_and_nothing_else(call: Browser, share: Cre
         assert request_as_visitor(call, f"{made['url']}/none", kind).status_code == 404
 
 
-def test_a_program_gets_the_bytes_of_a_file_or_an_archive(call: Browser, share: CreateLink) -> None:
+def test_a_program_gets_the_bytes_of_a_file_or_an_archive(
+    call: Browser, share: CreateLink
+) -> None:
     put(call, "/d/a.txt", b"hello")
     put(call, "/d/deep/b", b"b")
     url = share("/d")["url"]
@@ -60,7 +69,9 @@ def test_a_program_gets_the_bytes_of_a_file_or_an_archive(call: Browser, share: 
     assert sorted(whole.namelist()) == ["d/", "d/a.txt", "d/deep/", "d/deep/b"]
     assert request_as_visitor(call, f"{url}/a.txt").content == b"hello"
     assert request_as_visitor(call, share("/d/a.txt")["url"]).content == b"hello"
-    assert request_as_visitor(call, f"{url}/a.txt", headers={"range": "bytes=1-2"}).content == b"el"
+    assert (
+        request_as_visitor(call, f"{url}/a.txt", headers={"range": "bytes=1-2"}).content == b"el"
+    )
     link(call, "/d/latest", "deep")
     reply = request_as_visitor(call, f"{url}/latest")
     assert 'filename="latest.zip"' in reply.headers["content-disposition"]
@@ -72,7 +83,12 @@ def test_a_browser_gets_a_file_unless_it_has_it_already(call: Browser, share: Cr
     url = share("/a.txt")["url"]
     for way in ("preview", "download"):
         first = request_as_visitor(call, f"{url}?{way}=1", BROWSER_HEADERS)
-        again = request_as_visitor(call, f"{url}?{way}=1", BROWSER_HEADERS, headers={"if-none-match": first.headers["etag"]})
+        again = request_as_visitor(
+            call,
+            f"{url}?{way}=1",
+            BROWSER_HEADERS,
+            headers={"if-none-match": first.headers["etag"]},
+        )
         assert (first.content, again.status_code, again.content) == (b"hello", 304, b"")
 
 
@@ -120,7 +136,9 @@ def test_names_with_special_characters_are_preserved(call: Browser, share: Creat
     assert listed_names(request_as_visitor(call, url, JSON)) == [SPECIAL_CHARACTER_NAME]
     reply = request_as_visitor(call, f"{url}/{quote(SPECIAL_CHARACTER_NAME)}")
     assert reply.content == b"odd"
-    assert unquote(reply.headers["content-disposition"].rpartition("''")[2]) == SPECIAL_CHARACTER_NAME
+    assert (
+        unquote(reply.headers["content-disposition"].rpartition("''")[2]) == SPECIAL_CHARACTER_NAME
+    )
 
 
 def test_file_recreated_at_a_shared_path_is_not_served(call: Browser, share: CreateLink) -> None:
@@ -151,7 +169,9 @@ def test_revoked_or_expired_link_returns_410(call: Browser, share: CreateLink) -
     assert request_as_visitor(call, late).status_code == 410
 
 
-def test_link_stops_working_when_its_creator_loses_access(call: Browser, share: CreateLink) -> None:
+def test_link_stops_working_when_its_creator_loses_access(
+    call: Browser, share: CreateLink
+) -> None:
     put(call, "/docs/a")
     key = create_reader_key(call)
     url = share("/docs", token=key["key"])["url"]
@@ -190,7 +210,9 @@ def test_link_never_grants_more_than_its_creator_has(call: Browser, share: Creat
     assert listed_names(request_as_visitor(call, f"{url}/open", JSON)) == ["a"]
     assert listed_names(request_as_visitor(call, f"{url}/closed", JSON)) == []
     assert request_as_visitor(call, f"{url}/closed/b").status_code == 404
-    assert "closed/b" not in str(zipfile.ZipFile(io.BytesIO(request_as_visitor(call, url).content)).namelist())
+    assert "closed/b" not in str(
+        zipfile.ZipFile(io.BytesIO(request_as_visitor(call, url).content)).namelist()
+    )
     for path, more in (("/else", {}), ("/docs", {"hand_in": True}), ("/none", {})):
         body = {"public_link": {"path": path, **more}}
         refused = call("POST", "/auth/keys", json=body, token=key)
@@ -205,7 +227,9 @@ def test_link_secret_is_not_a_bearer_token(call: Browser, share: CreateLink) -> 
         assert call.status("GET", "/files/a", token=bearer) == 401
 
 
-def test_password_is_required_before_anything_is_revealed(call: Browser, share: CreateLink) -> None:
+def test_password_is_required_before_anything_is_revealed(
+    call: Browser, share: CreateLink
+) -> None:
     put(call, "/d/a.txt", b"hello")
     url = share("/d", title="Our plans", password="süß", days=2)["url"]
     for kind in (CURL, JSON, BROWSER_HEADERS):
@@ -213,8 +237,17 @@ def test_password_is_required_before_anything_is_revealed(call: Browser, share: 
             reply = request_as_visitor(call, url + place, kind)
             assert reply.status_code == 401
             assert "plans" not in reply.text
-    assert request_as_visitor(call, url).headers["www-authenticate"].endswith('Basic realm="aeorsync"')
-    assert "basic" not in request_as_visitor(call, url, BROWSER_HEADERS).headers.get("www-authenticate", "").lower()
+    assert (
+        request_as_visitor(call, url)
+        .headers["www-authenticate"]
+        .endswith('Basic realm="aeorsync"')
+    )
+    assert (
+        "basic"
+        not in request_as_visitor(call, url, BROWSER_HEADERS)
+        .headers.get("www-authenticate", "")
+        .lower()
+    )
     assert request_as_visitor(call, url, password="suess").status_code == 401
     right = request_as_visitor(call, f"{url}/a.txt", password="süß")
     assert right.content == b"hello"
@@ -361,7 +394,10 @@ def test_a_link_to_a_file_shows_nothing_of_a_folder_of_that_name(
     put(call, "/plan", b"shared")
     url = share("/plan")["url"]
     put_without_folder_entry(call, "/plan/private")
-    assert (request_as_visitor(call, url).content, request_as_visitor(call, f"{url}/private").status_code) == (b"shared", 404)
+    assert (
+        request_as_visitor(call, url).content,
+        request_as_visitor(call, f"{url}/private").status_code,
+    ) == (b"shared", 404)
 
 
 def test_a_key_that_may_do_nothing_is_not_given_the_links_of_its_user(
@@ -385,4 +421,7 @@ def test_link_whose_creator_lost_all_rules_cannot_be_transferred(
     made = share("/docs", token=key["key"])
     call.json("PATCH", f"/system/users/{key['user_id']}", json={"rules": []})
     taken = call("PATCH", f"/auth/keys/admin/{made['key_id']}", json={"user_id": str(ROOT)})
-    assert (request_as_visitor(call, f"{made['url']}/closed").status_code, taken.status_code) == (404, 409)
+    assert (request_as_visitor(call, f"{made['url']}/closed").status_code, taken.status_code) == (
+        404,
+        409,
+    )

@@ -4,7 +4,7 @@ import pytest
 
 from tests.api.asking import later, put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import CreateLink, request_as_visitor, newest_link
+from tests.api.public_links.conftest import CreateLink, newest_link, request_as_visitor
 from tests.support.repositories import put_many
 
 EACH_ROUTE = pytest.mark.parametrize("route", ["webdav", "api", "batch"])

@@ -22,7 +22,9 @@ def test_a_file_that_was_moved_to_a_trash_directory_is_not_served(
         assert request_as_visitor(call, f"{url}/{below}", JSON).status_code == 404
     [deep] = request_as_visitor(call, url, JSON).json()["items"]
     assert (deep["name"], deep["files"], deep["size"]) == ("deep", 1, 1)
-    assert [one["name"] for one in request_as_visitor(call, f"{url}/deep", JSON).json()["items"]] == ["kept"]
+    assert [
+        one["name"] for one in request_as_visitor(call, f"{url}/deep", JSON).json()["items"]
+    ] == ["kept"]
     archive = ZipFile(BytesIO(request_as_visitor(call, f"{url}?download=1").content))
     assert archive.namelist() == ["d/", "d/deep/", "d/deep/kept"]
 

@@ -23,13 +23,17 @@ def url(call: Browser, share: CreateLink) -> str:
     return str(share("/inbox", hand_in=True, space=SPACE)["url"])
 
 
-def upload_in_pieces(call: Browser, url: str, data: bytes, *, fails: bool, step: int = 300_000) -> int:
+def upload_in_pieces(
+    call: Browser, url: str, data: bytes, *, fails: bool, step: int = 300_000
+) -> int:
     async def pieces() -> AsyncIterator[bytes]:
         for at in range(0, len(data), step):
             yield data[at : at + step]
 
     headers = WRONG_CHECKSUM if fails else {}
-    return request_as_visitor(call, f"{url}/film", method="PUT", content=pieces(), headers=headers).status_code
+    return request_as_visitor(
+        call, f"{url}/film", method="PUT", content=pieces(), headers=headers
+    ).status_code
 
 
 @pytest.mark.parametrize("size", [9 * MIB, MIB - 1])
@@ -37,12 +41,17 @@ def test_failed_uploads_fill_no_more_disk_than_the_link_allows(
     call: Browser, url: str, share: CreateLink, size: int
 ) -> None:
     attempts = range(4 * SPACE // size)
-    statuses = [upload_in_pieces(call, url, Random(n).randbytes(size), fails=True) for n in attempts]
+    statuses = [
+        upload_in_pieces(call, url, Random(n).randbytes(size), fails=True) for n in attempts
+    ]
     assert (statuses[0], statuses[-1]) == (400, 413)
     call.repository.store.flush()
     assert call.repository.store.sizes().chunk_bytes < SPACE + 17 * MIB
 
-    assert upload_in_pieces(call, share("/inbox", hand_in=True)["url"], bytes(size), fails=False) == 201
+    assert (
+        upload_in_pieces(call, share("/inbox", hand_in=True)["url"], bytes(size), fails=False)
+        == 201
+    )
     call.here.wait(GRACE_MS + 1)
     assert upload_in_pieces(call, url, bytes(size), fails=False) == 201
 
@@ -59,7 +68,10 @@ def test_an_upload_is_at_most_64_directories_deep(call: Browser, url: str) -> No
     refused = request_as_visitor(call, url + "/a" * 65 + "/f", method="PUT", content=b"x")
     assert (refused.status_code, "64" in refused.text) == (400, True)
     assert not files(call.repository)
-    assert request_as_visitor(call, url + "/a" * 64 + "/f", method="PUT", content=b"x").status_code == 201
+    assert (
+        request_as_visitor(call, url + "/a" * 64 + "/f", method="PUT", content=b"x").status_code
+        == 201
+    )
 
 
 def test_a_taken_name_does_not_cost_a_lookup_for_each_earlier_upload(

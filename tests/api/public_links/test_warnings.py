@@ -12,7 +12,9 @@ def make_key(call: Browser, label: str, *rules: tuple[str, str]) -> str:
     return str(call.json("POST", "/auth/keys", json=body)["key"])
 
 
-def test_an_upload_link_names_the_links_and_keys_that_can_read(call: Browser, share: CreateLink) -> None:
+def test_an_upload_link_names_the_links_and_keys_that_can_read(
+    call: Browser, share: CreateLink
+) -> None:
     fill(call, "/docs/inbox/a", "/photos/a")
     assert "warnings" not in share("/docs/inbox", hand_in=True)
     share("/photos")
@@ -36,7 +38,9 @@ def test_a_download_link_names_the_upload_links_below_it(call: Browser, share: C
     ]
 
 
-def test_a_limited_key_learns_nothing_of_other_keys_and_links(call: Browser, share: CreateLink) -> None:
+def test_a_limited_key_learns_nothing_of_other_keys_and_links(
+    call: Browser, share: CreateLink
+) -> None:
     fill(call, "/docs/inbox/a")
     token = make_key(call, "mine", ("/docs{,/**}", "crudl---"))
     before = share("/docs/inbox", token, hand_in=True)["warnings"]

@@ -112,7 +112,9 @@ async def test_stream_can_be_resumed_from_any_event(there: Served) -> None:
         await write(there, f"/{at}")
     async with open_query_stream(there) as stream:
         await read_events(stream, 5)
-        await request_json(there, "POST", "/files/copy", json={"paths": ["/0", "/1"], "destination": "/d"})
+        await request_json(
+            there, "POST", "/files/copy", json={"paths": ["/0", "/1"], "destination": "/d"}
+        )
         await read_events(stream, 3)
         await request_json(there, "DELETE", "/files/2")
         await read_events(stream, 1)
@@ -302,7 +304,10 @@ async def test_stream_ends_when_its_key_is_revoked_or_the_node_stops(
     ("query", "asked", "status"),
     [
         ("", {"path": "/none"}, 404),
-        *[("", query_fields, 400) for query_fields in ({"sort": "size"}, {"limit": 5}, {"after": "/a"})],
+        *[
+            ("", query_fields, 400)
+            for query_fields in ({"sort": "size"}, {"limit": 5}, {"after": "/a"})
+        ],
         *[(query, {}, 400) for query in ("?fork=apart", "?snapshot=kept")],
     ],
 )

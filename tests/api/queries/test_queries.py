@@ -27,7 +27,9 @@ def create_files(call: Browser, sizes: dict[str, int]) -> None:
 
 
 def query_pages(call: Browser, **query_fields: object) -> list[list[Any]]:
-    responses = pages(lambda after: call("POST", "/query", json={**query_fields, "after": after}), None)
+    responses = pages(
+        lambda after: call("POST", "/query", json={**query_fields, "after": after}), None
+    )
     return [page["items"] for page in responses]
 
 
@@ -35,26 +37,29 @@ def post_query(call: Browser, token: str | None = None, **query_fields: object) 
     return call.json("POST", "/query", json=query_fields, token=token)
 
 
-def found(call: Browser, token: str | None = None, **query_fields: object) -> list[str]:
+def matching_paths(call: Browser, token: str | None = None, **query_fields: object) -> list[str]:
     return [item["path"] for item in post_query(call, token, **query_fields)["items"]]
 
 
 def test_all_filters_must_match(call: Browser) -> None:
     create_files(call, FILES)
     link(call, "/d/l", "c.txt")
-    assert found(call, glob="/d*") == ["/d", "/d!"]
-    assert set(found(call)) == {*FILES, "/d", "/d/e", "/d/l", "/d!"}
-    assert found(call, path="/d/e") == ["/d/e/f.txt", "/d/e/g.json"]
-    assert found(call, glob="*.txt", path="d") == ["/d/c.txt", "/d/e/f.txt"]
-    assert found(call, glob="/d/*.txt") == ["/d/c.txt"]
-    assert found(call, type="folder") == ["/d", "/d/e", "/d!"]
-    assert found(call, type="symlink") == ["/d/l"]
-    assert found(call, type="IMAGE/*") == ["/d/B.jpg"]
-    assert found(call, type="file", size={"min": 7, "max": 30}) == ["/d/B.jpg", "/d/e/g.json"]
-    assert found(call, size={"max": 5}) == ["/a.txt", "/d/c.txt", "/d!/h.txt"]
-    texts = found(call, mtime={"min": 1001, "max": 1003}, type="text/*")
+    assert matching_paths(call, glob="/d*") == ["/d", "/d!"]
+    assert set(matching_paths(call)) == {*FILES, "/d", "/d/e", "/d/l", "/d!"}
+    assert matching_paths(call, path="/d/e") == ["/d/e/f.txt", "/d/e/g.json"]
+    assert matching_paths(call, glob="*.txt", path="d") == ["/d/c.txt", "/d/e/f.txt"]
+    assert matching_paths(call, glob="/d/*.txt") == ["/d/c.txt"]
+    assert matching_paths(call, type="folder") == ["/d", "/d/e", "/d!"]
+    assert matching_paths(call, type="symlink") == ["/d/l"]
+    assert matching_paths(call, type="IMAGE/*") == ["/d/B.jpg"]
+    assert matching_paths(call, type="file", size={"min": 7, "max": 30}) == [
+        "/d/B.jpg",
+        "/d/e/g.json",
+    ]
+    assert matching_paths(call, size={"max": 5}) == ["/a.txt", "/d/c.txt", "/d!/h.txt"]
+    texts = matching_paths(call, mtime={"min": 1001, "max": 1003}, type="text/*")
     assert texts == ["/d/c.txt", "/d/e/f.txt"]
-    assert found(call, order="desc") == found(call)[::-1]
+    assert matching_paths(call, order="desc") == matching_paths(call)[::-1]
     assert post_query(call, path="/d/e")["items"] == call.json("GET", "/files/d/e")["items"]
 
 
@@ -63,7 +68,7 @@ def test_created_at_and_updated_at_filters_match_the_reported_values(call: Brows
     items = post_query(call, type="file")["items"]
     for fact in ("created_at", "updated_at"):
         one = items[2][fact]
-        assert found(call, **{fact: {"min": one, "max": one}}, type="file") == [
+        assert matching_paths(call, **{fact: {"min": one, "max": one}}, type="file") == [
             item["path"] for item in items if item[fact] == one
         ]
 
@@ -111,7 +116,9 @@ def test_one_walk_serves_many_pages_even_beyond_the_sort_cache(
     create_files(call, {f"/{number}": number * 7 % 24 for number in range(24)})
     for order in ("asc", "desc"):
         with patch.object(View, "walk", autospec=True, side_effect=View.walk) as walk:
-            sizes = [item["size"] for [item] in query_pages(call, sort="size", order=order, limit=1)]
+            sizes = [
+                item["size"] for [item] in query_pages(call, sort="size", order=order, limit=1)
+            ]
         assert sizes == sorted(range(24), reverse=order == "desc")
         assert walk.call_count <= 12, order
 
@@ -122,9 +129,15 @@ def test_one_walk_serves_many_pages_even_beyond_the_sort_cache(
         *[({"type": kind}, 400) for kind in ("dir", "")],
         ({"type": "folder", "size": {"min": 1}}, 400),
         *[({"glob": glob}, 400) for glob in ("[a", "docs/*")],
-        *[(query_fields, 400) for query_fields in ({"path": "../x"}, {"limit": 0}, {"after": "3/a"})],
+        *[
+            (query_fields, 400)
+            for query_fields in ({"path": "../x"}, {"limit": 0}, {"after": "3/a"})
+        ],
         *[({"after": after, "sort": "size"}, 400) for after in ("/a", "x", "9" * 22 + "/a")],
-        *[(query_fields, 422) for query_fields in ({"sort": "colour"}, {"size": 5}, {"size": {"least": 5}})],
+        *[
+            (query_fields, 422)
+            for query_fields in ({"sort": "colour"}, {"size": 5}, {"size": {"least": 5}})
+        ],
         *[({"path": path}, 404) for path in ("/none", "/a", "/.aeordb-system")],
     ],
     ids=str,
@@ -150,12 +163,20 @@ def test_snapshots_and_forks_can_be_queried(call: Browser) -> None:
 
 
 def test_a_key_finds_what_it_may_list_and_read(call: Browser) -> None:
-    create_files(call, {"/open/a": 1, "/open/in/b": 2, "/open/shut/c": 3, "/open/seen/d": 4, "/e": 5})
+    create_files(
+        call, {"/open/a": 1, "/open/in/b": 2, "/open/shut/c": 3, "/open/seen/d": 4, "/e": 5}
+    )
     hidden, names_only = ("/open/shut{,/**}", "--------"), ("/open/seen/**", "----l---")
     key = call.here.key(hidden, names_only, ("/open/**", "-r--l---"))
-    assert found(call, key) == ["/open", "/open/a", "/open/in", "/open/in/b", "/open/seen"]
+    assert matching_paths(call, key) == [
+        "/open",
+        "/open/a",
+        "/open/in",
+        "/open/in/b",
+        "/open/seen",
+    ]
     by_size = ["/open", "/open/in", "/open/seen", "/open/a", "/open/in/b"]
-    assert found(call, key, sort="size") == by_size
+    assert matching_paths(call, key, sort="size") == by_size
     page = post_query(call, key, limit=5)
     assert (page["next"], page["items"][1]["effective_permissions"]) == (None, "-r--l---")
 
@@ -170,9 +191,9 @@ def test_long_walk_is_subject_to_the_concurrency_limit(
     monkeypatch.setattr(
         type(call.here.node.limits.walks), "run", lambda _, *walk: turns.append(1) or run(*walk)
     )
-    assert found(call, limit=1) == ["/0"]
+    assert matching_paths(call, limit=1) == ["/0"]
     assert turns == []
-    assert found(call, size={"min": 9}, limit=1) == ["/9"]
+    assert matching_paths(call, size={"min": 9}, limit=1) == ["/9"]
     assert turns == [1]
 
 
