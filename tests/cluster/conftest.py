@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from aeorsync.cluster.connections import peer_connection as link_module
+from aeorsync.cluster.connections import peer_connection as peer_connection_module
 from aeorsync.cluster.connections import session
 from aeorsync.storage.repository import Repository
 from tests.cluster.pairs import B, C, Network
@@ -45,4 +45,4 @@ def network(ours: Repository, peer: FakePeer, third: FakePeer) -> Network:
 def short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(session, "HONEYMOON_RETRY_S", 0.01)
     monkeypatch.setattr(session, "BACK_OFF_S", 0.002)
-    monkeypatch.setattr(link_module, "MIN_RETRY_S", 0.001)
+    monkeypatch.setattr(peer_connection_module, "MIN_RETRY_S", 0.001)

@@ -68,20 +68,20 @@ async def linked(
     )
     record = PeerConnectionRecord(id=1, address=ADDRESS, **terms)
     PeerConnectionStore(ours).save(record)
-    link = PeerConnection(site, record, claim)
-    async with in_background(keep_connected(link, nowhere, versionless_peers(ours))):
-        yield link
+    connection = PeerConnection(site, record, claim)
+    async with in_background(keep_connected(connection, nowhere, versionless_peers(ours))):
+        yield connection
 
 
-def status(link: PeerConnection) -> SyncStatus:
+def status(connection: PeerConnection) -> SyncStatus:
     """Return the sync status of a peer connection."""
-    return link.peer_state().sync_status
+    return connection.peer_state().sync_status
 
 
-async def settled(link: PeerConnection, peer: FakePeer) -> None:
+async def settled(connection: PeerConnection, peer: FakePeer) -> None:
     """Wait until the connection listens to the peer and has no pending cycle."""
-    await until(lambda: link.is_active and peer.listeners)
-    await link.wait_for_pull()
+    await until(lambda: connection.is_active and peer.listeners)
+    await connection.wait_for_pull()
 
 
 async def arrived(repository: Repository, path: str) -> None:

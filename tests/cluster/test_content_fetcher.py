@@ -35,7 +35,7 @@ def damaged(repository: Repository) -> Repository:
     return repository
 
 
-def source(ours: Repository, *peers: FakePeer) -> ContentFetcher:
+def make_fetcher(ours: Repository, *peers: FakePeer) -> ContentFetcher:
     remotes = [peer.remote() for peer in peers]
     return ContentFetcher(ours, lambda: remotes)
 
@@ -49,9 +49,11 @@ async def test_chunk_comes_from_the_first_peer_that_has_a_valid_copy(
     damaged(ours)
     put(theirs, "/other", b"precious")
     liar = FakePeer(theirs, chunk=lambda chunk: encode_chunk(chunk.id, Codec.RAW, 4, b"lies"))
-    assert not await source(ours, liar).fetch_chunks([NAME])
+    assert not await make_fetcher(ours, liar).fetch_chunks([NAME])
     assert ours.missing_chunks([NAME]) == {NAME}
-    assert await source(ours, third, FakePeer(theirs, down=True), liar, peer).fetch_chunks([NAME])
+    assert await make_fetcher(ours, third, FakePeer(theirs, down=True), liar, peer).fetch_chunks(
+        [NAME]
+    )
     assert files(ours) == {"/a": b"precious"}
     assert peer.requests_to("/sync/chunks")[0].headers["x-aeorsync-chunks"] == "held"
 
@@ -63,11 +65,11 @@ def test_read_skips_a_stalled_peer_and_times_out(
     monkeypatch.setattr(source_module, "TIMEOUT_S", 0.05)
     damaged(ours)
     peer.hang.add("/sync/chunks")
-    assert not run(source(ours, peer).fetch_chunks([NAME]))
-    assert not run(source(ours).fetch_chunks([NAME]))
+    assert not run(make_fetcher(ours, peer).fetch_chunks([NAME]))
+    assert not run(make_fetcher(ours).fetch_chunks([NAME]))
     monkeypatch.setattr(source_module, "TIMEOUT_S", 20)
     put(theirs, "/a", b"precious")
-    assert run(source(ours, peer, FakePeer(theirs)).fetch_chunks([NAME]))
+    assert run(make_fetcher(ours, peer, FakePeer(theirs)).fetch_chunks([NAME]))
 
 
 async def test_connection_closed_during_a_file_fetch_is_skipped(
@@ -87,7 +89,7 @@ async def test_damaged_chunk_is_refetched_in_the_background_after_a_restart(
     damaged(open_repository(tmp_path)).close()
     with closing(open_repository(tmp_path)) as ours:
         assert ours.lost_chunks.list_to_fetch(10) == [NAME]
-        async with in_background(source(ours, peer).run()):
+        async with in_background(make_fetcher(ours, peer).run()):
             await until(lambda: not ours.missing_chunks([NAME]))
         assert (ours.lost_chunks.list_to_fetch(10), LOST_CHUNKS.all(ours)) == ([], {})
     with closing(open_repository(tmp_path)) as ours:
@@ -117,7 +119,7 @@ async def test_unavailable_chunk_is_retried_with_backoff_and_then_forgotten(
     monkeypatch.setattr(source_module, "RESTORE_PAUSE_S", 0.01)
     clock, began = FakeClock(), time.monotonic()
     with closing(damaged(memory_repository(node=1, wall=clock))) as ours:
-        async with in_background(source(ours, peer).run()):
+        async with in_background(make_fetcher(ours, peer).run()):
             await until(lambda: peer.count("/sync/chunks") >= 5)
         assert time.monotonic() - began > 0.14  # at least 10, 20, 40 and 80 ms
         clock.now += 8 * 24 * 3_600_000
@@ -127,7 +129,7 @@ async def test_unavailable_chunk_is_retried_with_backoff_and_then_forgotten(
 # Chunks stored on other nodes
 
 
-class Lender:
+class DisconnectingPeer:
     """A node that holds some chunks and disconnects after sending them."""
 
     address = "http://peer"
@@ -150,7 +152,9 @@ class Lender:
 
 
 @asynccontextmanager
-async def borrowing(ours: Repository, lenders: list[Lender]) -> AsyncIterator[ContentFetcher]:
+async def partial_replica_fetcher(
+    ours: Repository, lenders: list[DisconnectingPeer]
+) -> AsyncIterator[ContentFetcher]:
     """Yield a fetcher for a node that stores only some of the files."""
     ours.placement = FakePlacement()
     borrower = ContentFetcher(ours, lambda: lenders)
@@ -162,9 +166,9 @@ async def test_chunks_from_a_broken_connection_are_used_and_the_next_peer_sends_
     ours: Repository,
 ) -> None:
     first, second, *_ = BODIES
-    async with borrowing(ours, lenders := [Lender(first)]) as borrower:
+    async with partial_replica_fetcher(ours, lenders := [DisconnectingPeer(first)]) as borrower:
         assert await borrower.fetch_chunks([first])
-        lenders.append(Lender(second))
+        lenders.append(DisconnectingPeer(second))
         assert all(
             await asyncio.gather(
                 borrower.fetch_chunks([second]), borrower.fetch_chunks([first, second])
@@ -176,8 +180,8 @@ async def test_chunks_from_a_broken_connection_are_used_and_the_next_peer_sends_
 async def test_read_ahead_prefetches_a_bounded_number_of_chunks(
     ours: Repository,
 ) -> None:
-    lender, names = Lender(*BODIES), [*BODIES]
-    async with borrowing(ours, [lender]) as borrower:
+    lender, names = DisconnectingPeer(*BODIES), [*BODIES]
+    async with partial_replica_fetcher(ours, [lender]) as borrower:
         assert await borrower.fetch_chunks(names[:1], names[1:])
         await asyncio.sleep(0.05)
         asked = lender.asked
@@ -188,7 +192,9 @@ async def test_read_ahead_prefetches_a_bounded_number_of_chunks(
 
 async def test_damaged_borrowed_chunk_is_fetched_from_another_node(ours: Repository) -> None:
     name = next(iter(BODIES))
-    async with borrowing(ours, [Lender(name, is_damaged=True), Lender(name)]) as borrower:
+    async with partial_replica_fetcher(
+        ours, [DisconnectingPeer(name, is_damaged=True), DisconnectingPeer(name)]
+    ) as borrower:
         assert await borrower.fetch_chunks([name])
         with pytest.raises(LostChunkError):
             ours.plain_chunk(name)
@@ -202,7 +208,7 @@ async def test_repaired_chunk_is_stored_while_other_chunks_are_only_borrowed(
     lost, other, *_ = BODIES
     ours.store_bytes(BODIES[lost])
     lose(ours.store, [lost])
-    async with borrowing(ours, [Lender(lost, other)]) as borrower:
+    async with partial_replica_fetcher(ours, [DisconnectingPeer(lost, other)]) as borrower:
         assert await borrower.fetch_chunks([lost, other])
     assert (ours.missing_chunks([lost, other]), ours.plain_chunk(other)) == (
         {other},

@@ -110,7 +110,7 @@ globs = st.builds(
 
 
 @pytest.fixture(scope="module")
-def filled():
+def filled_repository():
     repository = memory_repository()
     put_many(repository, TREE)
     yield repository
@@ -127,15 +127,15 @@ def listing(repository, wanted: Filter) -> list[list[bytes]]:
 
 @settings(max_examples=200)
 @given(st.lists(globs, min_size=1, max_size=3), st.sampled_from([1, 3, 1000]))
-def test_listing_returns_each_glob_match_once_and_in_order(filled, texts, scan) -> None:
+def test_listing_returns_each_glob_match_once_and_in_order(filled_repository, texts, scan) -> None:
     wanted = Filter.parse(texts)
-    with filled.view() as view:
+    with filled_repository.view() as view:
         expected = [key for key, _ in view.walk() if wanted.passes(from_key(key))]
     with mock.patch.object(feed, "MAX_ROWS_PER_PAGE", scan):
-        assert [key for page in listing(filled, wanted) for key in page] == expected
+        assert [key for page in listing(filled_repository, wanted) for key in page] == expected
 
 
-def test_folder_listing_does_not_scan_the_rest_of_the_tree(filled) -> None:
+def test_folder_listing_does_not_scan_the_rest_of_the_tree(filled_repository) -> None:
     with mock.patch.object(feed, "MAX_ROWS_PER_PAGE", 6):
-        pages = listing(filled, Filter.parse(["/b", "/b/**"]))
+        pages = listing(filled_repository, Filter.parse(["/b", "/b/**"]))
     assert pages == [[b"b", b"b\0a", b"b\0ab", b"b\0ab\0x", b"b\0b"]]

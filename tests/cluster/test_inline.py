@@ -31,7 +31,7 @@ def chunks_in(frames: bytes) -> list[Chunk]:
     return [parse_chunk(frame.payload) for frame in found if frame.kind is framing.Kind.CHUNK]
 
 
-def along(repository: Repository, root: str | None, since: int | None = 0) -> list[Chunk]:
+def inline_chunks(repository: Repository, root: str | None, since: int | None = 0) -> list[Chunk]:
     """Return the inline chunks of a diff after ``since``, for a reader with ``root``."""
     place = None if since is None else Cursor(repository.epoch, since)
     sieve = ReaderFilter(shows_system=True, includes_tombstones=True)
@@ -41,7 +41,7 @@ def along(repository: Repository, root: str | None, since: int | None = 0) -> li
 
 
 @pytest.fixture
-def known(ours: Repository, theirs: Repository, peer: FakePeer) -> FakePeer:
+def synced_peer(ours: Repository, theirs: Repository, peer: FakePeer) -> FakePeer:
     """Return a peer whose changes have all been pulled."""
     put(theirs, "/before", b"before")
     cycle(ours, peer)
@@ -51,44 +51,47 @@ def known(ours: Repository, theirs: Repository, peer: FakePeer) -> FakePeer:
 
 
 def test_inline_file_arrives_in_one_request_and_is_stored_once(
-    ours: Repository, theirs: Repository, known: FakePeer
+    ours: Repository, theirs: Repository, synced_peer: FakePeer
 ) -> None:
     root = ours.head.root.hex()
-    send_inline(known, *inline_frames(theirs, [put(theirs, "/f", b"small").content]))
-    report = cycle(ours, known)
+    send_inline(synced_peer, *inline_frames(theirs, [put(theirs, "/f", b"small").content]))
+    report = cycle(ours, synced_peer)
     assert (report.chunks, report.bytes, report.changed) == (1, 5, 1)
     put(theirs, "/copy", b"small")
-    assert cycle(ours, known).chunks == 0
+    assert cycle(ours, synced_peer).chunks == 0
     assert get(ours, "/f") == get(ours, "/copy") == b"small"
-    assert [request.path for request in known.requests] == ["/sync/diff"] * 2
-    assert (known.requests[0].query, ours.head.root) == (f"along={root[:16]}", theirs.head.root)
+    assert [request.path for request in synced_peer.requests] == ["/sync/diff"] * 2
+    assert (synced_peer.requests[0].query, ours.head.root) == (
+        f"along={root[:16]}",
+        theirs.head.root,
+    )
 
 
 def test_file_that_was_not_inlined_is_requested(
-    ours: Repository, theirs: Repository, known: FakePeer
+    ours: Repository, theirs: Repository, synced_peer: FakePeer
 ) -> None:
-    send_inline(known, *inline_frames(theirs, [put(theirs, "/f", b"small").content]))
+    send_inline(synced_peer, *inline_frames(theirs, [put(theirs, "/f", b"small").content]))
     put(theirs, "/g", random_bytes(10_000))
-    assert (cycle(ours, known).chunks, known.count("/sync/chunks")) == (2, 1)
+    assert (cycle(ours, synced_peer).chunks, synced_peer.count("/sync/chunks")) == (2, 1)
     assert (get(ours, "/f"), get(ours, "/g")) == (b"small", random_bytes(10_000))
 
 
 def test_corrupt_inline_chunk_is_never_stored(
-    ours: Repository, theirs: Repository, known: FakePeer
+    ours: Repository, theirs: Repository, synced_peer: FakePeer
 ) -> None:
     put(theirs, "/f", b"small")
-    send_inline(known, encode_chunk(chunk_id(b"small"), Codec.RAW, 5, b"smalk"))
-    cycle(ours, known)
-    assert (get(ours, "/f"), known.count("/sync/chunks")) == (b"small", 1)
+    send_inline(synced_peer, encode_chunk(chunk_id(b"small"), Codec.RAW, 5, b"smalk"))
+    cycle(ours, synced_peer)
+    assert (get(ours, "/f"), synced_peer.count("/sync/chunks")) == (b"small", 1)
 
 
 def test_inline_chunk_that_belongs_to_no_file_is_discarded(
-    ours: Repository, theirs: Repository, known: FakePeer
+    ours: Repository, theirs: Repository, synced_peer: FakePeer
 ) -> None:
     put(theirs, "/f", b"small")
-    before, known.withheld = ours.head.root, {chunk_id(b"small")}
-    send_inline(known, encode_chunk(chunk_id(b"other"), Codec.RAW, 5, b"other"))
-    assert (cycle(ours, known).problem_count, ours.head.root) == (1, before)
+    before, synced_peer.withheld = ours.head.root, {chunk_id(b"small")}
+    send_inline(synced_peer, encode_chunk(chunk_id(b"other"), Codec.RAW, 5, b"other"))
+    assert (cycle(ours, synced_peer).problem_count, ours.head.root) == (1, before)
     assert ours.missing_chunks([chunk_id(b"other")]), "nobody needs it, so it is not kept"
 
 
@@ -116,25 +119,27 @@ def test_all_inline_files_are_verified_however_many_there_are(
 
 
 def test_only_recent_local_writes_are_inlined(
-    ours: Repository, theirs: Repository, known: FakePeer
+    ours: Repository, theirs: Repository, synced_peer: FakePeer
 ) -> None:
     seq = theirs.head.seq
     put(theirs, "/f", b"small")
-    assert [chunk.id for chunk in along(theirs, "", seq)] == [chunk_id(b"small")]
-    assert along(theirs, None, seq) == [], "who did not ask is sent nothing"
-    assert along(theirs, theirs.head.root.hex()[:16], seq) == [], "who has the tree has the file"
-    assert along(theirs, "0" * 16, theirs.head.seq) == []
-    cycle(ours, known)
-    assert along(ours, "0" * 16) == [], "what came from a peer is asked for"
-    assert along(theirs, "0" * 16, None) == [], "nor a listing"
+    assert [chunk.id for chunk in inline_chunks(theirs, "", seq)] == [chunk_id(b"small")]
+    assert inline_chunks(theirs, None, seq) == [], "who did not ask is sent nothing"
+    assert inline_chunks(theirs, theirs.head.root.hex()[:16], seq) == [], (
+        "who has the tree has the file"
+    )
+    assert inline_chunks(theirs, "0" * 16, theirs.head.seq) == []
+    cycle(ours, synced_peer)
+    assert inline_chunks(ours, "0" * 16) == [], "what came from a peer is asked for"
+    assert inline_chunks(theirs, "0" * 16, None) == [], "nor a listing"
 
 
 def test_inlining_is_limited_by_file_size_and_count(theirs: Repository) -> None:
     seq = theirs.head.seq
     put(theirs, "/large", random_bytes(MAX_INLINE_BYTES + 1))
-    assert along(theirs, "", seq) == []
+    assert inline_chunks(theirs, "", seq) == []
     put(theirs, "/largest", random_bytes(MAX_INLINE_BYTES, 2))
-    assert len(along(theirs, "", seq)) == 1
+    assert len(inline_chunks(theirs, "", seq)) == 1
     for number in range(2 * INLINE_FILE_LIMIT):
         put(theirs, f"/many{number}", b"%d" % number)
-    assert len(along(theirs, "", seq)) < 2 * INLINE_FILE_LIMIT
+    assert len(inline_chunks(theirs, "", seq)) < 2 * INLINE_FILE_LIMIT

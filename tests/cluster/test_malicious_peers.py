@@ -33,7 +33,7 @@ GOOD = {"/good": b"good", "/large": random_bytes(300_000)}
 
 
 @pytest.fixture
-def liar(theirs: Repository, peer: FakePeer) -> FakePeer:
+def malicious_peer(theirs: Repository, peer: FakePeer) -> FakePeer:
     put(theirs, "/good", GOOD["/good"])
     put_large(theirs, "/large", GOOD["/large"])
     return peer
@@ -67,10 +67,10 @@ def content(**changes: object) -> Content:
     return replace(version().content, **changes)
 
 
-def tell(liar: FakePeer, *lies: KeyedEntry) -> None:
+def send_invalid_entries(malicious_peer: FakePeer, *lies: KeyedEntry) -> None:
     """Make the peer send invalid entries around the valid ones, and store their content."""
-    liar.repository.store_bytes(b"bad")
-    liar.items = lambda items: [*lies, *items, *lies]
+    malicious_peer.repository.store_bytes(b"bad")
+    malicious_peer.items = lambda items: [*lies, *items, *lies]
 
 
 LIES: dict[str, KeyedEntry] = {
@@ -115,12 +115,12 @@ LIES: dict[str, KeyedEntry] = {
 
 @pytest.mark.parametrize("lie", LIES.values(), ids=LIES)
 def test_invalid_entry_is_a_problem_and_the_others_are_applied(
-    ours: Repository, theirs: Repository, liar: FakePeer, lie: KeyedEntry
+    ours: Repository, theirs: Repository, malicious_peer: FakePeer, lie: KeyedEntry
 ) -> None:
-    tell(liar, lie)
-    report = cycle(ours, liar)
+    send_invalid_entries(malicious_peer, lie)
+    report = cycle(ours, malicious_peer)
     assert (files(ours), ours.head.root) == (GOOD, theirs.head.root)
-    assert (report.problem_count, recorded(ours, liar)) == (2, None)
+    assert (report.problem_count, recorded(ours, malicious_peer)) == (2, None)
     assert report.problem_summary.isprintable()
 
 
@@ -128,7 +128,7 @@ def test_invalid_entry_is_a_problem_and_the_others_are_applied(
 def test_invalid_entry_is_rejected_even_with_inline_content(
     ours: Repository, theirs: Repository, peer: FakePeer, lie: KeyedEntry
 ) -> None:
-    tell(peer, lie)
+    send_invalid_entries(peer, lie)
     small = encode_chunk(chunk_id(b"bad"), Codec.RAW, 3, b"bad")
     peer.frames = lambda name, told: [*told[:-1], small, told[-1]] if name == "diff" else told
     assert cycle(ours, peer, ahead="feed:0:0").problem_count == 2
@@ -136,36 +136,38 @@ def test_invalid_entry_is_rejected_even_with_inline_content(
 
 
 def test_rejected_entry_is_retried_and_accepted_once_it_is_valid(
-    ours: Repository, theirs: Repository, liar: FakePeer
+    ours: Repository, theirs: Repository, malicious_peer: FakePeer
 ) -> None:
     put(theirs, "/late", b"late")
-    liar.withheld = {chunk_id(b"late")}
-    [problem] = cycle(ours, liar).problems
+    malicious_peer.withheld = {chunk_id(b"late")}
+    [problem] = cycle(ours, malicious_peer).problems
     assert (problem.path, files(ours)) == ("/late", GOOD)
     assert "does not hold" in problem.text
-    liar.withheld.clear()
-    assert not cycle(ours, liar).is_partial
+    malicious_peer.withheld.clear()
+    assert not cycle(ours, malicious_peer).is_partial
     assert files(ours) == {**GOOD, "/late": b"late"}
-    assert recorded(ours, liar) is not None
+    assert recorded(ours, malicious_peer) is not None
 
 
 def test_pages_after_a_partial_page_are_applied_but_the_cursor_stays(
-    ours: Repository, liar: FakePeer
+    ours: Repository, malicious_peer: FakePeer
 ) -> None:
-    liar.page_size = 1
-    liar.items = lambda items: [*items, item(kind=9)] if liar.count("/sync/diff") == 2 else items
-    report = cycle(ours, liar)
+    malicious_peer.page_size = 1
+    malicious_peer.items = lambda items: (
+        [*items, item(kind=9)] if malicious_peer.count("/sync/diff") == 2 else items
+    )
+    report = cycle(ours, malicious_peer)
     assert (files(ours), report.problem_count, report.final_cursor) == (GOOD, 1, "feed:2:0")
-    assert recorded(ours, liar).cursor.startswith("list:1:")
+    assert recorded(ours, malicious_peer).cursor.startswith("list:1:")
 
 
-def test_key_sent_twice_is_merged(ours: Repository, liar: FakePeer) -> None:
+def test_key_sent_twice_is_merged(ours: Repository, malicious_peer: FakePeer) -> None:
     first = item(b"twice", text=b"one")
     second = item(b"twice", text=b"two", n=2, incarnation=78)
     for text in (b"one", b"two"):
-        liar.repository.store_bytes(text)
-    liar.items = lambda items: [first, *items, second, first]
-    report = cycle(ours, liar)
+        malicious_peer.repository.store_bytes(text)
+    malicious_peer.items = lambda items: [first, *items, second, first]
+    report = cycle(ours, malicious_peer)
     assert not report.is_partial
     [conflict] = ours.conflicts()
     assert len(conflict.entry.versions) == 2
@@ -174,10 +176,10 @@ def test_key_sent_twice_is_merged(ours: Repository, liar: FakePeer) -> None:
 @pytest.mark.parametrize("lie", ["flipped", "bomb", "quiet bomb", "other size"])
 @pytest.mark.parametrize("victim", GOOD)
 def test_chunk_that_does_not_match_its_hash_is_not_stored(
-    ours: Repository, liar: FakePeer, lie: str, victim: str
+    ours: Repository, malicious_peer: FakePeer, lie: str, victim: str
 ) -> None:
-    name, honest = ids_of(liar.repository, victim)[0], liar.chunk
-    data = liar.repository.plain_chunk(name)
+    name, honest = ids_of(malicious_peer.repository, victim)[0], malicious_peer.chunk
+    data = malicious_peer.repository.plain_chunk(name)
     quiet = zstandard.ZstdCompressor(write_content_size=False)
     wrong = {
         "flipped": (Codec.RAW, len(data), bytes([data[0] ^ 1]) + data[1:]),
@@ -185,8 +187,10 @@ def test_chunk_that_does_not_match_its_hash_is_not_stored(
         "quiet bomb": (Codec.ZSTD, len(data), quiet.compress(bytes(8 * MAX_CHUNK))),
         "other size": (Codec.ZSTD, len(data) - 1, zstandard.compress(data)),
     }[lie]
-    liar.chunk = lambda chunk: encode_chunk(name, *wrong) if chunk.id == name else honest(chunk)
-    assert [problem.path for problem in cycle(ours, liar).problems] == [victim]
+    malicious_peer.chunk = lambda chunk: (
+        encode_chunk(name, *wrong) if chunk.id == name else honest(chunk)
+    )
+    assert [problem.path for problem in cycle(ours, malicious_peer).problems] == [victim]
     assert files(ours) == {path: data for path, data in GOOD.items() if path != victim}
     assert ours.missing_chunks([name]) == {name}
 
@@ -194,29 +198,34 @@ def test_chunk_that_does_not_match_its_hash_is_not_stored(
 # Forged contents
 
 
-def refused(ours: Repository, liar: FakePeer, forged: Content) -> str:
+def rejection_reason(ours: Repository, malicious_peer: FakePeer, forged: Content) -> str:
     """Check that only the file with this content is rejected, and return the reason."""
-    tell(liar, item(content=forged))
-    report = cycle(ours, liar)
+    send_invalid_entries(malicious_peer, item(content=forged))
+    report = cycle(ours, malicious_peer)
     assert (report.problem_count, files(ours)) == (2, GOOD)
     return report.problems[0].text
 
 
-def piece(liar: FakePeer, body: bytes) -> bytes:
+def store_manifest_piece(malicious_peer: FakePeer, body: bytes) -> bytes:
     """Store a manifest piece on the peer and return its id."""
-    liar.repository.receive_chunks([StoredChunk(chunk_id(body), 0, len(body), body)])
+    malicious_peer.repository.receive_chunks([StoredChunk(chunk_id(body), 0, len(body), body)])
     return chunk_id(body)
 
 
-def manifest(liar: FakePeer, body: bytes, size: int) -> Content:
-    return Content(content_hash(b"bad"), size, 1, pack_references([(piece(liar, body), size)]))
+def manifest(malicious_peer: FakePeer, body: bytes, size: int) -> Content:
+    return Content(
+        content_hash(b"bad"),
+        size,
+        1,
+        pack_references([(store_manifest_piece(malicious_peer, body), size)]),
+    )
 
 
 def test_a_large_file_with_a_wrong_content_hash_is_not_applied(
-    ours: Repository, liar: FakePeer
+    ours: Repository, malicious_peer: FakePeer
 ) -> None:
-    forged = replace(content_of(liar.repository, "/large"), hash=bytes(32))
-    assert "content hash" in refused(ours, liar, forged)
+    forged = replace(content_of(malicious_peer.repository, "/large"), hash=bytes(32))
+    assert "content hash" in rejection_reason(ours, malicious_peer, forged)
 
 
 @pytest.mark.parametrize(
@@ -231,48 +240,55 @@ def test_a_large_file_with_a_wrong_content_hash_is_not_applied(
     ids=["empty", "torn", "does not add up", "too long", "overflows"],
 )
 def test_inconsistent_manifest_fails_only_its_own_file(
-    ours: Repository, liar: FakePeer, body: bytes
+    ours: Repository, malicious_peer: FakePeer, body: bytes
 ) -> None:
-    assert refused(ours, liar, manifest(liar, body, 129))
+    assert rejection_reason(ours, malicious_peer, manifest(malicious_peer, body, 129))
 
 
 def test_manifest_that_expands_to_billions_of_chunks_fails_only_its_own_file(
-    ours: Repository, liar: FakePeer
+    ours: Repository, malicious_peer: FakePeer
 ) -> None:
-    name, size = piece(liar, b"x"), 1
+    name, size = store_manifest_piece(malicious_peer, b"x"), 1
     for _ in range(4):
-        name, size = piece(liar, pack_references([(name, size)] * 128)), size * 128
+        name, size = (
+            store_manifest_piece(malicious_peer, pack_references([(name, size)] * 128)),
+            size * 128,
+        )
     # 8 GiB of one-byte chunks, which is within every size limit.
     forged = Content(bytes(32), size * 32, 4, pack_references([(name, size)] * 32))
-    assert "more chunks than any file needs" in refused(ours, liar, forged)
+    assert "more chunks than any file needs" in rejection_reason(ours, malicious_peer, forged)
     assert ours.chunks_to_fetch([forged]) == ({}, False)
 
 
 @pytest.mark.parametrize("depth", [0, 1])
 def test_zero_length_chunk_reference_is_rejected(
-    ours: Repository, liar: FakePeer, depth: int
+    ours: Repository, malicious_peer: FakePeer, depth: int
 ) -> None:
     refs = pack_references([(chunk_id(b"bad"), 3), (chunk_id(b""), 0)])
-    forged = manifest(liar, refs, 3) if depth else content(refs=refs)
-    assert "zero bytes" in refused(ours, liar, forged)
+    forged = manifest(malicious_peer, refs, 3) if depth else content(refs=refs)
+    assert "zero bytes" in rejection_reason(ours, malicious_peer, forged)
 
 
 def test_a_file_cut_into_too_many_chunks_is_refused(
-    ours: Repository, liar: FakePeer, monkeypatch: pytest.MonkeyPatch
+    ours: Repository, malicious_peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("aeorsync.cluster.pull.fetch.MAX_FILE_CHUNKS", 100)
     body = pack_references([(i.to_bytes(32), 1) for i in range(1, 102)])
-    assert "more chunks than any file needs" in refused(ours, liar, manifest(liar, body, 101))
-    assert all(len(request.body) < 100 * 32 for request in liar.requests_to("/sync/chunks"))
+    assert "more chunks than any file needs" in rejection_reason(
+        ours, malicious_peer, manifest(malicious_peer, body, 101)
+    )
+    assert all(
+        len(request.body) < 100 * 32 for request in malicious_peer.requests_to("/sync/chunks")
+    )
 
 
 def test_chunks_that_claim_to_be_huge_do_not_make_large_batches(
-    ours: Repository, liar: FakePeer
+    ours: Repository, malicious_peer: FakePeer
 ) -> None:
     huge = MAX_FILE // 40
     refs = pack_references([(i.to_bytes(32), huge) for i in range(1, 41)])
-    assert refused(ours, liar, Content(bytes(32), huge * 40, 0, refs))
-    sizes = [len(request.body) // 32 for request in liar.requests_to("/sync/chunks")]
+    assert rejection_reason(ours, malicious_peer, Content(bytes(32), huge * 40, 0, refs))
+    sizes = [len(request.body) // 32 for request in malicious_peer.requests_to("/sync/chunks")]
     assert max(sizes) * MAX_CHUNK <= BATCH_BYTES
     assert len(sizes) <= 4
 
@@ -291,14 +307,14 @@ BREAKS: dict[str, Callable[[list[bytes]], list[bytes]]] = {
 @pytest.mark.parametrize("part", ["diff", "chunks"])
 @pytest.mark.parametrize("lie", BREAKS)
 def test_broken_stream_ends_the_cycle_and_the_next_cycle_recovers(
-    ours: Repository, liar: FakePeer, part: str, lie: str
+    ours: Repository, malicious_peer: FakePeer, part: str, lie: str
 ) -> None:
-    liar.frames = lambda name, frames: BREAKS[lie](frames) if name == part else frames
+    malicious_peer.frames = lambda name, frames: BREAKS[lie](frames) if name == part else frames
     with pytest.raises(BadRequestError):
-        cycle(ours, liar)
+        cycle(ours, malicious_peer)
     assert files(ours) == {}
-    liar.frames = lambda _, frames: frames
-    assert not cycle(ours, liar).is_partial
+    malicious_peer.frames = lambda _, frames: frames
+    assert not cycle(ours, malicious_peer).is_partial
     assert files(ours) == GOOD
 
 
@@ -312,34 +328,39 @@ def test_broken_stream_ends_the_cycle_and_the_next_cycle_recovers(
 )
 def test_failure_of_one_worker_ends_the_cycle_with_its_error(
     ours: Repository,
-    liar: FakePeer,
+    malicious_peer: FakePeer,
     monkeypatch: pytest.MonkeyPatch,
     frame: bytes,
     error: type[AeorError],
     words: str,
 ) -> None:
     monkeypatch.setattr("aeorsync.cluster.pull.fetch.BATCH_IDS", 1)
-    sent, honest = count(1), liar.chunk
-    liar.chunk = lambda chunk: frame if next(sent) == 3 else honest(chunk)
+    sent, honest = count(1), malicious_peer.chunk
+    malicious_peer.chunk = lambda chunk: frame if next(sent) == 3 else honest(chunk)
     with pytest.raises(error, match=words):
-        cycle(ours, liar)
+        cycle(ours, malicious_peer)
     assert files(ours) == {}
 
 
 def test_a_page_with_too_many_entries_is_refused(
-    ours: Repository, liar: FakePeer, monkeypatch: pytest.MonkeyPatch
+    ours: Repository, malicious_peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(plan, "MAX_PAGE", 10)
-    tell(liar, *[item()] * 6)
+    send_invalid_entries(malicious_peer, *[item()] * 6)
     with pytest.raises(BadRequestError, match="more than 10 entries"):
-        cycle(ours, liar)
+        cycle(ours, malicious_peer)
 
 
 def test_report_lists_some_problems_safely_for_a_terminal_and_counts_all(
-    ours: Repository, liar: FakePeer
+    ours: Repository, malicious_peer: FakePeer
 ) -> None:
-    tell(liar, item(b"a\x1b[2J\nb\0c"), LIES["a file larger than any"], *[item(kind=9)] * 198)
-    report = cycle(ours, liar)
+    send_invalid_entries(
+        malicious_peer,
+        item(b"a\x1b[2J\nb\0c"),
+        LIES["a file larger than any"],
+        *[item(kind=9)] * 198,
+    )
+    report = cycle(ours, malicious_peer)
     assert (len(report.problems), report.problem_count) == (100, 400)
     assert report.problems[0].path == "/a\\x1b[2J\\nb/c"
     assert "larger than" in report.problems[1].text

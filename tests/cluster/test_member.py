@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from aeorsync.cluster import on_demand
-from aeorsync.cluster.connections import peer_connection as link_module
+from aeorsync.cluster.connections import peer_connection as peer_connection_module
 from aeorsync.cluster.connections import registry, session
 from aeorsync.cluster.peers.records import Direction, PeerConnectionStore
 from aeorsync.errors import BadRequestError, ConflictError, CorruptError, NotFoundError
@@ -137,7 +137,7 @@ async def test_wake_reaches_the_named_peer_and_unidentified_peers(
     ours: Repository, peer: FakePeer, network: Network, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(session, "BACK_OFF_S", 1000)
-    monkeypatch.setattr(link_module, "MIN_RETRY_S", 0.001)
+    monkeypatch.setattr(peer_connection_module, "MIN_RETRY_S", 0.001)
     async with network.member(B) as member:
         await settled(member.links.by_node_id(2), peer)
         put(peer.repository, "/a", b"one")
@@ -201,7 +201,7 @@ async def test_paused_connection_transfers_nothing_and_stays_paused_after_restar
             await member.change_peer(99, PeerSettings(enabled=True))
 
 
-async def test_resumed_link_pulls_immediately_although_a_user_cancelled_its_cycle(
+async def test_resumed_connection_pulls_immediately_although_a_user_cancelled_its_cycle(
     ours: Repository, peer: FakePeer, network: Network
 ) -> None:
     async with network.member(B) as member:
@@ -236,7 +236,7 @@ async def test_removed_peer_is_notified_and_forgotten(
 
 
 @pytest.mark.parametrize("fault", ["down", "hangs", "refuses"])
-async def test_link_is_removed_even_if_the_peer_cannot_be_notified(
+async def test_connection_is_removed_even_if_the_peer_cannot_be_notified(
     peer: FakePeer, network: Network, monkeypatch: pytest.MonkeyPatch, fault: str
 ) -> None:
     monkeypatch.setattr(registry, "REMOVAL_NOTICE_TIMEOUT_S", 0.05)
@@ -252,7 +252,7 @@ async def test_link_is_removed_even_if_the_peer_cannot_be_notified(
         assert removal.reason
 
 
-async def test_notified_peer_removes_its_link_without_notifying_anyone(
+async def test_notified_peer_removes_its_connection_without_notifying_anyone(
     ours: Repository, peer: FakePeer, network: Network
 ) -> None:
     async with network.member(B) as member:

@@ -33,17 +33,19 @@ def peer(theirs: Repository) -> FakePeer:
     return FakePeer(theirs, stance=PushPolicy())
 
 
-def pushed(
-    ours: Repository, peer: FakePeer, ahead: str | None = None, **link: object
+def push_changes(
+    ours: Repository, peer: FakePeer, ahead: str | None = None, **connection_settings: object
 ) -> PushReport:
-    return run(run_push(context(ours, peer, **link), ahead))
+    return run(run_push(context(ours, peer, **connection_settings), ahead))
 
 
-def pushed_with_knowledge(ours: Repository, peer: FakePeer, **link: object) -> PushReport:
-    return run(run_push(replace(context(ours, peer, **link), wants_knowledge=True)))
+def push_with_knowledge(
+    ours: Repository, peer: FakePeer, **connection_settings: object
+) -> PushReport:
+    return run(run_push(replace(context(ours, peer, **connection_settings), wants_knowledge=True)))
 
 
-def is_recorded(ours: Repository, peer: FakePeer) -> bool:
+def has_push_position(ours: Repository, peer: FakePeer) -> bool:
     return PeerConnectionStore(ours).push_position(context(ours, peer).link) is not None
 
 
@@ -54,12 +56,12 @@ def test_push_sends_all_pages_and_the_next_push_needs_one_request(
     wanted = {f"/d{i % 3}/f{i:02}": random_bytes(i + 1, i) for i in range(25)}
     put_each(ours, {**wanted, "/gone": b"gone"})
     remove(ours, "/gone")
-    report = pushed(ours, peer)
+    report = push_changes(ours, peer)
     assert files(theirs) == wanted
     assert (theirs.head.root, theirs.head.graves) == (ours.head.root, ours.head.graves)
     assert (report.changed, report.chunks, report.is_partial) == (29, 25, False)
     seq, asked = theirs.head.seq, len(peer.requests)
-    report = pushed(ours, peer)
+    report = push_changes(ours, peer)
     assert (report.entries_sent, report.changed) == (0, 0)
     assert (theirs.head.seq, len(peer.requests)) == (seq, asked + 1)
 
@@ -69,13 +71,13 @@ def test_push_report_counts_conflicts_and_does_not_count_folders_as_files(
 ) -> None:
     put_each(ours, {"/new/folder/a": b"one", "/both": b"ours"})
     put(theirs, "/both", b"theirs")
-    report = pushed(ours, peer)
+    report = push_changes(ours, peer)
     assert (report.changed, report.files, report.conflicts) == (4, 2, 1)
     assert versions_in_conflict(theirs) == [b"ours", b"theirs"]
 
 
 @pytest.mark.parametrize(
-    ("link", "stance", "is_told"),
+    ("connection_settings", "stance", "is_told"),
     [
         ({}, PushPolicy(), True),
         ({"sync_paths": ("/a",)}, PushPolicy(), False),
@@ -86,7 +88,7 @@ def test_push_report_counts_conflicts_and_does_not_count_folders_as_files(
 def test_only_an_unfiltered_push_transfers_the_version_vector(
     ours: Repository,
     theirs: Repository,
-    link: dict[str, object],
+    connection_settings: dict[str, object],
     stance: PushPolicy,
     *,
     is_told: bool,
@@ -94,9 +96,9 @@ def test_only_an_unfiltered_push_transfers_the_version_vector(
     put(ours, "/a", b"one")
     ours.add_knowledge({99: 7})
     peer = FakePeer(theirs, stance=stance)
-    pushed(ours, peer, **link)
+    push_changes(ours, peer, **connection_settings)
     assert 99 not in theirs.known_versions()
-    pushed_with_knowledge(ours, peer, **link)
+    push_with_knowledge(ours, peer, **connection_settings)
     assert (ours.known_versions().items() <= theirs.known_versions().items()) is is_told
     assert (99 in theirs.known_versions()) is is_told
 
@@ -109,13 +111,13 @@ def test_pushed_changes_are_neither_pulled_back_nor_pushed_again(
     put(theirs, "/theirs", b"theirs")
     cycle(ours, peer)
     put(ours, "/ours", b"ours")
-    pushed(ours, peer)
+    push_changes(ours, peer)
     seqs = ours.head.seq, theirs.head.seq
     assert cycle(ours, peer).entries_sent == 0
     put(theirs, "/theirs", b"again")
     assert cycle(ours, peer).changed == 1
     # Changes received from the peer are not offered back.
-    assert pushed(ours, peer).entries_sent == 0
+    assert push_changes(ours, peer).entries_sent == 0
     assert (ours.head.seq, theirs.head.seq) == (seqs[0] + 1, seqs[1] + 1)
     assert ours.head.root == theirs.head.root
 
@@ -128,13 +130,13 @@ def test_large_file_is_pushed_in_bounded_rounds_and_edits_send_few_chunks(
     monkeypatch.setattr(push, "_CHUNKS_PER_READ", 2)
     data = random_bytes(7 * MIB)
     put_large(ours, "/big", data)
-    assert (pushed(ours, peer).changed, get(theirs, "/big")) == (1, data)
+    assert (push_changes(ours, peer).changed, get(theirs, "/big")) == (1, data)
     assert peer.count("/sync/offer") > 3
     assert (
         max(len(request.body) for request in peer.requests_to("/sync/offer/chunks")) < 1.25 * MIB
     )
     put_large(ours, "/big", b"!" + data)
-    assert pushed(ours, peer).chunks <= 6
+    assert push_changes(ours, peer).chunks <= 6
     assert ours.head.root == theirs.head.root
 
 
@@ -144,17 +146,17 @@ def test_filters_of_both_nodes_apply_and_widening_them_pushes_the_rest(
     for name in ("/a/x", "/a/y", "/b/x"):
         put(ours, name, name.encode())
     peer.stance = PushPolicy(sync_paths=("/*/x", "/a", "/b"))
-    pushed(ours, peer, sync_paths=("/a/**", "/a"))
+    push_changes(ours, peer, sync_paths=("/a/**", "/a"))
     assert list(files(theirs)) == ["/a/x"]
     peer.stance = PushPolicy(excludes=("/*/y",))
-    pushed(ours, peer, sync_paths=("/a/**", "/a"))
+    push_changes(ours, peer, sync_paths=("/a/**", "/a"))
     assert list(files(theirs)) == ["/a/x"]
     peer.stance = PushPolicy()
-    pushed(ours, peer, excludes=("/b/**", "/a/y"))
+    push_changes(ours, peer, excludes=("/b/**", "/a/y"))
     assert list(files(theirs)) == ["/a/x"]
-    pushed(ours, peer, sync_paths=("/a/**", "/a"))
+    push_changes(ours, peer, sync_paths=("/a/**", "/a"))
     assert list(files(theirs)) == ["/a/x", "/a/y"]
-    pushed(ours, peer)
+    push_changes(ours, peer)
     assert list(files(theirs)) == ["/a/x", "/a/y", "/b/x"]
 
 
@@ -166,7 +168,7 @@ def test_peer_that_pulls_or_declines_pushes_is_sent_nothing(
 ) -> None:
     put(ours, "/a", b"one")
     peer.stance = stance
-    outcome = pushed(ours, peer)
+    outcome = push_changes(ours, peer)
     assert (outcome.peer_accepts, outcome.peer_pulls) == (
         stance.accepts_changes,
         stance.pulls_from_peer,
@@ -174,7 +176,7 @@ def test_peer_that_pulls_or_declines_pushes_is_sent_nothing(
     assert [request.path for request in peer.requests] == ["/sync/offer"]
     assert files(theirs) == {}
     peer.stance = PushPolicy()
-    pushed(ours, peer)
+    push_changes(ours, peer)
     assert files(theirs) == {"/a": b"one"}
 
 
@@ -202,10 +204,10 @@ def test_interrupted_push_resumes_without_resending_chunks(
     monkeypatch.setattr(theirs, "merge_peer_entries", failing)
     for held in (0, 2):
         with pytest.raises(UnavailableError, match="disk is full"):
-            pushed(ours, peer)
-        assert (len(files(theirs)), is_recorded(ours, peer)) == (held, held > 0)
+            push_changes(ours, peer)
+        assert (len(files(theirs)), has_push_position(ours, peer)) == (held, held > 0)
     offers = peer.count("/sync/offer")
-    assert (pushed(ours, peer).entries_sent, len(files(theirs))) == (2, 4)
+    assert (push_changes(ours, peer).entries_sent, len(files(theirs))) == (2, 4)
     assert peer.count("/sync/offer") <= offers + 5
     assert peer.count("/sync/offer/chunks") == 4
 
@@ -214,10 +216,10 @@ def test_peer_restored_from_a_backup_gets_everything_again(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put(ours, "/a", b"one")
-    pushed(ours, peer)
+    push_changes(ours, peer)
     with closing(memory_repository(2)) as peer.repository:
         peer.repository.database_id = theirs.database_id
-        assert (pushed(ours, peer).changed, files(peer.repository)) == (1, {"/a": b"one"})
+        assert (push_changes(ours, peer).changed, files(peer.repository)) == (1, {"/a": b"one"})
 
 
 def test_peer_restored_to_the_state_of_its_receipt_gets_its_own_files_again(
@@ -225,7 +227,7 @@ def test_peer_restored_to_the_state_of_its_receipt_gets_its_own_files_again(
 ) -> None:
     put(ours, "/a", b"one")
     with closing(open_repository(tmp_path / "new", 2)) as peer.repository:
-        pushed(ours, peer)
+        push_changes(ours, peer)
     shutil.copytree(tmp_path / "new", tmp_path / "old")
     with closing(open_repository(tmp_path / "new", 2)) as peer.repository:
         put(peer.repository, "/b", b"theirs")
@@ -241,7 +243,7 @@ def test_widened_filter_updates_the_version_vector_only_after_a_full_offer(
     for name in "abc":
         put(ours, f"/{name}", b"one")
     peer.stance = PushPolicy(excludes=("/b",))
-    pushed(ours, peer)
+    push_changes(ours, peer)
     known: list[bool] = []
     learn = theirs.add_knowledge
 
@@ -251,7 +253,7 @@ def test_widened_filter_updates_the_version_vector_only_after_a_full_offer(
 
     monkeypatch.setattr(theirs, "add_knowledge", learning)
     peer.stance = PushPolicy()
-    pushed_with_knowledge(ours, peer)
+    push_with_knowledge(ours, peer)
     assert known == [True]
     assert ours.known_versions().items() <= theirs.known_versions().items()
 
@@ -263,10 +265,10 @@ def test_file_with_a_damaged_chunk_is_reported_and_the_rest_is_pushed(
     bad, good = ours.stored_chunks([chunk_id(b"bad"), chunk_id(b"good")])
     held = [replace(bad, codec=0, data=b"BAD"), good]
     monkeypatch.setattr(ours, "stored_chunks", lambda ids: [one for one in held if one.id in ids])
-    assert (pushed(ours, peer).problem_count, files(theirs)) == (2, {"/good": b"good"})
-    assert not is_recorded(ours, peer)
+    assert (push_changes(ours, peer).problem_count, files(theirs)) == (2, {"/good": b"good"})
+    assert not has_push_position(ours, peer)
     monkeypatch.undo()
-    assert not pushed(ours, peer).is_partial
+    assert not push_changes(ours, peer).is_partial
     assert files(theirs) == files(ours)
 
 
@@ -275,14 +277,14 @@ def test_rejected_entry_is_offered_again_and_does_not_block_later_ones(
 ) -> None:
     monkeypatch.setattr(theirs, "is_too_far_ahead", lambda _: True)
     put(ours, "/a", b"one")
-    first = pushed(ours, peer)
+    first = push_changes(ours, peer)
     assert first.problem_count == 1
     assert "future" in (first.problem_summary or "")
     monkeypatch.undo()
     put(ours, "/b", b"two")
-    assert pushed(ours, peer, first.final_cursor).entries_sent == 1
+    assert push_changes(ours, peer, first.final_cursor).entries_sent == 1
     assert files(theirs) == {"/b": b"two"}
-    pushed(ours, peer)
+    push_changes(ours, peer)
     assert files(theirs) == files(ours)
 
 
@@ -304,8 +306,8 @@ def test_invalid_response_from_the_receiver_ends_the_push(
     put(ours, "/a", b"one")
     peer.reply = lambda reply: replace(reply, **LIES[lie])
     with pytest.raises((UnavailableError, BadRequestError)):
-        pushed(ours, peer)
-    assert not is_recorded(ours, peer)
+        push_changes(ours, peer)
+    assert not has_push_position(ours, peer)
 
 
 def test_push_fails_if_the_receiver_keeps_changing_its_filters(
@@ -317,7 +319,7 @@ def test_push_fails_if_the_receiver_keeps_changing_its_filters(
     fickle = count()
     peer.reply = lambda reply: replace(reply, sync_paths=(f"/{next(fickle)}",))
     with pytest.raises(UnavailableError, match="losing track"):
-        pushed(ours, peer)
+        push_changes(ours, peer)
     assert peer.count("/sync/offer") < 15
 
 
@@ -339,15 +341,15 @@ def test_push_and_pull_converge_after_any_history(
         for event in [*history, "pull"]:
             match event:
                 case "push":
-                    pushed(ours, peer)
+                    push_changes(ours, peer)
                 case "pull":
                     cycle(ours, peer)
                 case "forget":
                     PeerConnectionStore(ours).remove(context(ours, peer).link)
                 case (here, operation):
                     perform(ours if here else theirs, operation)
-        assert not pushed(ours, peer).is_partial
+        assert not push_changes(ours, peer).is_partial
         assert files(ours) == files(theirs)
         cycle(ours, peer)  # the receiver may have kept a version that the push replaced
         assert (ours.head.root, ours.head.graves) == (theirs.head.root, theirs.head.graves)
-        assert pushed(ours, peer).changed == 0
+        assert push_changes(ours, peer).changed == 0

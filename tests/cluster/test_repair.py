@@ -30,11 +30,11 @@ from tests.support.repositories import files, open_repository, pull, put, put_ma
 NAMES = [f"/file{i:03d}" for i in range(300)]
 
 
-def repair(ours: Repository, peer: FakePeer, **link: object) -> RepairReport:
-    return run(run_repair(context(ours, peer, **link), is_gentle=False))
+def repair(ours: Repository, peer: FakePeer, **settings: object) -> RepairReport:
+    return run(run_repair(context(ours, peer, **settings), is_gentle=False))
 
 
-def lose(repository: Repository, *paths: str) -> None:
+def lose_entries(repository: Repository, *paths: str) -> None:
     """Remove entries silently, without a tombstone or a feed row."""
     head = repository.head
     edited = edit(head.root, repository.trees.read, {to_key(parse(path)): None for path in paths})
@@ -95,8 +95,8 @@ def test_few_differences_in_a_large_tree_cost_few_round_trips_and_bytes(
     names = [f"/folder{i % 40}/file{i:05d}" for i in range(3000)]
     put_many(theirs, names)
     pull(ours, theirs)
-    lose(ours, *names[7::1001])
-    lose(theirs, *names[5::1500])
+    lose_entries(ours, *names[7::1001])
+    lose_entries(theirs, *names[5::1500])
     report = repair(ours, peer)
     assert report.pulled.changed == 3
     assert report.round_trips <= 7
@@ -182,7 +182,7 @@ def test_first_cycle_compares_similar_trees_and_lists_dissimilar_ones(
 # Invalid responses
 
 
-def claim(*nodes: Node) -> Callable[[FakePeer], None]:
+def report_tree_as_root(*nodes: Node) -> Callable[[FakePeer], None]:
     """Store the tree nodes on the peer and make it report the first one as its root."""
 
     def prepare(peer: FakePeer) -> None:
@@ -193,7 +193,7 @@ def claim(*nodes: Node) -> Callable[[FakePeer], None]:
     return prepare
 
 
-def one_more(peer: FakePeer) -> None:
+def append_extra_frame(peer: FakePeer) -> None:
     def frames(name: str, made: list[bytes]) -> list[bytes]:
         extra = encode(Kind.ENTRIES, msgspec.msgpack.encode([b"unasked"]))
         return [made[0], extra, *made[1:]] if name == "nodes" else made
@@ -205,10 +205,10 @@ LEAF = Node(0, [b"a", b"b"], [b"x", b"y"])
 REF = node_id(encode_node(LEAF)) + (2).to_bytes(8)
 LIES: dict[str, Callable[[FakePeer], None]] = {
     "bytes of another name": lambda peer: setattr(peer, "node", lambda body: body + b"\0"),
-    "a node nobody asked for": one_more,
-    "a level that is not below": claim(Node(3, [b"b", b"c"], [REF, REF]), LEAF),
-    "the same child twice": claim(Node(1, [b"b", b"c"], [REF, REF]), LEAF),
-    "keys that come back": claim(Node(0, [b"b", b"a"], [b"x", b"y"])),
+    "a node nobody asked for": append_extra_frame,
+    "a level that is not below": report_tree_as_root(Node(3, [b"b", b"c"], [REF, REF]), LEAF),
+    "the same child twice": report_tree_as_root(Node(1, [b"b", b"c"], [REF, REF]), LEAF),
+    "keys that come back": report_tree_as_root(Node(0, [b"b", b"a"], [b"x", b"y"])),
     "no node": lambda peer: setattr(peer, "node", lambda _: b"\xc1"),
 }
 
@@ -232,7 +232,7 @@ def test_invalid_entry_in_a_valid_tree_is_a_problem_and_the_rest_is_applied(
     put(theirs, "/good", b"good")
     with theirs.view() as view:
         [(key, good)] = view.walk(system=True)
-    claim(Node(0, [b"bad", key], [b"\xc1", good]))(peer)
+    report_tree_as_root(Node(0, [b"bad", key], [b"\xc1", good]))(peer)
     report = repair(ours, peer)
     assert files(ours) == {"/good": b"good"}
     assert (report.pulled.problem_count, report.merged_roots) == (1, None)

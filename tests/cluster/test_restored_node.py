@@ -106,7 +106,7 @@ async def test_copied_data_folder_reuses_no_dot_and_loses_nothing(tmp_path: Path
 
 
 @asynccontextmanager
-async def after_losing(base: Path, pattern: str) -> AsyncIterator[tuple[Host, Host]]:
+async def nodes_after_data_loss(base: Path, pattern: str) -> AsyncIterator[tuple[Host, Host]]:
     """Yield two nodes that shared a file, after the first lost part of its data folder."""
     async with Host(base / "a", 1) as a, Host(base / "b", 2) as b:
         put(a.repository, "/x", b"x" * 100_000)
@@ -122,7 +122,7 @@ async def after_losing(base: Path, pattern: str) -> AsyncIterator[tuple[Host, Ho
 async def test_node_that_lost_its_database_gets_a_new_id_and_syncs_everything(
     tmp_path: Path,
 ) -> None:
-    async with after_losing(tmp_path, "meta.sqlite3*") as (a, b):
+    async with nodes_after_data_loss(tmp_path, "meta.sqlite3*") as (a, b):
         assert files(a.repository) == {}
         with pytest.raises(UnavailableError, match="another node"):
             await pull(b, a)
@@ -132,7 +132,7 @@ async def test_node_that_lost_its_database_gets_a_new_id_and_syncs_everything(
 
 
 async def test_node_that_lost_its_packs_never_serves_wrong_data(tmp_path: Path) -> None:
-    async with after_losing(tmp_path, "packs/*") as (a, b):
+    async with nodes_after_data_loss(tmp_path, "packs/*") as (a, b):
         with pytest.raises(AeorError):
             get(a.repository, "/x")
         put(a.repository, "/y", b"y")
@@ -144,7 +144,7 @@ async def test_node_that_lost_its_packs_never_serves_wrong_data(tmp_path: Path) 
 # Clocks
 
 
-class Frozen(FakeClock):
+class FrozenClock(FakeClock):
     """A clock that never advances."""
 
     def now_ms(self) -> int:
@@ -158,7 +158,7 @@ CLOCKS: dict[str, Callable[[], FakeClock]] = {
     "ten years ahead": lambda: FakeClock(FakeClock().now + 10 * YEAR_MS),
     "at the end of 32 bits": lambda: FakeClock((1 << 31) * 1000 - 20),
     "at zero": lambda: FakeClock(0),
-    "frozen": Frozen,
+    "frozen": FrozenClock,
 }
 
 

@@ -36,7 +36,7 @@ def _short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(snapshot_trees, "RETRY_S", 0.005)
 
 
-def name_snapshot(repository: Repository, name: str, root: bytes) -> None:
+def write_snapshot_record(repository: Repository, name: str, root: bytes) -> None:
     record = {"id": name, "name": name, "root": root.hex(), "created_at": 1}
     file = FileState(repository.store_bytes(json.dumps(record).encode()), "application/json")
     repository.commit(lambda draft: put_file(draft, join(SNAPSHOTS, f"{name}.json"), file)).result(
@@ -53,14 +53,14 @@ def root(ours: Repository, theirs: Repository, peer: FakePeer) -> bytes:
     snapshot = theirs.head.root
     put_each(theirs, dict.fromkeys(list(THEN)[::3], b"new"))
     remove(theirs, "/large")
-    name_snapshot(theirs, "ab", snapshot)
+    write_snapshot_record(theirs, "ab", snapshot)
     cycle(ours, peer)
     assert snapshot in retained_roots(ours)
     assert ours.trees.missing([snapshot])
     return snapshot
 
 
-def is_whole(repository: Repository, root: bytes) -> bool:
+def is_snapshot_complete(repository: Repository, root: bytes) -> bool:
     """Return whether the snapshot's tree and files are complete."""
     found, waiting = {}, [root]
     while waiting:
@@ -74,14 +74,14 @@ def is_whole(repository: Repository, root: bytes) -> bool:
     return found == {**THEN, "/large": random_bytes(300_000)}
 
 
-def completes(ours: Repository, *peers: FakePeer) -> bool:
+def fetch_incomplete_trees(ours: Repository, *peers: FakePeer) -> bool:
     remotes = [peer.remote(f"http://peer{number}") for number, peer in enumerate(peers)]
     return run(
         SnapshotTreeFetcher(ours, ContentFetcher(ours, lambda: remotes)).fetch_incomplete_trees()
     )
 
 
-def cut_off(peer: FakePeer, answers: int) -> FakePeer:
+def peer_with_request_limit(peer: FakePeer, answers: int) -> FakePeer:
     """Return a copy of the peer that serves a limited number of tree node requests."""
     left = count(answers, -1)
     return FakePeer(
@@ -93,42 +93,42 @@ def cut_off(peer: FakePeer, answers: int) -> FakePeer:
 def test_snapshot_tree_is_fetched_once_and_forgotten_with_the_snapshot(
     ours: Repository, peer: FakePeer, root: bytes
 ) -> None:
-    assert completes(ours, peer)
-    assert is_whole(ours, root)
+    assert fetch_incomplete_trees(ours, peer)
+    assert is_snapshot_complete(ours, root)
     peer.requests.clear()
-    assert completes(ours, peer)
+    assert fetch_incomplete_trees(ours, peer)
     assert (peer.requests, list(ours.list_records("past trees"))) == ([], [root.hex()])
     ours.commit(lambda draft: delete(draft, RECORD)).result(timeout=30)
-    assert completes(ours, peer)
+    assert fetch_incomplete_trees(ours, peer)
     assert ours.list_records("past trees") == {}
 
 
 def test_interrupted_tree_fetch_resumes(ours: Repository, peer: FakePeer, root: bytes) -> None:
-    assert not completes(ours, cut_off(peer, 2))
-    assert completes(ours, peer)
+    assert not fetch_incomplete_trees(ours, peer_with_request_limit(peer, 2))
+    assert fetch_incomplete_trees(ours, peer)
     assert root not in b"".join(request.body for request in peer.requests_to("/sync/nodes"))
-    assert is_whole(ours, root)
+    assert is_snapshot_complete(ours, root)
 
 
 def test_verify_distinguishes_an_unfetched_tree_from_a_damaged_tree(
     ours: Repository, peer: FakePeer, root: bytes
 ) -> None:
     for answers in (0, 1, 1, 1, 99):
-        stingy = cut_off(peer, answers)
+        stingy = peer_with_request_limit(peer, answers)
         stingy.chunk = lambda _: None
-        assert not completes(ours, stingy)
+        assert not fetch_incomplete_trees(ours, stingy)
         found = verify(ours)
         assert (found.findings, found.awaited) == ([], ["snapshot ab"])
-    assert completes(ours, peer)
+    assert fetch_incomplete_trees(ours, peer)
     found = verify(ours)
-    assert (found.findings, found.awaited, is_whole(ours, root)) == ([], [], True)
+    assert (found.findings, found.awaited, is_snapshot_complete(ours, root)) == ([], [], True)
     ours.store.sweep([root], (), 0)
     found = verify(ours)
     assert ({finding.kind for finding in found.findings}, found.awaited) == ({"snapshot"}, [])
     # The tree is fetched again, and the damage is reported until then.
     ours.mark_tree_damaged(root)
     assert verify(ours).findings == found.findings
-    assert completes(ours, peer)
+    assert fetch_incomplete_trees(ours, peer)
     assert verify(ours).findings == []
 
 
@@ -136,31 +136,31 @@ def test_peer_without_the_tree_is_skipped_and_invalid_tree_nodes_are_rejected(
     ours: Repository, theirs: Repository, peer: FakePeer, third: FakePeer, root: bytes
 ) -> None:
     liar, down = FakePeer(theirs, node=lambda body: body + b"\0"), FakePeer(theirs, down=True)
-    assert not completes(ours, third, liar, down)
+    assert not fetch_incomplete_trees(ours, third, liar, down)
     assert ours.trees.missing([root])
-    assert completes(ours, third, liar, down, peer)
-    assert is_whole(ours, root)
+    assert fetch_incomplete_trees(ours, third, liar, down, peer)
+    assert is_snapshot_complete(ours, root)
 
 
-@pytest.mark.parametrize("is_linked", [True, False], ids=["a peer is down", "there is no peer"])
+@pytest.mark.parametrize("is_connected", [True, False], ids=["a peer is down", "there is no peer"])
 async def test_trees_are_fetched_in_the_background_once_a_peer_has_them(
     ours: Repository,
     peer: FakePeer,
     root: bytes,
     monkeypatch: pytest.MonkeyPatch,
     *,
-    is_linked: bool,
+    is_connected: bool,
 ) -> None:
     # If there was no peer to ask, the retry delay does not apply.
-    monkeypatch.setattr(snapshot_trees, "RETRY_S", 0.005 if is_linked else 600)
-    remotes, peer.down = [peer.remote()] if is_linked else [], True
+    monkeypatch.setattr(snapshot_trees, "RETRY_S", 0.005 if is_connected else 600)
+    remotes, peer.down = [peer.remote()] if is_connected else [], True
     async with in_background(
         SnapshotTreeFetcher(ours, ContentFetcher(ours, lambda: remotes)).run()
     ):
         await asyncio.sleep(0.05)
         remotes, peer.down = [peer.remote()], False
         await until(lambda: ours.list_records("past trees"))
-    assert is_whole(ours, root)
+    assert is_snapshot_complete(ours, root)
 
 
 @pytest.mark.parametrize("is_gone", [True, False])
@@ -168,7 +168,7 @@ async def test_trees_are_fetched_in_the_background_once_a_peer_has_them(
 def test_damaged_snapshot_tree_is_fetched_again(
     ours: Repository, peer: FakePeer, root: bytes, *, is_gone: bool, is_root: bool
 ) -> None:
-    assert completes(ours, peer)
+    assert fetch_incomplete_trees(ours, peer)
     shared, whole = (GarbageMarker(ours.store, 1, lambda: None) for _ in range(2))
     shared.add_head_tree(ours.head.root)
     whole.add_head_tree(root)
@@ -178,8 +178,8 @@ def test_damaged_snapshot_tree_is_fetched_again(
         ours.store.put_nodes({lost: b"damaged"})
     ours._cache.clear()
     assert GarbageCollector(ours, FakeClock()).run().held_back is not None
-    assert completes(ours, peer)
-    assert is_whole(ours, root)
+    assert fetch_incomplete_trees(ours, peer)
+    assert is_snapshot_complete(ours, root)
     assert GarbageCollector(ours, FakeClock()).run().held_back is None
 
 
@@ -193,7 +193,7 @@ def test_tree_with_invalid_paths_never_counts_as_complete(
     hostile, sound = (encode_node(Node(0, [one], [entry])) for one in (key, b"sound"))
     for name, body in (("ab", hostile), ("cd", sound)):
         theirs.trees.put({node_id(body): body})
-        name_snapshot(theirs, name, node_id(body))
+        write_snapshot_record(theirs, name, node_id(body))
     cycle(ours, peer)
-    assert not completes(ours, peer)
+    assert not fetch_incomplete_trees(ours, peer)
     assert list(ours.list_records("past trees")) == [node_id(sound).hex()]

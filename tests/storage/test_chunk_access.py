@@ -25,7 +25,7 @@ from tests.support.repositories import commit_operation, put
 ACCESS = Access.from_rule_lists([[("/open/**", "-r------"), ("/single", "-r------")]])
 
 
-def expected(node: Repository, paths: list[str]) -> set[bytes]:
+def expected_readable_chunks(node: Repository, paths: list[str]) -> set[bytes]:
     """Compute the readable chunks by brute force."""
     return {
         chunk_id(body) for path in paths if ACCESS.may(path, Op.READ) for body in texts(node, path)
@@ -51,7 +51,9 @@ def test_incremental_readable_set_matches_a_full_scan(
             else:
                 put(node, path, body, base=() if draw.random() < 0.3 else None)
             if draw.random() < 0.4:
-                assert found.filter_readable(list(map(chunk_id, bodies))) == expected(node, paths)
+                assert found.filter_readable(
+                    list(map(chunk_id, bodies))
+                ) == expected_readable_chunks(node, paths)
 
 
 def test_only_paths_covered_by_the_rules_are_walked(node: Repository, clock: FakeClock) -> None:

@@ -23,7 +23,7 @@ from tests.support.repositories import (
 )
 
 
-def buried(node: Repository) -> tuple[bytes, Entry]:
+def make_tombstone(node: Repository) -> tuple[bytes, Entry]:
     """Create a tombstone at /a and return its key and entry."""
     put(node, "/a", b"1")
     commit_operation(node, delete, "/a")
@@ -32,7 +32,7 @@ def buried(node: Repository) -> tuple[bytes, Entry]:
 
 def test_dropping_a_tombstone_changes_only_the_tombstone_tree(tmp_path: Path) -> None:
     with closing(open_repository(tmp_path)) as node:
-        grave, told = buried(node), []
+        grave, told = make_tombstone(node), []
         put(node, "/kept", b"1")
         node.add_commit_listener(told.append)
         before = node.head
@@ -66,7 +66,7 @@ def test_open_view_still_sees_dropped_tombstones(tmp_path: Path) -> None:
 def test_changed_tombstone_or_recreated_path_is_not_dropped(
     node: Repository,
 ) -> None:
-    old, new = buried(node), buried(node)
+    old, new = make_tombstone(node), make_tombstone(node)
     assert (node.remove_tombstones([old]).result(30), entry_at(node, "/a")) == (0, new[1])
     put(node, "/a", b"2")
     assert (node.remove_tombstones([new]).result(30), files(node)) == (0, {"/a": b"2"})
@@ -75,7 +75,7 @@ def test_changed_tombstone_or_recreated_path_is_not_dropped(
 def test_failed_operation_drops_no_tombstone_and_an_edit_in_the_commit_wins(
     node: Repository,
 ) -> None:
-    key, entry = buried(node)
+    key, entry = make_tombstone(node)
     file = FileState(node.store_bytes(b"2"), "text/plain")
 
     def both(draft: Draft, path: str) -> None:
@@ -104,7 +104,7 @@ def test_version_vector_survives_restarts(tmp_path: Path) -> None:
 def test_recreated_path_does_not_conflict_with_a_tombstone_on_a_peer(
     node: Repository, other: Repository
 ) -> None:
-    grave = buried(node)
+    grave = make_tombstone(node)
     exchange(node, other)
     assert node.remove_tombstones([grave]).result(30) == 1
     put(node, "/a", b"new")

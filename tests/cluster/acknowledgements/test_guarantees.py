@@ -286,15 +286,17 @@ async def test_nodes_whose_only_voter_was_removed_vote_after_syncing_with_all(
 
 async def test_partial_pull_is_not_acknowledged(cluster: Cluster) -> None:
     await cluster.begin(3)
-    vote, link = (
+    vote, connection = (
         cluster.guarantees.vote,
         PeerConnectionRecord(id=2, address="http://peer", node_id=2),
     )
     assert (
-        await vote.acknowledge_pull(link, CycleReport(final_cursor="cursor"))
+        await vote.acknowledge_pull(connection, CycleReport(final_cursor="cursor"))
     ).cursor == "cursor"
     assert (
-        await vote.acknowledge_pull(link, CycleReport(final_cursor="cursor", problem_count=1))
+        await vote.acknowledge_pull(
+            connection, CycleReport(final_cursor="cursor", problem_count=1)
+        )
     ).cursor is None
 
 

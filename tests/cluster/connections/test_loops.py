@@ -39,16 +39,18 @@ def peer(theirs: Repository, monkeypatch: pytest.MonkeyPatch) -> FakePeer:
 
 
 @asynccontextmanager
-async def pushing(ours: Repository, peer: FakePeer, **terms: Any) -> AsyncIterator[PeerConnection]:
+async def run_pushing_connection(
+    ours: Repository, peer: FakePeer, **terms: Any
+) -> AsyncIterator[PeerConnection]:
     """Run an active peer connection that is notified of local commits."""
     with closing(Bus[Committed]()) as commits:
         ours.add_commit_listener(commits.publish_threadsafe)
-        async with linked(ours, peer, commits=commits, **terms) as link:
-            await until(lambda: link.is_active)
-            yield link
+        async with linked(ours, peer, commits=commits, **terms) as connection:
+            await until(lambda: connection.is_active)
+            yield connection
 
 
-async def pulled(ours: Repository, peer: FakePeer, path: str) -> None:
+async def write_and_wait_for_pull(ours: Repository, peer: FakePeer, path: str) -> None:
     """Write a file on the peer and wait until it is pulled."""
     await until(lambda: peer.listeners)
     put(peer.repository, path, b"theirs")
@@ -60,25 +62,25 @@ async def test_existing_and_new_files_are_pushed_immediately(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put(ours, "/before", b"1")
-    async with pushing(ours, peer, direction=Direction.PUSH) as link:
+    async with run_pushing_connection(ours, peer, direction=Direction.PUSH) as connection:
         await arrived(theirs, "/before")
         put(ours, "/after", b"2")
         await arrived(theirs, "/after")
-        await until(lambda: link.peer_state().last_push_at is not None)
-        assert (link.peer_state().push_error, peer.requests_to("/sync/diff")) == (None, [])
+        await until(lambda: connection.peer_state().last_push_at is not None)
+        assert (connection.peer_state().push_error, peer.requests_to("/sync/diff")) == (None, [])
 
 
 async def test_peer_that_pulls_is_polled_periodically_and_sent_nothing(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     peer.stance, began = PushPolicy(pulls_from_peer=True), time.monotonic()
-    async with pushing(ours, peer, interval=0.05) as link:
+    async with run_pushing_connection(ours, peer, interval=0.05) as connection:
         for i in range(20):
             put(ours, f"/f{i}", b"x")
             await asyncio.sleep(0.005)
         await until(lambda: peer.requests_to("/sync/offer"))
         assert peer.count("/sync/offer") <= 3 + (time.monotonic() - began) / 0.05
-        assert (link.peer_state().last_push_at, peer.requests_to("/sync/offer/chunks")) == (
+        assert (connection.peer_state().last_push_at, peer.requests_to("/sync/offer/chunks")) == (
             None,
             [],
         )
@@ -92,10 +94,10 @@ async def test_peer_that_pulls_is_polled_periodically_and_sent_nothing(
 async def test_peer_that_pulled_recently_gets_no_offer(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
-    async with pushing(ours, peer, interval=0.3) as link:
+    async with run_pushing_connection(ours, peer, interval=0.3) as connection:
         times = [time.monotonic()]
         for i in range(20):
-            link.pusher.record_peer_pull()
+            connection.pusher.record_peer_pull()
             put(ours, f"/f{i}", b"x")
             await asyncio.sleep(0.02)
             times.append(time.monotonic())
@@ -111,26 +113,28 @@ async def test_a_peer_is_offered_its_own_files_only_once_after_each_connection(
     def offered(name: bytes) -> bool:
         return any(name in request.body for request in peer.requests_to("/sync/offer"))
 
-    async with pushing(ours, peer) as link:
-        await until(lambda: link.peer_state().last_push_at)
+    async with run_pushing_connection(ours, peer) as connection:
+        await until(lambda: connection.peer_state().last_push_at)
         offers = peer.count("/sync/offer")
-        await pulled(ours, peer, "/first of theirs")
+        await write_and_wait_for_pull(ours, peer, "/first of theirs")
         await asyncio.sleep(0.05)
         assert peer.count("/sync/offer") == offers
         put(ours, "/one of ours", b"ours")
         await arrived(theirs, "/one of ours")
-        await pulled(ours, peer, "/last of theirs")
+        await write_and_wait_for_pull(ours, peer, "/last of theirs")
         assert (offered(b"one of ours"), offered(b"of theirs")) == (True, False)
-    async with pushing(ours, peer):
+    async with run_pushing_connection(ours, peer):
         await until(lambda: offered(b"last of theirs"))
 
 
-async def test_a_link_that_only_pulls_never_pushes(ours: Repository, peer: FakePeer) -> None:
-    async with pushing(ours, peer, interval=0.03, direction=Direction.PULL) as link:
+async def test_a_connection_that_only_pulls_never_pushes(ours: Repository, peer: FakePeer) -> None:
+    async with run_pushing_connection(
+        ours, peer, interval=0.03, direction=Direction.PULL
+    ) as connection:
         put(ours, "/ours", b"x")
-        await pulled(ours, peer, "/theirs")
+        await write_and_wait_for_pull(ours, peer, "/theirs")
         with pytest.raises(ConflictError):
-            await link.pusher.wait_for_push()
+            await connection.pusher.wait_for_push()
         await asyncio.sleep(0.1)
         assert peer.requests_to("/sync/offer") == []
 
@@ -148,9 +152,9 @@ async def test_caller_gets_the_push_result_even_if_the_connection_then_closes(
         await asyncio.Future()
 
     monkeypatch.setattr(loops, "run_push", push)
-    async with pushing(ours, peer) as link:
-        link.context.record_acknowledgement = hear
-        waiting = asyncio.create_task(link.pusher.wait_for_push())
+    async with run_pushing_connection(ours, peer) as connection:
+        connection.context.record_acknowledgement = hear
+        waiting = asyncio.create_task(connection.pusher.wait_for_push())
         await heard.wait()
     await until(waiting.done)
     assert waiting.result() == pushed
@@ -160,15 +164,15 @@ async def test_caller_waiting_for_a_push_gets_the_report_or_the_error(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     peer.stance = PushPolicy(pulls_from_peer=True)
-    async with pushing(ours, peer) as link:
+    async with run_pushing_connection(ours, peer) as connection:
         put(ours, "/a", b"x")
-        report = await link.pusher.wait_for_push()
+        report = await connection.pusher.wait_for_push()
         assert (report.changed, files(theirs)) == (1, {"/a": b"x"})
         peer.status["/sync/offer"] = FULL
         with pytest.raises(UnavailableError, match="disk is full"):
-            await link.pusher.wait_for_push()
+            await connection.pusher.wait_for_push()
         peer.hang.add("/sync/offer")
-        waiting = asyncio.create_task(link.pusher.wait_for_push())
+        waiting = asyncio.create_task(connection.pusher.wait_for_push())
         await asyncio.sleep(0.02)
         await peer.close_event_streams()
         with pytest.raises(UnavailableError):
@@ -180,14 +184,14 @@ async def test_failed_push_is_reported_and_retried_without_blocking_pulls(
 ) -> None:
     peer.status["/sync/offer"] = FULL
     put(ours, "/ours", b"x")
-    async with pushing(ours, peer) as link:
-        await until(lambda: link.peer_state().push_error)
-        assert "the disk is full" in link.peer_state().push_error
-        await pulled(ours, peer, "/theirs")
-        assert link.is_active
+    async with run_pushing_connection(ours, peer) as connection:
+        await until(lambda: connection.peer_state().push_error)
+        assert "the disk is full" in connection.peer_state().push_error
+        await write_and_wait_for_pull(ours, peer, "/theirs")
+        assert connection.is_active
         peer.status.clear()
         await arrived(theirs, "/ours")
-        await until(lambda: link.peer_state().push_error is None)
+        await until(lambda: connection.peer_state().push_error is None)
 
 
 async def test_new_changes_do_not_shorten_the_backoff_after_a_failure(
@@ -195,8 +199,8 @@ async def test_new_changes_do_not_shorten_the_backoff_after_a_failure(
 ) -> None:
     monkeypatch.setattr(loops, "BACK_OFF_S", 60)
     peer.status["/sync/offer"] = (404, b"{}")
-    async with pushing(ours, peer) as link:
-        await until(lambda: link.peer_state().push_error)
+    async with run_pushing_connection(ours, peer) as connection:
+        await until(lambda: connection.peer_state().push_error)
         for i in range(10):
             put(ours, f"/f{i}", b"x")
             await asyncio.sleep(0.005)
@@ -208,16 +212,16 @@ async def test_rejected_entry_is_offered_again_only_when_the_retry_is_due(
 ) -> None:
     monkeypatch.setattr(theirs, "is_too_far_ahead", lambda entry: entry.versions[0].n >> 32 == 1)
     put(ours, "/refused", b"1")
-    async with pushing(ours, peer) as link:
-        await until(lambda: link.peer_state().push_error)
+    async with run_pushing_connection(ours, peer) as connection:
+        await until(lambda: connection.peer_state().push_error)
         for i in range(3):
             put(ours, f"/f{i}", b"%d" % i)
             await arrived(theirs, f"/f{i}")
         assert sum(b"refused" in request.body for request in peer.requests_to("/sync/offer")) == 1
-        assert "/refused" in link.peer_state().push_error
+        assert "/refused" in connection.peer_state().push_error
         monkeypatch.undo()
-        await link.pusher.wait_for_push()
-        assert (files(theirs), link.peer_state().push_error) == (files(ours), None)
+        await connection.pusher.wait_for_push()
+        assert (files(theirs), connection.peer_state().push_error) == (files(ours), None)
 
 
 # Repairs
@@ -227,33 +231,36 @@ async def test_repair_requested_by_a_peer_does_not_request_one_back(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(ours, "/ours", b"x")
-    async with linked(ours, peer) as link:
-        link.repairs.request_by_peer()
-        await until(lambda: link.repairs.report)
-        assert (link.repairs.report.is_ahead, link.repairs.report.asked_peer) == (True, False)
+    async with linked(ours, peer) as connection:
+        connection.repairs.request_by_peer()
+        await until(lambda: connection.repairs.report)
+        assert (connection.repairs.report.is_ahead, connection.repairs.report.asked_peer) == (
+            True,
+            False,
+        )
 
 
-async def test_invalid_peer_data_is_reported_in_the_link_status(
+async def test_invalid_peer_data_is_reported_in_the_connection_status(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(peer.repository, "/a", b"a")
-    async with linked(ours, peer) as link:
-        await settled(link, peer)
+    async with linked(ours, peer) as connection:
+        await settled(connection, peer)
         put(ours, "/b", b"b")
         peer.node = lambda body: body + b"\0"
         with pytest.raises(AeorError, match="was not requested"):
-            await link.repairs.wait_for_repair()
-        await until(lambda: status(link).last_error)
-        assert "was not requested" in status(link).last_error
+            await connection.repairs.wait_for_repair()
+        await until(lambda: status(connection).last_error)
+        assert "was not requested" in status(connection).last_error
 
 
-async def test_caller_waiting_for_a_repair_fails_when_the_link_is_lost(
+async def test_caller_waiting_for_a_repair_fails_when_the_connection_is_lost(
     ours: Repository, peer: FakePeer
 ) -> None:
     peer.hang.add("/sync/nodes")
-    async with linked(ours, peer) as link:
-        await until(lambda: link.is_active)
-        waiting = asyncio.create_task(link.repairs.wait_for_repair())
+    async with linked(ours, peer) as connection:
+        await until(lambda: connection.is_active)
+        waiting = asyncio.create_task(connection.repairs.wait_for_repair())
         await until(lambda: peer.requests_to("/sync/nodes"))
         await peer.close_event_streams()
         with pytest.raises(UnavailableError):

@@ -9,7 +9,7 @@ from typing import Any
 import httpx
 import pytest
 
-from aeorsync.cluster.connections import peer_connection as link_module
+from aeorsync.cluster.connections import peer_connection as peer_connection_module
 from aeorsync.cluster.connections import session
 from aeorsync.cluster.connections.peer_connection import PeerConnection
 from aeorsync.cluster.peers.records import Direction, PeerConnectionDefaults, PeerConnectionStore
@@ -29,13 +29,13 @@ pytestmark = pytest.mark.usefixtures("short_pauses")
 BAD = (b"bad", b"\xc1")
 
 
-async def cycles(link: PeerConnection, count: int) -> None:
+async def wait_for_cycles(connection: PeerConnection, count: int) -> None:
     """Wait for more than ``count`` further successful cycles."""
-    before = status(link).total_syncs
-    await until(lambda: status(link).total_syncs > before + count)
+    before = status(connection).total_syncs
+    await until(lambda: status(connection).total_syncs > before + count)
 
 
-def listings(peer: FakePeer) -> int:
+def count_full_listings(peer: FakePeer) -> int:
     """Return how many full listings were requested."""
     return sum(body.get("cursor") is None for body in peer.json_bodies("/sync/diff"))
 
@@ -44,28 +44,30 @@ async def test_connection_pulls_immediately_and_saves_the_peer_id_and_sync_time(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(peer.repository, "/a", b"one")
-    async with linked(ours, peer) as link:
-        await until(lambda: link.peer_state().last_sync_at and peer.requests_to("/sync/wake"))
+    async with linked(ours, peer) as connection:
+        await until(
+            lambda: connection.peer_state().last_sync_at and peer.requests_to("/sync/wake")
+        )
         assert files(ours) == {"/a": b"one"}
-        told = link.peer_state()
+        told = connection.peer_state()
         assert (told.state, told.reason, told.forced) == ("active", None, False)
-        assert (told.node_id, told.samples, status(link).last_error) == (2, 5, None)
+        assert (told.node_id, told.samples, status(connection).last_error) == (2, 5, None)
         assert abs(told.clock_offset_ms) < 10_000
-        assert status(link).total_syncs >= 1
+        assert status(connection).total_syncs >= 1
     assert peer.json_bodies("/sync/wake") == [{"node_id": 1}]
     assert PeerConnectionStore(ours).load_all()[0].node_id == 2
     peer.down = True
-    async with linked(ours, peer) as link:
-        await until(lambda: status(link).total_failures)
-        assert link.peer_state().last_sync_at is not None
+    async with linked(ours, peer) as connection:
+        await until(lambda: status(connection).total_failures)
+        assert connection.peer_state().last_sync_at is not None
 
 
 # Pull triggers
 
 
 async def test_root_change_during_a_cycle_is_not_lost(ours: Repository, peer: FakePeer) -> None:
-    async with linked(ours, peer) as link:
-        await until(lambda: link.peer_state().last_sync_at and peer.listeners)
+    async with linked(ours, peer) as connection:
+        await until(lambda: connection.peer_state().last_sync_at and peer.listeners)
         for i in range(10):
             put(peer.repository, f"/f{i}", bytes([i]))
             peer.send_event()
@@ -80,10 +82,10 @@ async def test_root_change_during_a_cycle_is_not_lost(ours: Repository, peer: Fa
 async def test_wake_request_triggers_a_pull_without_an_event(
     ours: Repository, peer: FakePeer
 ) -> None:
-    async with linked(ours, peer) as link:
-        await settled(link, peer)
+    async with linked(ours, peer) as connection:
+        await settled(connection, peer)
         put(peer.repository, "/a", b"one")
-        link.wake()
+        connection.wake()
         await arrived(ours, "/a")
 
 
@@ -100,20 +102,20 @@ async def test_burst_of_notifications_runs_few_serial_cycles_and_the_first_start
         return report
 
     monkeypatch.setattr(session, "run_cycle", counted)
-    async with linked(ours, peer) as link:
-        await settled(link, peer)
-        monkeypatch.setattr(link_module, "DEBOUNCE_S", 1000)
+    async with linked(ours, peer) as connection:
+        await settled(connection, peer)
+        monkeypatch.setattr(peer_connection_module, "DEBOUNCE_S", 1000)
         put(peer.repository, "/a", b"1")
         peer.send_event()
         await arrived(ours, "/a")
-        monkeypatch.setattr(link_module, "DEBOUNCE_S", 0.1)
-        began, before = time.monotonic(), status(link).total_syncs
+        monkeypatch.setattr(peer_connection_module, "DEBOUNCE_S", 0.1)
+        began, before = time.monotonic(), status(connection).total_syncs
         for _ in range(200):
             peer.send_event()
-            link.wake()
+            connection.wake()
             await asyncio.sleep(0.001)
-        assert status(link).total_syncs - before <= 2 * (time.monotonic() - began) / 0.1 + 4
-        await asyncio.gather(*(link.wait_for_pull() for _ in range(5)))
+        assert status(connection).total_syncs - before <= 2 * (time.monotonic() - began) / 0.1 + 4
+        await asyncio.gather(*(connection.wait_for_pull() for _ in range(5)))
     assert max(at_once) == 1
 
 
@@ -121,30 +123,30 @@ async def test_waiting_caller_gets_the_cycle_result_and_it_is_recorded(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(peer.repository, "/a", b"one")
-    async with linked(ours, peer) as link:
-        assert (await link.wait_for_pull()).changed == 1
+    async with linked(ours, peer) as connection:
+        assert (await connection.wait_for_pull()).changed == 1
         put(peer.repository, "/b", b"two")
         # Two waiting callers share one cycle, which starts after both requests.
-        reports = await asyncio.gather(link.wait_for_pull(), link.wait_for_pull())
+        reports = await asyncio.gather(connection.wait_for_pull(), connection.wait_for_pull())
         assert [report.changed for report in reports] == [1, 1]
         peer.status["/sync/diff"] = SORRY
         with pytest.raises(UnavailableError, match="sorry"):
-            await link.wait_for_pull()
-    newest, *_, oldest = link.context.stats.history.rows()
+            await connection.wait_for_pull()
+    newest, *_, oldest = connection.context.stats.history.rows()
     assert (oldest.status, oldest.files, oldest.peer) == ("success", 1, 2)
     assert (newest.status, "sorry" in newest.error) == ("failed", True)
 
 
-async def test_waiting_caller_fails_when_the_peer_is_unreachable_or_the_link_stops(
+async def test_waiting_caller_fails_when_the_peer_is_unreachable_or_the_connection_stops(
     ours: Repository, peer: FakePeer
 ) -> None:
     peer.down = True
-    async with linked(ours, peer) as link:
+    async with linked(ours, peer) as connection:
         with pytest.raises(UnavailableError, match="refused"):
-            await link.wait_for_pull()
+            await connection.wait_for_pull()
         peer.down, peer.hang = False, {"/sync/diff"}
         await until(lambda: peer.requests_to("/sync/diff"))
-        waiting = asyncio.create_task(link.wait_for_pull())
+        waiting = asyncio.create_task(connection.wait_for_pull())
         await asyncio.sleep(0)
     with pytest.raises(AeorError):
         await waiting
@@ -153,19 +155,21 @@ async def test_waiting_caller_fails_when_the_peer_is_unreachable_or_the_link_sto
 # Settings
 
 
-async def test_push_only_link_pulls_nothing_and_fails_the_waiting_caller(
+async def test_push_only_connection_pulls_nothing_and_fails_the_waiting_caller(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(peer.repository, "/a", b"one")
-    async with linked(ours, peer, interval=0.01, direction=Direction.PUSH) as link:
-        await until(lambda: link.is_active and peer.listeners)
+    async with linked(ours, peer, interval=0.01, direction=Direction.PUSH) as connection:
+        await until(lambda: connection.is_active and peer.listeners)
         peer.send_event()
         with pytest.raises(ConflictError, match="only pushes"):
-            await link.wait_for_pull()
+            await connection.wait_for_pull()
         await asyncio.sleep(0.03)
         assert peer.requests_to("/sync/diff") == []
-        await link.update_record(direction=Direction.BOTH, bandwidth_limit=7, excludes=("/x/**",))
-        assert PeerConnectionStore(ours).load_all() == [link.record]
+        await connection.update_record(
+            direction=Direction.BOTH, bandwidth_limit=7, excludes=("/x/**",)
+        )
+        assert PeerConnectionStore(ours).load_all() == [connection.record]
         await arrived(ours, "/a")
 
 
@@ -186,17 +190,17 @@ async def test_bandwidth_limit_throttles_chunks_but_not_clock_probes(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(peer.repository, "/a", random_bytes(150_000))
-    async with linked(ours, peer) as link:
+    async with linked(ours, peer) as connection:
         began = time.monotonic()
-        await link.update_record(bandwidth_limit=200)
+        await connection.update_record(bandwidth_limit=200)
         await arrived(ours, "/a")
         assert 0.3 < time.monotonic() - began < 10
-        await link.update_record(bandwidth_limit=1)
+        await connection.update_record(bandwidth_limit=1)
         put(peer.repository, "/b", random_bytes(150_000, 2))  # minutes, at this rate
-        link.wake()
+        connection.wake()
         await until(lambda: peer.count("/sync/chunks") == 2)
         for _ in range(3):
-            await link.remote.probe_clock(1)
+            await connection.remote.probe_clock(1)
         assert list(files(ours)) == ["/a"]
 
 
@@ -208,8 +212,8 @@ async def test_failed_system_record_is_retried_even_with_auto_sync_off(
 ) -> None:
     Revocations(peer.repository).add([7])
     whole, peer.chunk = peer.chunk, lambda _: None
-    async with linked(ours, peer, interval=0.01) as link:
-        link.context.defaults = PeerConnectionDefaults(auto_sync=False)
+    async with linked(ours, peer, interval=0.01) as connection:
+        connection.context.defaults = PeerConnectionDefaults(auto_sync=False)
         await until(lambda: peer.requests_to("/sync/chunks") and peer.count("/sync/diff") > 1)
         peer.chunk = whole
         revocations = Revocations(ours)
@@ -221,23 +225,27 @@ async def test_partial_cycle_is_reported_and_does_not_block_later_changes(
 ) -> None:
     put(peer.repository, "/a", b"one")
     peer.items = lambda items: [*items, BAD] if b"a" in dict(items) else items
-    async with linked(ours, peer) as link:
-        await settled(link, peer)
-        assert "1 rejected, first /bad" in status(link).last_error
+    async with linked(ours, peer) as connection:
+        await settled(connection, peer)
+        assert "1 rejected, first /bad" in status(connection).last_error
         peer.requests.clear()
         put(peer.repository, "/b", b"two")
         peer.send_event()
         await arrived(ours, "/b")
         assert [body["cursor"] for body in peer.json_bodies("/sync/diff")] == ["feed:1:0"]
-        assert (link.is_active, link.peer_state().last_sync_at) == (True, None)
+        assert (connection.is_active, connection.peer_state().last_sync_at) == (True, None)
         # An explicitly requested cycle starts from the saved cursor.
         peer.items = lambda items: items
-        report = await link.wait_for_pull()
-        assert (report.entries_sent, report.problem_count, status(link).last_error) == (2, 0, None)
-        assert link.peer_state().last_sync_at is not None
+        report = await connection.wait_for_pull()
+        assert (report.entries_sent, report.problem_count, status(connection).last_error) == (
+            2,
+            0,
+            None,
+        )
+        assert connection.peer_state().last_sync_at is not None
         # This node's own writes are requested too, until one cycle completes without problems.
         assert {body.get("node_id") for body in peer.json_bodies("/sync/diff")} == {None}
-        await link.wait_for_pull()
+        await connection.wait_for_pull()
         assert peer.json_bodies("/sync/diff")[-1]["node_id"] == 1
 
 
@@ -246,9 +254,9 @@ async def test_changed_filter_restarts_the_listing_even_after_a_partial_cycle(
 ) -> None:
     put(peer.repository, "/a", b"one")
     peer.items = lambda items: [*items, BAD]
-    async with linked(ours, peer) as link:
-        await settled(link, peer)
-        await link.update_record(sync_paths=("/a",))
+    async with linked(ours, peer) as connection:
+        await settled(connection, peer)
+        await connection.update_record(sync_paths=("/a",))
         peer.requests.clear()
         peer.send_event()
         await until(lambda: peer.requests_to("/sync/diff"))
@@ -260,8 +268,8 @@ async def test_failed_entries_are_retried_while_the_peer_changes_constantly(
     ours: Repository, peer: FakePeer
 ) -> None:
     peer.withheld = {put(peer.repository, "/a", b"held back").content.refs[:32]}
-    async with linked(ours, peer, interval=0.1) as link:
-        await until(lambda: status(link).total_failures)
+    async with linked(ours, peer, interval=0.1) as connection:
+        await until(lambda: status(connection).total_failures)
         peer.withheld.clear()
         while not files(ours):
             peer.send_event()
@@ -271,15 +279,15 @@ async def test_failed_entries_are_retried_while_the_peer_changes_constantly(
 async def test_file_that_does_not_fit_is_downloaded_once_there_is_free_space(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(link_module, "SPACE_CHECK_S", 0.01)
+    monkeypatch.setattr(peer_connection_module, "SPACE_CHECK_S", 0.01)
     put_large(peer.repository, "/big", random_bytes(MIB))
     room = ours.store.disk_space = FakeStorageSpace(MIB // 3)
-    async with linked(ours, peer) as link:
-        await until(lambda: link.peer_state().awaited_bytes == MIB)
-        assert "not enough space" in status(link).last_error
+    async with linked(ours, peer) as connection:
+        await until(lambda: connection.peer_state().awaited_bytes == MIB)
+        assert "not enough space" in status(connection).last_error
         asked, room.free = peer.count("/sync/diff"), 10 * MIB
-        await until(lambda: link.peer_state().awaited_bytes == 0)
-        assert (list(files(ours)), status(link).last_error) == (["/big"], None)
+        await until(lambda: connection.peer_state().awaited_bytes == 0)
+        assert (list(files(ours)), status(connection).last_error) == (["/big"], None)
         assert peer.count("/sync/diff") <= asked + 2
 
 
@@ -287,8 +295,8 @@ async def test_node_restored_from_a_backup_recovers_its_later_writes(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(peer.repository, "/a", b"one")
-    async with linked(ours, peer) as link:
-        await link.wait_for_pull()
+    async with linked(ours, peer) as connection:
+        await connection.wait_for_pull()
     with closing(memory_repository(node=1)) as later:
         put(later, "/written-since", b"two")
         await run_cycle(context(peer.repository, FakePeer(later)))
@@ -303,16 +311,16 @@ async def test_offline_peer_is_retried_and_the_reason_is_reported(
     ours: Repository, peer: FakePeer
 ) -> None:
     peer.down = True
-    async with linked(ours, peer) as link:
-        await until(lambda: status(link).total_failures >= 3)
-        told = link.peer_state()
-        assert (told.state, status(link).last_error) == ("disconnected", told.reason)
+    async with linked(ours, peer) as connection:
+        await until(lambda: status(connection).total_failures >= 3)
+        told = connection.peer_state()
+        assert (told.state, status(connection).last_error) == ("disconnected", told.reason)
         assert "connection refused" in told.reason
         peer.down = False
-        await until(lambda: status(link).consecutive_failures == 0)
+        await until(lambda: status(connection).consecutive_failures == 0)
 
 
-class Calling(FakePeer):
+class PeerWithWakeCallback(FakePeer):
     """A peer that runs a callback when it is woken."""
 
     def _routes(self) -> dict[str, Callable[[bytes], httpx.Response]]:
@@ -329,7 +337,7 @@ async def test_two_failing_nodes_do_not_cancel_each_others_backoff(
     ours: Repository, theirs: Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(session, "BACK_OFF_S", 0.1)
-    sides = [Calling(one, status={"/sync/diff": SORRY}) for one in (ours, theirs)]
+    sides = [PeerWithWakeCallback(one, status={"/sync/diff": SORRY}) for one in (ours, theirs)]
     began = time.monotonic()
     async with linked(ours, sides[1]) as here, linked(theirs, sides[0]) as there:
         sides[0].woken, sides[1].woken = here.wake, there.wake
@@ -344,16 +352,16 @@ async def test_wake_request_shortens_only_the_current_backoff_to_the_minimum(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(session, "BACK_OFF_S", 1000)
-    monkeypatch.setattr(link_module, "MIN_RETRY_S", 0.05)
+    monkeypatch.setattr(peer_connection_module, "MIN_RETRY_S", 0.05)
     peer.down, began = True, time.monotonic()
-    async with linked(ours, peer) as link:
-        while status(link).total_failures < 4:
-            link.wake()
+    async with linked(ours, peer) as connection:
+        while status(connection).total_failures < 4:
+            connection.wake()
             await asyncio.sleep(0.005)
-        failures = status(link).total_failures
+        failures = status(connection).total_failures
         assert failures <= 2 + (time.monotonic() - began) / 0.05
         await asyncio.sleep(0.15)
-        assert status(link).total_failures <= failures + 1
+        assert status(connection).total_failures <= failures + 1
 
 
 async def test_only_a_user_or_a_successful_cycle_resets_the_backoff(
@@ -362,15 +370,15 @@ async def test_only_a_user_or_a_successful_cycle_resets_the_backoff(
     pauses: list[int] = []
     monkeypatch.setattr(session, "backoff", lambda failures, *_: pauses.append(failures) or 0.002)
     peer.down = True
-    async with linked(ours, peer) as link:
+    async with linked(ours, peer) as connection:
         while len(pauses) < 5:
-            link.wake()
+            connection.wake()
             await asyncio.sleep(0.001)
         assert pauses[:5] == [1, 2, 3, 4, 5]
-        link.retry_now()
+        connection.retry_now()
         await until(lambda: 1 in pauses[5:] and pauses[-1] > 1)
         peer.down = False
-        await settled(link, peer)
+        await settled(connection, peer)
         pauses.clear()
         await peer.close_event_streams()
         await until(lambda: pauses)
@@ -381,13 +389,13 @@ async def test_peer_is_woken_after_the_first_successful_cycle_following_a_failur
     ours: Repository, peer: FakePeer
 ) -> None:
     peer.status["/sync/diff"] = (500, b"{}")
-    async with linked(ours, peer) as link:
-        await until(lambda: status(link).total_failures >= 4)
+    async with linked(ours, peer) as connection:
+        await until(lambda: status(connection).total_failures >= 4)
         assert peer.count("/sync/wake") <= 1
         greeted = peer.count("/sync/wake")
         del peer.status["/sync/diff"]
         await until(lambda: peer.count("/sync/wake") == greeted + 1)
-        assert status(link).consecutive_failures == 0
+        assert status(connection).consecutive_failures == 0
 
 
 # Cursor mismatches
@@ -400,12 +408,12 @@ async def test_change_missing_from_the_feed_is_found_once_the_peer_is_idle(
     put(peer.repository, "/hidden", b"one")
     peer.items = lambda _: []
     peer.status = {} if shows_tree else {"/sync/nodes": (404, b"{}")}
-    async with linked(ours, peer, interval=0.01) as link:
+    async with linked(ours, peer, interval=0.01) as connection:
         await until(lambda: peer.requests_to("/sync/diff"))
         peer.items = lambda items: items
         await arrived(ours, "/hidden")
-        await cycles(link, 4)
-    assert listings(peer) == (1 if shows_tree else 2)
+        await wait_for_cycles(connection, 4)
+    assert count_full_listings(peer) == (1 if shows_tree else 2)
     assert not shows_tree or 2 <= peer.count("/sync/nodes") <= 3
 
 
@@ -414,11 +422,11 @@ async def test_peer_that_is_behind_is_asked_to_repair_only_once(
 ) -> None:
     put(peer.repository, "/theirs", b"one")
     put(ours, "/ours", b"two")
-    async with linked(ours, peer, interval=0.002) as link:
-        await until(lambda: link.repairs.report)
-        await cycles(link, 10)
+    async with linked(ours, peer, interval=0.002) as connection:
+        await until(lambda: connection.repairs.report)
+        await wait_for_cycles(connection, 10)
     assert [wake.get("repair", False) for wake in peer.json_bodies("/sync/wake")] == [False, True]
-    assert (listings(peer), peer.count("/sync/nodes") <= 3) == (1, True)
+    assert (count_full_listings(peer), peer.count("/sync/nodes") <= 3) == (1, True)
 
 
 @pytest.mark.parametrize("reason", ["same", "filter", "problem"])
@@ -432,6 +440,6 @@ async def test_cursor_is_kept_without_a_tree_mismatch(
         put(ours, "/ours", b"two")
     if reason == "problem":
         peer.items = lambda items: [*items, BAD]
-    async with linked(ours, peer, interval=0.002, node_id=2, sync_paths=filters) as link:
-        await cycles(link, 8)
-    assert (listings(peer), peer.requests_to("/sync/nodes")) == (1, [])
+    async with linked(ours, peer, interval=0.002, node_id=2, sync_paths=filters) as connection:
+        await wait_for_cycles(connection, 8)
+    assert (count_full_listings(peer), peer.requests_to("/sync/nodes")) == (1, [])

@@ -20,11 +20,11 @@ pytestmark = pytest.mark.usefixtures("short_pauses")
 NEW = "http://new:1"
 
 
-def to(member: Member, node_id: int) -> PeerState:
+def peer_state_of(member: Member, node_id: int) -> PeerState:
     return next(peer for peer in member.peers() if peer.node_id == node_id)
 
 
-def is_at(member: Member, node_id: int, address: str) -> bool:
+def is_active_at(member: Member, node_id: int, address: str) -> bool:
     peers = [peer for peer in member.peers() if peer.node_id == node_id]
     return [(peer.address, peer.state) for peer in peers] == [(address, "active")]
 
@@ -43,7 +43,7 @@ async def test_peer_added_under_a_new_address_keeps_its_settings_and_cursor(
         await until(lambda: peer.requests_to("/sync/diff"))
         assert peer.json_bodies("/sync/diff")[0]["cursor"]
         await member.add_peer(B)  # the old address still identifies the same peer
-        assert is_at(member, 2, NEW)
+        assert is_active_at(member, 2, NEW)
 
 
 async def test_address_added_while_offline_merges_with_the_peer_that_responds(
@@ -56,9 +56,9 @@ async def test_address_added_while_offline_merges_with_the_peer_that_responds(
         await member.add_peer(NEW, PeerSettings(bandwidth_limit=9))
         assert len(member.peers()) == 2
         network.peers, peer.down = {NEW: peer}, False
-        await until(lambda: len(member.peers()) == 1 and is_at(member, 2, NEW))
+        await until(lambda: len(member.peers()) == 1 and is_active_at(member, 2, NEW))
         assert (state(member).label, state(member).bandwidth_limit) == ("b", 9)
-    assert [link.address for link in PeerConnectionStore(ours).load_all()] == [NEW]
+    assert [connection.address for connection in PeerConnectionStore(ours).load_all()] == [NEW]
 
 
 async def test_peers_that_swap_addresses_keep_their_own_settings(
@@ -70,8 +70,11 @@ async def test_peers_that_swap_addresses_keep_their_own_settings(
         network.peers = {B: third, C: peer}
         await peer.close_event_streams()
         await third.close_event_streams()
-        await until(lambda: is_at(member, 2, C) and is_at(member, 3, B))
-        assert (to(member, 2).sync_paths, to(member, 3).sync_paths) == (("/b/**",), ("/c/**",))
+        await until(lambda: is_active_at(member, 2, C) and is_active_at(member, 3, B))
+        assert (peer_state_of(member, 2).sync_paths, peer_state_of(member, 3).sync_paths) == (
+            ("/b/**",),
+            ("/c/**",),
+        )
     assert {tuple(body["paths"]) for body in peer.json_bodies("/sync/diff")} == {("/b/**",)}
     assert {tuple(body["paths"]) for body in third.json_bodies("/sync/diff")} == {("/c/**",)}
 
@@ -86,13 +89,15 @@ async def test_member_at_the_address_of_another_gets_its_own_connection(
         network.peers = {B: third}
         await peer.close_event_streams()
         await until(lambda: files(ours))
-        assert to(member, 3).sync_paths is None
-        await until(lambda: "node 3 answers at http://b:1 now" in str(to(member, 2).reason))
+        assert peer_state_of(member, 3).sync_paths is None
+        await until(
+            lambda: "node 3 answers at http://b:1 now" in str(peer_state_of(member, 2).reason)
+        )
         # The moved node reports its new address in its wake request.
         network.peers[NEW] = peer
         member.wake_peer_connection(2, address=NEW)
-        await until(lambda: is_at(member, 2, NEW) and is_at(member, 3, B))
-        assert to(member, 2).sync_paths == ("/b/**",)
+        await until(lambda: is_active_at(member, 2, NEW) and is_active_at(member, 3, B))
+        assert peer_state_of(member, 2).sync_paths == ("/b/**",)
 
 
 async def test_unknown_node_at_a_peer_address_exchanges_no_data(
@@ -105,7 +110,7 @@ async def test_unknown_node_at_a_peer_address_exchanges_no_data(
         await until(lambda: state(member).sync_status.total_failures > 2)
         assert (state(member).node_id, state(member).state) == (2, "disconnected")
         network.peers = {B: peer}
-        await until(lambda: is_at(member, 2, B))
+        await until(lambda: is_active_at(member, 2, B))
     assert {request.path for request in third.requests} == {"/sync/clock"}
     assert files(ours) == {}
 
@@ -118,7 +123,7 @@ async def test_unknown_address_of_a_node_is_requested_from_other_peers(
     async with network.member(B, C) as member:
         network.peers = {NEW: peer, C: third}
         await peer.close_event_streams()
-        await until(lambda: is_at(member, 2, NEW))
+        await until(lambda: is_active_at(member, 2, NEW))
 
 
 async def test_peer_is_not_followed_from_https_to_http(peer: FakePeer, network: Network) -> None:
@@ -132,7 +137,7 @@ async def test_peer_is_not_followed_from_https_to_http(peer: FakePeer, network: 
         # An explicit address change is allowed, and the cursor is kept.
         peer.requests.clear()
         await member.change_peer(2, PeerPatch(address=NEW))
-        await until(lambda: is_at(member, 2, NEW) and peer.requests_to("/sync/diff"))
+        await until(lambda: is_active_at(member, 2, NEW) and peer.requests_to("/sync/diff"))
         assert peer.json_bodies("/sync/diff")[0]["cursor"]
 
 
@@ -148,7 +153,7 @@ async def test_displaced_peer_is_dropped_after_a_day_unless_it_has_settings(
         network.peers = {B: third, C: third}
         await fourth.close_event_streams()
         await peer.close_event_streams()
-        await until(lambda: len(member.peers()) == 3 and not is_at(member, 2, B))
+        await until(lambda: len(member.peers()) == 3 and not is_active_at(member, 2, B))
         third.clock_ms = clock.now_ms
         clock.now += ABANDONED_AFTER_MS
         await until(lambda: [one.node_id for one in member.peers()] == [4, 3])
@@ -168,4 +173,4 @@ async def test_address_of_this_node_or_of_another_peer_is_rejected(
         # Node 3 no longer has that address.
         network.peers = {C: peer, NEW: third}
         assert (await member.change_peer(2, PeerPatch(address=C))).address == C
-        await until(lambda: is_at(member, 2, C))
+        await until(lambda: is_active_at(member, 2, C))

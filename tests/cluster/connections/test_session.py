@@ -14,7 +14,7 @@ from aeorsync.cluster.connections.session import INITIAL_CLOCK_PROBES
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.push import PushPolicy
 from aeorsync.core.replication.peer_state import ConnectionState
-from aeorsync.remote import connection
+from aeorsync.remote.connection import TOKEN_REUSE_S
 from aeorsync.server.open_data import PEER_TOKEN_SECONDS
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import ClockReadings, Heartbeat, PeerSettings, RootChangedEvent
@@ -27,7 +27,7 @@ pytestmark = pytest.mark.usefixtures("short_pauses")
 BUSY = (503, b'{"error":"busy"}')
 
 
-async def beat(peer: FakePeer) -> None:
+async def send_skewed_heartbeat(peer: FakePeer) -> None:
     """Send a heartbeat with an unexpected time, and wait for the probe that follows."""
     probes = peer.count("/sync/clock")
     peer.send_event("heartbeat", Heartbeat(ClockReadings(1, 2, 2)))
@@ -51,18 +51,21 @@ async def test_invalid_clock_probe_response_is_rejected_with_a_reason(
 ) -> None:
     sound = {"t0": 1, "t1": NOW, "t2": NOW, "node_id": 2, "database": 1}
     peer.status["/sync/clock"] = (200, msgspec.json.encode(sound | told))
-    async with linked(ours, peer, node_id=1) as link:
-        await until(lambda: status(link).total_failures > 1)
-        assert (link.peer_state().state, peer.requests_to("/sync/diff")) == ("disconnected", [])
-        assert reason in link.peer_state().reason
+    async with linked(ours, peer, node_id=1) as connection:
+        await until(lambda: status(connection).total_failures > 1)
+        assert (connection.peer_state().state, peer.requests_to("/sync/diff")) == (
+            "disconnected",
+            [],
+        )
+        assert reason in connection.peer_state().reason
 
 
 @pytest.mark.parametrize("fault", ["stream ends", "other node", "other database", "refused"])
 async def test_broken_connection_restarts_with_a_honeymoon(
     ours: Repository, peer: FakePeer, fault: str
 ) -> None:
-    async with linked(ours, peer) as link:
-        await settled(link, peer)
+    async with linked(ours, peer) as connection:
+        await settled(connection, peer)
         peer.requests.clear()
         peer.node_id += fault == "other node"
         peer.repository.database_id += fault == "other database"
@@ -79,25 +82,25 @@ async def test_broken_connection_restarts_with_a_honeymoon(
         )
         peer.status.clear()
         put(peer.repository, "/a", b"one")
-        link.wake()
+        connection.wake()
         await arrived(ours, "/a")
-        assert link.record.peer_id == peer.node_id
+        assert connection.record.peer_id == peer.node_id
 
 
-async def test_a_link_stays_up_while_its_event_stream_is_replaced(
+async def test_a_connection_stays_up_while_its_event_stream_is_replaced(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(session, "EVENT_STREAM_LIFETIME_S", 0.05)
-    async with linked(ours, peer) as link:
+    async with linked(ours, peer) as connection:
         await until(lambda: peer.count("/sync/events") > 3)
         put(peer.repository, "/a", b"one")  # no event announces this write
         await until(lambda: files(ours) == {"/a": b"one"})
         assert peer.count("/sync/clock") == INITIAL_CLOCK_PROBES
-        assert status(link).total_failures == 0
+        assert status(connection).total_failures == 0
 
 
 def test_event_stream_is_replaced_before_its_token_expires() -> None:
-    assert session.EVENT_STREAM_LIFETIME_S + connection.TOKEN_REUSE_S < PEER_TOKEN_SECONDS
+    assert session.EVENT_STREAM_LIFETIME_S + TOKEN_REUSE_S < PEER_TOKEN_SECONDS
 
 
 # Clocks
@@ -106,30 +109,30 @@ def test_event_stream_is_replaced_before_its_token_expires() -> None:
 async def test_no_data_moves_before_the_clocks_agree(ours: Repository, peer: FakePeer) -> None:
     put(peer.repository, "/a", b"one")
     peer.clock_ms = lambda: NOW + 45_000
-    async with linked(ours, peer) as link:
+    async with linked(ours, peer) as connection:
         await until(lambda: peer.count("/sync/clock") > 12)
-        state = link.peer_state()
+        state = connection.peer_state()
         assert state.state == "honeymoon"
         assert "ahead of ours" in state.reason
         assert state.clock_offset_ms == pytest.approx(45_000, abs=1000)
         assert peer.requests_to("/sync/diff") == []
         peer.clock_ms = lambda: NOW
         await until(lambda: files(ours))
-        assert link.is_active
+        assert connection.is_active
 
 
 async def test_clock_skew_pauses_sync_until_the_clock_is_corrected(
     ours: Repository, peer: FakePeer
 ) -> None:
-    async with linked(ours, peer) as link:
-        await settled(link, peer)
+    async with linked(ours, peer) as connection:
+        await settled(connection, peer)
         peer.clock_ms = lambda: NOW - 90_000
-        while link.is_active:
-            await beat(peer)
-        assert link.status.state is ConnectionState.HONEYMOON
+        while connection.is_active:
+            await send_skewed_heartbeat(peer)
+        assert connection.status.state is ConnectionState.HONEYMOON
         await until(lambda: not peer.listeners)
         put(peer.repository, "/a", b"one")
-        await beat(peer)
+        await send_skewed_heartbeat(peer)
         assert files(ours) == {}
         peer.clock_ms = lambda: NOW
         await arrived(ours, "/a")
@@ -146,80 +149,80 @@ async def test_failed_probe_extends_the_honeymoon_and_is_reported(
         return NOW
 
     peer.clock_ms = second_to_none
-    async with linked(ours, peer) as link:
-        await until(lambda: "probe failed" in (link.peer_state().reason or ""))
-        assert link.status.state is ConnectionState.HONEYMOON
-        assert "busy" in (link.peer_state().reason or "")
+    async with linked(ours, peer) as connection:
+        await until(lambda: "probe failed" in (connection.peer_state().reason or ""))
+        assert connection.status.state is ConnectionState.HONEYMOON
+        assert "busy" in (connection.peer_state().reason or "")
         assert peer.requests_to("/sync/diff") == []
         peer.status.clear()
-        await until(lambda: link.is_active)
-        assert status(link).total_failures == 0
+        await until(lambda: connection.is_active)
+        assert status(connection).total_failures == 0
 
 
 async def test_high_jitter_keeps_a_connection_in_its_honeymoon(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("aeorsync.core.replication.peer_state.MAX_JITTER_MS", -1)
-    async with linked(ours, peer) as link:
-        await until(lambda: "round trips differ" in (link.peer_state().reason or ""))
-        assert link.status.state is ConnectionState.HONEYMOON
+    async with linked(ours, peer) as connection:
+        await until(lambda: "round trips differ" in (connection.peer_state().reason or ""))
+        assert connection.status.state is ConnectionState.HONEYMOON
         assert peer.requests_to("/sync/diff") == []
         monkeypatch.setattr("aeorsync.core.replication.peer_state.MAX_JITTER_MS", 1000)
-        await until(lambda: link.is_active)
+        await until(lambda: connection.is_active)
 
 
 async def test_heartbeats_probe_the_clock_and_three_failures_deactivate_the_peer(
     ours: Repository, peer: FakePeer
 ) -> None:
-    async with linked(ours, peer) as link:
-        await settled(link, peer)
-        await beat(peer)
-        await until(lambda: link.peer_state().samples == 6)
+    async with linked(ours, peer) as connection:
+        await settled(connection, peer)
+        await send_skewed_heartbeat(peer)
+        await until(lambda: connection.peer_state().samples == 6)
         peer.status["/sync/clock"] = BUSY
         for _ in range(2):
-            await beat(peer)
-        await link.wait_for_pull()
-        assert (link.is_active, status(link).total_failures) == (True, 0)
-        await beat(peer)
-        await until(lambda: not link.is_active)
+            await send_skewed_heartbeat(peer)
+        await connection.wait_for_pull()
+        assert (connection.is_active, status(connection).total_failures) == (True, 0)
+        await send_skewed_heartbeat(peer)
+        await until(lambda: not connection.is_active)
         peer.status.clear()
-        await until(lambda: link.is_active and peer.listeners)
+        await until(lambda: connection.is_active and peer.listeners)
 
 
-@pytest.mark.parametrize("end", ["the link breaks", "the clock is right"])
+@pytest.mark.parametrize("end", ["the connection breaks", "the clock is right"])
 async def test_force_overrides_clock_skew_temporarily_and_is_reported(
     ours: Repository, peer: FakePeer, end: str
 ) -> None:
     peer.clock_ms = wrong = lambda: NOW + 3_600_000
-    async with linked(ours, peer) as link:
-        await until(lambda: link.peer_state().samples)
-        assert not link.peer_state().forced
-        link.force_active()
-        await settled(link, peer)
+    async with linked(ours, peer) as connection:
+        await until(lambda: connection.peer_state().samples)
+        assert not connection.peer_state().forced
+        connection.force_active()
+        await settled(connection, peer)
         for _ in range(2):
-            await beat(peer)
-        assert (link.peer_state().state, link.peer_state().forced) == ("active", True)
-        assert "3600.0 s ahead" in link.peer_state().reason
-        if end == "the link breaks":
+            await send_skewed_heartbeat(peer)
+        assert (connection.peer_state().state, connection.peer_state().forced) == ("active", True)
+        assert "3600.0 s ahead" in connection.peer_state().reason
+        if end == "the connection breaks":
             await peer.close_event_streams()
         else:
             peer.clock_ms = lambda: NOW
-            while link.peer_state().forced:
-                await beat(peer)
-            assert (link.is_active, link.peer_state().reason) == (True, None)
+            while connection.peer_state().forced:
+                await send_skewed_heartbeat(peer)
+            assert (connection.is_active, connection.peer_state().reason) == (True, None)
             peer.clock_ms = wrong
-            while link.is_active:
-                await beat(peer)
-        await until(lambda: link.status.state is ConnectionState.HONEYMOON)
+            while connection.is_active:
+                await send_skewed_heartbeat(peer)
+        await until(lambda: connection.status.state is ConnectionState.HONEYMOON)
 
 
 async def test_force_is_not_reported_when_the_peer_clock_is_correct(
     ours: Repository, peer: FakePeer
 ) -> None:
-    async with linked(ours, peer) as link:
-        link.force_active()
-        await until(lambda: link.is_active)
-        assert not link.peer_state().forced
+    async with linked(ours, peer) as connection:
+        connection.force_active()
+        await until(lambda: connection.is_active)
+        assert not connection.peer_state().forced
 
 
 async def test_stable_clock_is_probed_less_often(ours: Repository, peer: FakePeer) -> None:
@@ -227,15 +230,15 @@ async def test_stable_clock_is_probed_less_often(ours: Repository, peer: FakePee
         peer.requests.clear()
         for _ in range(beats):
             peer.send_event("heartbeat", Heartbeat(ClockReadings(0, peer.clock_ms(), 2)))
-            await link.wait_for_pull()
+            await connection.wait_for_pull()
         return peer.count("/sync/clock")
 
     peer.stance = PushPolicy()
-    async with linked(ours, peer) as link:
-        await settled(link, peer)
+    async with linked(ours, peer) as connection:
+        await settled(connection, peer)
         # A peer that cannot connect to this node relies on the probes as heartbeats.
         assert await probes(4) == 4
-        link.pusher.record_peer_pull()
+        connection.pusher.record_peer_pull()
         assert await probes(8) == 2
         peer.status["/sync/clock"] = BUSY
         assert await probes(4) == 1
@@ -253,14 +256,14 @@ async def test_cycle_reports_are_batched_and_empty_cycles_are_not_reported(
 ) -> None:
     monkeypatch.setattr(session, "REPORT_DELAY_S", 0.5)
     peer.status["/sync/cycles"] = (200, b'{"noted":1}')
-    async with linked(ours, peer) as link:
-        await settled(link, peer)
+    async with linked(ours, peer) as connection:
+        await settled(connection, peer)
         await asyncio.sleep(0.6)
         assert peer.requests_to("/sync/cycles") == []
         began = time.monotonic()
         for name in ("/a", "/b"):
             put(peer.repository, name, b"1")
-            await link.wait_for_pull()
+            await connection.wait_for_pull()
         is_burst = time.monotonic() - began < 0.5  # unless the machine is very busy
         await until(lambda: peer.requests_to("/sync/cycles"))
     told = [
@@ -273,19 +276,19 @@ async def test_peer_without_cycle_reports_is_sent_only_one(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(session, "REPORT_DELAY_S", 0)
-    async with linked(ours, peer) as link:
+    async with linked(ours, peer) as connection:
         for number in range(3):
             put(peer.repository, f"/{number}", b"1")
-            await link.wait_for_pull()
+            await connection.wait_for_pull()
             await until(lambda: peer.requests_to("/sync/cycles"))
-        assert (peer.count("/sync/cycles"), status(link).total_failures) == (1, 0)
+        assert (peer.count("/sync/cycles"), status(connection).total_failures) == (1, 0)
 
 
 # Node 2's changes are pulled from node 3 only if node 2 does not deliver them
 
 
 @asynccontextmanager
-async def meshed(network: Network, patience_s: float) -> AsyncIterator[Member]:
+async def run_in_mesh(network: Network, patience_s: float) -> AsyncIterator[Member]:
     """Run the local node in sync with both peers, waiting ``patience_s`` for node 2."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(session, "RELAY_POLL_S", 0.01)
@@ -300,21 +303,21 @@ async def meshed(network: Network, patience_s: float) -> AsyncIterator[Member]:
 UNKNOWN = RootChangedEvent("01", 1, via=(2,), graves_hash="02")
 
 
-def same_as(ours: Repository) -> RootChangedEvent:
+def event_with_same_roots(ours: Repository) -> RootChangedEvent:
     return RootChangedEvent(ours.head.root.hex(), 1, via=(2,), graves_hash=ours.head.graves.hex())
 
 
 async def test_change_delivered_by_its_writer_is_not_pulled_from_other_peers(
     ours: Repository, third: FakePeer, network: Network
 ) -> None:
-    async with meshed(network, 0.2):
-        third.send_event(data=same_as(ours))
+    async with run_in_mesh(network, 0.2):
+        third.send_event(data=event_with_same_roots(ours))
         await asyncio.sleep(0.3)
         # The same holds if other nodes receive the change first.
         third.send_event(data=UNKNOWN)
         put(ours, "/b", b"2")
         await asyncio.sleep(0.002)
-        third.send_event(data=same_as(ours))
+        third.send_event(data=event_with_same_roots(ours))
         await asyncio.sleep(0.3)
         assert third.count("/sync/diff") == 0
 
@@ -322,7 +325,7 @@ async def test_change_delivered_by_its_writer_is_not_pulled_from_other_peers(
 async def test_change_not_delivered_by_its_writer_is_pulled_once(
     third: FakePeer, network: Network
 ) -> None:
-    async with meshed(network, 0.2):
+    async with run_in_mesh(network, 0.2):
         began = time.monotonic()
         for _ in range(10):
             third.send_event(data=UNKNOWN)
@@ -335,7 +338,7 @@ async def test_change_not_delivered_by_its_writer_is_pulled_once(
 async def test_change_from_an_indirect_source_is_pulled_immediately(
     peer: FakePeer, third: FakePeer, network: Network
 ) -> None:
-    async with meshed(network, 1000):
+    async with run_in_mesh(network, 1000):
         third.send_event(data=replace(UNKNOWN, via=(2, 7)))
         await until(lambda: third.count("/sync/diff"))
         # The same holds if the writer disconnects before notifying this node.
@@ -348,11 +351,11 @@ async def test_change_from_an_indirect_source_is_pulled_immediately(
 
 
 async def test_closed_connection_reports_no_changes(third: FakePeer, network: Network) -> None:
-    async with meshed(network, 0.1) as member:
-        link = member.links.by_node_id(3)
+    async with run_in_mesh(network, 0.1) as member:
+        connection = member.links.by_node_id(3)
         third.send_event(data=UNKNOWN)
         await asyncio.sleep(0.02)
         await member.change_peer(3, PeerSettings(enabled=False))
-        link.changes_reported.clear()
+        connection.changes_reported.clear()
         await asyncio.sleep(0.2)
-        assert not link.changes_reported.is_set()
+        assert not connection.changes_reported.is_set()

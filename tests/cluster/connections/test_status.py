@@ -22,7 +22,7 @@ from tests.tools.simulation.loop import Loop
 RECORD = PeerConnectionRecord(id=1, address="http://127.0.0.1:1")
 
 
-def active() -> PeerConnectionStatus:
+def active_status() -> PeerConnectionStatus:
     """Return the status of a connection whose peer pushed before it became active."""
     status = PeerConnectionStatus(FakeClock(), is_paused=False)
     status.record_received_push()
@@ -45,8 +45,8 @@ def test_pushing_peer_counts_as_in_sync_until_it_goes_silent() -> None:
     assert status.to_peer_state(RECORD).behind_since == taken_at
 
 
-def test_earlier_pushes_hide_neither_the_lag_of_an_active_link_nor_that_it_broke() -> None:
-    status = active()
+def test_earlier_pushes_hide_neither_the_lag_of_an_active_connection_nor_that_it_broke() -> None:
+    status = active_status()
     status.record_remote_change()
     assert status.to_peer_state(RECORD).behind_since is not None
     status.record_attempt()
@@ -59,7 +59,7 @@ def test_earlier_pushes_hide_neither_the_lag_of_an_active_link_nor_that_it_broke
 
 
 def test_notification_during_a_cycle_is_not_lost_when_the_cycle_ends() -> None:
-    status = active()
+    status = active_status()
     status.record_attempt()
     status.record_remote_change()
     came = status.behind_since
@@ -77,32 +77,32 @@ def test_notification_during_a_cycle_is_not_lost_when_the_cycle_ends() -> None:
 async def test_connection_reports_since_when_it_is_behind(
     ours: Repository, peer: FakePeer
 ) -> None:
-    async with linked(ours, peer) as link:
-        assert link.peer_state().behind_since is not None
-        await settled(link, peer)
-        assert link.peer_state().behind_since is None
+    async with linked(ours, peer) as connection:
+        assert connection.peer_state().behind_since is not None
+        await settled(connection, peer)
+        assert connection.peer_state().behind_since is None
         # Lag starts at the notification, not at the end of the resulting cycle.
         peer.hang.add("/sync/diff")
         peer.send_event()
-        await until(lambda: link.peer_state().behind_since)
-        since = link.peer_state().behind_since
-        assert status(link).last_error is None
+        await until(lambda: connection.peer_state().behind_since)
+        since = connection.peer_state().behind_since
+        assert status(connection).last_error is None
         # If the pull fails, the lag still starts at the notification, regardless of retries.
         peer.hang, peer.status = set(), {"/sync/diff": SORRY}
         await peer.close_event_streams()
-        await until(lambda: status(link).total_failures > 3)
-        assert link.peer_state().behind_since == since
+        await until(lambda: status(connection).total_failures > 3)
+        assert connection.peer_state().behind_since == since
         peer.status.clear()
-        await until(lambda: link.peer_state().behind_since is None)
+        await until(lambda: connection.peer_state().behind_since is None)
         # While disconnected, the node would miss notifications.
         peer.down = True
         await peer.close_event_streams()
-        await until(lambda: not link.is_active)
-        assert link.peer_state().behind_since is not None
+        await until(lambda: not connection.is_active)
+        assert connection.peer_state().behind_since is not None
 
 
 @dataclass
-class Watched:
+class PresenceRecorder:
     """A fake peer connection that records changes of the peer's presence."""
 
     is_active: bool = True
@@ -137,38 +137,38 @@ def test_resuming_from_suspend_does_not_mark_peers_as_suspected(
     loop = Loop()
 
     async def main() -> None:
-        link = Watched()
-        await link.hear(30)
+        connection = PresenceRecorder()
+        await connection.hear(30)
         if stops_monotonic_clock:
             await asyncio.sleep(3)
-            link.wall.now += 3_600_000
+            connection.wall.now += 3_600_000
         else:
             loop.jump(3600)
         await asyncio.sleep(1.5)
-        assert link.told == [Presence.ACTIVE]
+        assert connection.told == [Presence.ACTIVE]
         await asyncio.sleep(6)
-        assert link.told == [Presence.ACTIVE, Presence.SUSPECTED]
-        link.task.cancel()
+        assert connection.told == [Presence.ACTIVE, Presence.SUSPECTED]
+        connection.task.cancel()
 
     run(loop, main())
 
 
 def test_unreachable_peer_counts_as_active_while_it_sends_requests() -> None:
     async def main() -> None:
-        link = Watched()
-        await link.hear(20)
-        link.presence.record_incoming_request()
+        connection = PresenceRecorder()
+        await connection.hear(20)
+        connection.presence.record_incoming_request()
         await asyncio.sleep(0.1)
-        link.presence.record_disconnect()
-        link.is_active = False
+        connection.presence.record_disconnect()
+        connection.is_active = False
         await asyncio.sleep(7)
         for _ in range(5):
-            link.presence.record_incoming_request()
+            connection.presence.record_incoming_request()
             await asyncio.sleep(15)
         was_heard = [Presence.ACTIVE, Presence.SUSPECTED, Presence.ACTIVE]
-        assert link.told == was_heard
+        assert connection.told == was_heard
         await asyncio.sleep(20)
-        assert link.told == [*was_heard, Presence.SUSPECTED, Presence.FAILED]
-        link.task.cancel()
+        assert connection.told == [*was_heard, Presence.SUSPECTED, Presence.FAILED]
+        connection.task.cancel()
 
     run(Loop(), main())

@@ -201,7 +201,7 @@ async def test_node_that_joins_with_files_cannot_skip_the_comparison(node: Retur
     assert not away.may_sync
 
 
-async def ran_alone(node: ReturningNode) -> MissedDeletionGuard:
+async def run_old_copy_without_peers(node: ReturningNode) -> MissedDeletionGuard:
     """Start a 20-day-old copy and run it for 20 more days without reaching a peer."""
     await (await node.start(after_days=20))._record_running()
     away = await node.start(after_days=20)
@@ -212,7 +212,7 @@ async def ran_alone(node: ReturningNode) -> MissedDeletionGuard:
 async def test_old_copy_that_ran_alone_checks_with_the_first_peer_it_reaches(
     node: ReturningNode,
 ) -> None:
-    away = await ran_alone(node)
+    away = await run_old_copy_without_peers(node)
     with pytest.raises(LongOfflineError, match="/x"):
         await node.hear(8, node.forgotten())
     assert await away.apply_user_decision(deletes=True) == 1
@@ -222,7 +222,7 @@ async def test_old_copy_that_ran_alone_checks_with_the_first_peer_it_reaches(
 async def test_node_that_ran_alone_blocks_peers_until_its_check_ends_or_times_out(
     node: ReturningNode, *, is_reached: bool
 ) -> None:
-    away = await ran_alone(node)
+    away = await run_old_copy_without_peers(node)
     with pytest.raises(LongOfflineError):
         await away.require_may_sync(for_node=True)
     if is_reached:

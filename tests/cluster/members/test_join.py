@@ -38,12 +38,12 @@ class Cluster:
         return reply
 
 
-def welcome(key: str = KEY.to_text(), node_id: int = 5) -> httpx.Response:
+def join_response(key: str = KEY.to_text(), node_id: int = 5) -> httpx.Response:
     return make_response(200, msgspec.json.encode(JoinReply(key, node_id, 7)))
 
 
 def test_api_key_is_exchanged_for_a_token_and_then_for_the_signing_key() -> None:
-    cluster = Cluster(token=make_response(200, b'{"token":"t"}'), join=welcome())
+    cluster = Cluster(token=make_response(200, b'{"token":"t"}'), join=join_response())
     result = run(join("http://A:6830/", API_KEY, US, cluster.dial))
     assert (result.signing_key, result.responding_node_id) == (KEY, 5)
     token, asked, _ = cluster.requests
@@ -56,7 +56,10 @@ def test_api_key_is_exchanged_for_a_token_and_then_for_the_signing_key() -> None
 
 
 def test_token_is_used_directly_and_a_missing_clock_route_means_aeordb() -> None:
-    ours, theirs = Cluster(join=welcome()), Cluster(join=welcome(), clock=make_response(404))
+    ours, theirs = (
+        Cluster(join=join_response()),
+        Cluster(join=join_response(), clock=make_response(404)),
+    )
     assert not run(join("http://a", "e.y.J", US, ours.dial)).is_foreign
     assert ours.requests[0].headers["Authorization"] == "Bearer e.y.J"
     assert run(join("http://a", "e.y.J", US, theirs.dial)).is_foreign
@@ -64,7 +67,7 @@ def test_token_is_used_directly_and_a_missing_clock_route_means_aeordb() -> None
 
 @pytest.mark.parametrize("secret", ["pässword", "a\r\nb: c", "\ud800"])
 def test_secret_that_is_not_a_valid_api_key_is_not_sent(secret: str) -> None:
-    cluster = Cluster(join=welcome())
+    cluster = Cluster(join=join_response())
     with pytest.raises(StartupError, match="is not an API key") as caught:
         run(join("http://a", secret, US, cluster.dial))
     assert (caught.value.exit_code, cluster.requests) == (EXIT_REFUSED, [])
@@ -85,9 +88,9 @@ def test_secret_that_is_not_a_valid_api_key_is_not_sent(secret: str) -> None:
         ("token", make_response(503, b'{"status":"starting"}'), EXIT_UNREACHABLE, "503"),
         ("token", make_response(200, b"<html>"), EXIT_REFUSED, "malformed response"),
         ("join", make_response(403, b'{"error":"no root"}'), EXIT_REFUSED, "no root"),
-        ("join", welcome("???"), EXIT_REFUSED, "key"),
-        ("join", welcome("c2hvcnQ="), EXIT_REFUSED, "key"),
-        ("join", welcome(node_id=7), EXIT_REFUSED, "this node itself"),
+        ("join", join_response("???"), EXIT_REFUSED, "key"),
+        ("join", join_response("c2hvcnQ="), EXIT_REFUSED, "key"),
+        ("join", join_response(node_id=7), EXIT_REFUSED, "this node itself"),
     ],
 )
 def test_failed_join_reports_the_reason_in_one_line(

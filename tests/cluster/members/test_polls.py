@@ -26,7 +26,7 @@ async def deleted_long_ago(cluster: Cluster, *paths: str) -> None:
     await rounds(cluster, ENOUGH)
 
 
-async def written(cluster: Cluster, *paths: str) -> None:
+async def write_and_sync(cluster: Cluster, *paths: str) -> None:
     for path in paths:
         cluster.write(cluster.nodes[0], path, 1)
     await cluster.settle()
@@ -38,7 +38,7 @@ async def test_tombstones_expire_and_files_stay_deleted_when_filters_are_removed
 ) -> None:
     a, b, part = nodes(cluster, 3)
     cluster.narrow(part, **terms)
-    await written(cluster, "/a", "/b")
+    await write_and_sync(cluster, "/a", "/b")
     await deleted_long_ago(cluster, "/a", "/b")
     assert tombstones(a) == tombstones(b) == set()
     await rounds(cluster, 2)
@@ -55,11 +55,11 @@ async def test_tombstone_is_kept_while_a_member_has_the_file_outside_its_filters
     cluster: Cluster,
 ) -> None:
     a, part = nodes(cluster, 2)
-    await written(cluster, "/b")
+    await write_and_sync(cluster, "/b")
     cluster.narrow(part, **ONLY_A)
-    await written(cluster, "/c")
+    await write_and_sync(cluster, "/c")
     for _ in range(2):
-        await rounds_without_giving(cluster, a, part, "/b", "/c")
+        await rounds_pulling_only_polls(cluster, a, part, "/b", "/c")
         assert tombstones(a) == {"/b"}
     assert list(part.live()) == [b"b"]
     cluster.narrow(part)
@@ -67,7 +67,7 @@ async def test_tombstone_is_kept_while_a_member_has_the_file_outside_its_filters
     assert a.entries() == part.entries() == {}
 
 
-async def rounds_without_giving(cluster: Cluster, whole: Sim, part: Sim, *paths: str) -> None:
+async def rounds_pulling_only_polls(cluster: Cluster, whole: Sim, part: Sim, *paths: str) -> None:
     """Delete paths and let time pass, pulling only poll responses from the member."""
     for path in paths:
         cluster.delete(whole, path)
@@ -84,7 +84,7 @@ async def test_file_passed_between_filtered_members_during_a_poll_stays_deleted(
 ) -> None:
     a, one, other = nodes(cluster, 3)
     cluster.narrow(one, **ONLY_A)
-    await written(cluster, "/b")
+    await write_and_sync(cluster, "/b")
     cluster.narrow(other, **ONLY_A)
     cluster.delete(a, "/b")
     cluster.clock.now += AGE_MS
@@ -100,7 +100,7 @@ async def test_file_passed_between_filtered_members_during_a_poll_stays_deleted(
 async def test_member_does_not_answer_a_poll_during_transfers(cluster: Cluster) -> None:
     a, part = nodes(cluster, 2)
     cluster.narrow(part, **ONLY_A)
-    await written(cluster, "/b")
+    await write_and_sync(cluster, "/b")
     part.is_quiet = False
     await deleted_long_ago(cluster, "/b")
     assert tombstones(a) == {"/b"}
@@ -114,7 +114,7 @@ async def test_tombstone_waits_for_a_member_that_could_not_check_after_a_restore
 ) -> None:
     a, part = nodes(cluster, 2)
     cluster.narrow(part, **ONLY_A, given_paths=("/a",))
-    await written(cluster, "/a")
+    await write_and_sync(cluster, "/a")
     await deleted_long_ago(cluster, "/a")
     assert tombstones(a) == {"/a"}
 
@@ -127,7 +127,7 @@ async def test_tombstone_waits_for_a_node_known_only_to_a_filtered_member(
     cluster.write(a, "/a", 1)
     await cluster.cycle(part, a)
     await cluster.part(stranger, part, "/a")
-    await rounds_without_giving(cluster, a, part, "/a")
+    await rounds_pulling_only_polls(cluster, a, part, "/a")
     assert stranger.id not in a.members.all()
     assert tombstones(a) == {"/a"}
 
@@ -136,7 +136,7 @@ async def test_tombstone_waits_for_a_node_known_only_to_a_filtered_member(
 async def test_malformed_poll_records_are_ignored(cluster: Cluster, data: bytes) -> None:
     a, other = nodes(cluster, 2)
     cluster.narrow(a, **ONLY_A)
-    await written(cluster, "/a")
+    await write_and_sync(cluster, "/a")
     file = FileState(a.repository.store_bytes(data), "application/msgpack")
     for folder in (QUERIES_FOLDER, REPLIES_FOLDER):
         write = partial(put_file, path=join(folder, str(other.id)), file=file)
@@ -176,7 +176,7 @@ STEPS = st.lists(
 def test_no_filter_change_resurrects_a_deleted_file(steps: list[tuple[Any, ...]]) -> None:
     async def story(cluster: Cluster) -> None:
         cluster.narrow(cluster.nodes[1], **ONLY_A)
-        await written(cluster, *PATHS)
+        await write_and_sync(cluster, *PATHS)
         cluster.narrow(cluster.nodes[2], **ONLY_A)
         for step in steps:
             if step[0] == "narrow":

@@ -95,7 +95,7 @@ def test_an_id_fits_63_bits_and_is_not_zero(number: int, *, is_one: bool) -> Non
     assert is_valid_id(number) is is_one
 
 
-def test_links_and_cursors_are_remembered_until_they_are_removed(ours: Repository) -> None:
+def test_connections_and_cursors_are_remembered_until_they_are_removed(ours: Repository) -> None:
     book = PeerConnectionStore(ours)
     first = PeerConnectionRecord(id=9, address="http://a", added_at=1)
     second = PeerConnectionRecord(
@@ -130,8 +130,8 @@ def test_old_record_keeps_only_non_default_values_as_overrides(
 
 
 def test_explicit_setting_is_stored_even_if_it_equals_the_default(ours: Repository) -> None:
-    link = PeerConnectionRecord(
+    connection = PeerConnectionRecord(
         id=1, address="http://a", compression=Encoding.ZSTD, bandwidth_limit=0
     )
-    PeerConnectionStore(ours).save(link)
-    assert PeerConnectionStore(ours).load_all() == [link]
+    PeerConnectionStore(ours).save(connection)
+    assert PeerConnectionStore(ours).load_all() == [connection]

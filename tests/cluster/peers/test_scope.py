@@ -23,7 +23,7 @@ PUBLIC = ("/public/**",)
 NOTHING = PeerScope(excludes=("/**",))
 
 
-def link(
+def make_record(
     node_id: int | None, added_at: int = 0, *filters: tuple[str, ...] | None
 ) -> PeerConnectionRecord:
     terms = dict(zip(("sync_paths", "excludes"), filters, strict=False))
@@ -33,8 +33,8 @@ def link(
 
 
 def test_peer_scope_follows_the_filters_of_its_connection() -> None:
-    links = [link(1, 0, PUBLIC), link(2, 0, None, ("/x",)), link(3)]
-    given = [scope_for_node(node, links) for node in (1, 2, 3, 4, None)]
+    connections = [make_record(1, 0, PUBLIC), make_record(2, 0, None, ("/x",)), make_record(3)]
+    given = [scope_for_node(node, connections) for node in (1, 2, 3, 4, None)]
     assert given == [
         PeerScope(PUBLIC),
         PeerScope(excludes=("/x",)),
@@ -45,8 +45,8 @@ def test_peer_scope_follows_the_filters_of_its_connection() -> None:
 
 
 def test_filters_of_an_unidentified_connection_apply_to_later_nodes() -> None:
-    links = [link(None, 5, PUBLIC), link(1, 4), link(2, 6)]
-    given = [scope_for_node(node, links) for node in (1, 2, 3, None)]
+    connections = [make_record(None, 5, PUBLIC), make_record(1, 4), make_record(2, 6)]
+    given = [scope_for_node(node, connections) for node in (1, 2, 3, None)]
     assert given == [ALL_PATHS, *[PeerScope(PUBLIC)] * 3]
 
 
@@ -62,7 +62,7 @@ def test_filters_of_an_unidentified_connection_apply_to_later_nodes() -> None:
 def test_ambiguous_peer_gets_the_intersection_of_the_filters(
     filters: list[Filters], given: PeerScope
 ) -> None:
-    assert scope_for_node(None, [link(None, 0, *one) for one in filters]) == given
+    assert scope_for_node(None, [make_record(None, 0, *one) for one in filters]) == given
 
 
 def test_scope_filter_and_access_rules_agree() -> None:
@@ -95,7 +95,7 @@ def rights(roles: Mapping[int, Role] | None = None) -> WriteRights:
     return WriteRights(OWN, lambda: TABLE, lambda: roles or {})
 
 
-def passing(record: PeerConnectionRecord | PeerScope) -> list[str]:
+def paths_passing_filter(record: PeerConnectionRecord | PeerScope) -> list[str]:
     return [path for path in ("/a/x", "/b/x", "/b/x.tmp", "/c") if record.filter.passes(path)]
 
 
@@ -103,40 +103,40 @@ BUT_A = ["/b/x", "/b/x.tmp", "/c"]
 
 
 def test_incoming_changes_are_limited_by_write_rights_and_filters() -> None:
-    assert passing(rights().for_incoming(link(WRITER))) == ["/a/x", *BUT_A]
-    assert passing(rights().for_incoming(link(OTHER))) == BUT_A
-    assert passing(rights().for_incoming(link(OTHER, 0, ("/a/**", "/b/**"), ("**/*.tmp",)))) == [
-        "/b/x"
-    ]
+    assert paths_passing_filter(rights().for_incoming(make_record(WRITER))) == ["/a/x", *BUT_A]
+    assert paths_passing_filter(rights().for_incoming(make_record(OTHER))) == BUT_A
+    assert paths_passing_filter(
+        rights().for_incoming(make_record(OTHER, 0, ("/a/**", "/b/**"), ("**/*.tmp",)))
+    ) == ["/b/x"]
 
 
 def test_paths_this_node_may_not_write_are_sent_to_no_peer() -> None:
     for scope in (ALL_PATHS, PeerScope(("/a/**", "/b/**", "/c"), None)):
         given = rights().narrow_scope(scope)
-        assert (passing(given), given.original_filters) == (
+        assert (paths_passing_filter(given), given.original_filters) == (
             BUT_A,
             (scope.sync_paths, scope.excludes),
         )
-    assert passing(rights().for_outgoing(link(WRITER))) == BUT_A
+    assert paths_passing_filter(rights().for_outgoing(make_record(WRITER))) == BUT_A
 
 
 def test_replica_sends_nothing_and_receives_everything() -> None:
     known = rights({OTHER: Role(replica_only=True)})
     assert (
-        passing(known.for_incoming(link(OTHER))),
-        passing(known.for_outgoing(link(OTHER))),
+        paths_passing_filter(known.for_incoming(make_record(OTHER))),
+        paths_passing_filter(known.for_outgoing(make_record(OTHER))),
     ) == ([], BUT_A)
 
 
 def test_cursor_is_invalidated_when_write_rights_change() -> None:
-    narrow = rights().for_incoming(link(OTHER))
+    narrow = rights().for_incoming(make_record(OTHER))
     filters = {"sync_paths": narrow.sync_paths, "excludes": narrow.effective_excludes}
     mark = CursorRecord(node_id=OTHER, database=5, cursor="c", synced_at=0, **filters)
-    assert (mark.can_resume(narrow, 5), mark.can_resume(link(OTHER), 5)) == (True, False)
+    assert (mark.can_resume(narrow, 5), mark.can_resume(make_record(OTHER), 5)) == (True, False)
 
 
 def test_trees_are_not_compared_while_either_may_not_write_everywhere() -> None:
-    assert rights().for_incoming(link(WRITER)).is_filtered
-    assert not rights().for_incoming(link(WRITER)).has_local_filter
-    assert UNRESTRICTED_WRITE_RIGHTS.for_incoming(link(WRITER)) == link(WRITER)
-    assert not link(WRITER).is_filtered
+    assert rights().for_incoming(make_record(WRITER)).is_filtered
+    assert not rights().for_incoming(make_record(WRITER)).has_local_filter
+    assert UNRESTRICTED_WRITE_RIGHTS.for_incoming(make_record(WRITER)) == make_record(WRITER)
+    assert not make_record(WRITER).is_filtered

@@ -25,30 +25,36 @@ from tests.support.clock import FakeClock
 from tests.support.loops import run
 from tests.support.peer import ADDRESS
 
-LINK = PeerConnectionRecord(id=1, address=ADDRESS, node_id=2)
+CONNECTION = PeerConnectionRecord(id=1, address=ADDRESS, node_id=2)
 
 
-def watch(
-    stats: SyncStats, outcome: CycleReport | Exception, link: PeerConnectionRecord = LINK
+def run_recorded_cycle(
+    stats: SyncStats,
+    outcome: CycleReport | Exception,
+    connection: PeerConnectionRecord = CONNECTION,
 ) -> CycleRow:
     """Run a cycle with the given outcome and return its history row."""
     with pytest.raises(type(outcome)) if isinstance(outcome, Exception) else nullcontext():
-        run(stats.run_and_record(link, "pull", AsyncMock(side_effect=[outcome])))
+        run(stats.run_and_record(connection, "pull", AsyncMock(side_effect=[outcome])))
     return stats.history.rows()[0]
 
 
 def test_every_cycle_outcome_is_recorded_and_counted() -> None:
     stats = SyncStats(wall=FakeClock())
-    good = watch(stats, CycleReport(entries_sent=9, skipped=2, changed=7, files=5, bytes=400))
+    good = run_recorded_cycle(
+        stats, CycleReport(entries_sent=9, skipped=2, changed=7, files=5, bytes=400)
+    )
     assert (good.status, good.files, good.skipped, good.bytes) == ("success", 5, 2, 400)
     assert (good.peer, good.address, good.direction, good.error) == (2, ADDRESS, "pull", None)
     problem = (Problem("/a", "it is bad"),)
-    partly = watch(stats, CycleReport(problems=problem, problem_count=1, files=1, bytes=9))
+    partly = run_recorded_cycle(
+        stats, CycleReport(problems=problem, problem_count=1, files=1, bytes=9)
+    )
     assert (partly.status, partly.files) == ("partial", 1)
     assert partly.error == "1 rejected, first /a: it is bad"
-    bad = watch(stats, UnavailableError("nobody there"))
+    bad = run_recorded_cycle(stats, UnavailableError("nobody there"))
     assert (bad.status, bad.error) == ("failed", "nobody there")
-    bug = watch(stats, ValueError("secret"))
+    bug = run_recorded_cycle(stats, ValueError("secret"))
     assert bug.status == "failed"
     assert "secret" not in (bug.error or "")
     sums = stats.sums[2, "pull"]
@@ -60,12 +66,12 @@ def test_only_cycles_that_changed_something_or_failed_become_events() -> None:
     stats = SyncStats(wall=FakeClock())
     heard: list[int] = []
     stats.listen(lambda: heard.append(stats.last_event_number))
-    watch(stats, CycleReport(entries_sent=3, skipped=3))
-    watch(stats, CycleReport(changed=4, conflicts=1))
-    watch(stats, UnavailableError("one"))
-    watch(stats, UnavailableError("two"))
-    watch(stats, CycleReport())
-    watch(stats, UnavailableError("three"))
+    run_recorded_cycle(stats, CycleReport(entries_sent=3, skipped=3))
+    run_recorded_cycle(stats, CycleReport(changed=4, conflicts=1))
+    run_recorded_cycle(stats, UnavailableError("one"))
+    run_recorded_cycle(stats, UnavailableError("two"))
+    run_recorded_cycle(stats, CycleReport())
+    run_recorded_cycle(stats, UnavailableError("three"))
     assert [told.payload for told in stats.events] == [
         SyncCompleted(2, "pull", 4, 1),
         SyncFailed(2, "pull", "one", 1),
@@ -79,7 +85,7 @@ async def test_cancelled_cycle_is_recorded_as_failed() -> None:
     stats = SyncStats(wall=FakeClock())
     for turns in range(12):
         task = asyncio.create_task(
-            stats.run_and_record(LINK, "push", lambda: asyncio.sleep(60, CycleReport()))
+            stats.run_and_record(CONNECTION, "push", lambda: asyncio.sleep(60, CycleReport()))
         )
         for _ in range(turns):
             await asyncio.sleep(0.0005)
@@ -97,23 +103,23 @@ def test_number_of_per_peer_counters_is_bounded(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr(sync_stats, "MAX_PEERS", 3)
     stats = SyncStats(wall=FakeClock())
     for number in range(1, 9):
-        watch(stats, CycleReport(), replace(LINK, node_id=number))
+        run_recorded_cycle(stats, CycleReport(), replace(CONNECTION, node_id=number))
     assert list(stats.sums) == [(6, "pull"), (7, "pull"), (8, "pull")]
 
 
-def file(size: int) -> Content:
+def content_of_size(size: int) -> Content:
     return Content(size.to_bytes(32), size, 0, b"")
 
 
 def test_progress_counts_a_file_once_its_bytes_have_arrived() -> None:
     progress = CycleProgressTracker()
     assert progress.current_state("pull", 5) is None
-    progress.start_files({file(10): b"d\0a", file(20): b"d\0b"})
+    progress.start_files({content_of_size(10): b"d\0a", content_of_size(20): b"d\0b"})
     progress.record_transfer(15, 4)
     told = progress.current_state("pull", 5)
     assert (told.files_done, told.files_total, told.path) == (1, 2, "/d/b")
     assert (told.bytes_done, told.bytes_total, told.started_at) == (15, 30, 5)
-    progress.start_files({file(7): b".aeordb-system\0x"})
+    progress.start_files({content_of_size(7): b".aeordb-system\0x"})
     told = progress.current_state("pull", 5)
     assert (told.files_done, told.files_total, told.path) == (2, 3, None)
     assert (told.bytes_done, told.bytes_total) == (30, 37)

@@ -36,25 +36,27 @@ async def test_surplus_copy_is_dropped_once_all_holders_confirm_it(it: Story) ->
     assert all(node.holds(it.content) for node in it.keepers)
 
 
-def _lose(node: PlacedNode, content: Content) -> StoredChunk:
+def _lose_chunk(node: PlacedNode, content: Content) -> StoredChunk:
     return node.disk._chunks.pop(content.refs[:32])
 
 
-def _damage(node: PlacedNode, content: Content) -> None:
+def _damage_chunks(node: PlacedNode, content: Content) -> None:
     for name, size in references(content.refs):
         node.disk._chunks[name] = StoredChunk(name, 0, size, bytes(size))
 
 
-def _borrow(node: PlacedNode, content: Content) -> None:
-    node.repository.chunk_source.cache_chunks([_lose(node, content)])
+def _move_chunk_to_cache(node: PlacedNode, content: Content) -> None:
+    node.repository.chunk_source.cache_chunks([_lose_chunk(node, content)])
 
 
-def _cut_off(node: PlacedNode, content: Content) -> None:
+def _partition_from_writer(node: PlacedNode, content: Content) -> None:
     del content
     node.cluster.apart.add(frozenset((1, node.id)))
 
 
-@pytest.mark.parametrize("happens", [_lose, _damage, _borrow, _cut_off])
+@pytest.mark.parametrize(
+    "happens", [_lose_chunk, _damage_chunks, _move_chunk_to_cache, _partition_from_writer]
+)
 async def test_surplus_copy_stays_if_one_holder_lacks_the_file(
     it: Story, happens: Callable[[PlacedNode, Content], object]
 ) -> None:

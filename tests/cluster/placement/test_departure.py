@@ -21,10 +21,10 @@ from tests.support.fake_placement import FakePlacement
 from tests.support.repositories import put
 
 
-class Holders:
+class FakeHolders:
     """Fake holders that fetch up to ``most`` more files on each confirmation request."""
 
-    links = dict
+    connections = dict
 
     def __init__(self, *, most: int = 1000, then: Callable[[], object] = lambda: None) -> None:
         self.asked: list[str] = []
@@ -51,7 +51,7 @@ def _we_are_leaving(ours: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
     put_each(ours, {name: name.encode() * 100 for name in ("/away/1", "/away/2", "/here")})
 
 
-async def handed_over(ours: Repository, holders: Holders) -> tuple[FileHandover, int]:
+async def complete_handover(ours: Repository, holders: FakeHolders) -> tuple[FileHandover, int]:
     """Complete a handover and return it with the number of scans it took."""
     handover, looks = FileHandover(ours, holders), 1
     while not await handover.wait_until_confirmed("one"):
@@ -62,7 +62,7 @@ async def handed_over(ours: Repository, holders: Holders) -> tuple[FileHandover,
 async def test_handover_retries_until_each_file_is_confirmed_and_then_scans_again(
     ours: Repository,
 ) -> None:
-    handover, looks = await handed_over(ours, holders := Holders(most=1))
+    handover, looks = await complete_handover(ours, holders := FakeHolders(most=1))
     assert (looks, holders.has) == (2, {"/away/1", "/away/2"})
     assert (handover.files, handover.size) == (0, 0)
     holders.asked.clear()
@@ -76,8 +76,8 @@ async def test_handover_retries_until_each_file_is_confirmed_and_then_scans_agai
 async def test_file_moved_during_handover_is_confirmed_at_its_new_path(
     ours: Repository,
 ) -> None:
-    holders = Holders(then=lambda: put(ours, "/away/moved", b"/away/1" * 100))
-    _, looks = await handed_over(ours, holders)
+    holders = FakeHolders(then=lambda: put(ours, "/away/moved", b"/away/1" * 100))
+    _, looks = await complete_handover(ours, holders)
     assert (looks, "/away/moved" in holders.has) == (3, True)
 
 
@@ -90,7 +90,7 @@ async def test_deleted_file_blocks_handover_only_if_a_snapshot_has_it(
             ours, lambda draft: snapshots.make_snapshot(ours, draft, "a", {})
         ).result()
     remove(ours, "/away/1")
-    handover, _ = await handed_over(ours, holders := Holders())
+    handover, _ = await complete_handover(ours, holders := FakeHolders())
     assert ("/away/1" in holders.has, handover.deleted) == (is_in_snapshot, not is_in_snapshot)
 
 

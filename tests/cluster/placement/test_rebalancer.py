@@ -160,7 +160,7 @@ async def test_file_that_arrives_without_content_during_a_scan_stays_owed(
 # Old versions
 
 
-def past(node: PlacedNode, key: bytes) -> set[Content]:
+def past_contents(node: PlacedNode, key: bytes) -> set[Content]:
     """Return the contents of the past versions that a node knows at a path."""
     with node.repository.view() as view:
         return {one.version.content for one in past_versions(view, from_key(key))}
@@ -180,7 +180,7 @@ async def test_surplus_old_versions_are_dropped_once_the_holders_have_them(
     it: Story,
 ) -> None:
     between = await save_twice(it)
-    assert all(past(node, it.key) == {it.content, between} for node in it.run.up())
+    assert all(past_contents(node, it.key) == {it.content, between} for node in it.run.up())
     for node in (it.writer, *it.keepers):
         await it.run.collect(node)
         assert node.holds(between) is node.holds(it.content) is (node is not it.writer)
@@ -246,7 +246,7 @@ async def test_a_node_that_leaves_hands_over_old_versions_and_deleted_files(
         await it.run.quiet()
     others = [node for node in it.run.up() if node not in it.keepers]
     assert bool(tried) == breaks
-    for content in (between, it.content, *past(others[0], it.key)):
+    for content in (between, it.content, *past_contents(others[0], it.key)):
         assert all(node.holds(content) for node in others)
 
 

@@ -37,31 +37,31 @@ def postgres() -> Iterator[PostgresServer]:
 
 
 @dataclass
-class Sees(FakePlacement):
+class ProcessPlacement(FakePlacement):
     """One process's view of file placement, with one copy required."""
 
     def group_of(self, key: bytes) -> PlacementGroup | None:
         return None if self.is_placed_here(key) else PlacementGroup(1, (), 0)
 
 
-async def _confirms(*_: object, **__: object) -> bytes:
+async def _confirmation_response(*_: object, **__: object) -> bytes:
     return b'{"held":[0]}'
 
 
 class Process:
     """A process that is the node's leader, or believes that it is."""
 
-    def __init__(self, repository: Repository, placement: Sees) -> None:
+    def __init__(self, repository: Repository, placement: ProcessPlacement) -> None:
         self.repository = repository
         repository.placement = placement
-        remote = SimpleNamespace(connection=SimpleNamespace(call=_confirms))
-        links = {
+        remote = SimpleNamespace(connection=SimpleNamespace(call=_confirmation_response))
+        connections = {
             node: SimpleNamespace(
                 record=SimpleNamespace(node_id=node), remote=remote, is_active=True
             )
             for node in placement.nodes
         }
-        self.holdings = StorageConfirmations(repository, lambda: links, SystemClock())
+        self.holdings = StorageConfirmations(repository, lambda: connections, SystemClock())
 
     def release(self) -> DroppableFiles:
         """Ask other nodes which local files may be dropped."""
@@ -96,7 +96,10 @@ def processes(conninfo: str) -> Iterator[tuple[Process, Process]]:
         )
         put(one, FILM, b"film")
         other.catch_up()
-        yield Process(one, Sees()), Process(other, Sees(elsewhere=(b"nothing",)))
+        yield (
+            Process(one, ProcessPlacement()),
+            Process(other, ProcessPlacement(elsewhere=(b"nothing",))),
+        )
 
 
 def test_stalled_process_does_not_drop_a_file_that_another_confirmed(

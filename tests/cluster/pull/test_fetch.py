@@ -173,7 +173,7 @@ def test_partial_download_is_released_when_other_writes_fill_the_disk(
 
 
 @pytest.fixture
-def willing(ours: Repository, theirs: Repository, peer: FakePeer) -> FakePeer:
+def delta_peer(ours: Repository, theirs: Repository, peer: FakePeer) -> FakePeer:
     """Return a peer that supports deltas and from which one file was already pulled."""
     peer.deltas = encode_delta
     put_large(theirs, "/f", OLD)
@@ -219,12 +219,12 @@ def test_edit_transfers_about_as_many_bytes_as_it_changed(
 
 
 def test_peer_without_delta_support_is_sent_no_delta_bases(
-    ours: Repository, theirs: Repository, willing: FakePeer
+    ours: Repository, theirs: Repository, delta_peer: FakePeer
 ) -> None:
-    willing.deltas = None
+    delta_peer.deltas = None
     put_large(theirs, "/f", EDITED)
-    assert cycle(ours, willing).bytes > 100_000
-    assert (request_kinds(willing), ours.head.root) == ({IDS_TYPE}, theirs.head.root)
+    assert cycle(ours, delta_peer).bytes > 100_000
+    assert (request_kinds(delta_peer), ours.head.root) == ({IDS_TYPE}, theirs.head.root)
 
 
 LIES: dict[str, Callable[[Delta], Delta]] = {
@@ -237,37 +237,37 @@ LIES: dict[str, Callable[[Delta], Delta]] = {
 
 @pytest.mark.parametrize("lie", LIES)
 def test_corrupt_delta_falls_back_to_the_full_chunk(
-    ours: Repository, theirs: Repository, willing: FakePeer, lie: str
+    ours: Repository, theirs: Repository, delta_peer: FakePeer, lie: str
 ) -> None:
-    willing.deltas = lambda delta: encode_delta(LIES[lie](delta))
+    delta_peer.deltas = lambda delta: encode_delta(LIES[lie](delta))
     put_large(theirs, "/f", EDITED)
-    report = cycle(ours, willing)
+    report = cycle(ours, delta_peer)
     assert not report.is_partial
     assert files(ours) == {"/f": EDITED}
-    last = willing.requests_to("/sync/chunks")[-1].headers
+    last = delta_peer.requests_to("/sync/chunks")[-1].headers
     assert (last["content-type"], last["x-aeorsync-chunks"]) == (IDS_TYPE, "checked")
     assert report.bytes > 100_000
 
 
 def test_delta_against_an_unrequested_base_ends_the_cycle(
-    ours: Repository, theirs: Repository, willing: FakePeer
+    ours: Repository, theirs: Repository, delta_peer: FakePeer
 ) -> None:
     other = put(ours, "/mine", random_bytes(5000, 9)).content.refs[:32]
-    willing.deltas = lambda delta: encode_delta(delta._replace(bases=(other,)))
+    delta_peer.deltas = lambda delta: encode_delta(delta._replace(bases=(other,)))
     put_large(theirs, "/f", EDITED)
     with pytest.raises(BadRequestError, match="was not offered"):
-        cycle(ours, willing)
+        cycle(ours, delta_peer)
     assert get(ours, "/f") == OLD
 
 
 def test_damaged_local_base_falls_back_to_the_full_chunk(
-    ours: Repository, theirs: Repository, willing: FakePeer, monkeypatch: pytest.MonkeyPatch
+    ours: Repository, theirs: Repository, delta_peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     put_large(theirs, "/f", EDITED)
     old, honest = ids_of(ours, "/f"), ours.stored_chunks
     monkeypatch.setattr(
         ours, "stored_chunks", lambda ids: [c for c in honest(ids) if c.id not in old]
     )
-    assert not cycle(ours, willing).is_partial
+    assert not cycle(ours, delta_peer).is_partial
     monkeypatch.undo()
     assert get(ours, "/f") == EDITED

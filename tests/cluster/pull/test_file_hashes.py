@@ -26,7 +26,9 @@ def repository() -> Iterator[Repository]:
         yield made
 
 
-def fed(repository: Repository, claimed: Content, names: list[bytes]) -> FileHashes:
+def hashes_after_chunks(
+    repository: Repository, claimed: Content, names: list[bytes]
+) -> FileHashes:
     """Return the hashing state after the given chunks have arrived."""
     told = FileHashes(repository, [claimed], dict.fromkeys(ids_of(repository, "/big"), 1))
     for name in names:
@@ -44,7 +46,7 @@ def test_file_is_verified_whatever_the_order_of_its_chunks(
     content, names = content_of(repository, "/big"), ids_of(repository, "/big")
     if seed is not None:
         Random(seed).shuffle(names)
-    told = fed(repository, content, names)
+    told = hashes_after_chunks(repository, content, names)
     assert told.verified_files() == [content]
     assert 0 <= told._buffered_bytes <= most + MAX_CHUNK
 
@@ -53,8 +55,13 @@ def test_file_with_a_wrong_hash_or_a_missing_start_is_not_verified(
     repository: Repository,
 ) -> None:
     content, names = content_of(repository, "/big"), ids_of(repository, "/big")
-    assert fed(repository, replace(content, hash=bytes(32)), names).verified_files() == []
     assert (
-        fed(repository, content, [name for name in names if name != names[0]]).verified_files()
+        hashes_after_chunks(repository, replace(content, hash=bytes(32)), names).verified_files()
+        == []
+    )
+    assert (
+        hashes_after_chunks(
+            repository, content, [name for name in names if name != names[0]]
+        ).verified_files()
         == []
     )

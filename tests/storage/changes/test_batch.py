@@ -35,13 +35,13 @@ from tests.support.repositories import (
 )
 
 
-def stated(
+def put_change(
     node: Repository, path: str, data: bytes, base: Vector | None = None, **state
 ) -> PutChange:
     return PutChange(path, FileState(node.store_bytes(data), "text/plain", **state), base)
 
 
-def link(path: str, base: Vector | None = None, **state: object) -> PutChange:
+def symlink_change(path: str, base: Vector | None = None, **state: object) -> PutChange:
     return PutChange(path, SymlinkState("x", Content(content_hash(b"x"), 1), **state), base)
 
 
@@ -61,7 +61,7 @@ def commit(
 
 def edit(node: Repository, data: bytes, base: Version, *, refuses: bool = False) -> Done:
     """Write /f as a client does that has seen just one version."""
-    return commit(node, stated(node, "/f", data, base.context), refuses=refuses).puts[0]
+    return commit(node, put_change(node, "/f", data, base.context), refuses=refuses).puts[0]
 
 
 # Bases
@@ -84,9 +84,9 @@ def test_content_edit_conflicts_with_a_concurrent_mode_change(node: Repository) 
 @pytest.mark.parametrize("refuses", [False, True])
 def test_a_commit_sent_again_changes_nothing(node: Repository, *, refuses: bool) -> None:
     changes = (
-        stated(node, "/a", b"2", put(node, "/a", b"1").context, mtime=5, executable=True),
-        stated(node, "/new", b"3", base=(), mtime=6),
-        link("/l", base=()),
+        put_change(node, "/a", b"2", put(node, "/a", b"1").context, mtime=5, executable=True),
+        put_change(node, "/new", b"3", base=(), mtime=6),
+        symlink_change("/l", base=()),
         DeleteChange("/gone", put(node, "/gone", b"1").context),
         FolderChange("/f"),
     )
@@ -99,8 +99,8 @@ def test_a_commit_sent_again_changes_nothing(node: Repository, *, refuses: bool)
 def test_an_edit_of_a_loser_leaves_the_winner_alone(node: Repository) -> None:
     loser, shown = conflict(node, "/f")
     both = (
-        stated(node, "/f", b"edited", loser.context),
-        stated(node, "/f", b"winner", shown.context),
+        put_change(node, "/f", b"edited", loser.context),
+        put_change(node, "/f", b"winner", shown.context),
     )
     outcome, head = commit(node, *both), node.head
     assert texts(node) == [b"winner", b"edited"]
@@ -199,7 +199,10 @@ def test_a_file_that_became_a_folder_is_not_deleted_as_a_file(node: Repository) 
 
 def test_a_path_may_change_its_kind_in_one_step(node: Repository) -> None:
     put_many(node, ["/x", "/y/inside"])
-    new = stated(node, "/x/inside", b"2", base=()), stated(node, "/y", b"file now", base=())
+    new = (
+        put_change(node, "/x/inside", b"2", base=()),
+        put_change(node, "/y", b"file now", base=()),
+    )
     commit(node, *new, *map(DeleteChange, ("/x", "/y/inside", "/y")))
     assert files(node) == {"/x/inside": b"2", "/y": b"file now"}
 
@@ -209,8 +212,8 @@ def test_a_path_may_change_its_kind_in_one_step(node: Repository) -> None:
 
 def test_reject_conflicts_mode_accepts_current_bases(node: Repository) -> None:
     edit(node, b"2", put(node, "/f", b"1"), refuses=True)
-    commit(node, stated(node, "/b", b"2", base=()), refuses=True)
-    commit(node, stated(node, "/b", b"3"), refuses=True)
+    commit(node, put_change(node, "/b", b"2", base=()), refuses=True)
+    commit(node, put_change(node, "/b", b"3"), refuses=True)
     assert files(node) == {"/f": b"2", "/b": b"3"}
 
 
@@ -226,9 +229,9 @@ SINCE = {
 def test_reject_conflicts_mode_rejects_stale_bases(node: Repository, case: str) -> None:
     base = put(node, "/a", b"1").context
     SINCE[case](node)
-    head, late = node.head, stated(node, "/a", b"3", () if case == "made" else base)
+    head, late = node.head, put_change(node, "/a", b"3", () if case == "made" else base)
     with pytest.raises(PreconditionError) as caught:
-        commit(node, stated(node, "/other", b"4", base=()), late, refuses=True)
+        commit(node, put_change(node, "/other", b"4", base=()), late, refuses=True)
     assert (caught.value.path, node.head) == ("/a", head)
 
 
@@ -253,7 +256,7 @@ def test_committed_version_is_replaced_only_by_a_writer_that_saw_it(
             base, data = knows.get((who, path), ()), f"{who} {draw.randrange(3)}".encode()
             changes.append(
                 draw.choice(
-                    [DeleteChange(path, base), stated(node, path, data, base, mtime=number)]
+                    [DeleteChange(path, base), put_change(node, path, data, base, mtime=number)]
                 )
             )
         outcome, head = commit(node, *changes), node.head
@@ -274,7 +277,11 @@ def test_committed_version_is_replaced_only_by_a_writer_that_saw_it(
 def test_batch_that_fails_partway_changes_nothing(node: Repository, writes: int) -> None:
     put_many(node, ["/a", "/d/b"])
     before = node.head, files(node)
-    puts = [stated(node, "/d/b", b"new"), stated(node, "/e/a", b"new"), link("/l")]
+    puts = [
+        put_change(node, "/d/b", b"new"),
+        put_change(node, "/e/a", b"new"),
+        symlink_change("/l"),
+    ]
 
     def failing(draft: Draft) -> None:
         with patch.object(
@@ -289,7 +296,9 @@ def test_batch_that_fails_partway_changes_nothing(node: Repository, writes: int)
 
 def test_only_one_concurrent_batch_succeeds_when_conflicts_are_rejected(node: Repository) -> None:
     base = {path: put(node, path, b"0").context for path in ("/a", "/b", "/c")}
-    bundles = [[stated(node, path, b"%d" % n, base[path]) for path in base] for n in range(1, 17)]
+    bundles = [
+        [put_change(node, path, b"%d" % n, base[path]) for path in base] for n in range(1, 17)
+    ]
     with ThreadPoolExecutor(8) as pool:
         work = [pool.submit(commit, node, *puts, refuses=True) for puts in bundles]
     assert [type(one.exception()) for one in work if one.exception()] == [PreconditionError] * 15
@@ -304,6 +313,6 @@ def test_concurrent_edits_are_all_kept_when_conflicts_are_allowed(node: Reposito
 
 
 def test_links_and_folders_have_the_times_they_were_given(node: Repository) -> None:
-    commit(node, link("/l", mtime=5), FolderChange("/f", 7))
+    commit(node, symlink_change("/l", mtime=5), FolderChange("/f", 7))
     made = [winner(node, path) for path in ("/l", "/f")]
     assert [(one.kind, one.mtime) for one in made] == [(Kind.SYMLINK, 5), (Kind.DIRECTORY, 7)]

@@ -35,7 +35,7 @@ def delete(node: Repository, version: Version, who: int = 0) -> Done:
 
 
 @pytest.fixture
-def beside(node: Repository, other: Repository) -> Version:
+def losing_version(node: Repository, other: Repository) -> Version:
     """The loser of a conflict that both nodes have; ``second`` is shown."""
     first = put(node, "/f", b"first")
     put(other, "/f", b"second")
@@ -44,9 +44,9 @@ def beside(node: Repository, other: Repository) -> Version:
 
 
 def test_users_who_keep_different_versions_keep_both(
-    node: Repository, other: Repository, beside: Version
+    node: Repository, other: Repository, losing_version: Version
 ) -> None:
-    commit_operation(node, discard_version, "/f", beside.id)
+    commit_operation(node, discard_version, "/f", losing_version.id)
     delete(other, winner(other, "/f"))
     assert (texts(node), texts(other)) == ([b"second"], [b"first"])
     exchange(node, other)
@@ -55,26 +55,30 @@ def test_users_who_keep_different_versions_keep_both(
 
 
 def test_kept_version_retains_its_author_and_the_same_user_can_delete_it(
-    node: Repository, other: Repository, beside: Version
+    node: Repository, other: Repository, losing_version: Version
 ) -> None:
     delete(node, winner(node, "/f"), who=5)
     exchange(node, other)
     [kept] = sides(other)
-    assert (kept.author, kept.updated, kept.node) == (beside.author, beside.updated, beside.node)
+    assert (kept.author, kept.updated, kept.node) == (
+        losing_version.author,
+        losing_version.updated,
+        losing_version.node,
+    )
     assert get(other, "/f") == b"first"
-    delete(other, beside, who=5)  # by its old id, on another node
+    delete(other, losing_version, who=5)  # by its old id, on another node
     exchange(node, other)
     assert get(node, "/f") is get(other, "/f") is None
 
 
 def test_old_id_of_a_kept_version_works_for_edits_but_not_others_deletions(
-    node: Repository, other: Repository, beside: Version
+    node: Repository, other: Repository, losing_version: Version
 ) -> None:
     delete(node, winner(node, "/f"), who=5)
     before = node.head
-    delete(node, beside, who=6)
+    delete(node, losing_version, who=6)
     assert (node.head, texts(node)) == (before, [b"first"])
-    put(node, "/f", b"first, better", base=beside.context)
+    put(node, "/f", b"first, better", base=losing_version.context)
     exchange(node, other)
     assert texts(other) == [b"first, better"]
 
@@ -87,7 +91,7 @@ def test_a_deletion_sent_again_changes_nothing(node: Repository) -> None:
     assert node.head == before
 
 
-@pytest.mark.usefixtures("beside")
+@pytest.mark.usefixtures("losing_version")
 def test_of_equal_files_only_the_one_that_was_seen_is_deleted(
     node: Repository, other: Repository
 ) -> None:
@@ -121,7 +125,7 @@ def test_concurrent_resolutions_never_lose_all_versions(count: int, seed: int) -
         )
     while any(todo):
         who, at = draw.choice([n for n, steps in enumerate(todo) if steps]), draw.choice(nodes)
-        _do(at, *todo[who].pop(0), who + 1)
+        _apply_step(at, *todo[who].pop(0), who + 1)
         assert texts(at)
         if draw.random() < 0.4:
             pull(*draw.sample(nodes, 2))
@@ -130,7 +134,7 @@ def test_concurrent_resolutions_never_lose_all_versions(count: int, seed: int) -
     assert set() < set(texts(nodes[0])) <= {b"by %d" % number for number in range(count)}
 
 
-def _do(node: Repository, what: Callable, version: Version, who: int) -> None:
+def _apply_step(node: Repository, what: Callable, version: Version, who: int) -> None:
     with suppress(NotFoundError):  # already resolved
         if what is delete:
             delete(node, version, who)

@@ -41,12 +41,12 @@ from tests.support.repositories import (
 )
 
 
-def link(node: Repository, path: str, target: str) -> None:
+def write_symlink(node: Repository, path: str, target: str) -> None:
     content = Content(content_hash(target.encode()), len(target))
     commit_operation(node, put_symlink, path, SymlinkState(target, content))
 
 
-def names(node: Repository, folder: str) -> list[str]:
+def child_paths(node: Repository, folder: str) -> list[str]:
     with node.view() as view:
         return [child.path for child in view.children(folder)]
 
@@ -56,8 +56,8 @@ def test_files_are_read_back_and_listings_show_only_direct_children(
 ) -> None:
     put_many(node, ["/a", "/a.txt", "/b/x/y", "/b!", "/b/z", "/c"], b"hello")
     assert get(node, "/b/x/y") == b"hello"
-    assert names(node, "/") == ["/a", "/a.txt", "/b", "/b!", "/c"]
-    assert names(node, "/b") == ["/b/x", "/b/z"]
+    assert child_paths(node, "/") == ["/a", "/a.txt", "/b", "/b!", "/c"]
+    assert child_paths(node, "/b") == ["/b/x", "/b/z"]
     assert winner(node, "/b/x").kind == Kind.DIRECTORY
 
 
@@ -77,12 +77,12 @@ def test_empty_folder_remains_and_a_non_empty_one_needs_recursive_delete(
 ) -> None:
     put_many(node, ["/d/a", "/e/f/a"])
     commit_operation(node, delete, "/d/a")
-    assert (names(node, "/"), names(node, "/d")) == (["/d", "/e"], [])
+    assert (child_paths(node, "/"), child_paths(node, "/d")) == (["/d", "/e"], [])
     commit_operation(node, delete, "/d")
     with pytest.raises(BadRequestError, match="not empty"):
         commit_operation(node, delete, "/e")
     commit_operation(node, delete, "/e", recursive=True)
-    assert (files(node), names(node, "/")) == ({}, [])
+    assert (files(node), child_paths(node, "/")) == ({}, [])
 
 
 def test_deleted_file_leaves_a_tombstone_and_can_be_restored_or_recreated(
@@ -105,7 +105,7 @@ def test_a_renamed_folder_takes_everything_along(node: Repository) -> None:
         put(node, name, name.encode())
     commit_operation(node, rename, "/d", "/n/p")
     assert files(node) == {"/d!": b"/d!", "/dd": b"/dd", "/n/p/a": b"/d/a", "/n/p/e/b": b"/d/e/b"}
-    assert "/d" not in names(node, "/")
+    assert "/d" not in child_paths(node, "/")
 
 
 def test_a_rename_keeps_times_and_mode_and_takes_a_conflict_along(node: Repository) -> None:
@@ -120,10 +120,10 @@ def test_a_rename_keeps_times_and_mode_and_takes_a_conflict_along(node: Reposito
 
 def test_a_copy_leaves_the_original(node: Repository) -> None:
     put(node, "/d/a", b"1")
-    link(node, "/d/l", "a")
+    write_symlink(node, "/d/l", "a")
     assert commit_operation(node, copy, "/d", "/to") == ["/to/d", "/to/d/a", "/to/d/l"]
     assert files(node) == {"/d/a": b"1", "/to/d/a": b"1"}
-    assert names(node, "/to/d") == ["/to/d/a", "/to/d/l"]
+    assert child_paths(node, "/to/d") == ["/to/d/a", "/to/d/l"]
 
 
 FILE, LONG = FileState(NO_CONTENT, ""), ("/" + "y" * 200) * 15
@@ -162,7 +162,7 @@ REFUSED = {
 @pytest.mark.parametrize("case", REFUSED)
 def test_invalid_operation_is_rejected_and_changes_nothing(node: Repository, case: str) -> None:
     put_many(node, ["/d/a", f"/d{LONG}", "/other"])
-    link(node, "/l", "/other")
+    write_symlink(node, "/l", "/other")
     (error, words, *operation), head = REFUSED[case], node.head
     with pytest.raises(error, match=words):
         commit_operation(node, *operation)

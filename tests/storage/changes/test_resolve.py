@@ -76,7 +76,7 @@ def test_discarding_the_loser_does_not_conflict_with_an_edit_of_the_winner(
 # Keeping both
 
 
-def keep(node: Repository, path: str, *how: object) -> list[str]:
+def keep_both_versions(node: Repository, path: str, *how: object) -> list[str]:
     """Keep both, and return the paths of the copies."""
     return [copy.path for copy in commit_operation(node, keep_both, path, *how)[1]]
 
@@ -86,7 +86,7 @@ def test_keep_both_saves_the_loser_under_the_name_with_its_mtime_and_mode(
 ) -> None:
     put(node, "/d/plan.txt", b"loser", base=(), mtime=5_000_000_001, executable=True)
     put(node, "/d/plan.txt", b"winner", base=())
-    assert keep(node, "/d/plan.txt", "Bob's plan.txt") == ["/d/Bob's plan.txt"]
+    assert keep_both_versions(node, "/d/plan.txt", "Bob's plan.txt") == ["/d/Bob's plan.txt"]
     assert files(node) == {"/d/plan.txt": b"winner", "/d/Bob's plan.txt": b"loser"}
     copy = winner(node, "/d/Bob's plan.txt")
     assert (copy.mtime, copy.executable, conflicts(node)) == (5_000_000_001, True, [])
@@ -97,7 +97,7 @@ def test_keep_both_can_pick_a_loser_and_skips_numbers_in_use(
 ) -> None:
     put(node, "/old 2", b"other")
     conflict(node, "/f", b"3rd", b"2nd", b"1st")
-    assert keep(node, "/f", "old", "loser") == ["/old", "/old 3"]
+    assert keep_both_versions(node, "/f", "old", "loser") == ["/old", "/old 3"]
     assert files(node) == {"/f": b"2nd", "/old": b"1st", "/old 2": b"other", "/old 3": b"3rd"}
 
 
@@ -115,12 +115,12 @@ def test_copies_are_numbered_before_the_extension_within_the_length_limit(
     node: Repository, name: str, second: str
 ) -> None:
     conflict(node, "/f", b"3rd", b"2nd", b"1st")
-    assert keep(node, "/f", name) == [f"/{name}", f"/{second}"]
+    assert keep_both_versions(node, "/f", name) == [f"/{name}", f"/{second}"]
 
 
 def test_default_copy_name_matches_conflict_copies_in_synced_folders(node: Repository) -> None:
     conflict(node, "/d/" + "n" * 255, b"3rd", b"2nd", b"1st")
-    copies = keep(node, "/d/" + "n" * 255, "")
+    copies = keep_both_versions(node, "/d/" + "n" * 255, "")
     assert len(set(copies)) == 2
     for path in copies:
         assert re.fullmatch(r"/d/n+ \(conflict [0-9a-f]{6} [-\d]{10} [-\d]{8}\)", path)
@@ -142,7 +142,7 @@ def test_a_name_that_cannot_be_used_on_every_disk_changes_nothing(
     conflict(node, "/\u00e9f")
     before = node.head.root
     with pytest.raises(error):
-        keep(node, "/\u00e9f", name)
+        keep_both_versions(node, "/\u00e9f", name)
     assert node.head.root == before
 
 
@@ -155,7 +155,7 @@ def test_a_symlink_is_saved_as_the_link_it_is(node: Repository) -> None:
         SymlinkState("/there", node.store_bytes(b"/there")),
         Conditions(base=()),
     )
-    keep(node, "/f", "link", "loser")
+    keep_both_versions(node, "/f", "link", "loser")
     assert (winner(node, "/link").kind, winner(node, "/link").target) == (Kind.SYMLINK, "/there")
 
 
@@ -166,7 +166,7 @@ def test_edit_is_saved_as_a_copy_only_if_the_deletion_is_picked(
     first = put(node, "/f", b"first")
     put(node, "/f", b"edited")
     commit_operation(node, operations.delete_entry, "/f", first.context)
-    assert keep(node, "/f", "g", pick) == copies
+    assert keep_both_versions(node, "/f", "g", pick) == copies
     assert (files(node), conflicts(node)) == ({path: b"edited"}, [])
 
 
@@ -180,7 +180,7 @@ def test_keep_both_does_not_keep_a_deleted_version_of_the_folder(
     put(third := memory_repository(9), "/f", b"file")
     exchange(node, other)
     exchange(node, third)
-    assert keep(node, "/f", "g") == ["/g"]
+    assert keep_both_versions(node, "/f", "g") == ["/g"]
     assert winner(node, "/f").kind == Kind.DIRECTORY
     assert not winner(node, "/f").deleted
 
@@ -188,7 +188,7 @@ def test_keep_both_does_not_keep_a_deleted_version_of_the_folder(
 def test_keep_both_changes_nothing_without_permission_for_the_copy(node: Repository) -> None:
     conflict(node, "/f")
     with pytest.raises(NotFoundError, match="/g cannot be created with this API key"):
-        keep(node, "/f", "g", None, Access.from_rule_lists([[("/f", "cru-----")]]))
+        keep_both_versions(node, "/f", "g", None, Access.from_rule_lists([[("/f", "cru-----")]]))
     assert (conflicts(node), get(node, "/g")) == (["/f"], None)
 
 
@@ -218,12 +218,12 @@ def nodes(clock: FakeClock) -> list[Repository]:
     return nodes
 
 
-def shown(node: Repository) -> list[Version]:
+def comparable_versions(node: Repository) -> list[Version]:
     """Return the versions of /f without their ids and version vectors."""
     return [replace(one, incarnation=1, n=1, vector=()) for one in sides(node)]
 
 
-def take_back(node: Repository, version: Version) -> list[str]:
+def undo_resolution_of(node: Repository, version: Version) -> list[str]:
     """Undo the resolution that wrote a version. Return the copies that remain."""
     with node.view() as view:
         known = find_resolved_conflict(view, "/f", version.id)
@@ -232,23 +232,25 @@ def take_back(node: Repository, version: Version) -> list[str]:
     ]
 
 
-def settle_and_undo(nodes: list[Repository], way: str) -> None:
+def resolve_and_undo(nodes: list[Repository], way: str) -> None:
     """Resolve on one node, undo on another, and check that all have the conflict again."""
-    before = shown(nodes[0]), files(nodes[0]), ["/f"]
+    before = comparable_versions(nodes[0]), files(nodes[0]), ["/f"]
     version = WAYS[way](nodes[0])
     exchange(*nodes)
-    assert len(shown(nodes[2])) == 1
-    take_back(nodes[2], version)
+    assert len(comparable_versions(nodes[2])) == 1
+    undo_resolution_of(nodes[2], version)
     exchange(*nodes)
-    assert [(shown(node), files(node), conflicts(node)) for node in nodes] == [before] * 3, way
+    assert [(comparable_versions(node), files(node), conflicts(node)) for node in nodes] == [
+        before
+    ] * 3, way
     assert len({node.head.root for node in nodes}) == 1
 
 
 @pytest.mark.parametrize("way", WAYS)
 def test_undo_on_another_node_restores_the_conflict(nodes: list[Repository], way: str) -> None:
-    assert [one.base for one in shown(nodes[0])] == [content_hash(b"draft")] * 2
-    settle_and_undo(nodes, way)
-    settle_and_undo(nodes[::-1], "loser")
+    assert [one.base for one in comparable_versions(nodes[0])] == [content_hash(b"draft")] * 2
+    resolve_and_undo(nodes, way)
+    resolve_and_undo(nodes[::-1], "loser")
 
 
 def test_modify_delete_conflict_can_be_resolved_and_undone_repeatedly(
@@ -259,20 +261,22 @@ def test_modify_delete_conflict_can_be_resolved_and_undone_repeatedly(
     WAYS["delete"](nodes[0])
     put(nodes[1], "/f", b"edited")
     exchange(*nodes)
-    assert [one.deleted for one in shown(nodes[0])] == [False, True]
+    assert [one.deleted for one in comparable_versions(nodes[0])] == [False, True]
     for way in ("winner", "loser", "keep both"):
-        settle_and_undo(nodes[1:] + nodes[:1], way)
+        resolve_and_undo(nodes[1:] + nodes[:1], way)
 
 
 def test_undone_merge_stays_in_the_version_history(nodes: list[Repository]) -> None:
     version = WAYS["combine"](nodes[0])
-    take_back(nodes[0], version)
+    undo_resolution_of(nodes[0], version)
     with nodes[0].view() as view:
         assert text(nodes[0], find_past_version(view, "/f", version.id)) == b"ours and theirs"
 
 
 @pytest.mark.parametrize(
-    "since", [take_back, lambda node, _: put(node, "/f", b"since")], ids=["undid", "wrote"]
+    "since",
+    [undo_resolution_of, lambda node, _: put(node, "/f", b"since")],
+    ids=["undid", "wrote"],
 )
 def test_undo_is_rejected_after_a_later_write_or_undo(
     nodes: list[Repository], since: Callable
@@ -281,20 +285,20 @@ def test_undo_is_rejected_after_a_later_write_or_undo(
     since(nodes[0], version)
     root = nodes[0].head.root
     with pytest.raises(ConflictError, match="was changed since"):
-        take_back(nodes[0], version)
+        undo_resolution_of(nodes[0], version)
     assert nodes[0].head.root == root
 
 
 def test_concurrent_undo_restores_the_conflict_once(nodes: list[Repository]) -> None:
-    before, version = shown(nodes[0]), WAYS["loser"](nodes[0])
+    before, version = comparable_versions(nodes[0]), WAYS["loser"](nodes[0])
     exchange(*nodes)
     for node in nodes:
-        take_back(node, version)
+        undo_resolution_of(node, version)
     exchange(*nodes)
-    assert [shown(node) for node in nodes] == [before] * 3
+    assert [comparable_versions(node) for node in nodes] == [before] * 3
     WAYS["winner"](nodes[1])
     exchange(*nodes)
-    assert [len(shown(node)) for node in nodes] == [1] * 3
+    assert [len(comparable_versions(node)) for node in nodes] == [1] * 3
 
 
 @pytest.mark.parametrize("has_heard", [True, False], ids=["after the pick", "before all that"])
@@ -307,7 +311,7 @@ def test_edit_concurrent_with_an_undo_replaces_the_version_it_was_based_on(
     if has_heard:
         exchange(*nodes)
         put(nodes[1], "/f", b"theirs, edited")
-    take_back(nodes[0], version)
+    undo_resolution_of(nodes[0], version)
     exchange(*nodes)
     assert [texts(node) for node in nodes] == [[b"theirs, edited", b"ours"]] * 3
 
@@ -315,7 +319,7 @@ def test_edit_concurrent_with_an_undo_replaces_the_version_it_was_based_on(
 def test_undo_keeps_a_copy_that_was_modified(nodes: list[Repository]) -> None:
     version = WAYS["keep both"](nodes[0])
     put(nodes[0], "/g", b"changed")
-    assert take_back(nodes[0], version) == ["/g"]
+    assert undo_resolution_of(nodes[0], version) == ["/g"]
     assert get(nodes[0], "/g") == b"changed"
 
 
@@ -328,17 +332,17 @@ def test_file_and_folder_conflict_keeps_the_folder_and_can_be_undone(
     exchange(node, other)
     assert conflicts(node) == ["/f"]
     with pytest.raises(ConflictError):
-        keep(node, "/f", "g", file.id)
+        keep_both_versions(node, "/f", "g", file.id)
     if is_picked:
         commit_operation(node, resolve, "/f", file.id)
         exchange(node, other)
-    before = shown(node)
+    before = comparable_versions(node)
     assert len(before) == 2 - is_picked
     version = WAYS["keep both"](node)
     exchange(node, other)
     for one in (node, other):
         assert (files(one), conflicts(one)) == ({"/f/inside": b"inside", "/g": b"file"}, [])
-    take_back(other, version)
+    undo_resolution_of(other, version)
     exchange(node, other)
     for one in (node, other):
-        assert (shown(one), get(one, "/g"), conflicts(one)) == (before, None, ["/f"])
+        assert (comparable_versions(one), get(one, "/g"), conflicts(one)) == (before, None, ["/f"])

@@ -32,24 +32,24 @@ def test_large_rename_sorts_its_keys_once(
     assert insort.call_count <= 2
 
 
-def drop(node: Repository, *paths: str) -> None:
+def remove_paths(node: Repository, *paths: str) -> None:
     for path in paths:
         remove(node, path)
 
 
-def give_way(draft: Draft) -> None:
+def replace_file_with_folder(draft: Draft) -> None:
     delete(draft, "/d/x")
     make_folder(draft, "/d/x")
 
 
-def settle_the_file(node: Repository) -> None:
+def resolve_file_conflict(node: Repository) -> None:
     put(node, "/d/x", b"another", base=())
     commit_operation(node, resolve.resolve, "/d/x", "winner")
 
 
-def drop_and_restore(node: Repository, what: str) -> None:
+def remove_and_restore(node: Repository, what: str) -> None:
     with node.view() as before:
-        drop(node, "/d/x/y", "/d/x")
+        remove_paths(node, "/d/x/y", "/d/x")
         assert conflicts(node) == []
         trees = (before.head.root, before.head.graves)
         node.commit(lambda draft: restore_path(node, draft, what, trees), alone=True).result(30)
@@ -57,14 +57,17 @@ def drop_and_restore(node: Repository, what: str) -> None:
 
 THEN = {
     "nothing": (lambda _: None, ["/d/x"]),
-    "the inside goes": (lambda node: drop(node, "/d/x/y"), []),
-    "the file goes": (lambda node: drop(node, "/d/x"), []),
-    "both go": (lambda node: drop(node, "/d/x/y", "/d/x"), []),
-    "the file gives way to a folder": (lambda node: commit_operation(node, give_way), []),
-    "versions of the file are settled": (settle_the_file, ["/d/x"]),
+    "the inside goes": (lambda node: remove_paths(node, "/d/x/y"), []),
+    "the file goes": (lambda node: remove_paths(node, "/d/x"), []),
+    "both go": (lambda node: remove_paths(node, "/d/x/y", "/d/x"), []),
+    "the file gives way to a folder": (
+        lambda node: commit_operation(node, replace_file_with_folder),
+        [],
+    ),
+    "versions of the file are settled": (resolve_file_conflict, ["/d/x"]),
     "both are moved": (lambda node: commit_operation(node, rename, "/d/x", "/e"), ["/e"]),
-    "both come back with the tree": (lambda node: drop_and_restore(node, "/"), ["/d/x"]),
-    "both come back with their folder": (lambda node: drop_and_restore(node, "/d"), ["/d/x"]),
+    "both come back with the tree": (lambda node: remove_and_restore(node, "/"), ["/d/x"]),
+    "both come back with their folder": (lambda node: remove_and_restore(node, "/d"), ["/d/x"]),
 }
 
 
@@ -74,7 +77,7 @@ def test_file_with_children_is_listed_as_a_conflict_while_both_exist(
 ) -> None:
     put(node, "/d/x/first", b"1")
     exchange(node, other)
-    drop(node, "/d/x/first", "/d/x")
+    remove_paths(node, "/d/x/first", "/d/x")
     put(node, "/d/x", b"a file")
     put(other, "/d/x/y", b"in a folder")
     exchange(node, other)

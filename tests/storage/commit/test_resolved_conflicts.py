@@ -30,12 +30,12 @@ from tests.support.no_history import keep_no_versions
 from tests.support.repositories import commit_operation, entry_at, exchange, files, get, put
 
 
-def kept(node: Repository, path: str = "/f") -> list[bytes]:
+def discarded_texts(node: Repository, path: str = "/f") -> list[bytes]:
     with node.view() as view:
         return sorted(text(node, one.version) for one in list_discarded_versions(view, path))
 
 
-def collect(node: Repository, clock: FakeClock) -> None:
+def collect_garbage(node: Repository, clock: FakeClock) -> None:
     clock.now += GRACE_MS + DAY_MS
     GarbageCollector(node, clock).run()
 
@@ -56,7 +56,9 @@ def test_discarded_version_is_retained_on_every_node(node, other, settle, shown,
     exchange(node, other)
     settle(node)
     exchange(node, other)
-    assert [(get(one, "/f"), kept(one)) for one in (node, other)] == [(shown, given)] * 2
+    assert [(get(one, "/f"), discarded_texts(one)) for one in (node, other)] == [
+        (shown, given)
+    ] * 2
     assert node.head.root == other.head.root
 
 
@@ -68,7 +70,7 @@ def test_edit_is_retained_when_deleted_on_a_node_that_had_not_received_it(node, 
         other, delete, "/f", conditions=Conditions(base=put(node, "/f", b"new").context)
     )
     exchange(node, other)
-    assert (files(node), files(other), kept(node)) == ({}, {}, [b"new"])
+    assert (files(node), files(other), discarded_texts(node)) == ({}, {}, [b"new"])
     with other.view() as view:
         [known] = list_discarded_versions(view, "/f")
     assert known.version.content.hash == content_hash(b"new")
@@ -83,13 +85,13 @@ def test_discarded_version_expires_at_the_same_time_as_a_deleted_file(node, cloc
     for days, left in ((20, [b"loser"]), (10, [])):
         clock.now += days * DAY_MS
         graves.collect()
-        collect(node, clock)
+        collect_garbage(node, clock)
         with node.view() as view:
             known = find_resolved_conflict(view, "/f", settled.id)
         can_be_undone = (
             known is not None and not node.chunks_to_fetch([one.content for one in known.sides])[0]
         )
-        assert kept(node) == left
+        assert discarded_texts(node) == left
         assert can_be_undone is bool(entry_at(node, "/deleted")) is bool(left)
     assert get(node, "/f") == b"winner"
 
@@ -98,7 +100,7 @@ def test_conflict_at_a_very_long_path_resolves_without_retaining_the_loser(node)
     path = "/" + "/".join([*["d" * 250] * 16, "f" * 70])
     conflict(node, path)
     commit_operation(node, resolve, path, "winner")
-    assert (get(node, path), kept(node, path)) == (b"winner", [])
+    assert (get(node, path), discarded_texts(node, path)) == (b"winner", [])
 
 
 @pytest.mark.parametrize(
@@ -122,10 +124,10 @@ def test_the_base_of_a_conflict_is_kept_on_every_node_and_outlives_a_collection(
     exchange(node, other)
     put(node, "/f", b"first")
     put(other, "/f", b"second")
-    assert kept(node) == kept(other) == []
+    assert discarded_texts(node) == discarded_texts(other) == []
     exchange(node, other)
-    collect(node, clock)
-    assert kept(node) == kept(other) == [b"base"]
+    collect_garbage(node, clock)
+    assert discarded_texts(node) == discarded_texts(other) == [b"base"]
     assert node.head.root == other.head.root
 
 
@@ -141,6 +143,6 @@ def test_base_of_a_late_edit_is_retained_if_small_and_still_stored(
     seen = put(node, "/f", bytes(size)).context
     put(node, "/f", b"first", base=seen)
     if is_collected:
-        collect(node, clock)
+        collect_garbage(node, clock)
     put(node, "/f", b"second", base=seen)
-    assert (conflicts(node), kept(node)) == (["/f"], [bytes(size)] * is_kept)
+    assert (conflicts(node), discarded_texts(node)) == (["/f"], [bytes(size)] * is_kept)

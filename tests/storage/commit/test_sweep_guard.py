@@ -23,7 +23,7 @@ def _keeps_some_files_and_has_collected_garbage(node: Repository, clock: FakeClo
     GarbageCollector(node, clock).run()
 
 
-def tell(node: Repository, path: str) -> None:
+def merge_entry_without_content(node: Repository, path: str) -> None:
     """Apply a peer's entry for a file without its content."""
     peer = memory_repository(8)
     put(peer, path, b"only there")
@@ -35,14 +35,14 @@ def tell(node: Repository, path: str) -> None:
 def test_entry_without_content_is_accepted_for_a_file_placed_elsewhere(
     node: Repository,
 ) -> None:
-    tell(node, "/away/film")
+    merge_entry_without_content(node, "/away/film")
     assert winner(node, "/away/film")
     assert not node.placement.has_missing_content
 
 
 def test_entry_without_content_is_rejected_for_a_file_placed_here(node: Repository) -> None:
     with pytest.raises(UnavailableError):
-        tell(node, "/here/film")
+        merge_entry_without_content(node, "/here/film")
 
 
 def test_client_must_upload_collected_content_again_wherever_it_is_placed(
@@ -59,7 +59,7 @@ def test_client_must_upload_collected_content_again_wherever_it_is_placed(
 def test_copying_a_remote_file_to_a_local_path_makes_its_content_owed(
     node: Repository,
 ) -> None:
-    tell(node, "/away/film")
+    merge_entry_without_content(node, "/away/film")
     commit_operation(node, copy, "/away/film", "/mine")
     assert node.placement.has_missing_content
 

@@ -26,49 +26,49 @@ from tests.support.repositories import files, get, open_repository, pull, put, p
 FULL = UnavailableError("the disk refused a write")
 
 
-def past(node: Repository, trees: tuple[bytes, bytes]) -> dict[str, bytes]:
+def files_in_trees(node: Repository, trees: tuple[bytes, bytes]) -> dict[str, bytes]:
     node._cache.clear()
     return files(PastRevision(node, trees))
 
 
-def churn(node: Repository, rounds: int = 2) -> None:
+def replace_all_tree_nodes(node: Repository, rounds: int = 2) -> None:
     """Replace all nodes of a multi-node tree, repeatedly."""
     for _ in range(rounds):
         put_many(node, [f"/{n % 7}/{n % 13}" for n in range(40)], b"%d" % node.head.seq)
 
 
-def nodes(node: Repository) -> int:
+def count_tree_nodes(node: Repository) -> int:
     node.recheck_trees().result(30)
     return len(node.store.node_names(b"", 100_000))
 
 
-def bring_nodes(target: Repository, source: Repository) -> None:
+def copy_tree_nodes(target: Repository, source: Repository) -> None:
     target.store.put_nodes(source.store.nodes(b"", 100_000))
 
 
 def test_a_snapshot_stays_readable_through_a_restart_right_after_it(tmp_path: Path) -> None:
     with closing(open_repository(tmp_path)) as node:
-        churn(node)
+        replace_all_tree_nodes(node)
         expected, kept = files(node), snapshot(node, "s")
         assert set(retained_roots(node)) == {*kept.trees} - {EMPTY_ROOT}
     with closing(open_repository(tmp_path)) as node:
-        churn(node, 3)
-        assert past(node, kept.trees) == expected
+        replace_all_tree_nodes(node, 3)
+        assert files_in_trees(node, kept.trees) == expected
 
 
 def test_old_tree_nodes_are_not_retained_without_a_snapshot(node: Repository) -> None:
     keep_no_versions(node)
-    churn(node)
+    replace_all_tree_nodes(node)
     put(node, "/x", b"0")
-    before = nodes(node)
+    before = count_tree_nodes(node)
     snapshot(node, "s")
-    churn(node)
-    assert nodes(node) > before
+    replace_all_tree_nodes(node)
+    assert count_tree_nodes(node) > before
     alone(node, snapshots.delete_snapshot, "s")
-    kept = nodes(node)
-    churn(node, 6)
+    kept = count_tree_nodes(node)
+    replace_all_tree_nodes(node, 6)
     put(node, "/x", b"1")
-    assert nodes(node) <= kept + 2
+    assert count_tree_nodes(node) <= kept + 2
 
 
 def test_an_operation_that_failed_keeps_nothing(node: Repository) -> None:
@@ -81,16 +81,16 @@ def test_an_operation_that_failed_keeps_nothing(node: Repository) -> None:
     put(node, "/x", b"0")
     with pytest.raises(UnavailableError):
         alone(node, failing)
-    before = nodes(node)
+    before = count_tree_nodes(node)
     for number in range(4):
         put(node, "/y", b"%d" % number)
-    assert nodes(node) <= before + 2
+    assert count_tree_nodes(node) <= before + 2
 
 
 def test_peer_snapshot_tree_is_retained_as_soon_as_its_record_arrives(
     node: Repository, other: Repository
 ) -> None:
-    churn(other)
+    replace_all_tree_nodes(other)
     pull(node, other)
     expected, kept = files(other), snapshot(other, "s")
     with other.view() as view:
@@ -105,26 +105,26 @@ def test_peer_snapshot_tree_is_retained_as_soon_as_its_record_arrives(
     busy.set()
     for future in waiting:
         future.result(30)
-    churn(node)
+    replace_all_tree_nodes(node)
     assert node.has_trees(kept.trees)
-    assert past(node, kept.trees) == expected
+    assert files_in_trees(node, kept.trees) == expected
 
 
 def test_snapshot_tree_is_reported_missing_until_it_arrives(
     node: Repository, other: Repository
 ) -> None:
-    churn(other)
+    replace_all_tree_nodes(other)
     expected, kept = files(other), snapshot(other, "s")
-    churn(other)
+    replace_all_tree_nodes(other)
     pull(node, other)
     assert [one.name for one in snapshots.snapshots(node)] == ["s"]
     assert not node.has_trees(kept.trees)
     # While a tree is incomplete, no tree node is deleted, because any could belong to it.
-    before = nodes(node)
+    before = count_tree_nodes(node)
     for number in range(8):
         put(node, "/0/0", b"changed %d" % number)
-    assert nodes(node) >= before + 8
-    bring_nodes(node, other)
+    assert count_tree_nodes(node) >= before + 8
+    copy_tree_nodes(node, other)
     # Content that has not arrived is reported as unavailable, not as corrupt.
     with pytest.raises(UnavailableError):
         get(PastRevision(node, kept.trees), "/0/0")
@@ -132,8 +132,8 @@ def test_snapshot_tree_is_reported_missing_until_it_arrives(
     node.receive_chunks(other.stored_chunks(list(held(other))))
     node.recheck_trees().result(30)
     assert node.has_trees(kept.trees)
-    churn(node, 3)
-    assert past(node, kept.trees) == expected
+    replace_all_tree_nodes(node, 3)
+    assert files_in_trees(node, kept.trees) == expected
 
 
 def test_a_disk_that_is_full_when_a_record_comes_stops_no_later_write(
@@ -149,15 +149,15 @@ def test_a_disk_that_is_full_when_a_record_comes_stops_no_later_write(
 
 def test_full_disk_does_not_drop_retained_tree_nodes(tmp_path: Path) -> None:
     with closing(open_repository(tmp_path)) as node:
-        churn(node)
+        replace_all_tree_nodes(node)
         expected, trees = files(node), (node.head.root, node.head.graves)
         with (
             patch.object(node.store._database, "transaction", side_effect=FULL),
             pytest.raises(UnavailableError),
         ):
             node.retain_all_tree_nodes()
-        churn(node, 3)
-        assert past(node, trees) == expected
+        replace_all_tree_nodes(node, 3)
+        assert files_in_trees(node, trees) == expected
 
 
 def test_all_tree_nodes_are_retained_if_the_records_cannot_be_read(node: Repository) -> None:
@@ -173,12 +173,12 @@ def test_all_tree_nodes_are_retained_if_the_records_cannot_be_read(node: Reposit
 
 def test_repaired_tree_node_is_retained_for_its_snapshot(tmp_path: Path) -> None:
     with closing(open_repository(tmp_path)) as node:
-        churn(node)
+        replace_all_tree_nodes(node)
         expected, kept = files(node), snapshot(node, "s")
         put(node, "/later", b"later")
         shared = tree_nodes(node, kept.trees[0]) & tree_nodes(node, node.head.root)
         assert shared
         for name in shared:  # damaged on the disk, and brought back from a peer
             node.trees.repair_node(name, node.store.node(name))
-        churn(node, 3)
-        assert past(node, kept.trees) == expected
+        replace_all_tree_nodes(node, 3)
+        assert files_in_trees(node, kept.trees) == expected

@@ -35,22 +35,22 @@ from tests.support.repositories import (
 )
 
 
-def putting(path: str) -> Callable[[Draft], object]:
+def put_operation(path: str) -> Callable[[Draft], object]:
     return partial(put_file, path=path, file=FileState(NO_CONTENT, ""))
 
 
 def test_a_dry_run_leaves_no_trace_and_refuses_what_would_be_refused(node: Repository) -> None:
     put(node, "/a", b"a")
     before = node.head
-    node.dry_run(putting("/new/b"))
+    node.dry_run(put_operation("/new/b"))
     assert node.head == before
     put(node, "/new", b"there is no folder in its way")
     with pytest.raises(ConflictError, match="/a is a file"):
-        node.dry_run(putting("/a/b"))
+        node.dry_run(put_operation("/a/b"))
     with pytest.raises(ReadOnlyError, match="leaving"):
-        node.dry_run(putting("/b"), Intent(write_check=lambda _: "this node is leaving"))
+        node.dry_run(put_operation("/b"), Intent(write_check=lambda _: "this node is leaving"))
     with pytest.raises(BadRequestError, match="a past state"):
-        PastRevision(node, (node.head.root, node.head.graves)).dry_run(putting("/b"))
+        PastRevision(node, (node.head.root, node.head.graves)).dry_run(put_operation("/b"))
 
 
 def test_write_is_rejected_if_the_node_became_read_only_before_its_commit(
@@ -71,7 +71,7 @@ MOVING = partial(rename, path="/docs", to="/moved")
 
 
 @pytest.fixture
-def ready(node: Repository) -> Callable[[Draft], object]:
+def prepared_move(node: Repository) -> Callable[[Draft], object]:
     """Return a prepared but uncommitted move of a folder with three files."""
     put_many(node, ["/docs/a", "/docs/b", "/docs/sub/c", "/other"])
     return node.run_detached(MOVING)
@@ -88,21 +88,21 @@ def known_dots(node: Repository) -> list[Dot]:
 
 @pytest.mark.parametrize("path", ["/other", "/docs/a", "/docs/new", "/docs/sub/deep/er"])
 def test_concurrent_write_stays_or_moves_with_its_folder(
-    node: Repository, ready: Callable, path: str
+    node: Repository, prepared_move: Callable, path: str
 ) -> None:
     put(node, path, b"newer")
     assert "/docs/a" in files(node)
-    commit_operation(node, ready)
+    commit_operation(node, prepared_move)
     moved = dict.fromkeys(["/moved/a", "/moved/b", "/moved/sub/c", "/other"], b"x")
     assert files(node) == moved | {path.replace("/docs", "/moved"): b"newer"}
 
 
 def test_prepared_move_fails_if_the_target_was_created_meanwhile(
-    node: Repository, ready: Callable
+    node: Repository, prepared_move: Callable
 ) -> None:
     put(node, "/moved", b"mine")
     with pytest.raises(AeorError, match="exists already"):
-        commit_operation(node, ready)
+        commit_operation(node, prepared_move)
     assert {"/docs/a", "/moved"} <= files(node).keys()
 
 
@@ -122,29 +122,29 @@ def in_one_commit(draft: Draft, first: Callable, *others: Callable) -> None:
 
 
 def test_prepared_move_sees_earlier_edits_in_the_same_commit(
-    node: Repository, ready: Callable
+    node: Repository, prepared_move: Callable
 ) -> None:
-    commit_operation(node, in_one_commit, partial(delete, path="/docs/a"), ready)
+    commit_operation(node, in_one_commit, partial(delete, path="/docs/a"), prepared_move)
     assert files(node).keys() == {"/moved/b", "/moved/sub/c", "/other"}
 
 
 def test_edits_after_a_prepared_move_in_the_same_commit_apply(
-    node: Repository, ready: Callable
+    node: Repository, prepared_move: Callable
 ) -> None:
     after = partial(delete, path="/moved/a"), partial(rename, path="/moved/b", to="/c")
-    commit_operation(node, in_one_commit, ready, *after)
+    commit_operation(node, in_one_commit, prepared_move, *after)
     assert files(node).keys() == {"/c", "/moved/sub/c", "/other"}
     assert entry_at(node, "/docs/a") is not None
     assert node.store.conflicts(b"", 10) == []
 
 
 def test_retried_commit_keeps_nothing_from_the_first_attempt(
-    node: Repository, ready: Callable
+    node: Repository, prepared_move: Callable
 ) -> None:
     def more(draft: Draft) -> None:
         if not commit.called:
             make_folder(draft, "/only/at/first")
-        ready(draft)
+        prepared_move(draft)
         make_folder(draft, "/moved/new")
 
     tries = [StaleError("another process was faster"), DEFAULT]
@@ -154,8 +154,10 @@ def test_retried_commit_keeps_nothing_from_the_first_attempt(
     assert known_dots(node)
 
 
-def test_prepared_operations_use_unique_known_dots(node: Repository, ready: Callable) -> None:
-    commit_operation(node, ready)
+def test_prepared_operations_use_unique_known_dots(
+    node: Repository, prepared_move: Callable
+) -> None:
+    commit_operation(node, prepared_move)
     put(node, "/other", b"later")
     assert len(dict(known_dots(node))) > 1
     first, second = (

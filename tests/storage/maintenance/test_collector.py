@@ -66,7 +66,7 @@ def node(tmp_path: Path, clock: FakeClock) -> Iterator[Repository]:
         yield made
 
 
-def collect(
+def collect_garbage(
     node: Repository, clock: FakeClock, after: int = GRACE_MS + 1, **how: bool
 ) -> CollectionResult:
     """Collect, by default long after everything that happened so far."""
@@ -74,11 +74,11 @@ def collect(
     return GarbageCollector(node, clock).run(**how)
 
 
-def nodes(node: Repository) -> set[bytes]:
+def tree_node_ids(node: Repository) -> set[bytes]:
     return set(node.store.node_names(b"", 10**6))
 
 
-def leave(node: Repository, data: bytes = GARBAGE) -> FileState:
+def store_unreferenced(node: Repository, data: bytes = GARBAGE) -> FileState:
     """Store bytes to which nothing refers."""
     content = node.store_bytes(data)
     node.store.flush()
@@ -99,11 +99,11 @@ def test_overwritten_content_is_collected_and_live_content_stays(
     node: Repository, clock: FakeClock
 ) -> None:
     overwrite(node)
-    report = collect(node, clock)
+    report = collect_garbage(node, clock)
     assert (report.chunks, report.live_entries, report.held_back) == (1, 1, None)
     assert report.chunk_bytes > 0
     assert (held(node), get(node, "/a")) == ({chunk_id(NEW)}, NEW)
-    assert collect(node, clock).chunks == 0
+    assert collect_garbage(node, clock).chunks == 0
 
 
 def test_large_files_stay_with_their_manifests_and_nothing_is_swept_while_one_is_damaged(
@@ -113,11 +113,14 @@ def test_large_files_stay_with_their_manifests_and_nothing_is_swept_while_one_is
     put_with_manifest(node, "/big", data)
     put_large(node, "/part", data[:500_000])
     put_large(node, "/part", b"small")
-    assert collect(node, clock).chunks in {0, 1}  # the part's last chunk is in no other file
+    assert collect_garbage(node, clock).chunks in {
+        0,
+        1,
+    }  # the part's last chunk is in no other file
     assert get(node, "/big") == data
     overwrite(node)
     lose(node.store, [winner(node, "/big").content.refs[:32]])
-    report = collect(node, clock)
+    report = collect_garbage(node, clock)
     assert (report.chunks, "damaged" in report.held_back) == (0, True)
     assert chunk_id(OLD) in held(node)
 
@@ -136,7 +139,7 @@ def test_a_deleted_file_that_is_only_partly_here_costs_no_other_file_its_chunks(
         pull(node, other)
     take_snapshot(node, "s")
     remove(node, "/big")
-    assert collect(node, clock).chunks == 0
+    assert collect_garbage(node, clock).chunks == 0
     assert b"".join(node.read(ours)) == data
 
 
@@ -148,34 +151,36 @@ def test_purge_leaves_no_bloom_filter_false_positive(
     put(node, "/a", NEW)
     marks = marking.BloomFilter(2, 1)
     marks.add(chunk_id(NEW))
-    leave(node, next(data for n in count() if chunk_id(data := b"secret %d" % n) in marks))
-    collect(node, clock, erase_all=True)
+    store_unreferenced(
+        node, next(data for n in count() if chunk_id(data := b"secret %d" % n) in marks)
+    )
+    collect_garbage(node, clock, erase_all=True)
     assert held(node) == {chunk_id(NEW)}
 
 
 def test_chunks_stay_for_a_day_after_they_were_put(node: Repository, clock: FakeClock) -> None:
-    leave(node)
-    assert collect(node, clock, DAY_MS).chunks == 0
-    assert collect(node, clock, DAY_MS).chunks == 1
+    store_unreferenced(node)
+    assert collect_garbage(node, clock, DAY_MS).chunks == 0
+    assert collect_garbage(node, clock, DAY_MS).chunks == 1
 
 
 def test_chunks_stay_for_a_day_after_being_pinned(node: Repository, clock: FakeClock) -> None:
-    leave(node)
+    store_unreferenced(node)
     clock.now += 10 * DAY_MS
     assert node.pin_chunks([chunk_id(GARBAGE)]) == set()
-    assert collect(node, clock, DAY_MS).chunks == 0
+    assert collect_garbage(node, clock, DAY_MS).chunks == 0
 
 
 def test_rewriting_a_chunk_extends_its_grace_period_but_a_lookup_does_not(
     node: Repository, clock: FakeClock
 ) -> None:
-    leave(node)
+    store_unreferenced(node)
     clock.now += 10 * DAY_MS
-    file = leave(node)
-    assert collect(node, clock, DAY_MS).chunks == 0
+    file = store_unreferenced(node)
+    assert collect_garbage(node, clock, DAY_MS).chunks == 0
     clock.now += 10 * DAY_MS
     assert node.chunks_to_fetch([file.content])[0] == {}
-    assert collect(node, clock, 0).chunks == 1
+    assert collect_garbage(node, clock, 0).chunks == 1
 
 
 def test_dry_run_reports_the_same_totals_and_changes_nothing(
@@ -187,11 +192,11 @@ def test_dry_run_reports_the_same_totals_and_changes_nothing(
     take_snapshot(node, "s")
     put_many(node, list(files(node)))
     drop_snapshot(node, "s")
-    before = held(node), nodes(node), node.head
-    told = collect(node, clock, dry_run=True)
-    assert (held(node), nodes(node), node.head) == before
+    before = held(node), tree_node_ids(node), node.head
+    told = collect_garbage(node, clock, dry_run=True)
+    assert (held(node), tree_node_ids(node), node.head) == before
     assert (told.chunks, told.nodes > 0) == (5, True)
-    done = collect(node, clock, 0)
+    done = collect_garbage(node, clock, 0)
     assert (done.chunks, done.nodes, done.chunk_bytes) == (5, told.nodes, told.chunk_bytes)
 
 
@@ -202,11 +207,11 @@ def test_a_snapshot_keeps_its_files_until_it_is_deleted(
     put(node, "/a", OLD)
     root = take_snapshot(node, "s")
     put(node, "/a", NEW)
-    collect(node, clock)
-    assert {chunk_id(OLD), root} <= held(node) | nodes(node)
+    collect_garbage(node, clock)
+    assert {chunk_id(OLD), root} <= held(node) | tree_node_ids(node)
     drop_snapshot(node, "s")
-    collect(node, clock)
-    assert {chunk_id(OLD), root}.isdisjoint(held(node) | nodes(node))
+    collect_garbage(node, clock)
+    assert {chunk_id(OLD), root}.isdisjoint(held(node) | tree_node_ids(node))
     assert get(node, "/a") == NEW
 
 
@@ -215,10 +220,10 @@ def test_a_fork_keeps_the_tree_it_began_with(node: Repository, clock: FakeClock)
     put(node, "/a", OLD)
     fork = alone(node, make_fork, "f", "")
     put(node, "/a", NEW)
-    collect(node, clock)
+    collect_garbage(node, clock)
     assert get(ForkRevision(node, fork), "/a") == OLD
     alone(node, abandon_fork, "f")
-    collect(node, clock)
+    collect_garbage(node, clock)
     assert chunk_id(OLD) not in held(node)
 
 
@@ -227,18 +232,18 @@ def test_deleted_file_is_restorable_until_deleted_files_are_collected(
 ) -> None:
     put(node, "/a", random_bytes(100_000))
     remove(node, "/a")
-    assert collect(node, clock).freed_bytes == 0
+    assert collect_garbage(node, clock).freed_bytes == 0
     commit_operation(node, undelete, "/a")
     assert get(node, "/a") == random_bytes(100_000)
     remove(node, "/a")
-    assert collect(node, clock, deleted=True).freed_bytes > 100_000
+    assert collect_garbage(node, clock, deleted=True).freed_bytes > 100_000
     with pytest.raises(UnavailableError, match="garbage-collected"):
         commit_operation(node, undelete, "/a")
 
 
 def test_the_losers_of_a_conflict_stay(node: Repository, clock: FakeClock) -> None:
     conflict(node, "/f")
-    collect(node, clock)
+    collect_garbage(node, clock)
     assert texts(node) == [b"winner", b"loser"]
 
 
@@ -249,10 +254,10 @@ def test_nothing_is_swept_when_the_tree_cannot_be_read(node: Repository, clock: 
     body, before = node.store.node(leaf), held(node)
     node.store.sweep([leaf], (), 0)
     with pytest.raises(CorruptError):
-        collect(node, clock)
+        collect_garbage(node, clock)
     assert held(node) == before
     node.store.put_nodes({leaf: body})
-    assert collect(node, clock).chunks == 1
+    assert collect_garbage(node, clock).chunks == 1
 
 
 def test_nothing_is_swept_while_a_snapshot_tree_is_incomplete(
@@ -261,11 +266,11 @@ def test_nothing_is_swept_while_a_snapshot_tree_is_incomplete(
     put_many(node, [f"/f{number}" for number in range(300)])
     root = take_snapshot(node, "s")
     put(node, "/f0", b"other")
-    leave(node)
+    store_unreferenced(node)
     node.store.put_nodes({b"n" * 32: GARBAGE})
     its_own = tree_nodes(node, root) - tree_nodes(node, node.head.root)
     node.store.sweep([min(its_own - {root})], (), 0)
-    report = collect(node, clock)
+    report = collect_garbage(node, clock)
     assert (report.chunks, report.nodes, "snapshot s" in report.held_back) == (0, 0, True)
 
 
@@ -280,9 +285,9 @@ def test_nothing_is_swept_while_the_record_of_a_snapshot_is_damaged(
     node.recheck_trees().result(30)
     put(node, "/a", b"newer")
     with pytest.raises(CorruptError, match="record"):
-        collect(node, clock)
+        collect_garbage(node, clock)
     node.receive_chunks(lost)  # from a peer that still had it
-    assert collect(node, clock).held_back is None
+    assert collect_garbage(node, clock).held_back is None
     assert node.trees.missing([root]) == set()
     assert chunk_id(OLD) in held(node)
 
@@ -302,13 +307,15 @@ def test_only_one_collection_runs_at_a_time_and_none_once_the_node_stops(
 def test_a_collection_that_is_cancelled_rewrites_no_further_pack(
     node: Repository, clock: FakeClock
 ) -> None:
-    leave(node, random_bytes(100_000))
+    store_unreferenced(node, random_bytes(100_000))
     clock.now += GRACE_MS + 1
     check = Mock()
-    before_first(node, "compact", lambda: check.configure_mock(side_effect=BusyError("cancelled")))
+    run_before_first_call(
+        node, "compact", lambda: check.configure_mock(side_effect=BusyError("cancelled"))
+    )
     with pytest.raises(BusyError, match="cancelled"):
         GarbageCollector(node, clock).run(check=check)
-    assert collect(node, clock).freed_bytes > 100_000
+    assert collect_garbage(node, clock).freed_bytes > 100_000
 
 
 def test_the_feed_is_trimmed_and_what_is_left_is_whole(node: Repository, clock: FakeClock) -> None:
@@ -316,7 +323,7 @@ def test_the_feed_is_trimmed_and_what_is_left_is_whole(node: Repository, clock: 
     root = node.head.root
     put_many(node, [f"/g{number}" for number in range(24)])
     with patch.object(collector, "FEED_ROWS", 10):
-        collect(node, clock)
+        collect_garbage(node, clock)
     assert (node.store.first_seq(), node.seq_of_root(root)) == (21, None)
     assert (node.has_changes_after(19), node.has_changes_after(20)) == (False, True)
     assert [change.seq for change in node.changes(20, 100)] == list(range(21, 31))
@@ -325,7 +332,7 @@ def test_the_feed_is_trimmed_and_what_is_left_is_whole(node: Repository, clock: 
 # While others write
 
 
-def before_first(
+def run_before_first_call(
     node: Repository,
     method: str,
     action: Callable[[], object],
@@ -346,12 +353,12 @@ def before_first(
 def test_upload_that_relies_on_an_already_swept_chunk_is_rejected(
     node: Repository, clock: FakeClock
 ) -> None:
-    leave(node)
+    store_unreferenced(node)
     clock.now += 10 * GRACE_MS
     upload = node.begin_upload()
     upload.feed(GARBAGE)
     file = FileState(upload.finish(), "text/plain")
-    assert collect(node, clock, 2 * GRACE_MS).chunks == 1
+    assert collect_garbage(node, clock, 2 * GRACE_MS).chunks == 1
     with pytest.raises(UnavailableError, match="upload it again"):
         commit_operation(node, put_file, "/a", file)
     assert get(node, "/a") is None
@@ -362,7 +369,7 @@ def test_upload_that_relies_on_an_already_swept_chunk_is_rejected(
 def test_upload_that_races_with_the_sweep_of_its_chunk_is_rejected(
     node: Repository, clock: FakeClock
 ) -> None:
-    leave(node)
+    store_unreferenced(node)
     begun: list[FileState] = []
 
     def upload() -> None:
@@ -370,8 +377,8 @@ def test_upload_that_races_with_the_sweep_of_its_chunk_is_rejected(
         with patch.object(node.store, "touch", return_value=set()):
             begun.append(FileState(node.store_bytes(GARBAGE), ""))
 
-    before_first(node, "sweep", upload, lambda _, chunks, *__: chunks)
-    assert collect(node, clock, 2 * GRACE_MS).chunks == 1
+    run_before_first_call(node, "sweep", upload, lambda _, chunks, *__: chunks)
+    assert collect_garbage(node, clock, 2 * GRACE_MS).chunks == 1
     with pytest.raises(UnavailableError, match="upload it again"):
         commit_operation(node, put_file, "/a", begun[0])
 
@@ -379,12 +386,12 @@ def test_upload_that_races_with_the_sweep_of_its_chunk_is_rejected(
 def test_upload_started_after_the_last_collection_is_not_rechecked(
     node: Repository, clock: FakeClock
 ) -> None:
-    collect(node, clock)
+    collect_garbage(node, clock)
     file = FileState(node.store_bytes(NEW), "")
     with patch.object(SweepGuard, "touch_contents", return_value=True) as touch:
         commit_operation(node, put_file, "/a", file)
         touch.assert_not_called()
-        collect(node, clock)
+        collect_garbage(node, clock)
         commit_operation(node, put_file, "/b", file)
         touch.assert_called_once_with({file.content})
 
@@ -393,8 +400,8 @@ def test_a_peers_entry_whose_chunks_were_swept_before_it_was_applied_is_refused(
     node: Repository, other: Repository, clock: FakeClock
 ) -> None:
     put(other, "/a", GARBAGE)
-    leave(node)
-    assert collect(node, clock).chunks == 1
+    store_unreferenced(node)
+    assert collect_garbage(node, clock).chunks == 1
     with pytest.raises(UnavailableError):
         node.merge_peer_entries([(b"a", entry_at(other, "/a"))], 8).result(30)
     pull(node, other)
@@ -404,10 +411,10 @@ def test_a_peers_entry_whose_chunks_were_swept_before_it_was_applied_is_refused(
 def test_content_committed_between_mark_and_sweep_is_kept(
     node: Repository, clock: FakeClock
 ) -> None:
-    leave(node)
+    store_unreferenced(node)
     clock.now += 10 * GRACE_MS
     # The store's touch time does not help, because the collector already sees garbage.
-    before_first(node, "node_names", lambda: put(node, "/a", GARBAGE))
+    run_before_first_call(node, "node_names", lambda: put(node, "/a", GARBAGE))
     assert GarbageCollector(node, FakeClock(clock.now + 10 * GRACE_MS)).run().chunks == 0
     assert get(node, "/a") == GARBAGE
 
@@ -416,7 +423,7 @@ def test_a_damaged_file_can_be_renamed_after_a_collection(
     node: Repository, clock: FakeClock
 ) -> None:
     put(node, "/a", OLD)
-    collect(node, clock)
+    collect_garbage(node, clock)
     lose(node.store, [chunk_id(OLD)])
     commit_operation(node, rename, "/a", "/b")
     with pytest.raises(CorruptError):
@@ -428,10 +435,10 @@ def test_nothing_is_swept_while_an_old_view_is_open(node: Repository, clock: Fak
     put(node, "/a", OLD)
     with patch.object(collector, "_OLD_READERS_S", 1), node.view() as view:
         put(node, "/a", NEW)
-        report = collect(node, clock)
+        report = collect_garbage(node, clock)
         assert (report.chunks, report.nodes, "being read" in report.held_back) == (0, 0, True)
         assert text(node, view.visible_at("/a").winner) == OLD
-    assert collect(node, clock, 0).chunks == 1
+    assert collect_garbage(node, clock, 0).chunks == 1
 
 
 def test_clock_set_back_does_not_collect_an_upload_in_progress() -> None:
@@ -440,7 +447,7 @@ def test_clock_set_back_does_not_collect_an_upload_in_progress() -> None:
     running = GarbageCollector(node, clock)
     clock.now += DAY_MS
     clock.ahead = -2 * DAY_MS
-    file = leave(node)  # and not committed yet
+    file = store_unreferenced(node)  # and not committed yet
     running.run(deleted=True)
     assert node.chunks_to_fetch([file.content])[0] == {}
 
@@ -493,7 +500,7 @@ def test_whatever_happens_acknowledged_content_is_readable_and_garbage_goes(
     for word in draw.choices(WORDS, k=120):
         path, name = draw.choice(["/a", "/b", "/c"]), draw.choice("12")
         if word == "begin":
-            begun.append((body := draw.choice(BODIES), leave(node, body)))
+            begun.append((body := draw.choice(BODIES), store_unreferenced(node, body)))
         elif word == "commit" and begun:
             body, file = begun.pop(draw.randrange(len(begun)))
             with suppress(UnavailableError):
@@ -507,11 +514,11 @@ def test_whatever_happens_acknowledged_content_is_readable_and_garbage_goes(
             take_snapshot(node, name)
             kept[name] = list(expected.values())
         elif word == "gc":
-            collect(node, clock, 0)
+            collect_garbage(node, clock, 0)
         elif word == "wait":
             clock.now += GRACE_MS
         assert files(node) == expected
-    collect(node, clock)
+    collect_garbage(node, clock)
     assert files(node) == expected
     with node.view() as view:
         past = b"".join(data for _, data in view.tombstones(system=True))

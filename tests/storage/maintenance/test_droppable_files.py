@@ -22,7 +22,7 @@ def _has_a_file_that_belongs_elsewhere(node: Repository) -> None:
     put(node, AWAY, b"film" * 5000)
 
 
-def released(node: Repository, path: str = AWAY, permit: bytes = b"") -> DroppableFiles:
+def droppable_file(node: Repository, path: str = AWAY, permit: bytes = b"") -> DroppableFiles:
     marks = [file_digest(to_key(path), one.content.hash) for one in sides(node, path)]
     return DroppableFiles(marks, node.placement.digest, permit=permit)
 
@@ -35,7 +35,7 @@ def test_unconfirmed_content_is_kept(node: Repository, clock: FakeClock) -> None
 
 def test_confirmed_content_is_dropped_immediately(node: Repository, clock: FakeClock) -> None:
     put(node, "/here", b"stays" * 100)
-    found = GarbageCollector(node, clock).run(droppable=released(node))
+    found = GarbageCollector(node, clock).run(droppable=droppable_file(node))
     assert (found.chunks, found.held_back) == (1, None)
     assert get(node, "/here") == b"stays" * 100
     assert len(held(node)) == 1
@@ -43,7 +43,7 @@ def test_confirmed_content_is_dropped_immediately(node: Repository, clock: FakeC
 
 def test_content_shared_with_a_local_file_is_kept(node: Repository, clock: FakeClock) -> None:
     put(node, "/here", b"film" * 5000)
-    assert GarbageCollector(node, clock).run(droppable=released(node)).chunks == 0
+    assert GarbageCollector(node, clock).run(droppable=droppable_file(node)).chunks == 0
     assert get(node, "/here") == b"film" * 5000
 
 
@@ -51,8 +51,8 @@ def test_release_applies_only_to_the_confirmed_path_and_content(
     node: Repository, clock: FakeClock
 ) -> None:
     put(node, "/away/copy", b"film" * 5000)
-    assert GarbageCollector(node, clock).run(droppable=released(node)).chunks == 0
-    before = released(node)
+    assert GarbageCollector(node, clock).run(droppable=droppable_file(node)).chunks == 0
+    before = droppable_file(node)
     put(node, AWAY, b"newer" * 5000)
     GarbageCollector(node, clock).run(droppable=before)
     assert get(node, AWAY) == b"newer" * 5000
@@ -60,7 +60,7 @@ def test_release_applies_only_to_the_confirmed_path_and_content(
 
 @pytest.mark.parametrize("how", ["another one began", "the placement changes"])
 def test_invalidated_release_drops_nothing(node: Repository, clock: FakeClock, how: str) -> None:
-    said = released(node, permit=b"this one")
+    said = droppable_file(node, permit=b"this one")
     EVICTION_PERMIT.write(node, b"this one" if how == "the placement changes" else b"another")
     if how == "the placement changes":
         node.placement = FakePlacement(digest="two")

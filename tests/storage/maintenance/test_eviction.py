@@ -15,7 +15,7 @@ from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.point_in_time import restore_to_time
 from aeorsync.storage.snapshots.restore import restore_version
-from tests.storage.maintenance.test_thinning import SIZE, Disk
+from tests.storage.maintenance.test_thinning import SIZE, FakeDisk
 from tests.storage.shortcuts import alone, held, winner
 from tests.support.clock import FakeClock
 from tests.support.no_history import keep_no_versions
@@ -35,7 +35,7 @@ def rewrite(node: Repository, seed: str, paths: list[str], size: int = SIZE) -> 
 
 def fill_disk(node: Repository) -> None:
     """Make the disk so large and full that every version that may be evicted is evicted."""
-    node.store.disk_space = Disk(size=10_000 * SIZE, free=0)  # type: ignore[misc]
+    node.store.disk_space = FakeDisk(size=10_000 * SIZE, free=0)  # type: ignore[misc]
 
 
 @pytest.mark.parametrize("rounds", [1, 3])
@@ -51,7 +51,7 @@ def test_a_flood_of_versions_does_not_evict_the_last_good_ones(
         rewrite(node, f"bad {number}", PATHS)
         clock.now += 2 * HOUR_MS
     clock.now += 9 * DAY_MS
-    node.store.disk_space = Disk(size=SIZE, free=SIZE)  # type: ignore[misc]
+    node.store.disk_space = FakeDisk(size=SIZE, free=SIZE)  # type: ignore[misc]
     if is_full:
         fill_disk(node)
     GarbageCollector(node, clock).run()
@@ -61,7 +61,7 @@ def test_a_flood_of_versions_does_not_evict_the_last_good_ones(
     assert f"{6 * rounds} old versions" in status
     assert ("last good version of 6 files" in status) == is_full
     assert eviction.describe_evictions(node, clock.now + 8 * DAY_MS) is None
-    node.store.disk_space = Disk(size=SIZE, free=SIZE)  # type: ignore[misc]
+    node.store.disk_space = FakeDisk(size=SIZE, free=SIZE)  # type: ignore[misc]
     assert "too full" not in (eviction.describe_evictions(node, clock.now) or "")
 
 

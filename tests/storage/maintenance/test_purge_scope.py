@@ -15,7 +15,12 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.transfer.exporting import export
 from aeorsync.storage.transfer.importing import import_archive
 from aeorsync.storage.tree.snapshot_records import HISTORY_PREFIXES
-from tests.storage.maintenance.test_purging import carry_out, in_snapshot, past_of, purge
+from tests.storage.maintenance.test_purging import (
+    end_reasons,
+    purge,
+    run_purge_worker,
+    snapshot_files,
+)
 from tests.storage.shortcuts import snapshot
 from tests.support.clock import FakeClock
 from tests.support.cycles import remove
@@ -60,7 +65,7 @@ def test_history_and_snapshots_behind_a_filter_stay(edge: Repository, clock: Fak
     remove(edge, OWN)
     clock.now += 5000
     put(edge, OWN, b"another file of that name")
-    before = past_of(edge, OWN)
+    before = end_reasons(edge, OWN)
     purge_at_the_hub(edge, clock)
     purging = PurgeWorker(
         edge,
@@ -71,8 +76,8 @@ def test_history_and_snapshots_behind_a_filter_stay(edge: Repository, clock: Fak
     )
     assert any(purging.process_purges() for _ in range(4))
     assert before
-    assert (past_of(edge, OWN), past_of(edge, SHARED)) == (before, [])
-    assert in_snapshot(edge) == {OWN: b"second"}
+    assert (end_reasons(edge, OWN), end_reasons(edge, SHARED)) == (before, [])
+    assert snapshot_files(edge) == {OWN: b"second"}
 
 
 def test_a_node_that_does_not_know_the_filter_keeps_the_history_of_a_file_that_stays(
@@ -80,19 +85,19 @@ def test_a_node_that_does_not_know_the_filter_keeps_the_history_of_a_file_that_s
 ) -> None:
     hub = purge_at_the_hub(edge, clock)
     put(edge, OWN, b"third")
-    before = past_of(edge, OWN)
-    assert not carry_out(edge, clock)  # the deletion of that file may still arrive
+    before = end_reasons(edge, OWN)
+    assert not run_purge_worker(edge, clock)  # the deletion of that file may still arrive
     edge.add_knowledge(hub.known_versions())
-    assert carry_out(edge, clock)
-    assert (past_of(edge, OWN), past_of(edge, SHARED)) == (before, [])
-    assert (get(edge, OWN), in_snapshot(edge)) == (b"third", {OWN: b"second"})
+    assert run_purge_worker(edge, clock)
+    assert (end_reasons(edge, OWN), end_reasons(edge, SHARED)) == (before, [])
+    assert (get(edge, OWN), snapshot_files(edge)) == (b"third", {OWN: b"second"})
 
 
 def test_an_import_brings_back_the_history_of_a_file_that_stays(
     edge: Repository, clock: FakeClock, tmp_path: Path
 ) -> None:
     export(edge, tmp_path / "old.export", now_ms=clock.now)
-    before = past_of(edge, OWN)
+    before = end_reasons(edge, OWN)
     purge_at_the_hub(edge, clock)
     with edge.view() as view:
         past = [
@@ -102,4 +107,4 @@ def test_an_import_brings_back_the_history_of_a_file_that_stays(
         ]
     edge.remove_tombstones(past).result(30)
     import_archive(edge, tmp_path / "old.export", system=True)
-    assert (past_of(edge, OWN), past_of(edge, SHARED)) == (before, [])
+    assert (end_reasons(edge, OWN), end_reasons(edge, SHARED)) == (before, [])

@@ -50,7 +50,7 @@ PATH = "/docs/secret"
 
 
 @pytest.fixture
-def here(tmp_path: Path, clock: FakeClock) -> Iterator[Repository]:
+def local_node(tmp_path: Path, clock: FakeClock) -> Iterator[Repository]:
     """A node on a disk, on which a secret was written twice among other files."""
     with closing(open_repository(tmp_path / "here", 1, clock)) as node:
         fill(node, clock)
@@ -58,7 +58,7 @@ def here(tmp_path: Path, clock: FakeClock) -> Iterator[Repository]:
 
 
 @pytest.fixture
-def there(clock: FakeClock) -> Repository:
+def remote_node(clock: FakeClock) -> Repository:
     return memory_repository(2, clock)
 
 
@@ -77,20 +77,20 @@ def purge(node: Repository, path: str = PATH) -> None:
     node.commit(operation, alone=True).result(30)
 
 
-def in_snapshot(node: Repository) -> dict[str, bytes]:
+def snapshot_files(node: Repository) -> dict[str, bytes]:
     """The files of the only snapshot."""
     [kept] = snapshots.snapshots(node)
     assert node.has_trees(kept.trees)
     return files(PastRevision(node, kept.trees))
 
 
-def carry_out(node: Repository, clock: FakeClock) -> bool:
+def run_purge_worker(node: Repository, clock: FakeClock) -> bool:
     """Run a node's purge work, as its background task does."""
     purging = PurgeWorker(node, GarbageCollector(node, clock), clock, lambda: None)
     return any(purging.process_purges() for _ in range(4))
 
 
-def share(target: Repository, source: Repository) -> None:
+def sync_with_snapshot_trees(target: Repository, source: Repository) -> None:
     """Exchange everything, and give ``target`` the trees of snapshots, as its task does."""
     exchange(target, source)
     names = source.store.node_names(b"", 10**6)
@@ -98,17 +98,17 @@ def share(target: Repository, source: Repository) -> None:
     target.recheck_trees().result(30)
 
 
-def past_of(node: Repository, path: str) -> list[str]:
+def end_reasons(node: Repository, path: str) -> list[str]:
     with node.view() as view:
         return [one.end for one in past_versions(view, parse(path))]
 
 
-def left(node: Repository) -> list[dict[int, str]]:
+def remaining_purge_work(node: Repository) -> list[dict[int, str]]:
     with node.view() as view:
         return [dict(one.remaining_work) for one in read_purges(node, view)]
 
 
-def traces_on_disk(folder: Path, *secrets: bytes) -> list[str]:
+def files_containing_secret(folder: Path, *secrets: bytes) -> list[str]:
     """Return the files on disk that contain a secret's content, hash or chunk id."""
     names = [name for one in secrets for name in (one[:40], content_hash(one), chunk_id(one))]
     sought = [*names, *(name.hex().encode() for name in names)]
@@ -120,75 +120,79 @@ def traces_on_disk(folder: Path, *secrets: bytes) -> list[str]:
 
 
 def test_purge_leaves_no_trace_on_disk_and_nothing_to_restore(
-    here: Repository, clock: FakeClock, tmp_path: Path
+    local_node: Repository, clock: FakeClock, tmp_path: Path
 ) -> None:
-    before = snapshot(here, "monday")
-    put(here, "/docs/other", b"new")
-    assert traces_on_disk(tmp_path, SECRET) != []
-    assert past_of(here, PATH) == ["replaced"]
-    purge(here)
-    assert carry_out(here, clock)
-    assert traces_on_disk(tmp_path, SECRET, OLDER) == []
-    assert (left(here), past_of(here, PATH)) == ([{1: ""}], [])
-    assert [(one.id, one.name) for one in snapshots.snapshots(here)] == [(before.id, "monday")]
-    assert in_snapshot(here).keys() == {f"/docs/{number}" for number in range(100)}
-    assert len(files(here)) == 101
+    before = snapshot(local_node, "monday")
+    put(local_node, "/docs/other", b"new")
+    assert files_containing_secret(tmp_path, SECRET) != []
+    assert end_reasons(local_node, PATH) == ["replaced"]
+    purge(local_node)
+    assert run_purge_worker(local_node, clock)
+    assert files_containing_secret(tmp_path, SECRET, OLDER) == []
+    assert (remaining_purge_work(local_node), end_reasons(local_node, PATH)) == ([{1: ""}], [])
+    assert [(one.id, one.name) for one in snapshots.snapshots(local_node)] == [
+        (before.id, "monday")
+    ]
+    assert snapshot_files(local_node).keys() == {f"/docs/{number}" for number in range(100)}
+    assert len(files(local_node)) == 101
     with pytest.raises(NotFoundError, match="nothing was deleted"):
-        commit_operation(here, operations.undelete, PATH)
+        commit_operation(local_node, operations.undelete, PATH)
     with pytest.raises(NotFoundError):
-        preview_purge(here, PATH)
+        preview_purge(local_node, PATH)
 
 
 def test_purging_a_folder_removes_its_live_and_deleted_files(
-    here: Repository, clock: FakeClock, tmp_path: Path
+    local_node: Repository, clock: FakeClock, tmp_path: Path
 ) -> None:
-    put(here, "/docs2", b"not in it")
+    put(local_node, "/docs2", b"not in it")
     for path in (PATH, "/docs/0"):
-        remove(here, path)
-    purge(here, "/docs")
-    assert carry_out(here, clock)
-    assert traces_on_disk(tmp_path, SECRET, OLDER) == []
-    assert files(here) == {"/docs2": b"not in it"}
+        remove(local_node, path)
+    purge(local_node, "/docs")
+    assert run_purge_worker(local_node, clock)
+    assert files_containing_secret(tmp_path, SECRET, OLDER) == []
+    assert files(local_node) == {"/docs2": b"not in it"}
 
 
-def test_file_written_after_a_purge_gets_a_new_history(here: Repository, clock: FakeClock) -> None:
-    purge(here)
-    put(here, PATH, b"first")
+def test_file_written_after_a_purge_gets_a_new_history(
+    local_node: Repository, clock: FakeClock
+) -> None:
+    purge(local_node)
+    put(local_node, PATH, b"first")
     clock.now += 5000
-    put(here, PATH, b"second")
-    snapshot(here, "after")
-    assert carry_out(here, clock)
-    assert get(here, PATH) == b"second"
-    assert past_of(here, PATH) == ["replaced"]
-    assert in_snapshot(here)[PATH] == b"second"
+    put(local_node, PATH, b"second")
+    snapshot(local_node, "after")
+    assert run_purge_worker(local_node, clock)
+    assert get(local_node, PATH) == b"second"
+    assert end_reasons(local_node, PATH) == ["replaced"]
+    assert snapshot_files(local_node)[PATH] == b"second"
 
 
 def test_purge_also_removes_the_file_from_forks(
-    here: Repository, clock: FakeClock, tmp_path: Path
+    local_node: Repository, clock: FakeClock, tmp_path: Path
 ) -> None:
-    fork = alone(here, snapshots.make_fork, "try", "")
-    put(ForkRevision(here, fork), PATH, random_bytes(5000, 3), store=here)
-    put(ForkRevision(here, fork), "/docs/mine", b"stays", store=here)
-    purge(here)
-    assert carry_out(here, clock)
-    assert traces_on_disk(tmp_path, SECRET, OLDER, random_bytes(5000, 3)) == []
-    [fork] = snapshots.forks(here)
-    in_fork = ForkRevision(here, fork)
+    fork = alone(local_node, snapshots.make_fork, "try", "")
+    put(ForkRevision(local_node, fork), PATH, random_bytes(5000, 3), store=local_node)
+    put(ForkRevision(local_node, fork), "/docs/mine", b"stays", store=local_node)
+    purge(local_node)
+    assert run_purge_worker(local_node, clock)
+    assert files_containing_secret(tmp_path, SECRET, OLDER, random_bytes(5000, 3)) == []
+    [fork] = snapshots.forks(local_node)
+    in_fork = ForkRevision(local_node, fork)
     assert (get(in_fork, PATH), get(in_fork, "/docs/mine")) == (None, b"stays")
     assert get(in_fork, "/docs/1") == b"x"
 
 
 def test_identical_files_elsewhere_are_kept_and_reported(
-    here: Repository, clock: FakeClock
+    local_node: Repository, clock: FakeClock
 ) -> None:
-    put(here, "/copy", SECRET)
-    snapshot(here, "monday")
-    found = preview_purge(here, PATH)
+    put(local_node, "/copy", SECRET)
+    snapshot(local_node, "monday")
+    found = preview_purge(local_node, PATH)
     assert (found.files, found.contents, found.snapshots) == (1, 2, ["monday"])
     assert found.copies == ["/copy"]
-    purge(here)
-    assert carry_out(here, clock)
-    assert get(here, "/copy") == SECRET
+    purge(local_node)
+    assert run_purge_worker(local_node, clock)
+    assert get(local_node, "/copy") == SECRET
 
 
 def test_survey_reports_former_paths_where_the_content_is_restorable(
@@ -214,84 +218,84 @@ def test_an_edit_that_has_not_arrived_is_not_among_what_is_purged(
 
 
 def test_unseen_version_survives_even_if_two_nodes_retained_it(
-    here: Repository, there: Repository, clock: FakeClock
+    local_node: Repository, remote_node: Repository, clock: FakeClock
 ) -> None:
-    unseen = put(there, "/docs/new", b"one")
-    pull(here, there)
+    unseen = put(remote_node, "/docs/new", b"one")
+    pull(local_node, remote_node)
     clock.now += 5000
-    put(here, "/docs/new", b"two")
+    put(local_node, "/docs/new", b"two")
     place = replaced_version_key(to_key("/docs/new"), unseen)
-    with here.view() as view:
-        there.merge_peer_entries([(place, view.entry(place))], 7).result()
-    put(there, "/docs/new", b"three")
-    seen = dict([put(here, PATH, b"later").dot])
-    with there.view() as view:
+    with local_node.view() as view:
+        remote_node.merge_peer_entries([(place, view.entry(place))], 7).result()
+    put(remote_node, "/docs/new", b"three")
+    seen = dict([put(local_node, PATH, b"later").dot])
+    with remote_node.view() as view:
         assert not has_purged_version((place, view.entry(place)), seen)
 
 
 @pytest.mark.parametrize("is_gone", [False, True])
 def test_every_node_purges_and_rewrites_snapshots_if_the_initiator_is_gone(
-    here: Repository, there: Repository, clock: FakeClock, *, is_gone: bool
+    local_node: Repository, remote_node: Repository, clock: FakeClock, *, is_gone: bool
 ) -> None:
-    snapshot(here, "monday")
-    share(there, here)
-    purge(there)
-    pull(here, there)
-    assert get(here, PATH) is None
-    assert not carry_out(here, clock)
-    assert left(here) == [{1: "the snapshots are being rewritten"}]
+    snapshot(local_node, "monday")
+    sync_with_snapshot_trees(remote_node, local_node)
+    purge(remote_node)
+    pull(local_node, remote_node)
+    assert get(local_node, PATH) is None
+    assert not run_purge_worker(local_node, clock)
+    assert remaining_purge_work(local_node) == [{1: "the snapshots are being rewritten"}]
     if is_gone:
         clock.now += TAKEOVER_DELAY_MS
     else:
-        assert carry_out(there, clock)
-        assert {chunk_id(SECRET), chunk_id(OLDER)}.isdisjoint(held(there))
-        share(here, there)
-    assert carry_out(here, clock)
-    assert left(here) == [{1: ""} if is_gone else {1: "", 2: ""}]
-    assert {chunk_id(SECRET), chunk_id(OLDER)}.isdisjoint(held(here))
-    assert PATH not in in_snapshot(here)
+        assert run_purge_worker(remote_node, clock)
+        assert {chunk_id(SECRET), chunk_id(OLDER)}.isdisjoint(held(remote_node))
+        sync_with_snapshot_trees(local_node, remote_node)
+    assert run_purge_worker(local_node, clock)
+    assert remaining_purge_work(local_node) == [{1: ""} if is_gone else {1: "", 2: ""}]
+    assert {chunk_id(SECRET), chunk_id(OLDER)}.isdisjoint(held(local_node))
+    assert PATH not in snapshot_files(local_node)
 
 
 def test_concurrent_edit_survives_a_purge_but_its_predecessor_does_not(
-    here: Repository, there: Repository, clock: FakeClock
+    local_node: Repository, remote_node: Repository, clock: FakeClock
 ) -> None:
-    Members(here).add_missing([1, 2])
-    exchange(here, there)
-    purge(here)
-    carry_out(here, clock)
+    Members(local_node).add_missing([1, 2])
+    exchange(local_node, remote_node)
+    purge(local_node)
+    run_purge_worker(local_node, clock)
     clock.now += 5000
-    put(there, PATH, b"edited")
-    assert past_of(there, PATH) == ["replaced", "replaced"]
-    exchange(here, there)
-    for node in (here, there):
-        assert carry_out(node, clock)
+    put(remote_node, PATH, b"edited")
+    assert end_reasons(remote_node, PATH) == ["replaced", "replaced"]
+    exchange(local_node, remote_node)
+    for node in (local_node, remote_node):
+        assert run_purge_worker(node, clock)
         assert node.conflict(PATH).visible.conflict_type == "ModifyDelete"
-        assert (get(node, PATH), past_of(node, PATH)) == (b"edited", [])
+        assert (get(node, PATH), end_reasons(node, PATH)) == (b"edited", [])
 
 
 @pytest.mark.parametrize("is_edited", [False, True])
 def test_after_a_concurrent_deletion_only_an_unseen_edit_is_restorable(
-    here: Repository, there: Repository, clock: FakeClock, *, is_edited: bool
+    local_node: Repository, remote_node: Repository, clock: FakeClock, *, is_edited: bool
 ) -> None:
-    Members(here).add_missing([1, 2])
-    exchange(here, there)
-    purge(here)
-    assert carry_out(here, clock)
+    Members(local_node).add_missing([1, 2])
+    exchange(local_node, remote_node)
+    purge(local_node)
+    assert run_purge_worker(local_node, clock)
     clock.now += 5000
     if is_edited:
-        put(there, PATH, b"edited")
-    remove(there, PATH)
-    snapshot(there, "deleted")
-    share(here, there)
+        put(remote_node, PATH, b"edited")
+    remove(remote_node, PATH)
+    snapshot(remote_node, "deleted")
+    sync_with_snapshot_trees(local_node, remote_node)
     third = memory_repository(3, clock)
-    pull(third, here)
+    pull(third, local_node)
     before = entry_at(third, PATH)
-    assert not carry_out(third, clock)
+    assert not run_purge_worker(third, clock)
     assert entry_at(third, PATH) == before
     clock.now += TAKEOVER_DELAY_MS
-    for node in (there, here):
-        assert carry_out(node, clock)
-        assert past_of(node, PATH) == ["deleted"] * is_edited
+    for node in (remote_node, local_node):
+        assert run_purge_worker(node, clock)
+        assert end_reasons(node, PATH) == ["deleted"] * is_edited
         assert chunk_id(SECRET) not in held(node)
         assert node.conflict(PATH) is None
 
@@ -307,8 +311,8 @@ def test_a_conflict_is_purged_with_all_its_sides(
     purge(node, "/a")
     exchange(node, other)
     for each in (node, other):
-        assert carry_out(each, clock)
-        assert past_of(each, "/a") == []
+        assert run_purge_worker(each, clock)
+        assert end_reasons(each, "/a") == []
         assert [one.is_purge for one in entry_at(each, "/a").versions] == [True]
 
 
@@ -323,99 +327,106 @@ def test_purge_resumes_after_a_crash_at_any_step(tmp_path: Path, clock: FakeCloc
         )
         with closing(open_repository(tmp_path, 1, clock)) as node:
             with crash, pytest.raises(UnavailableError, match="ends here"):
-                carry_out(node, clock)
-            assert left(node)[0][1] != "", step
+                run_purge_worker(node, clock)
+            assert remaining_purge_work(node)[0][1] != "", step
     with closing(open_repository(tmp_path, 1, clock)) as node:
-        assert carry_out(node, clock)
-        assert traces_on_disk(tmp_path, SECRET, OLDER) == []
+        assert run_purge_worker(node, clock)
+        assert files_containing_secret(tmp_path, SECRET, OLDER) == []
 
 
 def test_purge_is_incomplete_if_the_node_stops_before_compaction(
-    here: Repository, clock: FakeClock, tmp_path: Path
+    local_node: Repository, clock: FakeClock, tmp_path: Path
 ) -> None:
-    purge(here)
-    collector = GarbageCollector(here, clock)
+    purge(local_node)
+    collector = GarbageCollector(local_node, clock)
     collector.run = partial(
         collector.run, progress=lambda step, *_: step == "compacting" and collector.stop()
     )
-    purging = PurgeWorker(here, collector, clock, lambda: None)
+    purging = PurgeWorker(local_node, collector, clock, lambda: None)
     with suppress(UnavailableError):
         any(purging.process_purges() for _ in range(4))
-    assert carry_out(here, clock)
-    assert traces_on_disk(tmp_path, SECRET, OLDER) == []
+    assert run_purge_worker(local_node, clock)
+    assert files_containing_secret(tmp_path, SECRET, OLDER) == []
 
 
 def test_purge_is_incomplete_without_free_space_for_compaction(
-    here: Repository, clock: FakeClock
+    local_node: Repository, clock: FakeClock
 ) -> None:
-    purge(here)
-    full = patch.object(here.store, "compact", return_value=CompactionResult(held_back="no room"))
+    purge(local_node)
+    full = patch.object(
+        local_node.store, "compact", return_value=CompactionResult(held_back="no room")
+    )
     with full, pytest.raises(UnavailableError, match="no room"):
-        carry_out(here, clock)
-    assert left(here) == [{here.head.node: "no room"}]
+        run_purge_worker(local_node, clock)
+    assert remaining_purge_work(local_node) == [{local_node.head.node: "no room"}]
 
 
 def test_tree_nodes_that_a_rewritten_snapshot_shares_are_retained(
-    here: Repository, there: Repository, clock: FakeClock
+    local_node: Repository, remote_node: Repository, clock: FakeClock
 ) -> None:
-    snapshot(here, "monday")
-    share(there, here)
-    purge(here)
-    assert carry_out(here, clock)
-    pull(there, here)
-    [kept] = snapshots.snapshots(there)
-    names = tree_nodes(here, kept.trees[0])
-    shared = names - there.store.missing_nodes(names)
+    snapshot(local_node, "monday")
+    sync_with_snapshot_trees(remote_node, local_node)
+    purge(local_node)
+    assert run_purge_worker(local_node, clock)
+    pull(remote_node, local_node)
+    [kept] = snapshots.snapshots(remote_node)
+    names = tree_nodes(local_node, kept.trees[0])
+    shared = names - remote_node.store.missing_nodes(names)
     assert len(shared) > 1
     for number in range(90, 100):  # next to the secret
-        put(there, f"/docs/{number}", b"later")
-    assert there.store.missing_nodes(shared) == set()
+        put(remote_node, f"/docs/{number}", b"later")
+    assert remote_node.store.missing_nodes(shared) == set()
 
 
 def test_later_snapshots_of_others_cause_no_further_collection(
-    here: Repository, there: Repository, clock: FakeClock, monkeypatch: pytest.MonkeyPatch
+    local_node: Repository,
+    remote_node: Repository,
+    clock: FakeClock,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    Members(here).add_missing([1, 2, 3])  # the third is away, so the purge stays open
-    exchange(here, there)
-    purge(here)
-    purging = PurgeWorker(here, GarbageCollector(here, clock), clock, lambda: None)
+    Members(local_node).add_missing([1, 2, 3])  # the third is away, so the purge stays open
+    exchange(local_node, remote_node)
+    purge(local_node)
+    purging = PurgeWorker(local_node, GarbageCollector(local_node, clock), clock, lambda: None)
     while not purging.process_purges():
         pass
-    pull(there, here)
-    assert carry_out(there, clock)
+    pull(remote_node, local_node)
+    assert run_purge_worker(remote_node, clock)
     monkeypatch.setattr(GarbageCollector, "run", None)
-    put(there, "/new", b"x")
-    snapshot(there, "tuesday")
-    pull(here, there)
+    put(remote_node, "/new", b"x")
+    snapshot(remote_node, "tuesday")
+    pull(local_node, remote_node)
     assert not purging.process_purges()
-    share(here, there)
+    sync_with_snapshot_trees(local_node, remote_node)
     assert purging.process_purges()
-    assert left(here) == [{1: "", 2: ""}]
+    assert remaining_purge_work(local_node) == [{1: "", 2: ""}]
 
 
 def test_unseen_file_survives_and_does_not_block_the_purge(
-    here: Repository, there: Repository, clock: FakeClock
+    local_node: Repository, remote_node: Repository, clock: FakeClock
 ) -> None:
-    exchange(here, there)
-    unseen = put(there, "/docs/unseen", b"unseen")
-    late = put(there, "/docs/late", b"late")
+    exchange(local_node, remote_node)
+    unseen = put(remote_node, "/docs/unseen", b"unseen")
+    late = put(remote_node, "/docs/late", b"late")
     assert unseen.incarnation == late.incarnation
     # A page of changes may bring a later version before an earlier one.
-    here.receive_chunks(there.stored_chunks([chunk_id(b"late")]))
-    here.merge_peer_entries([(to_key("/docs/late"), entry_at(there, "/docs/late"))], 2).result(30)
-    purge(here, "/docs")
-    exchange(here, there)
-    assert carry_out(here, clock)
-    assert not carry_out(there, clock)
-    there.add_knowledge(here.known_versions())
-    assert carry_out(there, clock)
-    assert files(here) == files(there) == {"/docs/unseen": b"unseen"}
+    local_node.receive_chunks(remote_node.stored_chunks([chunk_id(b"late")]))
+    local_node.merge_peer_entries(
+        [(to_key("/docs/late"), entry_at(remote_node, "/docs/late"))], 2
+    ).result(30)
+    purge(local_node, "/docs")
+    exchange(local_node, remote_node)
+    assert run_purge_worker(local_node, clock)
+    assert not run_purge_worker(remote_node, clock)
+    remote_node.add_knowledge(local_node.known_versions())
+    assert run_purge_worker(remote_node, clock)
+    assert files(local_node) == files(remote_node) == {"/docs/unseen": b"unseen"}
 
 
-def test_a_filter_that_hides_the_path_hides_its_purge(there: Repository) -> None:
-    put(there, "/notes/a/secret", SECRET)
-    purge(there, "/notes/a")
-    with there.view() as view:
+def test_a_filter_that_hides_the_path_hides_its_purge(remote_node: Repository) -> None:
+    put(remote_node, "/notes/a/secret", SECRET)
+    purge(remote_node, "/notes/a")
+    with remote_node.view() as view:
         [(key, _)] = view.walk(PURGES, system=True)
     for included, passes in (("/notes/**", True), ("/notes/a/b/**", True), ("/photos/**", False)):
         assert key_matches_filter(Filter.parse([included]), key) is passes
@@ -423,23 +434,23 @@ def test_a_filter_that_hides_the_path_hides_its_purge(there: Repository) -> None
 
 
 def test_with_limited_copies_content_is_removed_after_a_grace_period(
-    here: Repository, there: Repository, clock: FakeClock
+    local_node: Repository, remote_node: Repository, clock: FakeClock
 ) -> None:
-    here.policies.update(parse("/docs"), {"copies": 1}).result(30)
-    exchange(here, there)
-    purge(here)
+    local_node.policies.update(parse("/docs"), {"copies": 1}).result(30)
+    exchange(local_node, remote_node)
+    purge(local_node)
     clock.now += 2 * GRACE_MS  # the other node was away
-    pull(there, here)
-    assert there.placement.is_limited
-    assert not carry_out(there, clock)
-    assert not there.missing_chunks([chunk_id(SECRET)])
+    pull(remote_node, local_node)
+    assert remote_node.placement.is_limited
+    assert not run_purge_worker(remote_node, clock)
+    assert not remote_node.missing_chunks([chunk_id(SECRET)])
     clock.now += GRACE_MS + 1000
-    assert carry_out(there, clock)
-    assert there.missing_chunks([chunk_id(SECRET)])
+    assert run_purge_worker(remote_node, clock)
+    assert remote_node.missing_chunks([chunk_id(SECRET)])
 
 
 @contextmanager
-def running(folder: Path, clock: FakeClock, backup: Path | None = None) -> Iterator[Repository]:
+def open_node(folder: Path, clock: FakeClock, backup: Path | None = None) -> Iterator[Repository]:
     """Open node 1 in a data folder, optionally restoring a backup first."""
     if backup:
         shutil.rmtree(folder)
@@ -450,80 +461,83 @@ def running(folder: Path, clock: FakeClock, backup: Path | None = None) -> Itera
 
 @pytest.mark.parametrize("has_heard", [False, True])
 def test_node_restored_from_a_backup_repeats_the_purge(
-    there: Repository, clock: FakeClock, tmp_path: Path, *, has_heard: bool
+    remote_node: Repository, clock: FakeClock, tmp_path: Path, *, has_heard: bool
 ) -> None:
-    with running(tmp_path / "a", clock) as node:
+    with open_node(tmp_path / "a", clock) as node:
         fill(node, clock)
-        exchange(node, there)
-        purge(there)
+        exchange(node, remote_node)
+        purge(remote_node)
         if has_heard:
-            pull(node, there)
+            pull(node, remote_node)
     backup = shutil.copytree(tmp_path / "a", tmp_path / "backup")
-    with running(tmp_path / "a", clock) as node:
-        assert carry_out(there, clock)
-        pull(node, there)
-        assert carry_out(node, clock)
-        pull(there, node)
-        assert left(there) == [{1: "", 2: ""}]
-    with running(tmp_path / "a", clock, backup) as node:
-        pull(node, there)
-        assert past_of(node, PATH) == ["replaced"]
-        assert left(node)[0][1] != ""
-        assert carry_out(node, clock)
-        assert (past_of(node, PATH), left(node)) == ([], [{1: "", 2: ""}])
-        assert traces_on_disk(tmp_path, SECRET, OLDER) == []
+    with open_node(tmp_path / "a", clock) as node:
+        assert run_purge_worker(remote_node, clock)
+        pull(node, remote_node)
+        assert run_purge_worker(node, clock)
+        pull(remote_node, node)
+        assert remaining_purge_work(remote_node) == [{1: "", 2: ""}]
+    with open_node(tmp_path / "a", clock, backup) as node:
+        pull(node, remote_node)
+        assert end_reasons(node, PATH) == ["replaced"]
+        assert remaining_purge_work(node)[0][1] != ""
+        assert run_purge_worker(node, clock)
+        assert (end_reasons(node, PATH), remaining_purge_work(node)) == ([], [{1: "", 2: ""}])
+        assert files_containing_secret(tmp_path, SECRET, OLDER) == []
 
 
 def test_restored_node_starts_the_grace_period_when_it_receives_the_purge(
-    there: Repository, clock: FakeClock, tmp_path: Path
+    remote_node: Repository, clock: FakeClock, tmp_path: Path
 ) -> None:
-    with running(tmp_path / "a", clock) as node:
+    with open_node(tmp_path / "a", clock) as node:
         node.policies.update("/docs", {"copies": 1}).result(30)
         put(node, PATH, SECRET)
     backup = shutil.copytree(tmp_path / "a", tmp_path / "backup")
-    with running(tmp_path / "a", clock) as node:
+    with open_node(tmp_path / "a", clock) as node:
         purge(node)
-        assert not carry_out(node, clock)
-        pull(there, node)
+        assert not run_purge_worker(node, clock)
+        pull(remote_node, node)
     clock.now += 2 * GRACE_MS
-    with running(tmp_path / "a", clock, backup) as node:
-        pull(node, there)
-        assert not carry_out(node, clock)
+    with open_node(tmp_path / "a", clock, backup) as node:
+        pull(node, remote_node)
+        assert not run_purge_worker(node, clock)
         clock.now += GRACE_MS + 1000
-        assert carry_out(node, clock)
-        assert traces_on_disk(tmp_path, SECRET) == []
+        assert run_purge_worker(node, clock)
+        assert files_containing_secret(tmp_path, SECRET) == []
 
 
 @pytest.mark.parametrize("is_forgotten", [False, True])
 @pytest.mark.parametrize("system", [False, True])
 def test_importing_an_older_export_skips_purged_files(
-    here: Repository, clock: FakeClock, tmp_path: Path, *, system: bool, is_forgotten: bool
+    local_node: Repository, clock: FakeClock, tmp_path: Path, *, system: bool, is_forgotten: bool
 ) -> None:
-    export(here, tmp_path / "old.export", now_ms=clock.now)
-    remove(here, "/docs/7")
-    purge(here)
-    assert carry_out(here, clock)
+    export(local_node, tmp_path / "old.export", now_ms=clock.now)
+    remove(local_node, "/docs/7")
+    purge(local_node)
+    assert run_purge_worker(local_node, clock)
     for path in ("/docs/7", *[PATH] * is_forgotten):
-        assert here.remove_tombstones([(to_key(path), entry_at(here, path))]).result(30) == 1
+        assert (
+            local_node.remove_tombstones([(to_key(path), entry_at(local_node, path))]).result(30)
+            == 1
+        )
 
-    import_archive(here, tmp_path / "old.export", system=system)
-    assert "/docs/7" in files(here)
-    assert PATH not in files(here)
-    assert past_of(here, PATH) == []
-    assert left(here) != [{1: ""}]
-    assert carry_out(here, clock)
-    assert traces_on_disk(tmp_path / "here", SECRET, OLDER) == []
-    assert left(here) == [{1: ""}]
+    import_archive(local_node, tmp_path / "old.export", system=system)
+    assert "/docs/7" in files(local_node)
+    assert PATH not in files(local_node)
+    assert end_reasons(local_node, PATH) == []
+    assert remaining_purge_work(local_node) != [{1: ""}]
+    assert run_purge_worker(local_node, clock)
+    assert files_containing_secret(tmp_path / "here", SECRET, OLDER) == []
+    assert remaining_purge_work(local_node) == [{1: ""}]
 
 
 def test_importing_a_newer_export_does_not_restart_the_purge(
-    here: Repository, there: Repository, clock: FakeClock, tmp_path: Path
+    local_node: Repository, remote_node: Repository, clock: FakeClock, tmp_path: Path
 ) -> None:
-    purge(here)
-    assert carry_out(here, clock)
-    pull(there, here)
-    put(there, PATH, b"another password")
-    export(there, tmp_path / "new.export", now_ms=clock.now)
-    import_archive(here, tmp_path / "new.export", system=True)
-    assert get(here, PATH) == b"another password"
-    assert left(here) == [{1: ""}]
+    purge(local_node)
+    assert run_purge_worker(local_node, clock)
+    pull(remote_node, local_node)
+    put(remote_node, PATH, b"another password")
+    export(remote_node, tmp_path / "new.export", now_ms=clock.now)
+    import_archive(local_node, tmp_path / "new.export", system=True)
+    assert get(local_node, PATH) == b"another password"
+    assert remaining_purge_work(local_node) == [{1: ""}]

@@ -19,7 +19,7 @@ SIZE = 10_000
 TEXTS = [Random(n).randbytes(SIZE) for n in range(6)]
 
 
-class Disk(FakeStorageSpace):
+class FakeDisk(FakeStorageSpace):
     def __init__(self, size: int, free: int) -> None:
         super().__init__(free)
         self.size = size
@@ -31,15 +31,15 @@ class Disk(FakeStorageSpace):
 @pytest.mark.parametrize(
     ("disk", "stays"),
     [
-        (Disk(size=100 * SIZE, free=90 * SIZE), TEXTS),
-        (Disk(size=4 * 3 * SIZE, free=9 * SIZE), TEXTS[2:]),
-        (Disk(size=40 * SIZE, free=0), TEXTS[2:]),
+        (FakeDisk(size=100 * SIZE, free=90 * SIZE), TEXTS),
+        (FakeDisk(size=4 * 3 * SIZE, free=9 * SIZE), TEXTS[2:]),
+        (FakeDisk(size=40 * SIZE, free=0), TEXTS[2:]),
     ],
     ids=["plenty of room", "a quarter of the disk", "a full disk"],
 )
 @pytest.mark.parametrize("has_snapshot", [False, True])
 def test_oldest_versions_are_evicted_but_stay_listed(
-    node: Repository, clock: FakeClock, disk: Disk, stays: list[bytes], *, has_snapshot: bool
+    node: Repository, clock: FakeClock, disk: FakeDisk, stays: list[bytes], *, has_snapshot: bool
 ) -> None:
     for body in TEXTS:
         put(node, "/f", body)
@@ -67,6 +67,6 @@ def test_on_a_full_disk_garbage_goes_before_history(
     node.store_bytes(Random(9).randbytes(3 * SIZE))  # an upload that was never committed
     node.store.flush()
     clock.now += age_ms
-    node.store.disk_space = Disk(size=40 * SIZE, free=0)  # type: ignore[misc]
+    node.store.disk_space = FakeDisk(size=40 * SIZE, free=0)  # type: ignore[misc]
     collector.run()
     assert [body for body in TEXTS if chunk_id(body) in held(node)] == TEXTS

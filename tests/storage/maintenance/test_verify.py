@@ -28,7 +28,7 @@ BIG, SEVEN = random_bytes(800_000), b"7 " * 100
 
 
 @pytest.fixture(scope="module")
-def filled(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def template_folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("filled")
     with closing(open_repository(folder)) as node:
         keep_no_versions(node)
@@ -48,16 +48,16 @@ def filled(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture
-def folder(filled: Path, tmp_path: Path) -> Path:
-    return shutil.copytree(filled, tmp_path / "data")
+def folder(template_folder: Path, tmp_path: Path) -> Path:
+    return shutil.copytree(template_folder, tmp_path / "data")
 
 
-def looked(folder: Path, *, repair: bool = False) -> VerificationResult:
+def verify_folder(folder: Path, *, repair: bool = False) -> VerificationResult:
     with closing(open_repository(folder)) as node:
         return verify(node, repair=repair)
 
 
-def paths(found: VerificationResult, kind: str = "file") -> list[str | None]:
+def paths_with_finding(found: VerificationResult, kind: str = "file") -> list[str | None]:
     return sorted(finding.path for finding in found.findings if finding.kind == kind)
 
 
@@ -66,14 +66,14 @@ def sql(folder: Path, statement: str, *values: object) -> tuple | None:
         return db.execute(statement, values).fetchone()
 
 
-def damage(folder: Path, name: bytes) -> None:
+def damage_chunk(folder: Path, name: bytes) -> None:
     """Change a byte of a chunk, on the disk."""
     number, at = sql(folder, "SELECT pack, at + stored / 2 FROM chunks WHERE id = ?", name)
     flip(folder / "packs" / f"{number:08d}.pack", at)
 
 
 def test_intact_store_has_no_findings(folder: Path) -> None:
-    found = looked(folder)
+    found = verify_folder(folder)
     assert (found.findings, found.count) == ([], 0)
     assert min(found.files + 1, found.chunks, found.entries) > 66
 
@@ -91,35 +91,35 @@ def test_intact_store_has_no_findings(folder: Path) -> None:
 def test_a_changed_byte_names_exactly_the_paths_that_need_it(
     folder: Path, data: bytes, named: list[tuple[str, str]]
 ) -> None:
-    damage(folder, chunk_id(data))
-    assert sorted((one.path, one.tree) for one in looked(folder).findings) == named
+    damage_chunk(folder, chunk_id(data))
+    assert sorted((one.path, one.tree) for one in verify_folder(folder).findings) == named
 
 
 def test_a_damaged_manifest_names_its_file_beside_other_damage(folder: Path) -> None:
     with closing(open_repository(folder)) as node:
         piece = winner(node, "/big").content.refs[:32]
     for name in (piece, chunk_id(SEVEN), chunk_id(b"1 " * 100)):
-        damage(folder, name)
-    assert paths(looked(folder)) == ["/big", "/d1/f1", "/d3/f7"]
+        damage_chunk(folder, name)
+    assert paths_with_finding(verify_folder(folder)) == ["/big", "/d1/f1", "/d3/f7"]
 
 
 def test_verify_changes_nothing_and_repair_quarantines_the_damaged_chunk(
     folder: Path,
 ) -> None:
-    damage(folder, chunk_id(SEVEN))
-    assert looked(folder).findings == looked(folder).findings
-    assert looked(folder, repair=True).quarantined == 1
+    damage_chunk(folder, chunk_id(SEVEN))
+    assert verify_folder(folder).findings == verify_folder(folder).findings
+    assert verify_folder(folder, repair=True).quarantined == 1
     with closing(open_repository(folder)) as node:
         assert node.missing_chunks([chunk_id(SEVEN)])
         put(node, "/again", SEVEN)
         assert get(node, "/d3/f7") == SEVEN
-    assert looked(folder).count == 0
+    assert verify_folder(folder).count == 0
 
 
 def test_chunks_that_the_index_lost_are_found_in_the_packs(folder: Path) -> None:
     sql(folder, "DELETE FROM chunks")
-    assert {"/big", "/twin1", "/d3/f7"} <= set(paths(looked(folder)))
-    repaired = looked(folder, repair=True)
+    assert {"/big", "/twin1", "/d3/f7"} <= set(paths_with_finding(verify_folder(folder)))
+    repaired = verify_folder(folder, repair=True)
     assert (repaired.count, repaired.recovered > 60) == (0, True)
     with closing(open_repository(folder)) as node:
         assert get(node, "/big") == BIG
@@ -133,9 +133,9 @@ def test_a_sector_that_cannot_be_read_does_not_end_a_repair(folder: Path) -> Non
 
     (bad,) = sql(folder, "SELECT at - 1 FROM chunks WHERE id = ?", chunk_id(SEVEN))
     pread = os.pread
-    damage(folder, chunk_id(SEVEN))
+    damage_chunk(folder, chunk_id(SEVEN))
     with patch.object(os, "pread", read):
-        assert paths(looked(folder, repair=True)) == ["/d3/f7"]
+        assert paths_with_finding(verify_folder(folder, repair=True)) == ["/d3/f7"]
 
 
 @pytest.mark.parametrize("body", [b"other bytes", 7], ids=["changed", "unreadable"])
@@ -150,10 +150,10 @@ def test_a_running_node_counts_a_damaged_tree_node(folder: Path, body: object) -
 def test_damaged_garbage_is_reported_without_a_path(folder: Path) -> None:
     with closing(open_repository(folder)) as node:
         node.store_bytes(b"nobody needs me")
-    damage(folder, chunk_id(b"nobody needs me"))
-    assert [(f.kind, f.path) for f in looked(folder).findings] == [("chunk", None)]
-    assert looked(folder, repair=True).count == 0
-    assert looked(folder).count == 0
+    damage_chunk(folder, chunk_id(b"nobody needs me"))
+    assert [(f.kind, f.path) for f in verify_folder(folder).findings] == [("chunk", None)]
+    assert verify_folder(folder, repair=True).count == 0
+    assert verify_folder(folder).count == 0
 
 
 @pytest.mark.parametrize(
@@ -164,22 +164,22 @@ def test_lost_tree_node_reports_the_affected_range(folder: Path, how: str) -> No
         root = decode_node(node.store.node(node.head.root))
     assert root.level == 1
     sql(folder, f"{how} WHERE name = ?", root.values[0][:32])
-    first = next(finding for finding in looked(folder).findings if finding.kind == "node")
+    first = next(finding for finding in verify_folder(folder).findings if finding.kind == "node")
     assert first.path == from_key(root.keys[0])
     assert "from the first entry to" in first.text
 
 
 def test_feed_with_a_gap_or_a_missing_end_is_reported(folder: Path) -> None:
     sql(folder, "DELETE FROM feed WHERE seq = 30")
-    assert [f.text for f in looked(folder).findings] == ["rows 30 to 30 are missing"]
+    assert [f.text for f in verify_folder(folder).findings] == ["rows 30 to 30 are missing"]
     sql(folder, "DELETE FROM feed WHERE seq >= 30")
-    assert [f.kind for f in looked(folder).findings] == ["feed"]
+    assert [f.kind for f in verify_folder(folder).findings] == ["feed"]
 
 
 def test_wrong_conflict_index_is_reported(folder: Path) -> None:
     sql(folder, "DELETE FROM conflicts")
     sql(folder, "INSERT INTO conflicts VALUES (?)", b"nowhere")
-    assert paths(looked(folder), "conflict") == ["/both", "/nowhere"]
+    assert paths_with_finding(verify_folder(folder), "conflict") == ["/both", "/nowhere"]
 
 
 def test_snapshot_with_a_missing_tree_is_reported(node: Repository) -> None:
@@ -191,9 +191,9 @@ def test_snapshot_with_a_missing_tree_is_reported(node: Repository) -> None:
 def test_missing_pack_is_reported_per_file(folder: Path) -> None:
     [pack] = (folder / "packs").glob("*.pack")
     away = pack.rename(pack.with_suffix(".away"))
-    assert {"/big", "/twin1"} <= set(paths(looked(folder)))
+    assert {"/big", "/twin1"} <= set(paths_with_finding(verify_folder(folder)))
     away.rename(pack)  # nothing was changed, so it is all there again
-    assert looked(folder).count == 0
+    assert verify_folder(folder).count == 0
 
 
 def test_store_verifies_cleanly_after_garbage_collection(

@@ -68,14 +68,14 @@ def sync(a: Peer, b: Peer) -> None:
     exchange(a.node, b.node)
 
 
-def ada(name: str = "ada") -> UserRecord:
+def make_user(name: str = "ada") -> UserRecord:
     return UserRecord(user_id=uuid4(), username=name, created_at=1, updated_at=1, rules=READ)
 
 
 @pytest.fixture
 def user(a: Peer, b: Peer) -> UserRecord:
     """Return a user that both nodes know."""
-    a.users.add(made := ada()).result(30)
+    a.users.add(made := make_user()).result(30)
     sync(a, b)
     return made
 
@@ -156,9 +156,9 @@ def test_rules_set_on_two_nodes_at_once_both_bind(a: Peer, b: Peer, user: UserRe
 
 def test_two_users_of_one_name_are_both_kept(a: Peer, b: Peer) -> None:
     for one in (a, b):
-        one.users.add(ada()).result(30)
+        one.users.add(make_user()).result(30)
         with pytest.raises(ConflictError):
-            one.users.add(ada("ADA")).result(30)
+            one.users.add(make_user("ADA")).result(30)
     sync(a, b)
     assert len(a.users.all()) == 2
     assert a.users.all() == b.users.all()
@@ -231,7 +231,7 @@ def test_a_folder_among_the_records_is_left_out(a: Peer, user: UserRecord) -> No
     put_record(a.node, f"{USER_SCHEMA.path}/folder/x.json", b"{}")
     assert [one.user_id for one in a.users.all()] == [user.user_id]
     with pytest.raises(ConflictError):
-        a.users.add(ada()).result(30)
+        a.users.add(make_user()).result(30)
 
 
 def test_intermediate_key_is_not_swept_so_revocation_still_cascades(

@@ -35,19 +35,19 @@ def repository(tmp_path: Path) -> Iterator[Repository]:
     repository.close()
 
 
-def read(number: int, at_ms: int = 1) -> ReadRecord:
+def make_read_record(number: int, at_ms: int = 1) -> ReadRecord:
     """A record in the first slot."""
     return ReadRecord(
         (number * SLOTS).to_bytes(8), b"prog", at_ms, SeenVersion(b"contents", ((1, at_ms),))
     )
 
 
-def store(repository: Repository, *reads: ReadRecord) -> None:
+def save_records(repository: Repository, *reads: ReadRecord) -> None:
     batch = {(OWNER, one.file): (one,) for one in reads}
     repository.commit(lambda draft: dav_reads.save_batch(batch, draft)).result()
 
 
-def stored(repository: Repository, *reads: ReadRecord) -> list[ReadRecord]:
+def stored_records(repository: Repository, *reads: ReadRecord) -> list[ReadRecord]:
     with repository.view() as view:
         return [found for one in reads for found in ReadTable(view, OWNER).find(one.file)]
 
@@ -55,16 +55,16 @@ def stored(repository: Repository, *reads: ReadRecord) -> list[ReadRecord]:
 def test_a_full_slot_drops_what_came_first_even_if_its_clock_was_ahead(
     repository: Repository,
 ) -> None:
-    reads = [read(number, at_ms=100 - number) for number in range(3 * SLOT_RECORDS)]
+    reads = [make_read_record(number, at_ms=100 - number) for number in range(3 * SLOT_RECORDS)]
     for one in reads:
-        store(repository, one)
-    assert stored(repository, *reads) == reads[-SLOT_RECORDS:]
+        save_records(repository, one)
+    assert stored_records(repository, *reads) == reads[-SLOT_RECORDS:]
 
 
 def test_an_earlier_record_never_replaces_a_later_one(repository: Repository) -> None:
-    store(repository, read(1, at_ms=9))
-    store(repository, read(1, at_ms=5))
-    assert stored(repository, read(1)) == [read(1, at_ms=9)]
+    save_records(repository, make_read_record(1, at_ms=9))
+    save_records(repository, make_read_record(1, at_ms=5))
+    assert stored_records(repository, make_read_record(1)) == [make_read_record(1, at_ms=9)]
 
 
 def test_the_largest_record_fits_into_a_slot_that_peers_accept(repository: Repository) -> None:
@@ -72,8 +72,8 @@ def test_the_largest_record_fits_into_a_slot_that_peers_accept(repository: Repos
     seen = SeenVersion(b"contents", dots[:MAX_CONTEXT])
     extras = Reread(2**62, seen), 2**62, DisplacedVersions(2**62, dots, b"moved to"), b"contents"
     largest = ReadRecord(bytes(8), b"prog", 2**62, seen, *extras)
-    store(repository, replace(largest, file=read(1).file), largest)
-    assert stored(repository, read(1), largest) == [largest]
+    save_records(repository, replace(largest, file=make_read_record(1).file), largest)
+    assert stored_records(repository, make_read_record(1), largest) == [largest]
     with repository.view() as view:
         [(_, data)] = view.tombstones(system=True)
     check_version(decode_entry(data).versions[0])
@@ -82,20 +82,20 @@ def test_the_largest_record_fits_into_a_slot_that_peers_accept(repository: Repos
 def test_concurrent_versions_of_a_slot_are_merged_and_garbage_is_ignored(
     repository: Repository,
 ) -> None:
-    store(repository, read(1), read(2, at_ms=9))
+    save_records(repository, make_read_record(1), make_read_record(2, at_ms=9))
     with repository.view() as view:
         [(key, data)] = view.tombstones(system=True)
     path, [first] = TreePath(from_key(key)), decode_entry(data).versions
     repository.commit(lambda draft: draft.write(path, state_of(first, target="no records")))
-    store(repository, read(2, at_ms=5), read(3))
+    save_records(repository, make_read_record(2, at_ms=5), make_read_record(3))
 
     def elsewhere(draft: Draft) -> None:
         draft.write(path, state_of(first), ())
         draft.write(path, state_of(first, target="\u00e9"), ())
 
     repository.commit(elsewhere).result()
-    expected = [read(1), read(2, at_ms=9), read(3)]
-    assert stored(repository, *expected) == expected
+    expected = [make_read_record(1), make_read_record(2, at_ms=9), make_read_record(3)]
+    assert stored_records(repository, *expected) == expected
 
 
 def test_pending_reads_are_bounded_and_outlast_a_batch_that_is_older(
@@ -104,9 +104,9 @@ def test_pending_reads_are_bounded_and_outlast_a_batch_that_is_older(
     monkeypatch.setattr(dav_reads, "MAX_PENDING", 2)
     pending = PendingReads()
     for number in range(3):
-        pending.add(OWNER, read(number))
+        pending.add(OWNER, make_read_record(number))
     batch = pending.batch()
-    assert list(batch.values()) == [(read(1),), (read(2),)]
-    pending.add(OWNER, read(2, at_ms=2))
+    assert list(batch.values()) == [(make_read_record(1),), (make_read_record(2),)]
+    pending.add(OWNER, make_read_record(2, at_ms=2))
     pending.discard(batch)
-    assert list(pending.batch().values()) == [(read(2, at_ms=2),)]
+    assert list(pending.batch().values()) == [(make_read_record(2, at_ms=2),)]

@@ -9,7 +9,7 @@ from tests.storage.shortcuts import held, put_record
 from tests.storage.stores import lose
 
 
-def standing(node: Repository) -> dict[int, bool]:
+def removed_by_node_id(node: Repository) -> dict[int, bool]:
     return {number: member.is_removed for number, member in Members(node).all().items()}
 
 
@@ -18,7 +18,7 @@ def test_members_are_known_though_their_records_are_damaged(node: Repository) ->
     members.add_missing([5, 6])
     members.remove(6)
     lose(node.store, held(node))
-    assert standing(node) == {5: False, 6: True}
+    assert removed_by_node_id(node) == {5: False, 6: True}
 
 
 @pytest.mark.parametrize(
@@ -34,14 +34,14 @@ def test_member_record_in_another_format_is_read(
     node: Repository, data: bytes, *, is_removed: bool
 ) -> None:
     put_record(node, join(MEMBERS, "5.json"), data)
-    assert standing(node) == {5: is_removed}
+    assert removed_by_node_id(node) == {5: is_removed}
 
 
 @pytest.mark.parametrize("odd", ["x.json", "5", "05.json", "-5.json", "\u0665.json", "9" * 40])
 def test_file_with_an_invalid_record_name_is_ignored(node: Repository, odd: str) -> None:
     put_record(node, join(MEMBERS, odd), b"{}")
     Members(node).add_missing([6])
-    assert standing(node) == {6: False}
+    assert removed_by_node_id(node) == {6: False}
 
 
 @pytest.mark.parametrize("begin", [b"", b"\x94\x05\x01\x90"])
@@ -50,7 +50,7 @@ def test_too_deeply_nested_acknowledgement_is_ignored(node: Repository, begin: b
         put_record(node, path, begin + b"\x91" * 5000)
     with node.view() as view:
         assert Members(node).acks(view) == {}
-    assert standing(node) == {5: False}
+    assert removed_by_node_id(node) == {5: False}
 
 
 def test_former_members_stay_marked_as_left_until_one_is_met_again(
@@ -61,9 +61,9 @@ def test_former_members_stay_marked_as_left_until_one_is_met_again(
     members.remove(99)
     members.leave()
     members.prepare_join(through=88)  # which forgets the local record
-    assert standing(node) == {own: False, 99: True}
+    assert removed_by_node_id(node) == {own: False, 99: True}
     assert members.former_cluster_members() == {5, 6}
     members.restore_if_reconnected([88])
     assert members.former_cluster_members() == {5, 6}
     members.restore_if_reconnected([88, 5])
-    assert standing(node) == {own: False, 5: False, 6: False, 99: True}
+    assert removed_by_node_id(node) == {own: False, 5: False, 6: False, 99: True}

@@ -32,17 +32,17 @@ def path(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def ledger(path: Path) -> Iterator[SyncHistory]:
-    with opened(path) as made:
+def history_database(path: Path) -> Iterator[SyncHistory]:
+    with open_history(path) as made:
         yield made
 
 
-def opened(path: Path | None, now: int = NOW) -> closing[SyncHistory]:
+def open_history(path: Path | None, now: int = NOW) -> closing[SyncHistory]:
     return closing(SyncHistory(path, now))
 
 
-def numbers(ledger: SyncHistory) -> list[int]:
-    return [row.id for row in ledger.rows()]
+def row_ids(history_database: SyncHistory) -> list[int]:
+    return [row.id for row in history_database.rows()]
 
 
 def is_set_aside(path: Path) -> bool:
@@ -50,50 +50,53 @@ def is_set_aside(path: Path) -> bool:
 
 
 @contextmanager
-def locked(path: Path) -> Iterator[None]:
+def lock_database(path: Path) -> Iterator[None]:
     with closing(sqlite3.connect(path, isolation_level=None)) as other:
         other.execute("BEGIN IMMEDIATE")
         yield
 
 
-def note(ledger: SyncHistory, peer: int = 1, at: int = NOW, **end: Any) -> int:
-    row = ledger.begin_cycle(peer, "http://b:1", end.pop("direction", "pull"), at)
-    ledger.end_cycle(row, **{"now_ms": at + 5, "status": "success", **end})
+def record_cycle(history_database: SyncHistory, peer: int = 1, at: int = NOW, **end: Any) -> int:
+    row = history_database.begin_cycle(peer, "http://b:1", end.pop("direction", "pull"), at)
+    history_database.end_cycle(row, **{"now_ms": at + 5, "status": "success", **end})
     return row
 
 
-def test_row_records_a_cycle_from_start_to_end(ledger: SyncHistory) -> None:
-    row = ledger.begin_cycle(7, "http://b:1", "push", NOW)
+def test_row_records_a_cycle_from_start_to_end(history_database: SyncHistory) -> None:
+    row = history_database.begin_cycle(7, "http://b:1", "push", NOW)
     running = CycleRow(row, 7, "http://b:1", "push", NOW, None, 0, 0, 0, "running", None)
-    assert ledger.rows() == [running]
-    ledger.end_cycle(
+    assert history_database.rows() == [running]
+    history_database.end_cycle(
         row, now_ms=NOW + 250, status="partial", files=3, skipped=4, bytes=500, error="1 not taken"
     )
     ended = CycleRow(row, 7, "http://b:1", "push", NOW, 250, 3, 4, 500, "partial", "1 not taken")
-    assert ledger.rows() == [ended]
+    assert history_database.rows() == [ended]
 
 
 def test_long_errors_are_cut_and_a_clock_that_went_back_makes_no_negative_duration(
-    ledger: SyncHistory,
+    history_database: SyncHistory,
 ) -> None:
-    note(ledger, now_ms=NOW - 1000, status="failed", error="x" * 10_000)
-    assert [(row.duration_ms, row.error) for row in ledger.rows()] == [(0, "x" * 500)]
+    record_cycle(history_database, now_ms=NOW - 1000, status="failed", error="x" * 10_000)
+    assert [(row.duration_ms, row.error) for row in history_database.rows()] == [(0, "x" * 500)]
 
 
 def test_rows_survive_a_crash_and_running_rows_are_marked_failed(
-    ledger: SyncHistory, path: Path
+    history_database: SyncHistory, path: Path
 ) -> None:
-    done, stray = note(ledger), ledger.begin_cycle(2, "http://c:1", "pull", NOW)
-    with opened(path) as second:  # the first is not closed: its process was killed
+    done, stray = (
+        record_cycle(history_database),
+        history_database.begin_cycle(2, "http://c:1", "pull", NOW),
+    )
+    with open_history(path) as second:  # the first is not closed: its process was killed
         rows = [(row.id, row.status, row.error, row.duration_ms) for row in second.rows()]
         assert rows == [(stray, "failed", "the node stopped", None), (done, "success", None, 5)]
-        assert note(second) > stray
+        assert record_cycle(second) > stray
 
 
 def test_filters_and_pages_give_exactly_what_fits_newest_first() -> None:
     cycles = list(product((1, 2), DIRECTIONS, STATUSES)) * 2
-    with opened(None) as ledger:
-        rows = {note(ledger, p, direction=d, status=s): (p, d, s) for p, d, s in cycles}
+    with open_history(None) as ledger:
+        rows = {record_cycle(ledger, p, direction=d, status=s): (p, d, s) for p, d, s in cycles}
         for asked in product((None, 2), (None, *DIRECTIONS), (None, *STATUSES)):
             named, seen = dict(zip(("peer", "direction", "status"), asked, strict=True)), []
             while page := ledger.rows(**named, limit=3, before=seen[-1] if seen else None):
@@ -104,47 +107,49 @@ def test_filters_and_pages_give_exactly_what_fits_newest_first() -> None:
 
 
 def test_rows_older_than_thirty_days_expire_at_startup_and_daily(path: Path) -> None:
-    with opened(path) as first:
-        note(first, at=NOW - 1)
-        kept = note(first, at=NOW + DAY)
-    with opened(path, NOW + RETENTION_MS) as second:
-        assert numbers(second) == [kept]
-        early = note(second, at=NOW + RETENTION_MS + DAY - 1)
-        assert numbers(second) == [early, kept]
-        late = note(second, at=NOW + RETENTION_MS + DAY + 1)
-        assert numbers(second) == [late, early]
-    with opened(path, NOW + 3 * RETENTION_MS) as third:
-        assert numbers(third) == []
-        assert note(third) > late, "numbers are never used again"
+    with open_history(path) as first:
+        record_cycle(first, at=NOW - 1)
+        kept = record_cycle(first, at=NOW + DAY)
+    with open_history(path, NOW + RETENTION_MS) as second:
+        assert row_ids(second) == [kept]
+        early = record_cycle(second, at=NOW + RETENTION_MS + DAY - 1)
+        assert row_ids(second) == [early, kept]
+        late = record_cycle(second, at=NOW + RETENTION_MS + DAY + 1)
+        assert row_ids(second) == [late, early]
+    with open_history(path, NOW + 3 * RETENTION_MS) as third:
+        assert row_ids(third) == []
+        assert record_cycle(third) > late, "numbers are never used again"
 
 
 @patch.object(ledger_module, "_BATCH", 10)
 def test_expired_rows_are_deleted_in_batches(path: Path) -> None:
-    with opened(path) as first:
+    with open_history(path) as first:
         for _ in range(35):
-            note(first)
-    with opened(path, NOW + 2 * RETENTION_MS) as second:
+            record_cycle(first)
+    with open_history(path, NOW + 2 * RETENTION_MS) as second:
         assert len(second.rows()) == 25
         for _ in range(5):
-            note(second, at=NOW + 2 * RETENTION_MS)
+            record_cycle(second, at=NOW + 2 * RETENTION_MS)
         assert len(second.rows()) == 5
 
 
 @patch.multiple(ledger_module, MAX_ROWS=20, _PRUNE_EVERY_ROWS=10)
 def test_number_of_rows_is_bounded() -> None:
-    with opened(None) as ledger:
-        made, rows = [note(ledger) for _ in range(101)], numbers(ledger)
+    with open_history(None) as ledger:
+        made, rows = [record_cycle(ledger) for _ in range(101)], row_ids(ledger)
     assert rows == made[::-1][: len(rows)]
     assert 20 <= len(rows) <= 31
 
 
-def test_many_threads_may_write_at_once_and_wait_for_no_disk(ledger: SyncHistory) -> None:
+def test_many_threads_may_write_at_once_and_wait_for_no_disk(
+    history_database: SyncHistory,
+) -> None:
     # NORMAL: in WAL mode only checkpoints are synced.
-    assert ledger._db.execute("PRAGMA journal_mode").fetchone() == ("wal",)
-    assert ledger._db.execute("PRAGMA synchronous").fetchone() == (1,)
+    assert history_database._db.execute("PRAGMA journal_mode").fetchone() == ("wal",)
+    assert history_database._db.execute("PRAGMA synchronous").fetchone() == (1,)
     with ThreadPoolExecutor(4) as pool:
-        list(pool.map(partial(note, ledger), range(1, 201)))
-    assert [row.status for row in ledger.rows(limit=500)] == ["success"] * 200
+        list(pool.map(partial(record_cycle, history_database), range(1, 201)))
+    assert [row.status for row in history_database.rows(limit=500)] == ["success"] * 200
 
 
 def sql(path: Path, statement: str) -> None:
@@ -154,9 +159,9 @@ def sql(path: Path, statement: str) -> None:
 
 def fill(path: Path) -> int:
     """Write many rows; returns the size of the file."""
-    with opened(path) as ledger:
+    with open_history(path) as ledger:
         for _ in range(100):
-            note(ledger, error="x" * 500)
+            record_cycle(ledger, error="x" * 500)
     return path.stat().st_size
 
 
@@ -176,47 +181,49 @@ def test_a_file_that_cannot_be_read_is_set_aside_and_a_new_one_begun(
     for _ in range(1 if damage == "folder" else 2):  # also where something was set aside before
         path.unlink(missing_ok=True)
         DAMAGES[damage](path)
-        with opened(path) as ledger:
-            assert numbers(ledger) == []
-            row = note(ledger)
-        with opened(path) as again:
-            assert (numbers(again), is_set_aside(path)) == ([row], True)
+        with open_history(path) as ledger:
+            assert row_ids(ledger) == []
+            row = record_cycle(ledger)
+        with open_history(path) as again:
+            assert (row_ids(again), is_set_aside(path)) == ([row], True)
     assert "sync history: the damaged file was replaced" in "".join(capsys.readouterr())
 
 
 def test_damage_that_shows_while_running_loses_rows_and_nothing_else(path: Path) -> None:
     size = fill(path)
-    with opened(path) as damaged:
+    with open_history(path) as damaged:
         with path.open("r+b") as file:
             file.seek(4096 * 3)
             file.write(b"\xff" * (size - 4096 * 3))
         for _ in range(3):
-            note(damaged)
+            record_cycle(damaged)
             damaged.rows(status="success")
-        assert note(damaged) == numbers(damaged)[0]
+        assert record_cycle(damaged) == row_ids(damaged)[0]
         assert is_set_aside(path)
 
 
 def test_rows_are_kept_in_memory_if_the_file_cannot_be_created(
     tmp_path: Path,
 ) -> None:
-    with opened(tmp_path / "not there" / "ledger.sqlite3") as ledger:
-        assert [note(ledger)] == numbers(ledger)
-    assert (note(ledger), ledger.rows()) == (0, [])
+    with open_history(tmp_path / "not there" / "ledger.sqlite3") as ledger:
+        assert [record_cycle(ledger)] == row_ids(ledger)
+    assert (record_cycle(ledger), ledger.rows()) == (0, [])
 
 
-def test_locked_database_loses_rows_without_raising(ledger: SyncHistory, path: Path) -> None:
-    first = note(ledger)
-    with locked(path):
-        assert note(ledger) == 0
-    assert [note(ledger), first] == numbers(ledger)
+def test_locked_database_loses_rows_without_raising(
+    history_database: SyncHistory, path: Path
+) -> None:
+    first = record_cycle(history_database)
+    with lock_database(path):
+        assert record_cycle(history_database) == 0
+    assert [record_cycle(history_database), first] == row_ids(history_database)
     assert not is_set_aside(path)
 
 
 def test_file_locked_at_startup_is_not_set_aside(path: Path) -> None:
-    with opened(path) as first:
-        row = note(first)
-    with locked(path), opened(path) as meanwhile:
-        note(meanwhile)
-    with opened(path) as later:
-        assert (numbers(later), is_set_aside(path)) == ([row], False)
+    with open_history(path) as first:
+        row = record_cycle(first)
+    with lock_database(path), open_history(path) as meanwhile:
+        record_cycle(meanwhile)
+    with open_history(path) as later:
+        assert (row_ids(later), is_set_aside(path)) == ([row], False)

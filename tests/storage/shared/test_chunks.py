@@ -27,13 +27,13 @@ def compact(store: SharedStore, **how: object) -> CompactionResult:
     return store.compact(0.2, lambda: True, **how)
 
 
-def drop(place: Place, store: SharedStore, chunks: list[StoredChunk]) -> None:
+def sweep_chunks(place: Place, store: SharedStore, chunks: list[StoredChunk]) -> None:
     """Sweep chunks as garbage, some time after their packs were made."""
     store.sweep((), ids(chunks), 1 << 60)
     place.db.execute("UPDATE packs SET made = now() - interval '2 hours'")
 
 
-def hide(place: Place, store: SharedStore, name: str) -> bool:
+def hide_first_pack(place: Place, store: SharedStore, name: str) -> bool:
     """Make the first pack disappear for the duration of one read."""
     body = place.bucket.get(name).bytes()
     place.bucket.delete(name)
@@ -53,7 +53,7 @@ def test_compaction_packs_small_chunks_and_rewrites_mostly_empty_packs(
         0,
         True,
     )
-    drop(place, store, FIRST[3:])
+    sweep_chunks(place, store, FIRST[3:])
     done = compact(store)
     assert (done.packs, done.moved_bytes) == (1, 3 * SIZE)
     # The old pack is retained for now.
@@ -67,7 +67,7 @@ def test_full_bucket_is_freed_immediately_with_zero_backup_days(
     place: Place, store: SharedStore
 ) -> None:
     keep(store, *SECOND)
-    drop(place, store, FIRST + SECOND[3:])
+    sweep_chunks(place, store, FIRST + SECOND[3:])
     assert compact(store, dry_run=True, backup_days=0).freed_bytes > 25 * SIZE
     with patch.object(Calls, "put", side_effect=DiskFullError("the bucket is full")):
         assert (compact(store).freed_bytes, len(place.objects())) == (0, 2)
@@ -79,7 +79,7 @@ def test_full_bucket_is_freed_immediately_with_zero_backup_days(
 
 
 def test_pack_with_unreadable_chunks_is_never_deleted(place: Place, store: SharedStore) -> None:
-    hide(place, store, *place.objects())
+    hide_first_pack(place, store, *place.objects())
     place.db.execute("UPDATE packs SET made = now() - interval '8 days', dead = NULL")
     compact(store, backup_days=0)
     place.db.execute("UPDATE packs SET dead = now() - interval '8 days'")
@@ -93,8 +93,8 @@ def test_pack_that_becomes_unreadable_during_compaction_is_not_deleted(
 ) -> None:
     [name] = place.objects()
     keep(store, *SECOND)
-    drop(place, store, SECOND[3:])
-    store.compact(0.2, lambda: hide(place, store, name), backup_days=0)
+    sweep_chunks(place, store, SECOND[3:])
+    store.compact(0.2, lambda: hide_first_pack(place, store, name), backup_days=0)
     assert store.retry_quarantined(ids(FIRST)) == set(ids(FIRST))
     assert has_all(store, *FIRST)
 

@@ -31,7 +31,7 @@ FRESH = chunk(LARGE.data[::-1])
 
 
 @pytest.fixture
-def real(place: Place) -> SharedStore:
+def original_store(place: Place) -> SharedStore:
     """A process of the real database, which has one large file in the bucket."""
     keep(store := place.start(), LARGE)
     return store
@@ -77,7 +77,7 @@ def test_folder_without_a_node_id_is_recognized_by_its_packs(place: Place) -> No
     assert "node/7" in place.objects("node")
 
 
-@pytest.mark.usefixtures("real")
+@pytest.mark.usefixtures("original_store")
 def test_emptied_bucket_is_accepted_once_the_node_id_object_is_created(place: Place) -> None:
     with pytest.raises(CorruptError, match="empty object node/7 there"):
         place.start(bucket=(emptied := Bucket()))
@@ -105,14 +105,14 @@ def test_move_refuses_the_wrong_bucket_folder(place: Place) -> None:
 # Copies of the database
 
 
-def copy(place: Place) -> str:
+def copy_database(place: Place) -> str:
     """Copy the database as it is now."""
     return place.enter_context(place.server.copy_schema(place.conninfo))
 
 
-def twin(place: Place) -> str:
+def clone_without_location(place: Place) -> str:
     """Copy the database without its recorded location, like a clone with the same name."""
-    with psycopg.connect(made := copy(place), autocommit=True) as db:
+    with psycopg.connect(made := copy_database(place), autocommit=True) as db:
         db.execute("DELETE FROM notes WHERE name = 'home'")
     return made
 
@@ -126,13 +126,13 @@ def remove_marks(place: Place, said: str) -> None:
     place.bucket.delete(said.rpartition("bucket: ")[2].split(", "))
 
 
-def mark_again(*stores: SharedStore) -> None:
+def renew_marks(*stores: SharedStore) -> None:
     """Write the next hourly mark for each running process."""
     for store in stores:
         store._claim.renew_mark_or_warn()
 
 
-def throw_away(store: SharedStore) -> None:
+def sweep_and_expire_pack(store: SharedStore) -> None:
     """Sweep the large file and let its pack's retention period expire."""
     store.sweep((), [LARGE.id], 1 << 62)
     for aging in ("made = now() - interval '2 hours'", "dead = now() - interval '8 days'"):
@@ -141,49 +141,53 @@ def throw_away(store: SharedStore) -> None:
 
 
 def test_processes_and_restarts_of_one_node_are_not_treated_as_copies(
-    place: Place, real: SharedStore
+    place: Place, original_store: SharedStore
 ) -> None:
     for _ in range(2):
-        stores = [real, place.start(), place.start()]
-        mark_again(*stores)
+        stores = [original_store, place.start(), place.start()]
+        renew_marks(*stores)
         assert [store.removal_blocker() for store in stores] == [None] * 3
         stores[1].close()
-    throw_away(real)
+    sweep_and_expire_pack(original_store)
     assert place.objects() == set()
 
 
 def test_stale_copy_deletes_nothing_and_does_not_affect_the_original(
-    place: Place, real: SharedStore
+    place: Place, original_store: SharedStore
 ) -> None:
-    left = copy(place)
-    mark_again(real)
+    left = copy_database(place)
+    renew_marks(original_store)
     before, other = marks(place), place.process(left)
     found = GarbageCollector(other, SystemClock()).run(deleted=True)
     assert "another copy of this node's database" in found.held_back
     assert other.store.missing([LARGE.id]) == set()
-    throw_away(other.store)
-    assert (marks(place), real.removal_blocker(), has_all(real, LARGE)) == (before, None, True)
+    sweep_and_expire_pack(other.store)
+    assert (marks(place), original_store.removal_blocker(), has_all(original_store, LARGE)) == (
+        before,
+        None,
+        True,
+    )
 
 
 def test_a_copy_removes_nothing_while_the_real_database_is_stopped(
-    place: Place, real: SharedStore
+    place: Place, original_store: SharedStore
 ) -> None:
-    real.close()
-    before, other = marks(place), place.start(copy(place))
+    original_store.close()
+    before, other = marks(place), place.start(copy_database(place))
     assert "may be a copy" in other.removal_blocker()
-    throw_away(other)
-    mark_again(other)
+    sweep_and_expire_pack(other)
+    renew_marks(other)
     assert marks(place) == before
     back = place.start()
     assert (back.removal_blocker(), has_all(back, LARGE)) == (None, True)
 
 
-@pytest.mark.usefixtures("real")
+@pytest.mark.usefixtures("original_store")
 def test_copy_takes_over_once_the_listed_marks_are_deleted(place: Place) -> None:
-    other = place.start(copied := copy(place))
+    other = place.start(copied := copy_database(place))
     remove_marks(place, other.removal_blocker())
     assert other.removal_blocker() is None
-    mark_again(other)
+    renew_marks(other)
     other.close()
     again = place.start(copied)
     assert again.removal_blocker() is None
@@ -192,7 +196,7 @@ def test_copy_takes_over_once_the_listed_marks_are_deleted(place: Place) -> None
 
 
 def test_a_database_that_moves_under_a_running_process_is_no_copy(
-    place: Place, real: SharedStore, monkeypatch: pytest.MonkeyPatch
+    place: Place, original_store: SharedStore, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Postgres, "address", lambda _: ("db2.example", ""))
     monkeypatch.setattr(
@@ -201,8 +205,8 @@ def test_a_database_that_moves_under_a_running_process_is_no_copy(
         claim._SELECT_LOCATION.replace("extract(epoch from", "'again' || (", 1),
     )
     assert "may be a copy" in place.start().removal_blocker()
-    assert real.removal_blocker() is None
-    mark_again(real)
+    assert original_store.removal_blocker() is None
+    renew_marks(original_store)
     assert place.start().removal_blocker() is None
 
 
@@ -223,50 +227,50 @@ def test_database_location_matches_by_address_or_server_start_time(
 
 
 def test_indistinguishable_copies_delete_nothing_until_marks_are_removed(
-    place: Place, real: SharedStore
+    place: Place, original_store: SharedStore
 ) -> None:
-    assert real.copy_warning is None
-    other = place.start(twin(place))
-    for store in (real, other):
-        mark_again(store)
+    assert original_store.copy_warning is None
+    other = place.start(clone_without_location(place))
+    for store in (original_store, other):
+        renew_marks(store)
         assert "another copy" in store.copy_warning  # without another request to the bucket
-    for store in (real, other):
+    for store in (original_store, other):
         assert "another copy" in store.removal_blocker()
-        throw_away(store)
+        sweep_and_expire_pack(store)
     assert place.objects()
     other.close()
-    mark_again(real)
-    assert "another copy" in real.copy_warning
-    remove_marks(place, real.copy_warning)
-    assert real.removal_blocker() is None
-    mark_again(real)
-    assert real.copy_warning is None
+    renew_marks(original_store)
+    assert "another copy" in original_store.copy_warning
+    remove_marks(place, original_store.copy_warning)
+    assert original_store.removal_blocker() is None
+    renew_marks(original_store)
+    assert original_store.copy_warning is None
 
 
-@pytest.mark.usefixtures("real")
+@pytest.mark.usefixtures("original_store")
 def test_database_stopped_while_a_copy_ran_keeps_its_files(place: Place) -> None:
-    mark_again(other := place.start(twin(place)))
+    renew_marks(other := place.start(clone_without_location(place)))
     stopped = place.start()
     assert stopped.removal_blocker() is not None
-    throw_away(other)
+    sweep_and_expire_pack(other)
     assert has_all(stopped, LARGE)
 
 
 def test_packs_of_another_database_are_kept_and_the_documented_query_works(
-    place: Place, real: SharedStore
+    place: Place, original_store: SharedStore
 ) -> None:
-    left, ours = copy(place), place.objects()
-    mark_again(real)
+    left, ours = copy_database(place), place.objects()
+    renew_marks(original_store)
     keep(other := place.start(left), FRESH)
     manual = (Path(__file__).parents[3] / "docs/shared-store.md").read_text()
     query = next(line for line in manual.splitlines() if line.startswith("psql")).split('"')[3]
     known = {f"packs/{name}" for (name,) in place.db.execute(query.encode())}
     assert known == ours < place.objects()
-    throw_away(real)
+    sweep_and_expire_pack(original_store)
     assert has_all(other, FRESH)
 
 
-@pytest.mark.usefixtures("real")
+@pytest.mark.usefixtures("original_store")
 def test_a_store_of_the_first_format_opens_and_gets_its_mark(place: Place) -> None:
     place.db.execute("DROP TABLE marks")
     place.db.execute("UPDATE format SET version = 1")
@@ -275,9 +279,9 @@ def test_a_store_of_the_first_format_opens_and_gets_its_mark(place: Place) -> No
     assert (len(marks(place)), store.removal_blocker(), has_all(store, LARGE)) == (1, None, True)
 
 
-def test_mark_is_due_once_per_hour(real: SharedStore) -> None:
+def test_mark_is_due_once_per_hour(original_store: SharedStore) -> None:
     clock = FakeClock()
-    marks = claim.BucketClaim(real, real._postgres, Calls(Bucket()), clock)
+    marks = claim.BucketClaim(original_store, original_store._postgres, Calls(Bucket()), clock)
     due = []
     for minute in range(150):
         if marks.is_mark_due():

@@ -23,13 +23,13 @@ pytestmark = pytest.mark.usefixtures("small_packs")
 SMALL = chunk(b"small")
 
 
-def cut_all(place: Place) -> None:
+def close_all_connections(place: Place) -> None:
     """End all connections of the stores."""
     theirs = "FROM pg_stat_activity WHERE application_name = 'store'"
     place.db.execute(f"SELECT pg_terminate_backend(pid, 5000) {theirs}")
 
 
-def indexed(place: Place) -> set[bytes]:
+def indexed_chunk_ids(place: Place) -> set[bytes]:
     return {name for (name,) in place.db.execute("SELECT id FROM chunks")}
 
 
@@ -37,7 +37,7 @@ def commit(store: SharedStore, key: bytes, **changes: object) -> None:
     commit_once(store, key, chunk_id(key), **changes)
 
 
-def refusing(store: SharedStore) -> AbstractContextManager:
+def bucket_rejecting_requests(store: SharedStore) -> AbstractContextManager:
     """The bucket refuses everything."""
     return patch.object(store._packs, "put", side_effect=UnavailableError("no"))
 
@@ -59,30 +59,30 @@ def test_a_commit_indexes_its_chunks_though_another_thread_uploads_them(place: P
             assert began.wait(20)
             assert store.missing([SMALL.id]) == set()
             commit(store, b"a")
-        assert SMALL.id in indexed(place)
+        assert SMALL.id in indexed_chunk_ids(place)
         goes_on.set()
 
 
 def test_a_commit_waits_for_no_bucket(place: Place) -> None:
     store = place.open()
     store.put_chunks(large := many(6))
-    with refusing(store), store.write_lock():
+    with bucket_rejecting_requests(store), store.write_lock():
         store.put_chunks([SMALL])
         commit(store, b"a")
-    assert indexed(place) == {SMALL.id}
+    assert indexed_chunk_ids(place) == {SMALL.id}
     store.flush()
-    assert indexed(place) == {SMALL.id, *ids(large)}
+    assert indexed_chunk_ids(place) == {SMALL.id, *ids(large)}
 
 
 def test_database_stores_chunks_that_the_bucket_rejects(
     place: Place, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store, large = place.open(), many(30)
-    with refusing(store):
+    with bucket_rejecting_requests(store):
         for at in range(0, len(large), 3):
             store.put_chunks(large[at : at + 3])
         store.flush()
-        assert (indexed(place), place.count("packs")) == (set(ids(large)), 0)
+        assert (indexed_chunk_ids(place), place.count("packs")) == (set(ids(large)), 0)
         monkeypatch.setattr(pending, "MAX_FALLBACK_BYTES", 0)
         with pytest.raises(UnavailableError, match="bucket"):
             store.put_chunks(many(12, seed=2))
@@ -124,9 +124,9 @@ def test_broken_connection_is_retried_transparently(place: Place) -> None:
     store = place.open()
     for number in range(3):
         with store.write_lock():
-            cut_all(place)
+            close_all_connections(place)
             commit(store, b"%d" % number)
-        cut_all(place)
+        close_all_connections(place)
         assert len(store.changes(0, 9)) == number + 1
     assert store.own_incarnation is None
 
@@ -138,7 +138,7 @@ def test_write_with_an_unacknowledged_commit_is_reported_as_in_doubt(
     store = place.open()
 
     def work(db: database.Db) -> None:
-        cut_all(place)
+        close_all_connections(place)
         if not is_sent:
             db.execute("SELECT 1")
 
@@ -153,7 +153,7 @@ def test_incarnation_started_across_a_reconnect_is_not_continued(place: Place) -
     commit(store, b"a", incarnation=5)
     assert store.own_incarnation == 5
     with store.write_lock():
-        cut_all(place)
+        close_all_connections(place)
         commit(store, b"b", incarnation=6)
     assert store.head().incarnation == 6
     assert store.own_incarnation is None
@@ -166,7 +166,7 @@ def test_a_process_notices_that_the_database_lost_commits_it_knew(place: Place) 
         commit(one, b"%d" % number)
     assert other.refresh_head()
     # As after a failover to a standby that was behind.
-    cut_all(place)
+    close_all_connections(place)
     place.db.execute("DELETE FROM heads WHERE number = (SELECT max(number) FROM heads)")
     place.db.execute("DELETE FROM feed WHERE seq = 3")
     fresh = place.open()
@@ -199,7 +199,7 @@ def test_data_missing_after_a_long_pause_is_not_reported_as_corruption(
         store.node(b"n" * 32)
 
 
-def takes_over(store: SharedStore) -> None:
+def wait_until_leader(store: SharedStore) -> None:
     """Wait until the store becomes leader, long before the old lease would expire."""
     for _ in range(200):
         if store.send_heartbeat("http://other") is None:
@@ -219,7 +219,7 @@ def test_dead_leader_is_replaced_immediately(
         for _ in range(3):
             assert other.send_heartbeat("http://other") == "http://one"
         alive.close()
-        takes_over(other)
+        wait_until_leader(other)
         assert one.send_heartbeat("http://one") == "http://other"
 
 
@@ -238,7 +238,7 @@ def test_database_failover_does_not_change_the_leader(
             assert one.send_heartbeat("http://one") is None
             clock.now += 11_000
             assert other.send_heartbeat("http://other") == "http://one"
-        takes_over(other)
+        wait_until_leader(other)
 
 
 def test_rejected_query_is_distinguished_from_an_unreachable_database(place: Place) -> None:

@@ -60,7 +60,7 @@ def world(tmp_path: Path, place: Place) -> World:
 
 
 @patch.object(manifest, "MAX_INLINE_REFS", 2)  # the list of its chunks is a chunk, too
-def save(repository: Repository, body: bytes = FILM) -> None:
+def upload_film(repository: Repository, body: bytes = FILM) -> None:
     """Upload and commit ``/film`` as the API does."""
     upload = repository.begin_upload()
     for at in range(0, len(body), 1 << 18):
@@ -68,68 +68,68 @@ def save(repository: Repository, body: bytes = FILM) -> None:
     commit_operation(repository, put_file, "/film", FileState(upload.finish(), "video/mp4"))
 
 
-def load(repository: Repository) -> bytes:
+def read_film(repository: Repository) -> bytes:
     return get(repository, "/film")
 
 
 def test_proxy_404_or_a_wrong_bucket_does_not_mark_chunks_as_lost(
     world: World,
 ) -> None:
-    save(world.start())
+    upload_film(world.start())
     repository = world.start()
     world.bucket.fault = "hides"
     with pytest.raises(UnavailableError, match="responded instead of the bucket"):
-        load(repository)
+        read_film(repository)
     world.bucket.fault = "none"
     with world.another_bucket(), pytest.raises(UnavailableError, match="may be the wrong bucket"):
-        load(repository)
-    assert (load(repository), repository.lost_chunks.list_to_fetch(9)) == (FILM, [])
+        read_film(repository)
+    assert (read_film(repository), repository.lost_chunks.list_to_fetch(9)) == (FILM, [])
 
 
 def test_upload_during_a_bucket_swap_is_readable_afterwards(
     world: World,
 ) -> None:
-    save(world.start(), b"small")
+    upload_film(world.start(), b"small")
     repository = world.start()
     with world.another_bucket():
-        save(repository)
-        assert load(repository) == FILM
-    assert load(world.start()) == FILM
+        upload_film(repository)
+        assert read_film(repository) == FILM
+    assert read_film(world.start()) == FILM
 
 
 @pytest.mark.parametrize("was_read", [False, True])
 def test_what_is_sent_again_after_its_objects_were_lost_can_be_read(
     world: World, *, was_read: bool
 ) -> None:
-    save(world.start())
+    upload_film(world.start())
     repository = world.start()
     world.lose()
     if was_read:
         with pytest.raises(CorruptError):
-            load(repository)
-    save(repository)
-    assert load(world.start()) == FILM
+            read_film(repository)
+    upload_film(repository)
+    assert read_film(world.start()) == FILM
 
 
 def test_a_small_file_that_is_sent_again_can_be_read(world: World) -> None:
     first = world.start()
-    save(first, FILM[:5000])
+    upload_film(first, FILM[:5000])
     first.store.compact(0.2, lambda: True)
     assert world.bucket.keys("packs")
     world.lose()
     repository = world.start()
-    save(repository, FILM[:5000])
-    assert load(world.start()) == FILM[:5000]
+    upload_film(repository, FILM[:5000])
+    assert read_film(world.start()) == FILM[:5000]
 
 
 def test_every_scrub_reports_the_files_with_lost_objects(world: World) -> None:
     repository = world.start()
-    save(repository)
+    upload_film(repository)
     assert scrub(repository).files == {}
     world.lose()
     for _ in range(2):
         found = scrub(repository)
         assert list(found.files) == ["/film"]
         assert found.files["/film"] <= set(found.damaged_chunks)
-    save(repository)
+    upload_film(repository)
     assert scrub(repository).files == {}

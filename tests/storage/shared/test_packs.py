@@ -74,7 +74,7 @@ def test_a_pack_that_is_read_in_order_comes_in_large_blocks() -> None:
     assert len(asked) < 16
 
 
-def _answer(status: str, code: str) -> str:
+def _error_text(status: str, code: str) -> str:
     """Return obstore's error text for a rejected request."""
     return (
         "Generic S3 error: Error performing GET https://s3/bucket in 10.9ms - Server returned"
@@ -99,7 +99,7 @@ def _answer(status: str, code: str) -> str:
 def test_bucket_rejection_outage_and_missing_pack_are_distinguished(
     kind: type[Exception], status: str, code: str, said: str
 ) -> None:
-    packs, fail = packs_in(MemoryStore()), Mock(side_effect=kind(_answer(status, code)))
+    packs, fail = packs_in(MemoryStore()), Mock(side_effect=kind(_error_text(status, code)))
     with patch.multiple(bucket_module.obstore, get_range=fail, put=fail, list=fail):
         for call in (
             lambda: packs.has(1),
@@ -108,11 +108,11 @@ def test_bucket_rejection_outage_and_missing_pack_are_distinguished(
         ):
             with pytest.raises(UnavailableError, match=said):
                 call()
-        fail.side_effect = FileNotFoundError(_answer("404 Not Found", "NoSuchKey"))
+        fail.side_effect = FileNotFoundError(_error_text("404 Not Found", "NoSuchKey"))
         assert not packs.has(1)
 
 
-class Busy(threads.ThreadWorkerPool):
+class StalledPool(threads.ThreadWorkerPool):
     """A worker pool that never starts its jobs."""
 
     def submit(self, call: Callable[[], Any]) -> "Future[Any]":
@@ -123,7 +123,7 @@ class Busy(threads.ThreadWorkerPool):
 def test_concurrent_readers_of_a_block_succeed_while_all_workers_are_busy() -> None:
     others: list[Future[bytes]] = []
     at = 100 + RECORD_HEAD
-    with ThreadPoolExecutor() as pool, threads.use_worker_pool(Busy()):
+    with ThreadPoolExecutor() as pool, threads.use_worker_pool(StalledPool()):
 
         def fetch(_pack: int, start: int, size: int) -> bytes:
             if start == 0 and not others:

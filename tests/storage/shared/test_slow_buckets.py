@@ -22,7 +22,7 @@ OK = b'HTTP/1.1 200 OK\r\nETag: "x"\r\nContent-Length: 0\r\n\r\n'
 BODY = os.urandom(1 << 20)
 
 
-def calls(url: str) -> Bucket:
+def bucket_at(url: str) -> Bucket:
     endpoint, _, name = url.rpartition("/")
     return Bucket(
         create_bucket_client(SharedStoreLocation("", endpoint, name, keys=("id", "secret")))
@@ -30,7 +30,7 @@ def calls(url: str) -> Bucket:
 
 
 @contextmanager
-def taking(rate: float) -> Iterator[tuple[str, list[int]]]:
+def slow_server(rate: float) -> Iterator[tuple[str, list[int]]]:
     """Run a server that reads ``rate`` bytes per second, or stalls if ``rate`` is 0."""
     got: list[int] = []
     with socket.socket() as server:
@@ -61,9 +61,9 @@ def test_slow_upload_does_not_time_out_while_it_makes_progress(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("aeorsync.storage.shared.bucket.IDLE_TIMEOUT_S", 0.5)
-    with taking(600_000) as (url, got):
+    with slow_server(600_000) as (url, got):
         began = time.monotonic()
-        calls(url).put("packs/1", BODY)
+        bucket_at(url).put("packs/1", BODY)
         assert time.monotonic() - began > 1
         assert got[0] >= len(BODY)
 
@@ -75,16 +75,16 @@ def test_a_process_with_a_thousand_open_connections_can_upload() -> None:
         stack.callback(resource.setrlimit, resource.RLIMIT_NOFILE, limits)
         for _ in range(1024):
             stack.enter_context(socket.socket())
-        with taking(10_000_000) as (url, got):
-            calls(url).put("packs/1", BODY)
+        with slow_server(10_000_000) as (url, got):
+            bucket_at(url).put("packs/1", BODY)
     assert got[0] >= len(BODY)
 
 
 def test_stalled_upload_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("aeorsync.storage.shared.bucket.IDLE_TIMEOUT_S", 0.5)
-    with taking(0) as (url, got):
+    with slow_server(0) as (url, got):
         with pytest.raises(UnavailableError, match="does not respond"):
-            calls(url).put("packs/1", BODY)
+            bucket_at(url).put("packs/1", BODY)
         assert got == []
 
 
@@ -93,7 +93,7 @@ def test_a_bucket_on_this_machine_is_reached_without_the_proxy(
 ) -> None:
     monkeypatch.setenv("http_proxy", REFUSING_URL)
     with S3Server(tmp_path / "bucket") as server:
-        bucket = calls(server.url)
+        bucket = bucket_at(server.url)
         bucket.put("packs/1", BODY)
         assert bucket.read("packs/1", 0, len(BODY)) == BODY
         assert [found["path"] for found in bucket.list("packs")] == ["packs/1"]
@@ -105,7 +105,7 @@ def test_a_bucket_elsewhere_is_reached_through_the_proxy(
     with S3Server(tmp_path / "bucket") as server:
         proxy = server.url.removesuffix("/bucket")
         monkeypatch.setenv("http_proxy", proxy)
-        calls("http://s3.example/bucket").put("packs/1", BODY)
+        bucket_at("http://s3.example/bucket").put("packs/1", BODY)
         assert server.file_of("packs/1").read_bytes() == BODY
 
 
@@ -125,7 +125,7 @@ def test_bucket_rejection_suggests_a_remedy(
     with S3Server(tmp_path / "bucket") as server:
         server.refusal = status, code
         with pytest.raises(kind, match=said) as refused:
-            calls(server.url).put("packs/1", b"x")
+            bucket_at(server.url).put("packs/1", b"x")
         assert type(refused.value) is kind
         with pytest.raises(kind, match=said):
-            list(calls(server.url).list("packs"))
+            list(bucket_at(server.url).list("packs"))

@@ -14,7 +14,7 @@ from aeorsync.storage.changes.operations import delete, rename
 from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.snapshots.change_reader import ChangeReader
 from aeorsync.storage.snapshots.directory_timeline import timeline_page
-from tests.storage.snapshots.test_point_in_time import go_back
+from tests.storage.snapshots.test_point_in_time import restore_path_to_time
 from tests.support.repositories import commit_operation, exchange, memory_repository, put
 
 
@@ -28,7 +28,7 @@ def change_something(nodes, clock, chance: random.Random) -> None:
             case 2:
                 commit_operation(node, rename, path, f"/f{chance.randrange(15, 20)}")
             case 3:
-                go_back(node, clock.now - 1_000_000)
+                restore_path_to_time(node, clock.now - 1_000_000)
             case 4:
                 remove_surplus_versions(node)
             case _:

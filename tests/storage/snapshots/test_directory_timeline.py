@@ -18,7 +18,7 @@ from aeorsync.storage.snapshots import directory_timeline, path_changes
 from aeorsync.storage.snapshots.directory_timeline import timeline_page
 from aeorsync.storage.snapshots.path_changes import PathHistoryReader
 from tests.storage.maintenance.test_purging import purge
-from tests.storage.snapshots.test_point_in_time import go_back
+from tests.storage.snapshots.test_point_in_time import restore_path_to_time
 from tests.support.clock import FakeClock
 from tests.support.repositories import commit_operation, files, memory_repository, pull, put
 
@@ -79,11 +79,11 @@ def undo_damage(node: Repository, clock: FakeClock) -> dict[str, bytes]:
     """Restore to just before the only marked entry, and return the files."""
     [burst] = [one for one in groups(node) if one.damage]
     clock.now += 1000
-    go_back(node, burst.start_ms - 1, "/d")
+    restore_path_to_time(node, burst.start_ms - 1, "/d")
     return files(node)
 
 
-def in_place(writer: Writer) -> None:
+def rewrite_in_place(writer: Writer) -> None:
     writer.write(NAMES, "bad")
 
 
@@ -111,7 +111,13 @@ def copy_all_then_delete(writer: Writer) -> None:
         writer.run(delete, path)
 
 
-ATTACKS = [in_place, rewrite_and_rename, rename_and_rewrite, copy_and_delete, copy_all_then_delete]
+ATTACKS = [
+    rewrite_in_place,
+    rewrite_and_rename,
+    rename_and_rewrite,
+    copy_and_delete,
+    copy_all_then_delete,
+]
 
 
 @PACES
@@ -134,7 +140,7 @@ def test_ransomware_is_one_entry_that_begins_after_the_last_good_edit(
     assert [damage is not None for damage, _ in rest] == [True, False, False]
 
 
-@pytest.mark.parametrize("attack", [in_place, rewrite_and_rename, copy_and_delete])
+@pytest.mark.parametrize("attack", [rewrite_in_place, rewrite_and_rename, copy_and_delete])
 def test_a_good_edit_seconds_before_ransomware_is_not_undone(node, clock, ada, attack) -> None:
     ada.write(NAMES[5:6], "better")
     good = files(node)
@@ -230,7 +236,7 @@ def test_new_dates_temporary_files_and_git_objects_are_not_damage(node, clock, a
 def test_each_author_has_an_entry_and_a_peer_shows_the_same_times(node, clock, ada) -> None:
     Writer(node, clock, BOB).write(["/d/bob"], "new")
     clock.now += DAY_MS
-    in_place(ada)
+    rewrite_in_place(ada)
     clock.now += DAY_MS
     peer = memory_repository(8, clock)
     pull(peer, node)
@@ -246,7 +252,7 @@ def test_each_author_has_an_entry_and_a_peer_shows_the_same_times(node, clock, a
 def test_damage_keeps_its_time_when_its_versions_were_thinned_out(node, clock, ada) -> None:
     clock.now += 2 * DAY_MS - clock.now % DAY_MS
     attacked = clock.now
-    in_place(ada)
+    rewrite_in_place(ada)
     for text in ("second", "third"):
         clock.now += HOUR_MS
         ada.write(NAMES, text)
@@ -330,7 +336,7 @@ def test_short_pages_list_the_same_entries_as_one_long_page(node, clock, ada, re
             ada.pause_ms = 15_000
             ATTACKS[day // 4 + 1](ada)
             clock.now += HOUR_MS
-            go_back(node, groups(node)[0].start_ms - 1, "/d")
+            restore_path_to_time(node, groups(node)[0].start_ms - 1, "/d")
     whole = summary(node, limit=100)
     assert len(whole) == 19
     assert summary(node, limit=1) == whole

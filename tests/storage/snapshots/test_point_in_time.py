@@ -19,7 +19,7 @@ from aeorsync.storage.snapshots.point_in_time import (
     snapshots_around,
 )
 from aeorsync.storage.tree.snapshot_records import REPLACED_PATH, RESOLVED
-from tests.storage.maintenance.test_purging import carry_out, purge
+from tests.storage.maintenance.test_purging import purge, run_purge_worker
 from tests.storage.shortcuts import snapshot
 from tests.support.clock import FakeClock
 from tests.support.repositories import (
@@ -45,13 +45,13 @@ def move(node: Repository, source: str, target: str, *, by_hand: bool = False) -
     commit_operation(node, delete, source, recursive=True)
 
 
-def later(clock: FakeClock) -> int:
+def advance_two_hours(clock: FakeClock) -> int:
     """Let two hours go by; return the moment in the middle."""
     clock.now += 2 * HOUR_MS
     return clock.now - HOUR_MS
 
 
-def go_back(
+def restore_path_to_time(
     node: Repository, when_ms: int, path: str = "/", access: Access = EVERYTHING
 ) -> tuple[list[PathDifference], int]:
     """Restore a path. Return the differences and the time just before the restore."""
@@ -67,10 +67,10 @@ def test_restore_reverts_edits_and_renames(node, clock) -> None:
     old = {"/a": b"old", "/d/b": b"old, too", "/r/c": b"text"}
     for path, text in old.items():
         put(node, path, text)
-    then = later(clock)
+    then = advance_two_hours(clock)
     put_many(node, ["/a", "/d/b"], b"new")
     commit_operation(node, rename, "/r", "/e")
-    go_back(node, then)
+    restore_path_to_time(node, then)
     assert files(node) == old
 
 
@@ -79,21 +79,21 @@ def test_old_mtime_does_not_affect_when_a_deleted_version_is_dated(
     node, clock, is_made_again
 ) -> None:
     put(node, "/f", b"first")
-    later(clock)
+    advance_two_hours(clock)
     put(node, "/f", b"second", mtime=5)
-    second = later(clock)
+    second = advance_two_hours(clock)
     commit_operation(node, delete, "/f")
-    deleted = later(clock)
+    deleted = advance_two_hours(clock)
     if is_made_again:
         put(node, "/f", b"third")
-        later(clock)
+        advance_two_hours(clock)
     with node.view() as view:
         written = [one.arrived_ms for one in past_versions(view, parse("/f"))]
     assert len(written) == 2
     assert abs(written[0] - written[1]) >= HOUR_MS
-    go_back(node, deleted)
+    restore_path_to_time(node, deleted)
     assert files(node) == {}
-    go_back(node, second)
+    restore_path_to_time(node, second)
     assert files(node) == {"/f": b"second"}
 
 
@@ -101,36 +101,36 @@ def test_old_mtime_does_not_affect_when_a_deleted_version_is_dated(
 def test_moved_and_edited_folder_is_restorable_at_both_paths(node, clock, by_hand) -> None:
     put(node, "/d/a", b"old")
     put(node, "/d/sub/b", b"old, too")
-    then = later(clock)
+    then = advance_two_hours(clock)
     put(node, "/d/a", b"newer")
-    later(clock)
+    advance_two_hours(clock)
     move(node, "/d", "/e", by_hand=by_hand)
-    later(clock)
+    advance_two_hours(clock)
     put(node, "/e/a", b"newest")
     put(node, "/e/new", b"new")
     put(node, "/e/a", b"the last")
-    later(clock)
+    advance_two_hours(clock)
     move(node, "/e", "/f", by_hand=by_hand)
-    later(clock)
+    advance_two_hours(clock)
     put(node, "/f/a", b"after all")
     with node.view() as view:
         [one] = differences_since(view, parse("/f/a"), then, EVERYTHING)
         assert one.was_at == "/d/a"
         assert all(one.is_known for one in differences_since(view, parse("/"), then, EVERYTHING))
-    _, before = go_back(node, then, "/f")
+    _, before = restore_path_to_time(node, then, "/f")
     assert files(node) == {"/f/a": b"old", "/f/sub/b": b"old, too"}
-    go_back(node, before, "/f")
+    restore_path_to_time(node, before, "/f")
     assert files(node) == {"/f/a": b"after all", "/f/new": b"new", "/f/sub/b": b"old, too"}
-    go_back(node, then)
+    restore_path_to_time(node, then)
     assert files(node) == {"/d/a": b"old", "/d/sub/b": b"old, too"}
 
 
 def test_history_from_an_unreadable_source_path_is_hidden(node, clock) -> None:
     put(node, "/secret/a", b"old")
-    then = later(clock)
+    then = advance_two_hours(clock)
     put(node, "/secret/a", b"new")
     move(node, "/secret", "/shown")
-    later(clock)
+    advance_two_hours(clock)
     put(node, "/shown/a", b"newest")
     reader = Access.read_only(["/shown/**"], [])
     with node.view() as view:
@@ -142,12 +142,12 @@ def test_restoring_a_moved_file_ignores_the_rest_of_its_old_folder(node, clock) 
     put(node, "/d/a", b"moved")
     put(node, "/d/b", b"deleted")
     put(node, "/d/c", b"stays")
-    then = later(clock)
+    then = advance_two_hours(clock)
     move(node, "/d/a", "/e/a")
     commit_operation(node, delete, "/d/b")
-    later(clock)
+    advance_two_hours(clock)
     put(node, "/e/a", b"edited")
-    go_back(node, then, "/e")
+    restore_path_to_time(node, then, "/e")
     assert files(node) == {"/d/c": b"stays", "/e/a": b"moved"}
 
 
@@ -164,32 +164,32 @@ def test_recreated_path_restores_correctly_after_thinning(node, clock) -> None:
     for _ in range(3):
         clock.now += 3 * HOUR_MS
         remove_surplus_versions(node)
-        go_back(node, then)
+        restore_path_to_time(node, then)
         assert files(node) == {"/f": b"first"}
-        go_back(node, gone)
+        restore_path_to_time(node, gone)
         assert files(node) == {}
 
 
 def test_file_saved_by_rename_is_not_deleted_when_its_history_has_expired(node, clock) -> None:
     put(node, "/f", b"first")
-    then = later(clock)
+    then = advance_two_hours(clock)
     put(node, "/f", b"second")
     clock.now += 31 * DAY_MS
     put(node, "/f.tmp", b"third")
     commit_operation(node, rename, "/f.tmp", parse("/f"), replaces=True)
     assert remove_surplus_versions(node) == 1
-    go_back(node, then)
+    restore_path_to_time(node, then)
     assert files(node) == {"/f": b"third"}
 
 
 @pytest.mark.parametrize("is_deleted", [False, True])
 def test_snapshot_supplies_versions_missing_from_the_history(node, clock, is_deleted) -> None:
     put(node, "/f", b"kept")
-    later(clock)
+    advance_two_hours(clock)
     put(node, "/f", b"in a snapshot")
-    then = later(clock)
+    then = advance_two_hours(clock)
     snapshot(node, "monday")
-    later(clock)
+    advance_two_hours(clock)
     put(node, "/f", b"after")
     if is_deleted:
         commit_operation(node, delete, "/f")
@@ -208,16 +208,16 @@ def test_conflicted_file_is_restored_to_the_version_that_was_visible(
 ) -> None:
     put(node, "/f", b"before")
     exchange(node, other)
-    later(clock)
+    advance_two_hours(clock)
     put(node, "/f", b"mine")
-    only_mine = later(clock)
+    only_mine = advance_two_hours(clock)
     put(other, "/f", b"theirs")
-    both = later(clock)
+    both = advance_two_hours(clock)
     exchange(node, other)
     assert files(node) == {"/f": b"theirs"}
     if pick is not None:
         commit_operation(node, resolve, "/f", pick)
-        later(clock)
+        advance_two_hours(clock)
         put(node, "/f", b"after")
     for when, text in ((both, b"theirs"), (only_mine, b"mine")):
         with node.view() as view:
@@ -225,21 +225,21 @@ def test_conflicted_file_is_restored_to_the_version_that_was_visible(
                 assert view.entry(b"f").version(one.was.id) or find_past_version(
                     view, parse("/f"), one.was.id
                 )
-        go_back(node, when, "/f")
+        restore_path_to_time(node, when, "/f")
         assert files(node) == {"/f": text}
-        later(clock)
+        advance_two_hours(clock)
 
 
 def test_restore_can_be_undone_although_a_peer_clock_is_ahead(node, clock) -> None:
     put(node, "/f", b"old")
-    then = later(clock)
+    then = advance_two_hours(clock)
     other = memory_repository(2, FakeClock(clock.now + 20_000))
     put(other, "/g", b"of the future")
     pull(node, other)
     put(node, "/f", b"new")
-    _, before = go_back(node, then, "/f")
+    _, before = restore_path_to_time(node, then, "/f")
     assert files(node)["/f"] == b"old"
-    go_back(node, before, "/f")
+    restore_path_to_time(node, before, "/f")
     assert files(node)["/f"] == b"new"
 
 
@@ -248,7 +248,7 @@ def test_a_change_by_a_clock_that_was_far_behind_is_reported_as_unknown(
     node, clock, is_deleted
 ) -> None:
     put(node, "/f", b"good")
-    then = later(clock)
+    then = advance_two_hours(clock)
     clock.now -= 10 * DAY_MS
     if is_deleted:
         commit_operation(node, delete, "/f")
@@ -262,55 +262,55 @@ def test_a_change_by_a_clock_that_was_far_behind_is_reported_as_unknown(
 
 def test_deleting_a_renamed_directory_adds_no_record_for_each_file(node, clock) -> None:
     put_many(node, [f"/d/{number}" for number in range(100)])
-    then = later(clock)
+    then = advance_two_hours(clock)
     commit_operation(node, rename, "/d", "/e")
-    later(clock)
+    advance_two_hours(clock)
     rows = node.head.seq
     commit_operation(node, delete, "/e", recursive=True)
     assert node.head.seq - rows == 101 + 1
-    go_back(node, then)
+    restore_path_to_time(node, then)
     assert set(files(node)) == {f"/d/{number}" for number in range(100)}
 
 
 def test_a_move_and_a_deletion_by_a_node_that_records_no_arrivals_are_dated(node, clock) -> None:
     put(node, "/old", b"text")
-    then = later(clock)
+    then = advance_two_hours(clock)
     commit_operation(node, rename, "/old", "/new")
-    later(clock)
+    advance_two_hours(clock)
     commit_operation(node, delete, "/new")
     with node.view() as view:
         records = [row for row in view.tombstones(system=True) if row[0].startswith(RESOLVED)]
     assert node.remove_tombstones([(key, decode_entry(data)) for key, data in records]).result()
-    go_back(node, then)
+    restore_path_to_time(node, then)
     assert files(node) == {"/old": b"text"}
 
 
 def test_a_purged_directory_does_not_come_back(node, clock) -> None:
     commit_operation(node, make_folder, "/d/sub")
-    then = later(clock)
+    then = advance_two_hours(clock)
     commit_operation(node, delete, "/d/sub")
     commit_operation(node, make_folder, "/d/sub")
-    later(clock)
+    advance_two_hours(clock)
     purge(node, "/d")
-    carry_out(node, clock)
-    go_back(node, then)
+    run_purge_worker(node, clock)
+    restore_path_to_time(node, then)
     with node.view() as view:
         assert list(view.walk()) == []
 
 
 def test_a_file_is_not_restored_below_what_is_a_file_now(node, clock) -> None:
     put(node, "/d/f", b"text")
-    then = later(clock)
+    then = advance_two_hours(clock)
     commit_operation(node, delete, "/d", recursive=True)
     put(node, "/d", b"a file")
     with pytest.raises(ConflictError, match="/d is a file"):
-        go_back(node, then, "/d/f")
+        restore_path_to_time(node, then, "/d/f")
 
 
 def test_read_only_key_cannot_restore_a_folder(node, clock) -> None:
     commit_operation(node, make_folder, "/d/empty")
-    then = later(clock)
+    then = advance_two_hours(clock)
     commit_operation(node, delete, "/d/empty")
     reader = Access.read_only([], [])
     with pytest.raises(NotFoundError):
-        go_back(node, then, "/d", reader)
+        restore_path_to_time(node, then, "/d", reader)

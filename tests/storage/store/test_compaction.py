@@ -41,7 +41,7 @@ def store(tmp_path: Path) -> Iterator[EmbeddedStore]:
         yield made
 
 
-def drop(store: EmbeddedStore, chunks: list[StoredChunk] = CHUNKS[10:]) -> None:
+def sweep_chunks(store: EmbeddedStore, chunks: list[StoredChunk] = CHUNKS[10:]) -> None:
     store.sweep((), ids(chunks), 1 << 60)
 
 
@@ -49,29 +49,31 @@ def compact(store: EmbeddedStore, garbage: float = 0.2, **how: bool) -> Compacti
     return store.compact(garbage, lambda: True, **how)
 
 
-def stems(folder: Path) -> list[int]:
+def pack_numbers(folder: Path) -> list[int]:
     return [int(pack.stem) for pack in pack_files(folder)]
 
 
 def test_a_pack_with_much_garbage_is_rewritten(tmp_path: Path) -> None:
     with closing(EmbeddedStore(tmp_path, HEAD)) as store:
         keep(store, *CHUNKS)
-        drop(store)
+        sweep_chunks(store)
         told = compact(store, dry_run=True)
-        assert stems(tmp_path) == [1]
+        assert pack_numbers(tmp_path) == [1]
         done = compact(store)
-        assert (done.packs, done.damaged, stems(tmp_path)) == (1, (), [2])
+        assert (done.packs, done.damaged, pack_numbers(tmp_path)) == (1, (), [2])
         assert done.freed_bytes == told.freed_bytes > 30 * 2000
         assert pack_files(tmp_path)[0].stat().st_size < 11 * 2100
         assert store.chunks(ids(CHUNKS)) == KEPT
     with closing(EmbeddedStore(tmp_path, HEAD)) as store:
         assert store.missing(ids(CHUNKS)) == set(ids(CHUNKS[10:]))
         keep(store, FRESH)
-        assert stems(tmp_path) == [2], "after a clean stop, appending goes on in the same pack"
+        assert pack_numbers(tmp_path) == [2], (
+            "after a clean stop, appending goes on in the same pack"
+        )
 
 
 def test_a_pack_with_little_garbage_is_left_alone(store: EmbeddedStore) -> None:
-    drop(store, CHUNKS[:7])
+    sweep_chunks(store, CHUNKS[:7])
     assert [compact(store, garbage).packs for garbage in (0.2, 0.1, 0.1)] == [0, 1, 0]
 
 
@@ -82,10 +84,10 @@ def test_unindexed_records_are_garbage_but_pending_chunks_are_kept(
         keep(store, *CHUNKS)
         with store._database.transaction() as db:
             db.execute("DELETE FROM chunks")
-        assert (compact(store).packs, stems(tmp_path)) == (1, [])
+        assert (compact(store).packs, pack_numbers(tmp_path)) == (1, [])
         keep(store, *CHUNKS)
         store.put_chunks([FRESH])
-        drop(store)
+        sweep_chunks(store)
         compact(store)
         assert has_all(store, *KEPT, FRESH)
         commit_once(store)
@@ -94,7 +96,7 @@ def test_unindexed_records_are_garbage_but_pending_chunks_are_kept(
 
 
 def test_a_pack_in_which_something_waits_to_be_indexed_is_left_alone(store: EmbeddedStore) -> None:
-    drop(store, CHUNKS)
+    sweep_chunks(store, CHUNKS)
     with (
         patch.object(store, "flush", lambda: store.put_chunks([FRESH])),
         patch.object(store._packs, "sealed", return_value={1, 2}),
@@ -106,7 +108,7 @@ def test_a_pack_in_which_something_waits_to_be_indexed_is_left_alone(store: Embe
 
 
 def test_a_damaged_chunk_is_not_copied(store: EmbeddedStore, tmp_path: Path) -> None:
-    drop(store)
+    sweep_chunks(store)
     [pack], first = pack_files(tmp_path), KEPT[0].id
     flip(pack, IN_THE_FIRST)
     assert compact(store).damaged == (first,)
@@ -124,7 +126,7 @@ def test_a_chunk_that_a_reader_cannot_read_during_a_compaction_keeps_its_pack(
             store.quarantine([KEPT[0].id])
         return True
 
-    drop(store)
+    sweep_chunks(store)
     store.compact(0.2, read_badly)
     assert store.retry_quarantined([KEPT[0].id]) == {KEPT[0].id}
 
@@ -138,7 +140,7 @@ def test_a_chunk_that_is_sent_again_stays_when_its_old_copy_is_found_damaged_onc
         store.put_chunks([KEPT[0]])
         return store._packs.read(name, at)
 
-    drop(store)
+    sweep_chunks(store)
     flip(*pack_files(tmp_path), IN_THE_FIRST)
     store._packs.read = send_again
     compact(store)
@@ -155,14 +157,14 @@ def test_chunk_moved_during_a_lookup_is_still_reported_as_present(
         assert compact(store).packs == 1
         return store._packs.missing_packs(numbers)
 
-    drop(store)
+    sweep_chunks(store)
     store._packs.missing_packs = late
     assert ask(store, ids(KEPT)) == set()
     assert (has_all(store, *KEPT), LOST_CHUNKS.all(store)) == (True, {})
 
 
 def test_a_compaction_that_is_stopped_leaves_everything_readable(store: EmbeddedStore) -> None:
-    drop(store)
+    sweep_chunks(store)
     asked = iter([True])
     store.compact(0.2, lambda: next(asked, False))
     assert has_all(store, *KEPT)
@@ -171,7 +173,7 @@ def test_a_compaction_that_is_stopped_leaves_everything_readable(store: Embedded
 
 
 def test_a_full_disk_stops_a_compaction_and_loses_nothing(store: EmbeddedStore) -> None:
-    drop(store)
+    sweep_chunks(store)
     with full_disk(), pytest.raises(UnavailableError, match="nothing was lost"):
         compact(store)
     assert has_all(store, *KEPT)
@@ -186,7 +188,7 @@ def test_a_chunk_that_moves_after_it_was_looked_up_is_read_where_it_is_or_left_o
     def late(names: set[bytes]) -> dict[bytes, packs.Location]:
         del store._locate
         found = store._locate(names)
-        drop(store, CHUNKS[len(stays) :])
+        sweep_chunks(store, CHUNKS[len(stays) :])
         assert compact(store).packs == 1
         return found
 
@@ -212,7 +214,7 @@ def test_readers_and_writers_go_on_while_packs_are_rewritten(tmp_path: Path) -> 
         try:
             for _ in range(8):
                 keep(store, *CHUNKS[10:])
-                drop(store)
+                sweep_chunks(store)
                 compact(store, 0.05)
         finally:
             stop.set()
@@ -224,7 +226,7 @@ def test_readers_and_writers_go_on_while_packs_are_rewritten(tmp_path: Path) -> 
 def test_removed_packs_keep_no_file_open(store: EmbeddedStore) -> None:
     before = open_files()
     for _ in range(5):
-        drop(store, CHUNKS)
+        sweep_chunks(store, CHUNKS)
         compact(store)
         keep(store, *CHUNKS)
         assert has_all(store, CHUNKS[0])

@@ -26,14 +26,14 @@ MIB = 1 << 20
 
 
 @pytest.fixture
-def small(tmp_path: Path) -> Iterator[Path]:
+def small_disk(tmp_path: Path) -> Iterator[Path]:
     with tmpfs(tmp_path / "disk", "32m") as folder:
         yield folder
 
 
 @pytest.fixture
-def node(small: Path, clock: FakeClock) -> Iterator[Repository]:
-    with closing(open_repository(small / "data", wall=clock)) as made:
+def node(small_disk: Path, clock: FakeClock) -> Iterator[Repository]:
+    with closing(open_repository(small_disk / "data", wall=clock)) as made:
         yield made
 
 
@@ -42,25 +42,25 @@ def size_of_packs(folder: Path) -> int:
 
 
 def test_oversized_file_is_rejected_and_leaves_space_for_the_database(
-    node: Repository, small: Path
+    node: Repository, small_disk: Path
 ) -> None:
     with pytest.raises(
         DiskFullError, match=r"free for files; .*frees space.*; nothing was changed"
     ):
         put_large(node, "/big", random_bytes(34 * MIB))
-    assert DiskUsage.for_folder(small).free > 500_000
+    assert DiskUsage.for_folder(small_disk).free > 500_000
     put(node, "/record", b"r")
     assert files(node) == {"/record": b"r"}
 
 
 def test_deletions_notes_and_garbage_collection_work_on_a_full_disk(
-    node: Repository, small: Path, clock: FakeClock
+    node: Repository, small_disk: Path, clock: FakeClock
 ) -> None:
     node.store.disk_space.maintain_reserve()
     for number in range(100):
         put(node, f"/f{number}", random_bytes(60_000, number))
     put_large(node, "/kept", kept := random_bytes(2 * MIB))
-    fill_disk(small / "others")
+    fill_disk(small_disk / "others")
     for number in range(100):
         remove(node, f"/f{number}")
         node.set_record("a note", f"{number}", b"n" * 100)
@@ -69,18 +69,18 @@ def test_deletions_notes_and_garbage_collection_work_on_a_full_disk(
 
 
 def test_compaction_needs_little_free_space(
-    node: Repository, small: Path, clock: FakeClock
+    node: Repository, small_disk: Path, clock: FakeClock
 ) -> None:
     kept = {f"/k{number}": random_bytes(200_000, number) for number in range(45)}
     for number, (path, body) in enumerate(kept.items()):
         put(node, path, body)
         put(node, "/over", random_bytes(180_000, 1000 + number))
     clock.now += GRACE_MS
-    fill_disk(small / "others")
-    os.truncate(small / "others", (small / "others").stat().st_size - MIB)
-    before = size_of_packs(small / "data")
+    fill_disk(small_disk / "others")
+    os.truncate(small_disk / "others", (small_disk / "others").stat().st_size - MIB)
+    before = size_of_packs(small_disk / "data")
     assert GarbageCollector(node, clock).run().freed_bytes > 7 * MIB
-    assert size_of_packs(small / "data") < before - 7 * MIB
+    assert size_of_packs(small_disk / "data") < before - 7 * MIB
     assert {path: get(node, path) for path in kept} == kept
 
 
@@ -98,53 +98,55 @@ def test_failed_write_on_a_full_disk_releases_its_space(tmp_path: Path) -> None:
         put(node, "/b", b"b")
 
 
-def test_a_node_starts_on_a_disk_without_one_free_byte(small: Path) -> None:
-    with closing(open_repository(small / "data")) as node:
+def test_a_node_starts_on_a_disk_without_one_free_byte(small_disk: Path) -> None:
+    with closing(open_repository(small_disk / "data")) as node:
         node.store.disk_space.maintain_reserve()
         put(node, "/a", b"a")
-        fill_disk(small / "others")
-    fill_disk(small / "others")
-    assert DiskUsage.for_folder(small).free == 0
-    with closing(open_repository(small / "data")) as node:
+        fill_disk(small_disk / "others")
+    fill_disk(small_disk / "others")
+    assert DiskUsage.for_folder(small_disk).free == 0
+    with closing(open_repository(small_disk / "data")) as node:
         assert files(node) == {"/a": b"a"}
         remove(node, "/a")
-        remove_files(small / "others")
+        remove_files(small_disk / "others")
         node.store.disk_space.maintain_reserve()
         put(node, "/b", random_bytes(MIB))
-    assert (small / "data" / "reserve").stat().st_size == DiskUsage.for_folder(small).total // 32
+    assert (small_disk / "data" / "reserve").stat().st_size == DiskUsage.for_folder(
+        small_disk
+    ).total // 32
 
 
 @pytest.mark.parametrize("was_killed", [False, True])
 def test_uncommitted_pack_data_is_truncated_when_the_disk_is_full(
-    small: Path, *, was_killed: bool
+    small_disk: Path, *, was_killed: bool
 ) -> None:
-    with closing(open_repository(small / "data")) as node:
+    with closing(open_repository(small_disk / "data")) as node:
         put(node, "/a", random_bytes(MIB))
-        other = sqlite3.connect(small / "data" / "meta.sqlite3")
+        other = sqlite3.connect(small_disk / "data" / "meta.sqlite3")
         if was_killed:
             other.execute("SELECT count(*) FROM notes").fetchall()  # so its log stays
-    assert (small / "data" / "meta.sqlite3-wal").exists() == was_killed
-    [pack] = pack_files(small / "data")
+    assert (small_disk / "data" / "meta.sqlite3-wal").exists() == was_killed
+    [pack] = pack_files(small_disk / "data")
     end = pack.stat().st_size
     fill_disk(pack)  # as an older version did, when a file did not fit
-    with closing(other), closing(open_repository(small / "data")) as node:
+    with closing(other), closing(open_repository(small_disk / "data")) as node:
         assert (pack.stat().st_size, files(node)) == (end, {"/a": random_bytes(MIB)})
         put(node, "/b", b"b")
         assert verify(node).count == 0
 
 
-def test_restored_pack_is_not_truncated_to_free_space(small: Path) -> None:
-    with closing(open_repository(small / "data")) as node:
+def test_restored_pack_is_not_truncated_to_free_space(small_disk: Path) -> None:
+    with closing(open_repository(small_disk / "data")) as node:
         put(node, "/a", random_bytes(MIB))
-    [pack] = pack_files(small / "data")
-    away = pack.rename(small / "away")
-    open_repository(small / "data").close()
+    [pack] = pack_files(small_disk / "data")
+    away = pack.rename(small_disk / "away")
+    open_repository(small_disk / "data").close()
     away.rename(pack)
-    fill_disk(small / "others")
+    fill_disk(small_disk / "others")
     with suppress(AeorError):
-        open_repository(small / "data").close()
-    remove_files(small / "others")
-    with closing(open_repository(small / "data")) as node:
+        open_repository(small_disk / "data").close()
+    remove_files(small_disk / "others")
+    with closing(open_repository(small_disk / "data")) as node:
         assert get(node, "/a") == random_bytes(MIB)
 
 

@@ -36,19 +36,19 @@ from tests.support.clock import FakeClock
 A, B, NAME = chunk(b"a" * 1000), chunk(b"b" * 80), b"n" * 32
 
 
-def opened(folder: Path, clock: FakeClock | None = None) -> closing[EmbeddedStore]:
+def open_embedded_store(folder: Path, clock: FakeClock | None = None) -> closing[EmbeddedStore]:
     return closing(EmbeddedStore(folder, HEAD, clock or SystemClock()))
 
 
 def fill(folder: Path, *chunks: StoredChunk) -> Path:
     """Store chunks and stop; returns their pack."""
-    with opened(folder) as store:
+    with open_embedded_store(folder) as store:
         store.put_chunks(chunks)
     return pack_files(folder)[-1]
 
 
 def test_data_and_tree_retention_survive_reopening(tmp_path: Path) -> None:
-    with opened(tmp_path) as store:
+    with open_embedded_store(tmp_path) as store:
         store.put_chunks([A])
         step(store, {NAME: b"body"}, conflicts={b"c": True})
         head = commit_once(store)
@@ -63,7 +63,7 @@ def test_data_and_tree_retention_survive_reopening(tmp_path: Path) -> None:
 
 
 def test_a_folder_of_the_first_version_is_brought_up_to_date(tmp_path: Path) -> None:
-    with opened(tmp_path) as store:
+    with open_embedded_store(tmp_path) as store:
         store.put_chunks([A])
         store.put_nodes({NAME: b"body"})
     with closing(sqlite3.connect(tmp_path / "meta.sqlite3")) as old:
@@ -73,7 +73,7 @@ def test_a_folder_of_the_first_version_is_brought_up_to_date(tmp_path: Path) -> 
             "ALTER TABLE roots DROP COLUMN sum; ALTER TABLE notes DROP COLUMN sum;"
             "PRAGMA user_version=1;"
         )
-    with opened(tmp_path) as store:
+    with open_embedded_store(tmp_path) as store:
         assert store.node(NAME) == b"body"
         assert [row.touched for row in store.chunk_rows(b"", 9)] == [0]
         assert store.touch([A.id]) == set()
@@ -84,26 +84,29 @@ def test_a_folder_of_the_first_version_is_brought_up_to_date(tmp_path: Path) -> 
 def test_newer_or_invalid_database_file_is_rejected(
     tmp_path: Path,
 ) -> None:
-    with opened(tmp_path) as store:
+    with open_embedded_store(tmp_path) as store:
         store._database.writer.execute("PRAGMA user_version=99")
     with pytest.raises(CorruptError, match="newer aeorsync"):
-        opened(tmp_path)
+        open_embedded_store(tmp_path)
     (tmp_path / "other").mkdir()
     (tmp_path / "other/meta.sqlite3").write_bytes(b"this is not a database at all" * 100)
     with pytest.raises(CorruptError, match="file is not a database"):
-        opened(tmp_path / "other")
+        open_embedded_store(tmp_path / "other")
 
 
 def test_a_second_process_is_refused(tmp_path: Path) -> None:
-    with opened(tmp_path), pytest.raises(UnavailableError, match="another aeorsync process"):
-        opened(tmp_path)
+    with (
+        open_embedded_store(tmp_path),
+        pytest.raises(UnavailableError, match="another aeorsync process"),
+    ):
+        open_embedded_store(tmp_path)
     fill(tmp_path, A)
 
 
 def test_bytes_after_the_last_indexed_record_do_no_harm(tmp_path: Path) -> None:
     pack = fill(tmp_path, A)
     pack.write_bytes(torn := pack.read_bytes() + b"torn record")
-    with opened(tmp_path) as store:
+    with open_embedded_store(tmp_path) as store:
         keep(store, B)
         assert has_all(store, A, B)
     assert pack.read_bytes() == torn
@@ -118,7 +121,7 @@ def test_what_a_damaged_pack_held_is_missing_and_can_be_put_again(
 ) -> None:
     pack = fill(tmp_path, B, A)
     os.truncate(pack, length) if length else pack.unlink()
-    with opened(tmp_path) as store:
+    with open_embedded_store(tmp_path) as store:
         assert store.chunks([A.id, B.id]) == ([B] if length else [])
         assert A.id in store.missing([A.id, B.id])
         store.put_chunks([A])
@@ -130,12 +133,12 @@ def test_what_is_sent_again_after_its_pack_was_removed_can_be_read(
     tmp_path: Path, *, was_read: bool
 ) -> None:
     pack = fill(tmp_path, A)
-    with opened(tmp_path) as store:
+    with open_embedded_store(tmp_path) as store:
         assert not was_read or has_all(store, A)
         pack.unlink()
         assert store.missing([A.id]) == {A.id}
         keep(store, A)
-    with opened(tmp_path) as store:
+    with open_embedded_store(tmp_path) as store:
         assert has_all(store, A)
 
 
@@ -153,7 +156,7 @@ def mount(folder: Path) -> None:
 
 def test_temporarily_missing_disk_loses_no_chunks(tmp_path: Path) -> None:
     fill(tmp_path, A)
-    with opened(tmp_path) as store:
+    with open_embedded_store(tmp_path) as store:
         unmount(tmp_path)
         for call in (store.chunks, store.quarantine):
             with pytest.raises(UnavailableError, match="mounted"):
@@ -168,10 +171,10 @@ def test_temporarily_missing_disk_loses_no_chunks(tmp_path: Path) -> None:
 
 
 def test_unmount_during_compaction_loses_no_chunks(tmp_path: Path) -> None:
-    with opened(tmp_path) as store:
+    with open_embedded_store(tmp_path) as store:
         keep(store, A, B)
         store.sweep((), [B.id], 1 << 60)
-    with opened(tmp_path) as store:
+    with open_embedded_store(tmp_path) as store:
         with pytest.raises(UnavailableError, match="mounted"):
             store.compact(0.0, lambda: unmount(tmp_path))
         mount(tmp_path)
@@ -188,7 +191,7 @@ def failing_fsync() -> AbstractContextManager:
 def test_a_failed_fsync_is_never_followed_by_an_acknowledgement(
     tmp_path: Path, clock: FakeClock
 ) -> None:
-    with opened(tmp_path, clock) as store:
+    with open_embedded_store(tmp_path, clock) as store:
         store.put_chunks([A])
         with failing_fsync(), pytest.raises(UnavailableError):
             commit_once(store)
@@ -209,7 +212,7 @@ def test_after_a_failed_fsync_nothing_depends_on_the_file_that_failed(
         if len(buffers) > 1:
             no_space()
 
-    with opened(tmp_path, clock) as store:
+    with open_embedded_store(tmp_path, clock) as store:
         store.put_chunks([A])
         for fault, words in (
             (failing_fsync(), None),
@@ -223,14 +226,14 @@ def test_after_a_failed_fsync_nothing_depends_on_the_file_that_failed(
         store.put_chunks([B])
         commit_once(store)
     (tmp_path / "packs" / "00000001.pack").unlink()
-    with opened(tmp_path) as store:
+    with open_embedded_store(tmp_path) as store:
         assert has_all(store, A, B)
 
 
 def test_data_lost_by_a_failed_fsync_is_never_acknowledged(
     tmp_path: Path, clock: FakeClock
 ) -> None:
-    with opened(tmp_path, clock) as store:
+    with open_embedded_store(tmp_path, clock) as store:
         store.put_chunks([A])
         with failing_fsync(), pytest.raises(UnavailableError):
             store.flush()
@@ -240,7 +243,7 @@ def test_data_lost_by_a_failed_fsync_is_never_acknowledged(
             with pytest.raises(UnavailableError, match="restart the node"):
                 commit_once(store)
         clock.now += 31_000
-    with opened(tmp_path) as store:
+    with open_embedded_store(tmp_path) as store:
         assert store.missing([A.id])
         commit_once(store)
 
@@ -256,7 +259,7 @@ def test_compaction_discards_its_copy_after_a_concurrent_fsync_failure(
             self.sync()
         return places
 
-    with opened(tmp_path, clock) as store:
+    with open_embedded_store(tmp_path, clock) as store:
         keep(store, B, A)
         store.sweep((), [A.id], clock.now_ms() + 1)
         with (
@@ -269,7 +272,7 @@ def test_compaction_discards_its_copy_after_a_concurrent_fsync_failure(
 
 
 def test_touch_survives_a_failed_commit(tmp_path: Path, clock: FakeClock) -> None:
-    with opened(tmp_path, clock) as store:
+    with open_embedded_store(tmp_path, clock) as store:
         keep(store, A)
         clock.now += 2 * TOUCH_MS
         store.touch([A.id])
@@ -282,7 +285,7 @@ def test_touch_survives_a_failed_commit(tmp_path: Path, clock: FakeClock) -> Non
 def test_failed_writes_on_a_full_disk_leak_no_packs_or_descriptors(
     tmp_path: Path,
 ) -> None:
-    with opened(tmp_path) as store:
+    with open_embedded_store(tmp_path) as store:
         before = open_files()
         for _ in range(5):
             with full_disk(), pytest.raises(UnavailableError, match="No space left"):
@@ -305,7 +308,7 @@ def test_long_upload_is_flushed_incrementally_without_blocking_others(tmp_path: 
         sync(self)
 
     with (
-        opened(tmp_path) as store,
+        open_embedded_store(tmp_path) as store,
         patch.object(packs.Packs, "sync", slow),
         ThreadPoolExecutor() as threads,
     ):

@@ -16,17 +16,17 @@ from tests.storage.stores import chunk, full_disk, ids, pack_files
 
 
 @pytest.fixture
-def made(tmp_path: Path) -> Iterator[Packs]:
+def pack_store(tmp_path: Path) -> Iterator[Packs]:
     with closing(Packs(tmp_path / "packs", 0, 0)) as opened:
         yield opened
 
 
-def some(count: int, size: int = 3000) -> list[StoredChunk]:
+def make_chunks(count: int, size: int = 3000) -> list[StoredChunk]:
     return [chunk(b"%06d" % number + bytes(size + number)) for number in range(count)]
 
 
-def append(made: Packs, chunks: list[StoredChunk]) -> dict[bytes, packs.Location]:
-    return dict(zip(ids(chunks), made.append(chunks), strict=True))
+def append(pack_store: Packs, chunks: list[StoredChunk]) -> dict[bytes, packs.Location]:
+    return dict(zip(ids(chunks), pack_store.append(chunks), strict=True))
 
 
 def by_id(*chunks: StoredChunk) -> dict[bytes, StoredChunk]:
@@ -34,35 +34,37 @@ def by_id(*chunks: StoredChunk) -> dict[bytes, StoredChunk]:
 
 
 @patch.multiple(packs, WRITE_BEHIND=10_000, SEAL_SIZE=60_000)
-def test_long_upload_starts_writeback_before_it_ends(made: Packs) -> None:
+def test_long_upload_starts_writeback_before_it_ends(pack_store: Packs) -> None:
     with patch.object(packs, "start_writeback") as start:
-        places = [made.append([one])[0] for one in some(40)]
-        made.sync()
+        places = [pack_store.append([one])[0] for one in make_chunks(40)]
+        pack_store.sync()
     asked = [call.args[1:] for call in start.call_args_list]
     first = asked[: [at for at, _ in asked].index(0, 1)]
     assert len(first) > 1
     assert all(size >= 10_000 for _, size in asked)
     assert [at for at, _ in first] == [0, *(at + size for at, size in first[:-1])]
-    assert list(map(made.read, ids(some(40)), places)) == some(40)
+    assert list(map(pack_store.read, ids(make_chunks(40)), places)) == make_chunks(40)
 
 
-def test_leftover_pack_from_a_failed_write_does_not_block_later_writes(made: Packs) -> None:
-    [small] = some(1)
+def test_leftover_pack_from_a_failed_write_does_not_block_later_writes(pack_store: Packs) -> None:
+    [small] = make_chunks(1)
     with full_disk(), patch.object(os, "unlink", side_effect=OSError), pytest.raises(OSError):
-        made.append([small])
-    assert made.read(small.id, *made.append([small])) == small
+        pack_store.append([small])
+    assert pack_store.read(small.id, *pack_store.append([small])) == small
 
 
-def test_adjacent_chunks_are_read_in_one_call(made: Packs) -> None:
-    places = append(made, chunks := some(100))
+def test_adjacent_chunks_are_read_in_one_call(pack_store: Packs) -> None:
+    places = append(pack_store, chunks := make_chunks(100))
     for asked, reads in ((by_id(*chunks), 1), (by_id(chunks[90], chunks[3], chunks[4]), 2)):
         with patch.object(os, "pread", wraps=os.pread) as pread:
-            assert made.read_all({name: places[name] for name in asked}) == (asked, set())
+            assert pack_store.read_all({name: places[name] for name in asked}) == (asked, set())
         assert pread.call_count == reads
 
 
-def test_of_many_chunks_only_those_that_cannot_be_read_fail(made: Packs, tmp_path: Path) -> None:
-    places = append(made, chunks := some(10))
+def test_of_many_chunks_only_those_that_cannot_be_read_fail(
+    pack_store: Packs, tmp_path: Path
+) -> None:
+    places = append(pack_store, chunks := make_chunks(10))
     bad, pread = places[chunks[4].id], os.pread
 
     def damaged(handle: int, size: int, at: int) -> bytes:
@@ -71,13 +73,13 @@ def test_of_many_chunks_only_those_that_cannot_be_read_fail(made: Packs, tmp_pat
         return pread(handle, size, at)
 
     with patch.object(os, "pread", damaged):
-        assert made.read_all(places) == (by_id(*chunks[:4], *chunks[5:]), {chunks[4].id})
+        assert pack_store.read_all(places) == (by_id(*chunks[:4], *chunks[5:]), {chunks[4].id})
     os.truncate(*pack_files(tmp_path), places[chunks[8].id].at + 5)
-    assert made.read_all(places) == (by_id(*chunks[:8]), set(ids(chunks[8:])))
+    assert pack_store.read_all(places) == (by_id(*chunks[:8]), set(ids(chunks[8:])))
 
 
-def test_large_append_is_written_in_bounded_calls_and_reads_back_intact(made: Packs) -> None:
-    calls, pwritev, chunks = list[int](), os.pwritev, some(20, 199_950)
+def test_large_append_is_written_in_bounded_calls_and_reads_back_intact(pack_store: Packs) -> None:
+    calls, pwritev, chunks = list[int](), os.pwritev, make_chunks(20, 199_950)
 
     def counting(handle: int, buffers: list[bytes], at: int) -> int:
         calls.append(sum(map(len, buffers)))
@@ -85,18 +87,18 @@ def test_large_append_is_written_in_bounded_calls_and_reads_back_intact(made: Pa
         return pwritev(handle, buffers if len(calls) % 3 else buffers[:1], at)
 
     with patch.object(os, "pwritev", counting):
-        places = append(made, chunks)
+        places = append(pack_store, chunks)
     assert max(calls) < 1 << 20
     assert len(calls) <= 1 + 20 // 2
-    assert made.read_all(places) == (by_id(*chunks), set())
+    assert pack_store.read_all(places) == (by_id(*chunks), set())
 
 
-def test_a_pack_stays_open_until_it_was_read_synced_or_cut(made: Packs) -> None:
-    places, find, open_ones = append(made, some(10)), made._handle, list[bool]()
+def test_a_pack_stays_open_until_it_was_read_synced_or_cut(pack_store: Packs) -> None:
+    places, find, open_ones = append(pack_store, make_chunks(10)), pack_store._handle, list[bool]()
 
     def late(number: int) -> object:
         handle = find(number)
-        made._handles.clear()  # meanwhile, a compaction removes the pack
+        pack_store._handles.clear()  # meanwhile, a compaction removes the pack
         return handle
 
     def check(descriptor: int, *_: object) -> bytes:
@@ -104,11 +106,11 @@ def test_a_pack_stays_open_until_it_was_read_synced_or_cut(made: Packs) -> None:
         return b""
 
     with (
-        patch.object(made, "_handle", late),
+        patch.object(pack_store, "_handle", late),
         patch.multiple(os, pread=check, ftruncate=check),
         patch.object(packs, "sync_file", check),
     ):
-        made._read_run(list(places.items()))
-        made.sync()
-        made.truncate(1, 100)
+        pack_store._read_run(list(places.items()))
+        pack_store.sync()
+        pack_store.truncate(1, 100)
     assert open_ones == [True] * 3

@@ -23,10 +23,10 @@ NEW = OLD[:40_000] + b"edited" + OLD[40_006:]
 
 @pytest.fixture(autouse=True)
 def _has_the_old_chunk(node: Repository) -> None:
-    hold(node, OLD)
+    store_chunk(node, OLD)
 
 
-def hold(node: Repository, plain: bytes) -> bytes:
+def store_chunk(node: Repository, plain: bytes) -> bytes:
     name = chunk_id(plain)
     node.receive_chunks([compress_chunk(name, plain)])
     return name
@@ -55,7 +55,7 @@ def test_delta_reconstructs_any_edit(node: Repository) -> None:
 
 def test_a_delta_may_be_made_of_several_chunks(node: Repository) -> None:
     other = Random(2).randbytes(50_000)
-    hold(node, other)
+    store_chunk(node, other)
     plain = other[-20_000:] + OLD[:30_000]
     delta = delta_of(node, plain, other, OLD)
     assert delta.bases == (chunk_id(other), chunk_id(OLD))
@@ -65,7 +65,7 @@ def test_a_delta_may_be_made_of_several_chunks(node: Repository) -> None:
 
 def test_reconstructed_chunk_is_compressed(node: Repository) -> None:
     text = b"".join(b"line %d\n" % at for at in range(9000))
-    hold(node, text)
+    store_chunk(node, text)
     delta = delta_of(node, b"!" + text, text)
     (chunk,) = apply_deltas(node, [delta])
     assert len(chunk.data) < len(text) // 2
@@ -99,7 +99,7 @@ def test_encoder_backs_off_after_unprofitable_deltas(node: Repository) -> None:
 
 def test_invalid_delta_yields_a_chunk_that_is_rejected(node: Repository) -> None:
     good = delta_of(node, NEW, OLD)
-    other = hold(node, Random(4).randbytes(100_000))
+    other = store_chunk(node, Random(4).randbytes(100_000))
     hostile = [
         good._replace(bases=(other,)),
         good._replace(bases=(b"?" * 32,)),

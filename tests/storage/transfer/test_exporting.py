@@ -216,7 +216,7 @@ def test_corrupted_archive_is_rejected_and_changes_nothing(
         assert (other.head, held(other)) == (head, set()), at
 
 
-def crafted(path: Path, *items: tuple[bytes, bytes], version: int = 1) -> Path:
+def write_crafted_archive(path: Path, *items: tuple[bytes, bytes], version: int = 1) -> Path:
     """Write an archive with valid checksums and arbitrary entries."""
     made, header = ArchiveEncoder(), Header(version, NOW, 1, b"r" * 32, "current")
     path.write_bytes(made.header(header) + made.entries(items) + made.end())
@@ -232,7 +232,9 @@ def test_a_crafted_entry_is_refused_whole(
 ) -> None:
     good = encode_entry(Entry((put(node, "/b", b""),)))
     with pytest.raises(BadRequestError, match="nothing was changed"):
-        import_archive(other, crafted(tmp_path / "x", (b"b", good), (key, data or good)))
+        import_archive(
+            other, write_crafted_archive(tmp_path / "x", (b"b", good), (key, data or good))
+        )
     assert files(other) == {}
 
 
@@ -242,7 +244,9 @@ def test_a_file_that_does_not_match_its_content_hash_is_refused(
     version = put(node, "/x", b"hello " * 30)
     lying = replace(version, content=replace(version.content, hash=b"h" * 32))
     with pytest.raises(CorruptError, match="nothing was changed"):
-        import_archive(node, crafted(tmp_path / "x", (b"a", encode_entry(Entry((lying,))))))
+        import_archive(
+            node, write_crafted_archive(tmp_path / "x", (b"a", encode_entry(Entry((lying,)))))
+        )
     assert get(node, "/a") is None
 
 
@@ -250,7 +254,7 @@ def test_newer_archive_format_is_distinguished_from_damage(
     node: Repository, tmp_path: Path
 ) -> None:
     with pytest.raises(BadRequestError, match="newer aeorsync"):
-        import_archive(node, crafted(tmp_path / "x", version=2))
+        import_archive(node, write_crafted_archive(tmp_path / "x", version=2))
     (tmp_path / "y").write_bytes(b"PK\x03\x04" * 10)
     with pytest.raises(BadRequestError, match="not an aeorsync export"):
         import_archive(node, tmp_path / "y")

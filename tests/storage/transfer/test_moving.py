@@ -28,11 +28,11 @@ Open = Callable[[], MovableStore]
 WRITES = {"set_record", "put_chunks", "put_nodes", "flush", "replace_metadata"}
 
 
-class Killed(BaseException):
+class ProcessKilled(BaseException):
     """The process ends here."""
 
 
-class Dying:
+class CrashingStore:
     """A store whose process is killed before its nth write."""
 
     def __init__(self, store: MovableStore, writes: int) -> None:
@@ -45,7 +45,7 @@ class Dying:
 
     def _write(self, call: Callable[..., Any], *values: Any, **options: Any) -> Any:
         if not self._left:
-            raise Killed
+            raise ProcessKilled
         self._left -= 1
         return call(*values, **options)
 
@@ -62,13 +62,15 @@ def folder(tmp_path: Path) -> Open:
 
 
 @pytest.fixture(params=["to shared", "to folder"])
-def ends(request: pytest.FixtureRequest, shared: Open, folder: Open) -> tuple[Open, Open]:
+def source_and_target(
+    request: pytest.FixtureRequest, shared: Open, folder: Open
+) -> tuple[Open, Open]:
     """Return the source and target stores of a move."""
     return (folder, shared) if request.param == "to shared" else (shared, folder)
 
 
 @contextmanager
-def running(store: Open) -> Iterator[Repository]:
+def open_node(store: Open) -> Iterator[Repository]:
     opened = store()
     try:
         node = Repository(opened, WALL)
@@ -81,7 +83,7 @@ def running(store: Open) -> Iterator[Repository]:
 
 def fill(store: Open) -> None:
     """Create files, a conflict, version history, a snapshot and local records."""
-    with running(store) as node, closing(memory_repository(9, WALL)) as other:
+    with open_node(store) as node, closing(memory_repository(9, WALL)) as other:
         for number in range(3):
             put(node, f"/many/{number}", b"%d " % number * 100)
         put_many(node, [f"/more/{number}" for number in range(30)])
@@ -94,7 +96,7 @@ def fill(store: Open) -> None:
         node.set_record("links", "1", b"a peer")
 
 
-def seen(node: Repository) -> tuple[object, ...]:
+def preserved_state(node: Repository) -> tuple[object, ...]:
     """Return the state that a move must preserve."""
     return (
         node.head.node,
@@ -110,33 +112,33 @@ def seen(node: Repository) -> tuple[object, ...]:
 def move(before: Open, after: Open, writes: int | None = None) -> None:
     """Move a node, in a process that is killed after so many writes."""
     with closing(before()) as source, closing(after()) as target:
-        work = StoreMove(source, target if writes is None else Dying(target, writes))
+        work = StoreMove(source, target if writes is None else CrashingStore(target, writes))
         work.copy("there")
         work.finish()
 
 
-def refuses(store: Open, why: str) -> None:
+def assert_start_refused(store: Open, why: str) -> None:
     """Assert that a node cannot start on the store."""
-    with pytest.raises(CorruptError, match=why), running(store):
+    with pytest.raises(CorruptError, match=why), open_node(store):
         pass
 
 
-def refuses_to_move(before: Open, after: Open, why: str) -> None:
+def assert_move_refused(before: Open, after: Open, why: str) -> None:
     with pytest.raises((ConflictError, NotFoundError), match=why):
         move(before, after)
 
 
 def test_moved_node_keeps_its_data_and_the_cursors_of_its_peers(
-    ends: tuple[Open, Open],
+    source_and_target: tuple[Open, Open],
 ) -> None:
-    before, after = ends
+    before, after = source_and_target
     fill(before)
-    with running(before) as node:
-        was, epoch, seq = seen(node), node.epoch, node.head.seq
+    with open_node(before) as node:
+        was, epoch, seq = preserved_state(node), node.epoch, node.head.seq
         assert len(list(node.conflicts())) == 1
     move(before, after)
-    with running(after) as node:
-        assert seen(node) == was
+    with open_node(after) as node:
+        assert preserved_state(node) == was
         assert node.has_feed_since(epoch, seq)
         assert not node.has_feed_since(epoch, seq - 1)
         incarnation = node.head.incarnation
@@ -148,67 +150,67 @@ def test_moved_node_keeps_its_data_and_the_cursors_of_its_peers(
 
 
 def test_killed_move_leaves_the_source_intact_and_can_be_rerun(
-    ends: tuple[Open, Open],
+    source_and_target: tuple[Open, Open],
 ) -> None:
-    before, after = ends
+    before, after = source_and_target
     fill(before)
     is_done, writes = False, 0
     while not is_done:
         try:
             move(before, after, writes)
             is_done = True
-        except Killed:
+        except ProcessKilled:
             writes += 1
-        with running(before) as node:
+        with open_node(before) as node:
             put(node, f"/later/{writes}", b"%d" % writes)
-            was = seen(node)
+            was = preserved_state(node)
         if not is_done and writes > 1:
-            refuses(after, "run the same aeorsync move again")
+            assert_start_refused(after, "run the same aeorsync move again")
     assert writes > 4
     # As if the move was killed after the target was complete, and the source kept running.
     move(before, after)
-    with running(after) as node:
-        assert seen(node) == was
+    with open_node(after) as node:
+        assert preserved_state(node) == was
 
 
 def test_repeated_move_keeps_the_used_copy_and_refuses_if_both_were_used(
-    ends: tuple[Open, Open],
+    source_and_target: tuple[Open, Open],
 ) -> None:
-    before, after = ends
+    before, after = source_and_target
     fill(before)
     move(before, after)
-    with running(after) as node:
+    with open_node(after) as node:
         put(node, "/new", b"new")
-        was = seen(node)
+        was = preserved_state(node)
     move(before, after)
-    with running(after) as node:
-        assert seen(node) == was
-    with running(before) as node:
+    with open_node(after) as node:
+        assert preserved_state(node) == was
+    with open_node(before) as node:
         put(node, "/new", b"new")
-    refuses_to_move(before, after, "both copies were used since")
+    assert_move_refused(before, after, "both copies were used since")
 
 
-def test_target_with_other_data_is_rejected(ends: tuple[Open, Open]) -> None:
-    before, after = ends
+def test_target_with_other_data_is_rejected(source_and_target: tuple[Open, Open]) -> None:
+    before, after = source_and_target
     fill(before)
-    with running(after) as node:
+    with open_node(after) as node:
         put(node, "/mine", b"mine")
-    refuses_to_move(before, after, "another node has its data at the target")
-    with running(after) as node:
+    assert_move_refused(before, after, "another node has its data at the target")
+    with open_node(after) as node:
         assert files(node) == {"/mine": b"mine"}
 
 
 def test_a_shared_node_that_runs_or_was_moved_is_refused(shared: Open, folder: Open) -> None:
-    refuses_to_move(shared, folder, "no node has its data at the source")
+    assert_move_refused(shared, folder, "no node has its data at the source")
     fill(shared)
     with closing(shared()) as source, closing(folder()) as target:
         work = StoreMove(source, target)
         work.copy("there")
-        with running(shared), pytest.raises(BusyError, match="the node is still running"):
+        with open_node(shared), pytest.raises(BusyError, match="the node is still running"):
             work.finish()
         work.finish(lambda: MOVED_TO.write(source, "/data"))
-    refuses(shared, "moved to /data; start it there")
-    refuses_to_move(folder, shared, "has been moved to /data")
+    assert_start_refused(shared, "moved to /data; start it there")
+    assert_move_refused(folder, shared, "has been moved to /data")
 
 
 def test_damaged_data_is_reported_and_not_moved(
@@ -218,7 +220,7 @@ def test_damaged_data_is_reported_and_not_moved(
     flip(*pack_files(tmp_path / "node"), 16 + 45 + 5)  # in the first chunk
     with pytest.raises(CorruptError, match="1 chunks or tree nodes"):
         move(folder, shared)
-    with running(folder) as node:
+    with open_node(folder) as node:
         assert node.head.seq
 
 
@@ -232,9 +234,9 @@ def test_a_node_whose_packs_are_not_there_is_not_moved(
 
 
 def test_move_fails_if_the_target_loses_records(
-    ends: tuple[Open, Open], monkeypatch: pytest.MonkeyPatch
+    source_and_target: tuple[Open, Open], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    old, new = ends
+    old, new = source_and_target
     fill(old)
     with closing(old()) as source, closing(new()) as target:
         take_over = target.replace_metadata
@@ -248,6 +250,6 @@ def test_move_fails_if_the_target_loses_records(
         move.copy("here")
         with pytest.raises(CorruptError, match="not all records"):
             move.finish(lambda: MOVED_TO.write(source, "there"))
-    refuses(new, "not all data")
-    with running(old) as node:
+    assert_start_refused(new, "not all data")
+    with open_node(old) as node:
         assert node.get_record("links", "1") == b"a peer"

@@ -16,7 +16,7 @@ from tests.support.repositories import files, put, put_many
 FILES = 3000
 
 
-def shown(node: Repository, shelf: PinnedViews, text: str) -> bytes:
+def change_and_pin_tree(node: Repository, shelf: PinnedViews, text: str) -> bytes:
     """Change the tree, and keep it; returns its root."""
     put(node, "/a", text.encode())
     view = node.view()
@@ -24,7 +24,7 @@ def shown(node: Repository, shelf: PinnedViews, text: str) -> bytes:
     return view.head.root
 
 
-def is_kept(node: Repository, root: bytes) -> bool:
+def is_tree_retained(node: Repository, root: bytes) -> bool:
     """Whether a tree can still be read once others have replaced it."""
     for text in ("x", "y"):
         put(node, "/last", text.encode())
@@ -34,29 +34,29 @@ def is_kept(node: Repository, root: bytes) -> bool:
 def test_pinned_tree_is_kept_while_it_is_touched(node: Repository) -> None:
     clock = FakeClock()
     shelf = PinnedViews(clock.monotonic, max_views=9, hold_s=10)
-    root = shown(node, shelf, "1")
+    root = change_and_pin_tree(node, shelf, "1")
     head = shelf.find(lambda name: name == root)
     assert head is not None
     for _ in range(3):
         clock.now += 8_000
         assert shelf.touch(head)
         shelf.close_expired()
-        assert is_kept(node, root)
+        assert is_tree_retained(node, root)
     clock.now += 11_000
     shelf.close_expired()
     assert not shelf.touch(head)
     assert shelf.find(lambda name: name == root) is None
-    assert not is_kept(node, root)
+    assert not is_tree_retained(node, root)
 
 
 def test_pinned_tree_is_released_early_when_far_behind_or_on_request(node: Repository) -> None:
     keep_no_versions(node)
     shelf = PinnedViews(FakeClock().monotonic, max_views=9, hold_s=1000, max_lag=3)
-    first = shown(node, shelf, "1")
-    second = shown(node, shelf, "2")
-    assert is_kept(node, first)
-    third = shown(node, shelf, "3")
-    assert not is_kept(node, first)
+    first = change_and_pin_tree(node, shelf, "1")
+    second = change_and_pin_tree(node, shelf, "2")
+    assert is_tree_retained(node, first)
+    third = change_and_pin_tree(node, shelf, "3")
+    assert not is_tree_retained(node, first)
     assert shelf.find(lambda name: name == second) is not None
     shelf.close_expired(before=node.head.seq)
     assert shelf.find(lambda name: name in {second, third}) is None
@@ -64,7 +64,7 @@ def test_pinned_tree_is_released_early_when_far_behind_or_on_request(node: Repos
 
 
 @contextmanager
-def asked(node: Repository) -> Iterator[list[int]]:
+def record_node_queries(node: Repository) -> Iterator[list[int]]:
     """Simulate a shared store and yield the number of tree nodes in each query."""
     found: list[int] = []
     sent: set[bytes] = set()
@@ -85,10 +85,10 @@ def test_large_folder_is_read_with_batched_tree_node_queries(node: Repository) -
     put_many(node, [f"/{number:04d}" for number in range(FILES)])
     for read in (lambda view: view.children(ROOT), lambda view: view.walk()):
         with node.view() as view:
-            with asked(node) as found:
+            with record_node_queries(node) as found:
                 assert len(list(read(view))) == FILES
             assert len(found) < sum(found) / 4
-            with asked(node) as found:
+            with record_node_queries(node) as found:
                 assert len(list(islice(read(view), 5))) == 5
             assert sum(found) <= 5
 
