@@ -72,7 +72,7 @@ class ServerState:
         fields = {
             name: copy.copy(value) for name, value in vars(store).items() if name not in _SHARED
         }
-        fields["_notes"] = {space: dict(notes) for space, notes in fields["_notes"].items()}
+        fields["_records"] = {space: dict(notes) for space, notes in fields["_records"].items()}
         return cls(fields, wall.now)
 
     def open(self) -> "Server":
@@ -80,7 +80,7 @@ class ServerState:
         wall = FakeClock(self.wall_ms)
         store = MemoryStore(first_head(NODE), wall)
         for name, value in self.fields.items():
-            setattr(store, name, copy.deepcopy(value) if name == "_notes" else copy.copy(value))
+            setattr(store, name, copy.deepcopy(value) if name == "_records" else copy.copy(value))
         return Server(store, wall)
 
 

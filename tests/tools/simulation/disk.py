@@ -12,7 +12,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.store.base import Commit, Head, StoredChunk
 from tests.support.memory_store import MemoryStore
 
-_DICTS = ("_chunks", "_touched", "_nodes", "_births", "_roots")
+_DICTS = ("_chunks", "_touched", "_nodes", "_node_seqs", "_roots")
 
 
 class CrashedError(BaseException):
