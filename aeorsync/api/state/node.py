@@ -101,7 +101,7 @@ class PendingRequests:
         self._completions: dict[bytes, asyncio.Future[None]] = {}
 
     async def begin_request(self, name: bytes) -> None:
-        """Start a request once no other with its name is running. `leave` must follow."""
+        """Start a request once no other with its name is running. `end_request` must follow."""
         await self.wait_until_finished(name)
         self._completions[name] = asyncio.get_running_loop().create_future()
 
@@ -111,7 +111,7 @@ class PendingRequests:
             # `wait` does not cancel the shared future when this request is cancelled.
             await asyncio.wait([end])
 
-    def leave(self, name: bytes) -> None:
+    def end_request(self, name: bytes) -> None:
         """End the request that `begin_request` began."""
         self._completions.pop(name).set_result(None)
 

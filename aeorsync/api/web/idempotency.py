@@ -130,7 +130,7 @@ class IdempotentRequest:
     def finish(self) -> None:
         """Mark the request as finished, so that a waiting retry can continue."""
         if self._digest:
-            self._node.pending_requests.leave(self._key.name)
+            self._node.pending_requests.end_request(self._key.name)
 
     def response_to_commit(self, reply: Callable[[T], Response]) -> StoredResponse | None:
         """Return the response to store in the commit, or None if there is no idempotency key.
