@@ -1,6 +1,6 @@
-"""Steps after which a client no longer knows what it last agreed on with the server.
+"""Steps that make a client lose its synced state.
 
-`syncing` then checks that the next sync brings back nothing that others have deleted.
+`syncing` then checks that the next sync does not restore files that others have deleted.
 """
 
 from collections.abc import Callable
@@ -41,7 +41,7 @@ def _start_afresh(world: World, laptop: Laptop, drop_records: Callable[[], objec
 
 
 def sync_with(world: World, laptop: Laptop, *options: str) -> None:
-    """Make a single run with other options than usual, such as ``--direction pull``."""
+    """Sync once with non-default options, such as ``--direction pull``."""
     with laptop.stopped():
         syncing.run_with(world, laptop, options)
     world.history.add(("afresh", ""))

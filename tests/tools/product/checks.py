@@ -1,4 +1,4 @@
-"""Checks of the invariant *truth* that several kinds of steps share."""
+"""Checks of the *truth* invariant, shared by several kinds of steps."""
 
 from collections.abc import Callable, Collection
 

@@ -46,9 +46,11 @@ def _shrunk(base: Path, failed: Result) -> Result:
 
 def _options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/try-product", description=__doc__)
-    parser.add_argument("--runs", type=int, default=300, help="number of seeds (300)")
-    parser.add_argument("--seed", type=int, help="the first seed; the others follow (random)")
-    parser.add_argument("--length", type=int, default=LENGTH, help=f"steps in a run ({LENGTH})")
+    parser.add_argument("--runs", type=int, default=300, help="number of runs (default: 300)")
+    parser.add_argument("--seed", type=int, help="first of consecutive seeds (default: random)")
+    parser.add_argument(
+        "--length", type=int, default=LENGTH, help=f"steps per run (default: {LENGTH})"
+    )
     parser.add_argument(
         "--jobs", type=int, default=2 * (os.cpu_count() or 1), help="parallel runs"
     )
@@ -58,12 +60,10 @@ def _options() -> argparse.Namespace:
         default=(),
         choices=(*FEATURES, *SETUP),
         metavar="NAME",
-        help=f"switch on exactly these: {', '.join((*FEATURES, *SETUP))} (random)",
+        help=f"enable only these: {', '.join((*FEATURES, *SETUP))} (default: random)",
     )
     parser.add_argument("--script", type=Path, help="run this script instead of seeds")
-    parser.add_argument(
-        "--no-shrink", action="store_true", help="print failures as they were drawn"
-    )
+    parser.add_argument("--no-shrink", action="store_true", help="do not shrink failing scripts")
     return parser.parse_args()
 
 

@@ -1,4 +1,4 @@
-"""Draws the features of a run, and then its steps one by one from what exists at that moment."""
+"""Chooses the features of a run at random, and generates each step from the current state."""
 
 import random
 from collections.abc import Callable, Iterator
@@ -37,7 +37,7 @@ def draw_features(source: random.Random) -> frozenset[str]:
 
 
 class Drawing:
-    """Draws short activities, such as "two people edit one file", that the features allow."""
+    """Generates short activities, such as "two people edit one file", that the features allow."""
 
     def __init__(self, world: World, source: random.Random) -> None:
         self._world, self._source = world, source
@@ -115,7 +115,7 @@ class Drawing:
         return f"{self._directory()}/{self._source.choice(_NAMES)}"
 
     def _existing(self, who: str, *kinds: str) -> str:
-        """Choose a path, most often one that is related to the one chosen last."""
+        """Choose an existing path, preferring paths related to the previous choice."""
         paths = sorted(
             path
             for path, leaf in self._tree_of(who).tree.items()
@@ -145,7 +145,7 @@ class Drawing:
         return ["save", who, path, *([self._source.choice(styles[who])] if who in styles else [])]
 
     def _age(self) -> str:
-        """Choose a mark: most often the last one."""
+        """Choose a restore point, preferring the latest."""
         return str(0 if self._chance(0.6) else self._source.randrange(len(self._world.marks)))
 
     def _maybe_sync(self, who: str, share: float = 0.6) -> Iterator[Step]:
@@ -245,7 +245,7 @@ class Drawing:
         yield from self._sync()
 
     def _delete_many(self) -> Iterator[Step]:
-        """Delete a directory on one side, and go on using it while the guard holds."""
+        """Delete a directory on one side, and keep using it while the deletions are held."""
         laptop, directory = self._laptop(), self._directory()
         yield from (self._save(laptop, f"{directory}/{name}") for name in _NAMES[:2])
         yield ["sync", laptop]
@@ -309,7 +309,7 @@ class Drawing:
         yield from (["sync", reader], ["timeline", reader, directory])
 
     def _start_afresh(self) -> Iterator[Step]:
-        """Let a laptop miss a deletion or rename, and then lose what it knew of the server."""
+        """Let a laptop miss a deletion or rename, and then lose its synced state."""
         laptop = self._laptop()
         yield ["sleep", laptop]
         verb = self._source.choice(

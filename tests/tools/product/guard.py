@@ -1,4 +1,4 @@
-"""Checks of the mass-deletion guard: when it must hold, when it must not, and what it reports."""
+"""Checks when the mass-deletion guard holds deletions, and that its reports are correct."""
 
 import re
 from typing import Final
@@ -17,7 +17,7 @@ _COUNTED_AFRESH: Final = re.compile(r"(\d+) of \d+ files in this folder were del
 
 
 def vanished(before: Seen, after: Seen) -> set[Placed]:
-    """Return the files of one tree that the other has neither at their path nor at another."""
+    """Return the files in ``before`` whose path and content are both missing from ``after``."""
     contents = hashes_of(versions_in(after))
     files = versions_in(Seen(before.tree, {}, []))
     return {one for one in files if one[0] not in contents and one[1] not in after.tree}
@@ -31,7 +31,7 @@ def pending_deletions(world: World, laptop: Laptop) -> dict[str, set[Placed]]:
 
 
 def record_hold(world: World, laptop: Laptop, *, is_released: bool = False) -> None:
-    """Record that the guard holds. It must not ask again for what someone has confirmed.
+    """Record held deletions. The guard must not hold deletions that were already confirmed.
 
     With ``is_released``, the status may still show a hold that was released a moment ago.
     """
@@ -53,7 +53,7 @@ def record_hold(world: World, laptop: Laptop, *, is_released: bool = False) -> N
 
 
 def require_within_limit(world: World, laptop: Laptop, disk: Seen, server: Seen) -> None:
-    """Require that a sync that asked nobody has deleted no more on either side than its limit."""
+    """Require that an unconfirmed sync stayed within its deletion limit on both sides."""
     here, there = vanished(disk, laptop.tree()), vanished(server, world.trees[laptop.node])
     limit = laptop.limit(len(disk.tree | server.tree))
     if laptop.max_delete == DEFAULT_LIMIT:

@@ -1,4 +1,4 @@
-"""Steps that return to the past or remove it, each with the check of its reported result."""
+"""Steps that restore or purge version history. Each step checks its reported result."""
 
 import time
 from collections.abc import Iterable
@@ -22,7 +22,7 @@ from tests.tools.product.world import Mark, World
 
 
 def mark(world: World) -> None:
-    """Record the tree, and let the current second end: commands take times in whole seconds."""
+    """Record a restore point and wait for the next second, since commands take whole seconds."""
     if not world.site.is_cut:
         second = int(time.time())
         tree = world.trees[world.site.nodes[0]]
@@ -62,7 +62,7 @@ def restore(world: World, route: Route, path: str, age: str = "0") -> None:
 
 
 def recoverable(world: World, versions: set[Placed], left_out: Iterable[str] = ()) -> set[Placed]:
-    """Leave out paths that were reported as not restored, and those whose past was purged."""
+    """Exclude paths that were reported as not restored or whose history was purged."""
     paths = [*left_out, *(one for feature, one in world.history if feature == "purge")]
     return {one for one in versions if not any(is_within(one[1], path) for path in paths)}
 
@@ -77,7 +77,7 @@ def record_restore(world: World, path: str, old: set[Placed], new: set[Placed]) 
 
 
 def purge(world: World, route: Route, path: str, what: str = "all") -> None:
-    """Purge a file; with ``old-versions``, only its past."""
+    """Purge a file; with ``old-versions``, only its version history."""
     before, is_past_only = world.trees[route.node], what == "old-versions"
     if kind_at(before, path) != "file" or (world.site.is_cut and is_past_only):
         return
@@ -109,7 +109,7 @@ def _record_deletion(world: World, path: str, versions: set[Placed]) -> None:
 
 
 def _record_purge(world: World, path: str, kept: set[Placed], *, is_reported_done: bool) -> None:
-    """Tell the model that the versions of a path are gone from all nodes, except ``kept``."""
+    """Record in the model that the versions of a path are gone from all nodes, except ``kept``."""
     model, site = world.model, world.site
     model.purged |= {one for one in model.acknowledged if is_within(one[1], path)} - kept
     world.history.add(("purge", path))
@@ -133,7 +133,7 @@ def _record_purge(world: World, path: str, kept: set[Placed], *, is_reported_don
 
 
 def convert(world: World) -> None:
-    """Make a directory private. Its files must be readable there, and plaintext nowhere."""
+    """Make a directory private. Its files must stay readable, and no plaintext may remain."""
     site, path = world.site, f"{TOP}/{VAULT}"
     before = world.trees[site.nodes[0]]
     if kind_at(before, VAULT) != "folder" or site.is_cut:
@@ -162,7 +162,7 @@ def convert(world: World) -> None:
 
 
 def replace_nodes(world: World) -> None:
-    """Move to a new node, which ends a run: the old ones leave, and are switched off."""
+    """Replace all nodes with a new one, which ends the run. The old nodes leave and stop."""
     site = world.site
     for laptop in world.laptops.values():
         laptop.close()

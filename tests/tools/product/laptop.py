@@ -78,7 +78,7 @@ class Laptop:
     # The disk
 
     def tree(self, server: Seen | None = None) -> Seen:
-        """Return the disk. A name like a conflict copy's is a file if the server has that file."""
+        """Return the local tree. A conflict copy name counts as a file if the server has it."""
         return look(self.folder, server.tree if server else ())
 
     def mode_of(self, path: str) -> str | None:
@@ -160,7 +160,7 @@ class Laptop:
     # The client
 
     def limit(self, known: int) -> int:
-        """Return how many of that many files a sync may delete without asking."""
+        """Return the maximum number of unconfirmed deletions for a folder of the given size."""
         return max(10, known // 2) if self.max_delete == DEFAULT_LIMIT else int(self.max_delete)
 
     def _command(self, max_delete: str) -> list[str]:
@@ -211,7 +211,7 @@ class Laptop:
 
     @contextmanager
     def stopped(self) -> Iterator[None]:
-        """End the watching client, and start a new one afterwards."""
+        """Stop the watching client for the duration of the block, then start a new one."""
         was_watching, self.is_asleep = bool(self.watcher), False
         self.close()
         yield

@@ -95,7 +95,7 @@ def sleep(_: World, laptop: Laptop) -> None:
 
 
 def diary(world: World, laptop: Laptop, name: str) -> None:
-    """Write a page in a private folder that lies inside the synced one, and sync that."""
+    """Write a page in the private folder inside the synced folder, and sync the page."""
     if "private" not in world.features or laptop is not diary_laptop(world):
         return
     folder, url = laptop.folder / PRIVATE_NAME, f"{laptop.node.url}/{PRIVATE_NAME}"
@@ -115,7 +115,7 @@ def diary(world: World, laptop: Laptop, name: str) -> None:
 
 
 def diary_laptop(world: World) -> Laptop:
-    """Return the laptop with the private folder; which one varies with the other features."""
+    """Return the laptop with the private folder, which depends on the run's features."""
     return world.laptops["cy" if "cy" in world.laptops and len(world.features) % 2 else "ada"]
 
 

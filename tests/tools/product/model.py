@@ -1,7 +1,7 @@
-"""The model of the whole-product test: what people did, and what must follow from it.
+"""The model of the whole-product test: the users' actions and the expected results.
 
-The model never calls the product. It is told what each actor wrote, read and removed, and it is
-shown what the servers and disks contain.
+The model never calls the product. The steps report to it what each actor wrote, read and removed,
+and what the servers and disks contain.
 """
 
 import random
@@ -87,7 +87,7 @@ class Contents:
 
 @dataclass
 class Link:
-    """A public link, and where the file or directory that it shares may be by now.
+    """A public link, and the possible current paths of the shared file or directory.
 
     Attributes:
         paths: One path as long as the history is unambiguous, none after a deletion, and several
@@ -132,7 +132,7 @@ class Link:
 
 @dataclass
 class Model:
-    """What must exist, and what must stay secret.
+    """The expected state: the versions that must exist and the contents that must stay secret.
 
     Attributes:
         required: Acknowledged versions that no writer who had read them has replaced or deleted.
@@ -140,7 +140,7 @@ class Model:
             have them.
         paths_of: All server paths that each content has had.
         acknowledged: All versions that a server has shown.
-        purged: Those of them that a purge has removed from the history.
+        purged: Acknowledged versions that a purge has removed from the history.
         confirmed: Versions whose deletion someone has confirmed.
         changed_at: The number of the last step that changed each path on a server.
         modes: For each file whose mode was changed, its content and the mode that all its copies
@@ -159,7 +159,7 @@ class Model:
     modes: dict[str, tuple[str, str]] = field(default_factory=dict)
 
     def observe(self, server: Seen) -> None:
-        """Record what a server shows."""
+        """Record the current tree of a server."""
         # A file that is only named like a conflict copy has its history under that name.
         files = {(leaf.content, path) for path, leaf in server.tree.items() if leaf.kind == "file"}
         sides = versions_in(Seen({}, server.copies, []))
@@ -180,7 +180,7 @@ class Model:
         self.required = self.required - {*old} | {*new}
 
     def edited(self, version: Placed) -> None:
-        """Record an edit, which must not open a file that ``chmod 600`` has closed."""
+        """Record an edit, which must not widen the mode of a file after ``chmod 600``."""
         content, path = version
         if path in self.modes and self.modes[path][1] == "600":
             self.modes[path] = content, "600"

@@ -1,4 +1,4 @@
-"""Steps that look at the past or return to it from inside a laptop's folder."""
+"""Steps that list or restore earlier versions from inside a laptop's synced folder."""
 
 import itertools
 import json
@@ -163,7 +163,7 @@ def roll_back_diary(world: World, laptop: Laptop, name: str, age: str = "0") -> 
 
 
 def list_past(world: World, laptop: Laptop, path: str, age: str = "0") -> None:
-    """Run ``ls --at`` in a directory. It must list the files of that time, as the key may."""
+    """Run ``ls --at`` in a directory. It must list that time's files that the key can see."""
     path = path.strip(".")
     if (mark := _mark_for(world, laptop, path, age)) is None:
         return

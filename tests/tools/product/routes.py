@@ -1,7 +1,7 @@
 """The routes by which someone changes a server directly: HTTP, console, library and commands.
 
-All routes have the same methods, which take absolute server paths. A method that returns has
-been told of success. A refusal raises `RefusedError`.
+All routes have the same methods, which take absolute server paths. A method returns if the product
+reported success. A rejected action raises `RefusedError`.
 """
 
 import json
@@ -25,7 +25,7 @@ _MANAGING: Final = frozenset({"resolve", "restore", "share"})
 
 
 class RefusedError(Exception):
-    """The product refused an action, and said so."""
+    """The product rejected an action with an error."""
 
 
 def accepted(response: httpx.Response) -> httpx.Response:
@@ -52,11 +52,11 @@ class Read(NamedTuple):
 
 
 class Route:
-    """One person who uses one route.
+    """The base class for a user who changes a server through one interface.
 
     Attributes:
         verbs: The steps that this route offers.
-        sends_base: Whether a save tells which version was edited. Otherwise the person reads the
+        sends_base: Whether a save states which version was edited. Otherwise the person reads the
             file immediately before each save, because the save replaces whatever is there.
         confirms: Whether a deletion counts as confirmed, so that no laptop asks again.
         opened: For each open file, the ETag and the hashes of all contents that were read there.
@@ -213,7 +213,7 @@ def _refusing(call: Callable[..., Any], *arguments: object, **how: object) -> An
 
 
 class Commands(Route):
-    """A person at a shell."""
+    """A user who runs ``aeorsync`` commands."""
 
     name = "commands"
     verbs = _COMMON - {"open"} | _MANAGING | {"purge", "fork-save"}
@@ -273,7 +273,7 @@ class Commands(Route):
 
 
 class LocalPaths(Commands):
-    """A person at a shell in a laptop's synced folder, who types paths as they are there."""
+    """A user who runs commands inside a laptop's synced folder, with local paths."""
 
     name = "local"
     verbs = Commands.verbs - {"restore"}  # `recovery_steps` has that, as it changes the disk too

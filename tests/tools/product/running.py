@@ -4,9 +4,9 @@ convergence   A client that reports "in sync" has the server's files on its disk
 secrecy       Ignored, private, denied, unshared and purged content stays where it belongs.
 no loss       Acknowledged content is current, in a conflict, or replaced by someone who read it.
               Until it is purged, it can be read from the history, also after nodes have left.
-truth         What a request or command reports as done is so, and nothing else has changed.
+truth         Every change that is reported as done has happened, and nothing else has changed.
 
-`drawing` draws the steps. `syncing` and the modules named `*_steps` perform them and update the
+`drawing` generates the steps. `syncing` and the `*_steps` modules perform them and update the
 `model`. After every step, `world` compares the model with the nodes, the disks and the links.
 """
 
@@ -63,7 +63,7 @@ class Result:
 def run_seed(
     base: Path, seed: int, length: int = LENGTH, features: frozenset[str] = frozenset()
 ) -> Result:
-    """Draw and run a script in a new directory. Without ``features``, they are drawn too."""
+    """Generate and run a script in a new directory. ``features`` defaults to a random set."""
     source = random.Random(seed)
     features = features or draw_features(source)
     return _run(base, features, lambda it: itertools.islice(Drawing(it, source).steps(), length))
@@ -142,7 +142,7 @@ def _finish(world: World) -> None:
 
 
 def _check_the_past(world: World) -> None:
-    """Every acknowledged version is kept for an hour, even if the nodes that took it leave."""
+    """Every acknowledged version is kept for an hour, even if the nodes that stored it leave."""
     _require_searchable(world, world.trees[world.site.nodes[0]])
     if "new-node" in world.features:
         history_steps.replace_nodes(world)

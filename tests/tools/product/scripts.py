@@ -2,7 +2,7 @@
 
 A script names the features that are switched on, and lists steps. A step is a verb, the actor who
 performs it, and arguments. Paths are relative to the synced directory. A step whose precondition
-does not hold is skipped, so every part of a script is a script too.
+does not hold is skipped, so every subset of a script is also a valid script.
 
     features: ignore-rules renames
     project ada a

@@ -1,4 +1,4 @@
-"""Steps that change a server directly, each with the check that its reported result is true."""
+"""Steps that change a server directly. Each step checks its reported result."""
 
 from contextlib import suppress
 from typing import Final
@@ -187,7 +187,7 @@ def resolve(world: World, route: Route, path: str, _keep: str = "file") -> None:
 
 
 def probe(world: World, route: Route) -> None:
-    """Read what this route's key must not: denied files, also through symlinks, and the diary."""
+    """Try to read the private folder and denied files, directly and through symlinks."""
     tree = world.trees[route.node].tree
     denied = [one for one, leaf in tree.items() if leaf.kind == "file" and is_within(one, DENIED)]
     links = [one for one, leaf in tree.items() if leaf.kind == "link"]

@@ -1,4 +1,4 @@
-"""The nodes of one run of the whole-product test, and the people who run commands against them."""
+"""The nodes of one run of the whole-product test, and the accounts that run commands on them."""
 
 import json
 import os

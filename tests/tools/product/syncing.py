@@ -1,4 +1,4 @@
-"""Syncs a laptop, checks convergence, and tells the model what the sync has uploaded."""
+"""Syncs a laptop, checks convergence, and records the uploads in the model."""
 
 import time
 from collections.abc import Callable, Collection
@@ -92,7 +92,7 @@ def record_partial_sync(world: World, laptop: Laptop, path: str) -> None:
 
 
 def _judge(world: World, laptop: Laptop, run: Callable[[World, Laptop], Outcome]) -> Outcome:
-    """Run the client, and tell the model what it has uploaded."""
+    """Run the client, and record its uploads in the model."""
     model = world.model
     new, server_before, disk_before = laptop.unsent, world.trees[laptop.node], laptop.tree()
     model.uploaded_again(laptop.syncable(new))
@@ -131,7 +131,7 @@ def _judge(world: World, laptop: Laptop, run: Callable[[World, Laptop], Outcome]
 
 
 def _announced_uploads(world: World, laptop: Laptop, created: set[Placed]) -> set[str]:
-    """Return the contents that a client without records has uploaded again, and said so.
+    """Return the contents that a client without records has reported as uploaded again.
 
     The manual states both cases ("Starting afresh"): purged files, which the server cannot
     recognize, and ``--direction push`` into a server that has lost most files. It also states that

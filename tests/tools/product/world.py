@@ -62,11 +62,11 @@ class Mark:
 
 
 class World:
-    """Real nodes, laptops and routes, beside the model of what they must contain.
+    """The real nodes, laptops and routes of a run, and the model of their expected content.
 
     Attributes:
-        trees: What each node showed when it was last observed.
-        past_trees: Everything that the first node has shown, in order.
+        trees: The tree of each node when it was last observed.
+        past_trees: All observed trees of the first node, in order.
         marks: The moments that were recorded for restores, the latest last.
         diary: The files that the private folder must have, by name.
         converted: The versions that ``private convert`` has encrypted, which laptops must delete.
@@ -149,7 +149,7 @@ class World:
     # Coverage
 
     def cover(self, route: str, paths: Iterable[str], *features: str) -> None:
-        """Count the given features, and those that apply to the paths, as met by a route."""
+        """Record that a route exercised these features and those that apply to the paths."""
         met = {*features}.union(*map(self._features_at, paths))
         self.covered |= {(route, feature) for feature in met}
 
@@ -187,7 +187,7 @@ class World:
         self.model.follow_renames(tree)
 
     def check_history(self, node: NodeProcess, versions: Iterable[Placed]) -> None:
-        """Each of these versions, which a node has acknowledged, can still be read through it."""
+        """Require that these acknowledged versions can still be read through the node."""
         if lost := {one for one in versions if not self.site.can_read(node, *one)}:
             detail = self.model.contents.describe(lost)
             raise InvariantError("no loss", "a version is not in the history", detail)
