@@ -184,8 +184,8 @@ def _require_holders_reachable(node: Node) -> None:
                 names = node.member.node_names()
                 holder_names = ", ".join(names.get(one) or f"node {one}" for one in holders)
                 raise UnavailableError(
-                    f"{from_key(key)} is stored on {holder_names}, which cannot be reached; nothing "
-                    "was sent. Try again when it is back"
+                    f"{from_key(key)} is stored on {holder_names}, which cannot be reached; "
+                    "nothing was sent. Try again when it is back online"
                 )
 
 
