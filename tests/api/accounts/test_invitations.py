@@ -54,13 +54,13 @@ class Guest:
                 base64.b64decode(self.hello.json()["message"])
             )
 
-    def take(self, said: bytes = b'{"name": "laptop"}') -> httpx.Response:
+    def redeem(self, said: bytes = b'{"name": "laptop"}') -> httpx.Response:
         sealed = base64.b64encode(self.secret.encrypt(said)).decode()
         body = {"exchange": self.hello.json()["exchange"], "sealed": sealed}
         return self.call("POST", f"{self.place}/take", json=body, token="")
 
     def come(self, *said: bytes) -> dict[str, Any]:
-        sealed = self.take(*said).raise_for_status().json()["sealed"]
+        sealed = self.redeem(*said).raise_for_status().json()["sealed"]
         return json.loads(self.secret.decrypt(base64.b64decode(sealed)))
 
 
@@ -107,17 +107,17 @@ def test_a_code_works_once_and_the_same_request_again_gets_the_same_key(call: Br
     text = invite(call, path="/notes")["code"]
     first, late = Guest(call, text), Guest(call, text)
     assert first.come()["key"] == first.come()["key"]
-    for reply in (late.take(), Guest(call, text).hello):
+    for reply in (late.redeem(), Guest(call, text).hello):
         assert (reply.status_code, reply.json()["tries_left"]) == (401, 0)
     call.here.wait(RETRY_WINDOW_S * 1000)
-    assert first.take().status_code == 401
+    assert first.redeem().status_code == 401
     assert [one["label"] for one in call.json("GET", "/auth/keys")] == ["laptop"]
 
 
 def test_three_wrong_codes_cancel_an_invitation_and_retries_count_once(call: Browser) -> None:
     text = invite(call, path="/notes")["code"]
     guests = (Guest(call, wrong(text)) for _ in range(MAX_WRONG_ATTEMPTS))
-    left = [guest.take().json()["tries_left"] for guest in guests for _ in range(2)]
+    left = [guest.redeem().json()["tries_left"] for guest in guests for _ in range(2)]
     assert left == [2, 2, 1, 1, 0, 0]
     assert Guest(call, text).hello.status_code == 401
     assert call.json("GET", f"/invitations/{text[0]}")["state"] == "ended"
@@ -130,11 +130,11 @@ def test_code_expires_after_15_minutes_or_when_its_key_is_revoked(
     key, record = call.here.make_key()
     revoked, made = invite(call, key, path="/notes"), invite(call, path="/notes")
     call("DELETE", f"/auth/keys/admin/{record.key_id}")
-    assert Guest(call, revoked["code"]).take().status_code == 401
+    assert Guest(call, revoked["code"]).redeem().status_code == 401
     assert abs(made["expires_at"] - call.here.node.wall.now_ms() - LIFETIME_S * 1000) < 1000
     guest = Guest(call, made["code"])
     call.here.wait(LIFETIME_S * 1000)
-    assert guest.take().status_code == 401
+    assert guest.redeem().status_code == 401
 
 
 def test_another_node_says_that_it_has_no_such_code(common: Browser) -> None:
@@ -173,7 +173,7 @@ def test_a_node_gets_a_root_token_that_leaves_no_key_behind(call: Browser) -> No
     made = invite(call, key, is_for_node=True)
     join = f"aeorsync start --join http://nas:6830 --join-token {made['code']}"
     assert (made["command"], made["path"]) == (join, None)
-    assert Guest(call, made["code"]).take().status_code == 409
+    assert Guest(call, made["code"]).redeem().status_code == 409
     before = call.json("GET", "/auth/keys")
     got = Guest(call, made["code"]).come(NODE)
     assert call.json("GET", "/auth/keys") == before
@@ -188,7 +188,7 @@ def test_folder_code_and_node_code_are_not_interchangeable(
     call: Browser,
 ) -> None:
     text = invite(call, path="/")["code"]
-    assert Guest(call, text).take(NODE).status_code == 409
+    assert Guest(call, text).redeem(NODE).status_code == 409
     assert Guest(call, text).come()["label"] == "laptop"
     text = invite(call, is_for_node=True)["code"]
     assert call.status("POST", "/console/session", json={"key": text}, token="") == 409
@@ -233,7 +233,7 @@ def test_too_many_exchanges_for_one_code_evict_the_oldest(call: Browser) -> None
     text = invite(call, path="/notes")["code"]
     with patch("aeorsync.api.state.invitations._MAX_EXCHANGES", 2):
         oldest, second, _ = (Guest(call, text) for _ in range(3))
-    assert (oldest.take().json()["code"], second.come()["label"]) == (
+    assert (oldest.redeem().json()["code"], second.come()["label"]) == (
         "STALE",
         "laptop",
     )
