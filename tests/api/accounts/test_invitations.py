@@ -59,14 +59,14 @@ class Guest:
         body = {"exchange": self.hello.json()["exchange"], "sealed": sealed}
         return self.call("POST", f"{self.place}/take", json=body, token="")
 
-    def come(self, *said: bytes) -> dict[str, Any]:
+    def accept_invitation(self, *said: bytes) -> dict[str, Any]:
         sealed = self.redeem(*said).raise_for_status().json()["sealed"]
         return json.loads(self.secret.decrypt(base64.b64decode(sealed)))
 
 
 def come(call: Browser, token: str | None = None, **body: Any) -> dict[str, Any]:
     """Create and accept an invitation, and return what the invited machine receives."""
-    return Guest(call, invite(call, token, **body)["code"]).come()
+    return Guest(call, invite(call, token, **body)["code"]).accept_invitation()
 
 
 def test_a_code_becomes_a_key_for_its_folder_and_nothing_else(call: Browser) -> None:
@@ -74,7 +74,7 @@ def test_a_code_becomes_a_key_for_its_folder_and_nothing_else(call: Browser) -> 
     made = invite(call, path="/notes")
     assert made["command"] == f"aeorsync accept nas {made['code']} ~/notes"
     assert (made["path"], made["url"]) == ("/notes", "http://nas:6830")
-    got = Guest(call, made["code"]).come()
+    got = Guest(call, made["code"]).accept_invitation()
     assert (got["label"], got["path"], got["may_write"]) == ("laptop", "/notes", True)
     assert (got["cluster"], len(fingerprint(got["authority"]))) == (call.here.node.cluster, 64)
     key = got["key"]
@@ -106,7 +106,7 @@ def test_invited_machine_learns_the_effective_permissions_of_its_key(
 def test_a_code_works_once_and_the_same_request_again_gets_the_same_key(call: Browser) -> None:
     text = invite(call, path="/notes")["code"]
     first, late = Guest(call, text), Guest(call, text)
-    assert first.come()["key"] == first.come()["key"]
+    assert first.accept_invitation()["key"] == first.accept_invitation()["key"]
     for reply in (late.redeem(), Guest(call, text).hello):
         assert (reply.status_code, reply.json()["tries_left"]) == (401, 0)
     call.here.wait(RETRY_WINDOW_S * 1000)
@@ -144,7 +144,7 @@ def test_another_node_says_that_it_has_no_such_code(common: Browser) -> None:
 
 def test_machines_of_one_name_get_keys_of_different_names(call: Browser) -> None:
     assert [come(call, path="/")["label"] for _ in range(3)] == ["laptop", "laptop 2", "laptop 3"]
-    assert Guest(call, invite(call)["code"]).come(b'{"name": "\\u001b[2J "}')["label"] == "[2J"
+    assert Guest(call, invite(call)["code"]).accept_invitation(b'{"name": "\\u001b[2J "}')["label"] == "[2J"
 
 
 def test_machine_label_reveals_no_key_hidden_from_the_inviter(call: Browser) -> None:
@@ -175,7 +175,7 @@ def test_a_node_gets_a_root_token_that_leaves_no_key_behind(call: Browser) -> No
     assert (made["command"], made["path"]) == (join, None)
     assert Guest(call, made["code"]).redeem().status_code == 409
     before = call.json("GET", "/auth/keys")
-    got = Guest(call, made["code"]).come(NODE)
+    got = Guest(call, made["code"]).accept_invitation(NODE)
     assert call.json("GET", "/auth/keys") == before
     assert call.status("GET", "/auth/keys/admin", token=got["key"]) == 200
     told = call.json("GET", f"/invitations/{made['code'][0]}")
@@ -189,7 +189,7 @@ def test_folder_code_and_node_code_are_not_interchangeable(
 ) -> None:
     text = invite(call, path="/")["code"]
     assert Guest(call, text).redeem(NODE).status_code == 409
-    assert Guest(call, text).come()["label"] == "laptop"
+    assert Guest(call, text).accept_invitation()["label"] == "laptop"
     text = invite(call, is_for_node=True)["code"]
     assert call.status("POST", "/console/session", json={"key": text}, token="") == 409
 
@@ -200,7 +200,7 @@ def test_only_the_inviter_sees_who_accepted_an_invitation(call: Browser) -> None
     state = {"state": "open", "label": None, "key_id": None, "tries_left": MAX_WRONG_ATTEMPTS}
     assert call.json("GET", guest.place, token=key) == state
     assert call.status("GET", guest.place, token=other) == 404
-    got, told = guest.come(), call.json("GET", guest.place, token=key)
+    got, told = guest.accept_invitation(), call.json("GET", guest.place, token=key)
     assert (told["state"], told["label"], told["key_id"]) == ("used", "laptop", got["key_id"])
 
 
@@ -233,7 +233,7 @@ def test_too_many_exchanges_for_one_code_evict_the_oldest(call: Browser) -> None
     text = invite(call, path="/notes")["code"]
     with patch("aeorsync.api.state.invitations._MAX_EXCHANGES", 2):
         oldest, second, _ = (Guest(call, text) for _ in range(3))
-    assert (oldest.redeem().json()["code"], second.come()["label"]) == (
+    assert (oldest.redeem().json()["code"], second.accept_invitation()["label"]) == (
         "STALE",
         "laptop",
     )
@@ -243,7 +243,7 @@ def test_too_many_codes_of_one_key_evict_only_its_own_oldest(call: Browser) -> N
     key, others = call.here.make_key()[0], invite(call, path="/")["code"]
     codes = [invite(call, key, path="/")["code"] for _ in range(MAX_CODES_PER_KEY + 1)]
     assert [text.partition("-")[0] for text in (others, codes[0], codes[-1])] == ["1", "2", "2"]
-    assert Guest(call, others).come()["label"] == "laptop"
+    assert Guest(call, others).accept_invitation()["label"] == "laptop"
 
 
 def test_invitations_are_refused_if_authentication_is_off(start: Start) -> None:
@@ -263,5 +263,5 @@ def test_invitation_stays_open_while_its_key_is_being_created(
         return await await_result(future)
 
     monkeypatch.setattr(invitations.blocking, "await_result", asked_first)
-    guest.come()
+    guest.accept_invitation()
     assert [told["state"] for told in meanwhile] == ["open"]
