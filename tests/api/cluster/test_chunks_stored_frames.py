@@ -37,7 +37,7 @@ class Giver:
 
     def __init__(self, repository: Repository, elsewhere: Collection[bytes] = ()) -> None:
         self.repository = repository
-        self.member = SimpleNamespace(content_fetcher=SimpleNamespace(fetch_chunks=self._bring))
+        self.member = SimpleNamespace(content_fetcher=SimpleNamespace(fetch_chunks=self._fetch_from_peers))
         self.elsewhere = elsewhere
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -46,7 +46,7 @@ class Giver:
         assert answer is not None
         await answer(scope, receive, send)
 
-    async def _bring(self, names: Collection[bytes], *_: object) -> bool:
+    async def _fetch_from_peers(self, names: Collection[bytes], *_: object) -> bool:
         found = [plain for plain in self.elsewhere if chunk_id(plain) in names]
         self.repository.store.put_chunks(
             [compress_chunk(chunk_id(plain), plain) for plain in found]
