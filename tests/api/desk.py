@@ -160,9 +160,9 @@ class Desk:
         fields: dict[str, str] | None = None,
     ) -> httpx.Response:
         """Send a request. For an event stream, return only the start of the response."""
-        return self.run(self._ask(method, url, bearer, data, body, fields or {}))
+        return self.run(self._send_request(method, url, bearer, data, body, fields or {}))
 
-    async def _ask(
+    async def _send_request(
         self, method: str, url: str, bearer: str, data: bytes, body: object, fields: dict[str, str]
     ) -> httpx.Response:
         parts = urlsplit(url)

@@ -194,7 +194,7 @@ class Walk:
                     name: text.encode("latin-1", "replace").decode("latin-1")
                     for name, text in request.fields.items()
                 }
-                return await self._desk._ask(
+                return await self._desk._send_request(
                     request.method, request.url, caller.bearer, request.body or b"", None, fields
                 )
 
