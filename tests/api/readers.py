@@ -62,7 +62,7 @@ class Tree:
     folders: set[str] = field(default_factory=set)
 
     @classmethod
-    def of(cls, repository: Repository, *, system: bool) -> "Tree":
+    def from_repository(cls, repository: Repository, *, system: bool) -> "Tree":
         """Build the tree of all live entries."""
         tree = cls()
         with repository.view() as view:

@@ -62,7 +62,7 @@ def test_json_pages_lead_every_reader_to_the_tree(
     repository, sieve = memory_repository(), ReaderFilter(shows_system=system)
     with patch.object(limits, "MAX_PAGE", page), patch.object(feed, "MAX_ROWS_PER_PAGE", scan):
         for reader in read_along(history, repository, lambda: JsonReader(repository, sieve)):
-            assert reader.tree == Tree.of(repository, system=system)
+            assert reader.tree == Tree.from_repository(repository, system=system)
             assert reader.token == repository.head.root.hex()
     repository.close()
 
