@@ -48,7 +48,7 @@ class Stream:
         self.seen.append(event)
         return event
 
-    async def of(self, kind: str | None) -> Event:
+    async def next_of_kind(self, kind: str | None) -> Event:
         """Return the next block of a kind, skipping all others."""
         while (event := await self.event()).kind != kind:
             pass

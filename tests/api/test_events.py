@@ -131,7 +131,7 @@ async def test_event_root_hash_matches_the_root_hash_of_a_diff(there: Served) ->
         async with there.listen(f"{EVENTS}?path_prefix=/d", token) as stream:
             for text in (b"1", b"2"):
                 write(there, "/d/a", data=text)
-                event = await stream.of(CREATED)
+                event = await stream.next_of_kind(CREATED)
                 answer = await there.call("POST", "/sync/diff", token, json={})
                 assert event.data["payload"]["root_hash"] == answer.json()["root_hash"]
 
@@ -193,7 +193,7 @@ async def test_large_event_is_split_into_resumable_lines_under_64_kb(there: Serv
             if len(found) < len(wanted):
                 # A client that disconnects here resumes with the remaining paths.
                 async with there.listen(f"{EVENTS}?last_event_id={event.mark}") as other:
-                    assert paths(await other.of(CREATED))[0] == wanted[len(found)]
+                    assert paths(await other.next_of_kind(CREATED))[0] == wanted[len(found)]
     assert found == wanted
 
 
@@ -202,11 +202,11 @@ async def test_heartbeats_carry_the_node_id_and_advance_the_event_id(
 ) -> None:
     monkeypatch.setattr(sse, "HEARTBEAT_INTERVAL_S", 0.05)
     async with there.listen(EVENTS) as stream:
-        clock = (await stream.of("heartbeat")).data["payload"]["clock"]
+        clock = (await stream.next_of_kind("heartbeat")).data["payload"]["clock"]
         assert (clock["node_id"], clock["intent_time"] <= clock["construct_time"]) == (7, True)
         write(there, "/a")
         await told(stream, 1)
-        assert (await stream.of("heartbeat")).mark == mark(there)
+        assert (await stream.next_of_kind("heartbeat")).mark == mark(there)
     async with there.listen(f"{EVENTS}?path_prefix=/q") as stream:
         write(there, "/b")
         while (await stream.event()).mark != mark(there):
@@ -256,7 +256,7 @@ async def test_filter_that_can_never_match_is_rejected_with_a_reason(there: Serv
 async def test_reconnecting_client_receives_missed_events(there: Served) -> None:
     async with there.listen(EVENTS) as stream:
         write(there, "/a")
-        last = (await stream.of(CREATED)).mark
+        last = (await stream.next_of_kind(CREATED)).mark
     assert last == mark(there)
     write(there, "/b")
     delete(there, "/a")
@@ -296,7 +296,7 @@ async def test_unknown_last_event_id_causes_a_reset(there: Served) -> None:
     for at, place in enumerate(places):
         query = f"events={CREATED}&path_prefix=/q&last_event_id={place}"
         async with there.listen(f"{EVENTS}?{query}") as stream:
-            assert (await stream.of("reset")).mark == mark(there), place
+            assert (await stream.next_of_kind("reset")).mark == mark(there), place
             write(there, f"/q/{at}")
             assert await told(stream, 1) == [(CREATED, [f"/q/{at}"])], place
 
@@ -322,7 +322,7 @@ async def test_gap_in_the_feed_causes_a_reset(there: Served) -> None:
     async with there.listen(EVENTS) as stream:
         with patch.object(there.repository, "changes", return_value=[]):
             write(there, "/c")
-            assert (await stream.of("reset")).mark == mark(there)
+            assert (await stream.next_of_kind("reset")).mark == mark(there)
 
 
 def test_last_parameter_replays_recent_events_with_their_timestamps(
@@ -592,7 +592,7 @@ async def test_sync_cycle_events_are_transient_and_do_not_advance_the_event_id(
         for stream in streams:
             await stream.event()
         node.sync_stats.publish("syncs_completed", SyncCompleted(2, "pull", 5, 1))
-        event = await everything.of("syncs_completed")
+        event = await everything.next_of_kind("syncs_completed")
         counts = {"operations_applied": 5, "conflicts_detected": 1}
         assert event.data["payload"] == {"peer_node_id": 2, "direction": "pull", **counts}
         assert event.id == seq

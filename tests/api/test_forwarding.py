@@ -102,7 +102,7 @@ async def test_event_stream_is_forwarded_and_ends_with_its_client(both: Pair) ->
         assert ((await stream.event()).kind, node.bus.listener_count) == ("server_ready", 1)
         assert (await both.client.put("/files/a.txt", content=b"a")).status_code == 201
         await node.leader.catch_up()  # `LeaderElection` does so at once
-        assert (await stream.of("entries_created")).data["payload"]["entries"]
+        assert (await stream.next_of_kind("entries_created")).data["payload"]["entries"]
     async with both.other.listen("/query", None, {"type": "file"}) as stream:
         assert (await stream.event()).data["payload"]["path"] == "/a.txt"
     await until(lambda: not node.bus.listener_count)

@@ -97,7 +97,7 @@ def test_restricted_key_gets_usable_aliases_for_snapshot_roots(call: Browser) ->
 
 # Events
 async def next_paths(stream: Stream) -> list[str]:
-    event = await stream.of("entries_created")
+    event = await stream.next_of_kind("entries_created")
     return [entry["path"] for entry in event.data["payload"]["entries"]]
 
 
@@ -122,7 +122,7 @@ async def test_event_ids_are_opaque_and_resumable(there: Served, key: str) -> No
         assert stream.seen[-1].data["event_id"] == stream.seen[-1].mark
     for foreign in ("0-1", f"{there.repository.head.seq}-1", "ab" * 48):
         async with there.listen(f"/system/events?last_event_id={foreign}", key) as stream:
-            await stream.of("reset")
+            await stream.next_of_kind("reset")
 
 
 async def test_only_root_receives_events_without_a_path(there: Served) -> None:

@@ -58,10 +58,10 @@ async def test_peer_receives_the_root_and_its_changes_but_no_echo(
         with closing(memory_repository(node=5)) as source:
             put(source, "/from5", b"1")
             pull(repository, source)
-        assert (await others.of("root")).data["seq"] == repository.head.seq
+        assert (await others.next_of_kind("root")).data["seq"] == repository.head.seq
         put(repository, "/ours", b"2")
         head = repository.head
-        assert (await theirs.of("root")).data == {"root_hash": head.root.hex(), "seq": head.seq}
+        assert (await theirs.next_of_kind("root")).data == {"root_hash": head.root.hex(), "seq": head.seq}
 
 
 async def test_changes_a_peer_pulls_itself_are_reported_with_the_next_heartbeat(
@@ -84,15 +84,15 @@ async def test_changes_a_peer_pulls_itself_are_reported_with_the_next_heartbeat(
         for name in "abc":
             put(source, f"/{name}", b"1")
             pull(node.repository, source)
-            assert (await others.of("root")).data["via"] == [5]
+            assert (await others.next_of_kind("root")).data["via"] == [5]
         head = node.repository.head
-        while (moved := (await soon.of("root")).data)["seq"] != head.seq:
+        while (moved := (await soon.next_of_kind("root")).data)["seq"] != head.seq:
             pass
         assert moved["via"] == [5]
         assert (moved["root_hash"], moved["graves_hash"]) == (head.root.hex(), head.graves.hex())
         # A local write is reported immediately.
         put(node.repository, "/ours", b"2")
-        assert "via" not in (await late.of("root")).data
+        assert "via" not in (await late.next_of_kind("root")).data
     source.close()
 
 
@@ -102,7 +102,7 @@ async def test_many_commits_are_one_event_and_a_stream_ends_with_its_node(there:
         for _ in range(2000):
             there.here.node.bus.publish(committed(0))
         put(there.repository, "/a", b"1")
-        while (await stream.of("root")).data["seq"] != there.repository.head.seq:
+        while (await stream.next_of_kind("root")).data["seq"] != there.repository.head.seq:
             pass
         there.here.node.bus.close()
         assert len(stream.seen + await stream.rest()) <= 3
@@ -115,7 +115,7 @@ async def test_stream_sends_heartbeats_with_the_node_clock(
 
     async with there.listen("/sync/events") as stream:
         for _ in range(2):
-            beat = await stream.of("heartbeat")
+            beat = await stream.next_of_kind("heartbeat")
             assert set(beat.data["clock"]) == {"intent_time", "construct_time", "node_id"}
             assert beat.data["clock"]["node_id"] == 7
 

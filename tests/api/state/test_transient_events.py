@@ -38,9 +38,9 @@ async def test_root_receives_import_events(there: Served) -> None:
 async def test_root_receives_metrics_with_each_heartbeat(there: Served) -> None:
 
     async with there.listen("/system/events") as stream:
-        told = await stream.of("metrics")
+        told = await stream.next_of_kind("metrics")
         assert told.data["payload"]["identity"]["node_id"] == 7
-        await stream.of("heartbeat")
+        await stream.next_of_kind("heartbeat")
 
 
 @pytest.mark.usefixtures("fast_beat")
