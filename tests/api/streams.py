@@ -54,7 +54,7 @@ class Stream:
             pass
         return event
 
-    async def rest(self) -> list[Event]:
+    async def read_remaining(self) -> list[Event]:
         """Read all remaining events. The stream must end before the timeout."""
         async with asyncio.timeout(PATIENCE_S):
             return [_parse(block) async for block in self._blocks]

@@ -408,10 +408,10 @@ async def test_stream_ends_when_the_client_disconnects_or_the_node_stops(there: 
     async with there.listen(EVENTS) as stream:
         await stream.event()
         bus.close()
-        assert await stream.rest() == []
+        assert await stream.read_remaining() == []
     await until(lambda: not bus.listener_count)
     async with there.listen(EVENTS) as stream:
-        assert len(await stream.rest()) == 1
+        assert len(await stream.read_remaining()) == 1
 
 
 async def test_a_stream_ends_when_its_user_is_deactivated(
@@ -424,7 +424,7 @@ async def test_a_stream_ends_when_its_user_is_deactivated(
         await asyncio.sleep(0.1)
         assert node.bus.listener_count
         await there.call("PATCH", f"/system/users/{user.user_id}", json={"is_active": False})
-        assert [event.kind for event in await stream.rest() if event.kind] == []
+        assert [event.kind for event in await stream.read_remaining() if event.kind] == []
     await until(lambda: not node.bus.listener_count)
 
 
@@ -449,7 +449,7 @@ async def test_stream_ends_when_its_token_expires_even_while_busy(
     ) as stream:
         await stream.event()
         there.here.wait(10_000_000)
-        await stream.rest()
+        await stream.read_remaining()
     noise.cancel()
 
 

@@ -144,7 +144,7 @@ async def test_stream_ends_as_soon_as_its_key_is_revoked_expires_or_changes_rule
         async with there.listen("/system/events", key) as stream:
             await stream.event()
             there.here.node.accounts.save(replace(record, **change)).result(30)
-            await stream.rest()
+            await stream.read_remaining()
 
 
 def test_conflict_event_is_omitted_for_a_folder_of_only_hidden_files() -> None:

@@ -105,7 +105,7 @@ async def test_many_commits_are_one_event_and_a_stream_ends_with_its_node(there:
         while (await stream.next_of_kind("root")).data["seq"] != there.repository.head.seq:
             pass
         there.here.node.bus.close()
-        assert len(stream.seen + await stream.rest()) <= 3
+        assert len(stream.seen + await stream.read_remaining()) <= 3
 
 
 async def test_stream_sends_heartbeats_with_the_node_clock(

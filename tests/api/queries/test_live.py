@@ -295,9 +295,9 @@ async def test_stream_ends_when_its_key_is_revoked_or_the_node_stops(
         await read_events(other, 1)
         gone = msgspec.structs.replace(record, is_revoked=True)
         await asyncio.wrap_future(here.node.accounts.save(gone))
-        assert [event.kind for event in await stream.rest()] == []
+        assert [event.kind for event in await stream.read_remaining()] == []
         here.node.bus.close()
-        assert [event.kind for event in await other.rest()] == []
+        assert [event.kind for event in await other.read_remaining()] == []
 
 
 @pytest.mark.parametrize(
