@@ -63,7 +63,7 @@ class Asker:
         self.post_ids = partial(self.post, headers={**fields, "Content-Type": IDS_TYPE})
         self.cursor: str | None = None
 
-    def news(self) -> set[bytes]:
+    def changed_keys(self) -> set[bytes]:
         """Return the keys of the files in folders that changed since the last request."""
         reply = self.post("/sync/diff", json={"cursor": self.cursor, "knowledge": True})
         self.header, items, self.end = read_frames(reply.content)
@@ -93,28 +93,28 @@ def test_restricted_peer_receives_only_its_sync_paths(call: Browser) -> None:
     edge, other = Asker(call, EDGE), Asker(call, OTHER)
     put_many(call.repository, ["/public/a", "/private/a", "/private/gone"])
     call.json("DELETE", "/files/private/gone")
-    assert edge.news() == {b"public\0a"}
+    assert edge.changed_keys() == {b"public\0a"}
     assert (edge.header.sync_paths, edge.end.knowledge) == (("/public/**",), None)
-    assert other.news() == {b"public\0a", b"private\0a", b"private\0gone"}
+    assert other.changed_keys() == {b"public\0a", b"private\0a", b"private\0gone"}
     assert other.header.sync_paths is None
     put(call.repository, "/private/b", b"1")
-    assert edge.news() == set()
+    assert edge.changed_keys() == set()
 
 
 def test_widening_sync_paths_sends_the_newly_included_files(call: Browser) -> None:
     edge, member = Asker(call, EDGE), call.here.node.member
     member.change()
     put_many(call.repository, ["/a/1", "/b/1"])
-    assert edge.news() == {b"a\x001", b"b\x001"}
+    assert edge.changed_keys() == {b"a\x001", b"b\x001"}
     member.change("/a/**")
     put_many(call.repository, ["/a/2", "/b/2"])
     # Narrowing the sync paths needs no full listing.
-    assert edge.news() == {b"a\x002"}
+    assert edge.changed_keys() == {b"a\x002"}
     member.change("/a/**", "/b/**")
-    assert b"b\x002" in edge.news()
-    assert edge.news() == set()
+    assert b"b\x002" in edge.changed_keys()
+    assert edge.changed_keys() == set()
     member.change()
-    assert b"b\x002" in edge.news()
+    assert b"b\x002" in edge.changed_keys()
 
 
 def test_restricted_peer_cannot_fetch_chunks_outside_its_sync_paths(call: Browser) -> None:
@@ -126,7 +126,7 @@ def test_restricted_peer_cannot_fetch_chunks_outside_its_sync_paths(call: Browse
     assert other.chunks(public, private) == {public, private}
     # A chunk from a recent diff can be fetched although its file has been replaced.
     put(call.repository, "/public/b", b"short-lived")
-    edge.news()
+    edge.changed_keys()
     put(call.repository, "/public/b", b"2")
     assert edge.chunks(chunk_id(b"short-lived"))
 
@@ -158,5 +158,5 @@ def test_restricted_peer_gets_no_tree_nodes_snapshots_or_forks(call: Browser) ->
     kept = {b".aeordb-system\0snapshots", b".aeordb-system\0forks"}
     for asker, status, sees in ((Asker(call, EDGE), 404, False), (Asker(call, OTHER), 200, True)):
         assert asker.post_ids("/sync/nodes", content=b"").status_code == status
-        asker.news()
+        asker.changed_keys()
         assert bool(kept & {key.rpartition(b"\0")[0] for key in asker.keys}) is sees
