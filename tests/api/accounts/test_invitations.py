@@ -35,7 +35,7 @@ def invite(call: Browser, token: str | None = None, **body: Any) -> dict[str, An
     return reply.json()
 
 
-def wrong(text: str) -> str:
+def wrong_code(text: str) -> str:
     """Return a different code with the same number."""
     return f"{text.partition('-')[0]}-{'zoo-zoo' if not text.endswith('zoo-zoo') else 'zoo-zone'}"
 
@@ -116,7 +116,7 @@ def test_a_code_works_once_and_the_same_request_again_gets_the_same_key(call: Br
 
 def test_three_wrong_codes_cancel_an_invitation_and_retries_count_once(call: Browser) -> None:
     text = invite(call, path="/notes")["code"]
-    guests = (Guest(call, wrong(text)) for _ in range(MAX_WRONG_ATTEMPTS))
+    guests = (Guest(call, wrong_code(text)) for _ in range(MAX_WRONG_ATTEMPTS))
     left = [guest.redeem().json()["tries_left"] for guest in guests for _ in range(2)]
     assert left == [2, 2, 1, 1, 0, 0]
     assert Guest(call, text).hello.status_code == 401
@@ -207,7 +207,7 @@ def test_only_the_inviter_sees_who_accepted_an_invitation(call: Browser) -> None
 @pytest.mark.parametrize("field", ["key", "link"])
 def test_a_code_signs_a_browser_in_once(call: Browser, field: str) -> None:
     text = invite(call, path="/notes")["code"]
-    for typed, status in ((wrong(text), 401), ("1-rivr-lamp", 400), (text, 200), (text, 401)):
+    for typed, status in ((wrong_code(text), 401), ("1-rivr-lamp", 400), (text, 200), (text, 401)):
         body = {field: typed, "name": "iPhone"}
         reply = call("POST", "/console/session", json=body, token="")
         call.client.cookies.clear()
