@@ -64,7 +64,7 @@ class Guest:
         return json.loads(self.secret.decrypt(base64.b64decode(sealed)))
 
 
-def come(call: Browser, token: str | None = None, **body: Any) -> dict[str, Any]:
+def invite_and_accept(call: Browser, token: str | None = None, **body: Any) -> dict[str, Any]:
     """Create and accept an invitation, and return what the invited machine receives."""
     return Guest(call, invite(call, token, **body)["code"]).accept_invitation()
 
@@ -85,7 +85,7 @@ def test_a_code_becomes_a_key_for_its_folder_and_nothing_else(call: Browser) -> 
     [record] = call.json("GET", "/auth/keys")
     assert (record["key_id"], record["label"]) == (got["key_id"], "laptop")
     assert record["expires_at"] - record["created_at"] == 3650 * 86_400_000
-    reader = come(call, path="/notes", may_write=False)
+    reader = invite_and_accept(call, path="/notes", may_write=False)
     assert call.status("PUT", "/files/notes/new", token=reader["key"]) == 404
 
 
@@ -95,9 +95,9 @@ def test_invited_machine_learns_the_effective_permissions_of_its_key(
 ) -> None:
     put(call.repository, "/notes/a", b"x")
     rules = (KeyRule("/notes", "-r--l---"), KeyRule("/notes/**", flags))
-    assert come(call, call.here.make_key(rules=rules)[0], path="/notes")["may_write"] is may_write
+    assert invite_and_accept(call, call.here.make_key(rules=rules)[0], path="/notes")["may_write"] is may_write
     user = str(call.here.make_user(rules=rules).user_id)
-    got = come(call, path="/notes", user_id=user)
+    got = invite_and_accept(call, path="/notes", user_id=user)
     keys = call.json("GET", "/auth/keys/admin")["items"]
     owners = {one["key_id"]: one["user_id"] for one in keys}
     assert (got["may_write"], owners[got["key_id"]]) == (may_write, user)
@@ -121,7 +121,7 @@ def test_three_wrong_codes_cancel_an_invitation_and_retries_count_once(call: Bro
     assert left == [2, 2, 1, 1, 0, 0]
     assert Guest(call, text).hello.status_code == 401
     assert call.json("GET", f"/invitations/{text[0]}")["state"] == "ended"
-    assert come(call, path="/notes")["label"] == "laptop", "the next one is as good as new"
+    assert invite_and_accept(call, path="/notes")["label"] == "laptop", "the next one is as good as new"
 
 
 def test_code_expires_after_15_minutes_or_when_its_key_is_revoked(
@@ -143,15 +143,15 @@ def test_another_node_says_that_it_has_no_such_code(common: Browser) -> None:
 
 
 def test_machines_of_one_name_get_keys_of_different_names(call: Browser) -> None:
-    assert [come(call, path="/")["label"] for _ in range(3)] == ["laptop", "laptop 2", "laptop 3"]
+    assert [invite_and_accept(call, path="/")["label"] for _ in range(3)] == ["laptop", "laptop 2", "laptop 3"]
     assert Guest(call, invite(call)["code"]).accept_invitation(b'{"name": "\\u001b[2J "}')["label"] == "[2J"
 
 
 def test_machine_label_reveals_no_key_hidden_from_the_inviter(call: Browser) -> None:
-    come(call, path="/")
+    invite_and_accept(call, path="/")
     ada = call.here.make_user(rules=(KeyRule("**", "crudl---"),))
     for key in (call.here.key(("**", "crudl---")), call.here.make_key(user_id=ada.user_id)[0]):
-        assert [come(call, key, path="/")["label"] for _ in range(2)] == ["laptop", "laptop 2"]
+        assert [invite_and_accept(call, key, path="/")["label"] for _ in range(2)] == ["laptop", "laptop 2"]
 
 
 def test_restricted_key_cannot_invite_beyond_its_rules_or_a_user_or_node(
@@ -160,7 +160,7 @@ def test_restricted_key_cannot_invite_beyond_its_rules_or_a_user_or_node(
     put_many(call.repository, ["/open/a", "/secret/a"])
     key = call.here.key(("/open/**", "-r--l---"))
     assert call.status("POST", "/invitations", json={"path": "/secret"}, token=key) == 404
-    got = come(call, key, path="/")["key"]
+    got = invite_and_accept(call, key, path="/")["key"]
     assert (call.read("/open/a", token=got), call.read("/secret/a", token=got)) == (b"x", None)
     assert call.status("PUT", "/files/open/b", token=got) == 404
     wide = call.here.key(("**", "crudl---"))
