@@ -21,7 +21,7 @@ URLS = ("/auth/keys", "/auth/keys/admin")
 CHANGES = (("DELETE", {}), ("PATCH", {"label": "x"}))
 
 
-def make(call: Browser, token: str | None = None, **body: object) -> dict[str, Any]:
+def create_key(call: Browser, token: str | None = None, **body: object) -> dict[str, Any]:
     reply = call("POST", "/auth/keys", json=body, token=token)
     assert reply.status_code == 201, reply.text
     return reply.json()
@@ -58,7 +58,7 @@ def token_of(call: Browser, key: dict[str, Any]) -> str:
 
 
 def test_new_key_works_and_its_secret_is_returned_only_once(call: Browser) -> None:
-    made = make(call, label="laptop", rules=READ)
+    made = create_key(call, label="laptop", rules=READ)
     assert made["rules"] == [{"glob": "/docs/**", "permitted": "-r--l---"}]
     assert (made["label"], made["user_id"]) == ("laptop", str(ROOT))
     assert made["key"].startswith("aeor_k_" + UUID(made["key_id"]).hex[:16] + "_")
@@ -71,7 +71,7 @@ def test_new_key_works_and_its_secret_is_returned_only_once(call: Browser) -> No
 
 def test_expiry_days_are_clamped_and_null_means_the_default(common: Browser) -> None:
     for days, lives in ((None, 730), (0, 1)):
-        made = make(common, expires_in_days=days, label=None, rules=None, user_id=None)
+        made = create_key(common, expires_in_days=days, label=None, rules=None, user_id=None)
         assert abs(made["expires_at"] - later(common, 0) - lives * DAY_MS) < 60_000
 
 
@@ -95,7 +95,7 @@ def test_invalid_request_creates_no_key(
 
 def test_the_list_is_a_bare_array_of_own_keys_those_revoked_too(call: Browser) -> None:
     ada = user(call, rules=READ)
-    key, other, revoked = make(call, user_id=ada), make(call), make(call, user_id=ada)
+    key, other, revoked = create_key(call, user_id=ada), create_key(call), create_key(call, user_id=ada)
     call.json("DELETE", f"/auth/keys/{revoked['key_id']}")
     listed = call.json("GET", "/auth/keys", token=key["key"])
     assert [(one["key_id"], one["is_revoked"], one["is_current"]) for one in listed] == [
@@ -107,10 +107,10 @@ def test_the_list_is_a_bare_array_of_own_keys_those_revoked_too(call: Browser) -
 
 
 def test_revocation_is_immediate_and_covers_derived_keys_only_on_request(call: Browser) -> None:
-    maker = make(call, rules=READ)
-    child, login = make(call, maker["key"]), token_of(call, maker)
-    grandchild = make(call, child["key"])
-    last = make(call, grandchild["key"])
+    maker = create_key(call, rules=READ)
+    child, login = create_key(call, maker["key"]), token_of(call, maker)
+    grandchild = create_key(call, child["key"])
+    last = create_key(call, grandchild["key"])
     assert (is_in(call, maker["key"]), is_in(call, login)) == (True, True)
     for _ in range(2):
         told = call.json("DELETE", f"/auth/keys/{maker['key_id']}")
@@ -124,7 +124,7 @@ def test_revocation_is_immediate_and_covers_derived_keys_only_on_request(call: B
 def test_key_derived_during_a_recursive_revocation_is_revoked_too(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    stolen = UUID(make(call)["key_id"])
+    stolen = UUID(create_key(call)["key_id"])
     text, record = new_root_key(later(call, 0))
     revoke = Accounts.revoke
 
@@ -138,7 +138,7 @@ def test_key_derived_during_a_recursive_revocation_is_revoked_too(
 
 
 def test_key_of_another_user_is_reported_as_not_found(call: Browser) -> None:
-    mine, other = (make(call, user_id=user(call, rules=READ)) for _ in range(2))
+    mine, other = (create_key(call, user_id=user(call, rules=READ)) for _ in range(2))
     missing = call("DELETE", f"/auth/keys/{uuid4()}", token=mine["key"])
     for method, body in CHANGES:
         for url in URLS:
@@ -150,7 +150,7 @@ def test_key_of_another_user_is_reported_as_not_found(call: Browser) -> None:
 
 
 def test_owner_may_rename_a_key_but_not_change_rules_or_expiry(call: Browser) -> None:
-    mine = make(call, user_id=user(call, rules=READ))
+    mine = create_key(call, user_id=user(call, rules=READ))
     url = f"/auth/keys/{mine['key_id']}"
     for label in ("new", None):
         told = call.json("PATCH", url, json={"label": label}, token=mine["key"])
@@ -161,10 +161,10 @@ def test_owner_may_rename_a_key_but_not_change_rules_or_expiry(call: Browser) ->
 
 def test_only_root_creates_keys_for_other_users_and_lists_all_users(call: Browser) -> None:
     ada, bob = user(call, username="ada", rules=READ), user(call, username="bob")
-    mine = make(call, user_id=ada)["key"]
+    mine = create_key(call, user_id=ada)["key"]
     for whom in (bob, str(ROOT)):
         assert call.status("POST", "/auth/keys", json={"user_id": whom}, token=mine) == 403
-    assert make(call, mine, user_id=ada)["user_id"] == ada
+    assert create_key(call, mine, user_id=ada)["user_id"] == ada
     everybody = call.json("GET", "/auth/keys/users")["items"]
     assert [one["username"] for one in everybody] == ["root", "ada", "bob"]
     own = call.json("GET", "/auth/keys/users", token=mine)
@@ -173,16 +173,16 @@ def test_only_root_creates_keys_for_other_users_and_lists_all_users(call: Browse
 
 # Derived keys
 def test_derived_key_inherits_the_restrictions_and_expiry_of_its_parent(call: Browser) -> None:
-    maker = make(call, rules=READ, expires_in_days=10)
-    child = make(call, maker["key"], rules=ALL, expires_in_days=3650)
+    maker = create_key(call, rules=READ, expires_in_days=10)
+    child = create_key(call, maker["key"], rules=ALL, expires_in_days=3650)
     assert child["expires_at"] <= maker["expires_at"]
-    for key in (child, make(call, child["key"]), make(call, token_of(call, maker))):
+    for key in (child, create_key(call, child["key"]), create_key(call, token_of(call, maker))):
         assert may(call, key) == {"read"}
 
 
 def test_derived_key_loses_access_when_the_rules_of_its_user_are_removed(call: Browser) -> None:
     ada = user(call, rules=READ)
-    child = make(call, make(call, user_id=ada)["key"], rules=ALL)
+    child = create_key(call, create_key(call, user_id=ada)["key"], rules=ALL)
     assert may(call, child) == {"read"}
     call.json("PATCH", f"/system/users/{ada}", json={"rules": []})
     assert may(call, child) == set()
@@ -191,9 +191,9 @@ def test_derived_key_loses_access_when_the_rules_of_its_user_are_removed(call: B
 def test_restricted_key_sees_only_itself_and_its_derived_keys(
     call: Browser,
 ) -> None:
-    whole = make(call, user_id=user(call, rules=READ))
-    guest = make(call, whole["key"], rules=[{"/docs/secret/**": "--------"}, *READ])
-    child = make(call, guest["key"])
+    whole = create_key(call, user_id=user(call, rules=READ))
+    guest = create_key(call, whole["key"], rules=[{"/docs/secret/**": "--------"}, *READ])
+    child = create_key(call, guest["key"])
     assert ids(call, guest["key"]) == {guest["key_id"], child["key_id"]}
     assert ids(call, whole["key"]) == {guest["key_id"], child["key_id"], whole["key_id"]}
     shown = call("GET", "/auth/keys", token=child["key"]).text
@@ -207,15 +207,15 @@ def test_number_of_keys_per_user_or_restricted_root_key_is_limited(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("aeorsync.storage.records.accounts.MAX_KEYS", 3)
-    users = make(call, user_id=user(call, rules=READ))
+    users = create_key(call, user_id=user(call, rules=READ))
     for _ in range(2):
-        make(call, users["key"])
-    roots = [make(call, rules=READ)]
+        create_key(call, users["key"])
+    roots = [create_key(call, rules=READ)]
     for _ in range(3):
-        roots.append(make(call, roots[-1]["key"]))
+        roots.append(create_key(call, roots[-1]["key"]))
     for one in (users, *roots[:3]):
         assert call.status("POST", "/auth/keys", json={}, token=one["key"]) == 409
-    assert make(call, rules=READ)
+    assert create_key(call, rules=READ)
 
 
 def test_key_is_rejected_if_its_combined_rules_are_too_long(
@@ -226,7 +226,7 @@ def test_key_is_rejected_if_its_combined_rules_are_too_long(
     )
     monkeypatch.setattr(accounts, "MAX_NEW_RECORD_BYTES", 2000)
     first, second, third = ([{f"/{letter * 600}": "-r--l---"}] for letter in "abc")
-    key = make(call, make(call, rules=first)["key"], rules=second)
+    key = create_key(call, create_key(call, rules=first)["key"], rules=second)
     reply = call("POST", "/auth/keys", json={"rules": third}, token=key["key"])
     assert (reply.status_code, "too long" in reply.text) == (400, True)
     assert call.status("DELETE", f"/auth/keys/{key['key_id']}") == 200
