@@ -27,7 +27,7 @@ def create_key(call: Browser, token: str | None = None, **body: object) -> dict[
     return reply.json()
 
 
-def user(call: Browser, **body: object) -> str:
+def create_user(call: Browser, **body: object) -> str:
     body = {"username": f"u{uuid4().hex[:8]}", **body}
     return call.json("POST", "/system/users", json=body)["user_id"]
 
@@ -94,7 +94,7 @@ def test_invalid_request_creates_no_key(
 
 
 def test_the_list_is_a_bare_array_of_own_keys_those_revoked_too(call: Browser) -> None:
-    ada = user(call, rules=READ)
+    ada = create_user(call, rules=READ)
     key, other, revoked = create_key(call, user_id=ada), create_key(call), create_key(call, user_id=ada)
     call.json("DELETE", f"/auth/keys/{revoked['key_id']}")
     listed = call.json("GET", "/auth/keys", token=key["key"])
@@ -138,7 +138,7 @@ def test_key_derived_during_a_recursive_revocation_is_revoked_too(
 
 
 def test_key_of_another_user_is_reported_as_not_found(call: Browser) -> None:
-    mine, other = (create_key(call, user_id=user(call, rules=READ)) for _ in range(2))
+    mine, other = (create_key(call, user_id=create_user(call, rules=READ)) for _ in range(2))
     missing = call("DELETE", f"/auth/keys/{uuid4()}", token=mine["key"])
     for method, body in CHANGES:
         for url in URLS:
@@ -150,7 +150,7 @@ def test_key_of_another_user_is_reported_as_not_found(call: Browser) -> None:
 
 
 def test_owner_may_rename_a_key_but_not_change_rules_or_expiry(call: Browser) -> None:
-    mine = create_key(call, user_id=user(call, rules=READ))
+    mine = create_key(call, user_id=create_user(call, rules=READ))
     url = f"/auth/keys/{mine['key_id']}"
     for label in ("new", None):
         told = call.json("PATCH", url, json={"label": label}, token=mine["key"])
@@ -160,7 +160,7 @@ def test_owner_may_rename_a_key_but_not_change_rules_or_expiry(call: Browser) ->
 
 
 def test_only_root_creates_keys_for_other_users_and_lists_all_users(call: Browser) -> None:
-    ada, bob = user(call, username="ada", rules=READ), user(call, username="bob")
+    ada, bob = create_user(call, username="ada", rules=READ), create_user(call, username="bob")
     mine = create_key(call, user_id=ada)["key"]
     for whom in (bob, str(ROOT)):
         assert call.status("POST", "/auth/keys", json={"user_id": whom}, token=mine) == 403
@@ -181,7 +181,7 @@ def test_derived_key_inherits_the_restrictions_and_expiry_of_its_parent(call: Br
 
 
 def test_derived_key_loses_access_when_the_rules_of_its_user_are_removed(call: Browser) -> None:
-    ada = user(call, rules=READ)
+    ada = create_user(call, rules=READ)
     child = create_key(call, create_key(call, user_id=ada)["key"], rules=ALL)
     assert may(call, child) == {"read"}
     call.json("PATCH", f"/system/users/{ada}", json={"rules": []})
@@ -191,7 +191,7 @@ def test_derived_key_loses_access_when_the_rules_of_its_user_are_removed(call: B
 def test_restricted_key_sees_only_itself_and_its_derived_keys(
     call: Browser,
 ) -> None:
-    whole = create_key(call, user_id=user(call, rules=READ))
+    whole = create_key(call, user_id=create_user(call, rules=READ))
     guest = create_key(call, whole["key"], rules=[{"/docs/secret/**": "--------"}, *READ])
     child = create_key(call, guest["key"])
     assert ids(call, guest["key"]) == {guest["key_id"], child["key_id"]}
@@ -207,7 +207,7 @@ def test_number_of_keys_per_user_or_restricted_root_key_is_limited(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("aeorsync.storage.records.accounts.MAX_KEYS", 3)
-    users = create_key(call, user_id=user(call, rules=READ))
+    users = create_key(call, user_id=create_user(call, rules=READ))
     for _ in range(2):
         create_key(call, users["key"])
     roots = [create_key(call, rules=READ)]
@@ -242,7 +242,7 @@ def test_root_without_a_user_makes_a_root_key(call: Browser) -> None:
 
 
 def test_root_lists_changes_and_revokes_all_keys(call: Browser) -> None:
-    ada = user(call, username="ada", rules=ALL)
+    ada = create_user(call, username="ada", rules=ALL)
     made = call.json("POST", "/auth/keys/admin", json={"user_id": ada, "rules": READ})
     key, url = {"key": made["api_key"]}, f"/auth/keys/admin/{made['key_id']}"
     [listed] = call.json("GET", "/auth/keys/admin")["items"]
