@@ -32,7 +32,7 @@ def create_user(call: Browser, **body: object) -> str:
     return call.json("POST", "/system/users", json=body)["user_id"]
 
 
-def ids(call: Browser, token: str | None = None) -> set[str]:
+def visible_key_ids(call: Browser, token: str | None = None) -> set[str]:
     return {key["key_id"] for key in call("GET", "/auth/keys", token=token).json()}
 
 
@@ -103,7 +103,7 @@ def test_the_list_is_a_bare_array_of_own_keys_those_revoked_too(call: Browser) -
         (revoked["key_id"], True, False),
     ]
     assert set(listed[0]) >= {"user_id", "username", "created_at", "expires_at", "label", "rules"}
-    assert ids(call) == {other["key_id"]}
+    assert visible_key_ids(call) == {other["key_id"]}
 
 
 def test_revocation_is_immediate_and_covers_derived_keys_only_on_request(call: Browser) -> None:
@@ -194,8 +194,8 @@ def test_restricted_key_sees_only_itself_and_its_derived_keys(
     whole = create_key(call, user_id=create_user(call, rules=READ))
     guest = create_key(call, whole["key"], rules=[{"/docs/secret/**": "--------"}, *READ])
     child = create_key(call, guest["key"])
-    assert ids(call, guest["key"]) == {guest["key_id"], child["key_id"]}
-    assert ids(call, whole["key"]) == {guest["key_id"], child["key_id"], whole["key_id"]}
+    assert visible_key_ids(call, guest["key"]) == {guest["key_id"], child["key_id"]}
+    assert visible_key_ids(call, whole["key"]) == {guest["key_id"], child["key_id"], whole["key_id"]}
     shown = call("GET", "/auth/keys", token=child["key"]).text
     assert ("secret" in shown, guest["key_id"] in shown) == (False, False)
     assert "secret" in call("GET", "/auth/keys/admin").text
@@ -261,7 +261,7 @@ def test_root_lists_changes_and_revokes_all_keys(call: Browser) -> None:
 def test_identity_file_key_is_listed_but_cannot_be_changed(call: Browser) -> None:
     text, record = call.here.make_key()
     object.__setattr__(call.here.node, "accounts", accounts.Accounts(call.repository, (record,)))
-    assert str(record.key_id) in ids(call)
+    assert str(record.key_id) in visible_key_ids(call)
     for method, body in CHANGES:
         reply = call(method, f"/auth/keys/admin/{record.key_id}", json=body)
         assert (reply.status_code, reply.json()["code"]) == (409, "ALREADY_EXISTS")
