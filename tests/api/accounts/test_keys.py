@@ -36,7 +36,7 @@ def visible_key_ids(call: Browser, token: str | None = None) -> set[str]:
     return {key["key_id"] for key in call("GET", "/auth/keys", token=token).json()}
 
 
-def may(call: Browser, key: dict[str, Any]) -> set[str]:
+def allowed_operations(call: Browser, key: dict[str, Any]) -> set[str]:
     """Return which of "read", "write" and "more" the key is allowed to do."""
     put_many(call.repository, ["/docs/a", "/b"])
     tries = {
@@ -62,7 +62,7 @@ def test_new_key_works_and_its_secret_is_returned_only_once(call: Browser) -> No
     assert made["rules"] == [{"glob": "/docs/**", "permitted": "-r--l---"}]
     assert (made["label"], made["user_id"]) == ("laptop", str(ROOT))
     assert made["key"].startswith("aeor_k_" + UUID(made["key_id"]).hex[:16] + "_")
-    assert may(call, made) == {"read"}
+    assert allowed_operations(call, made) == {"read"}
     for url in URLS:
         assert call("POST", url, json={}).headers["cache-control"] == "no-store"
         text = call("GET", url).text
@@ -177,15 +177,15 @@ def test_derived_key_inherits_the_restrictions_and_expiry_of_its_parent(call: Br
     child = create_key(call, maker["key"], rules=ALL, expires_in_days=3650)
     assert child["expires_at"] <= maker["expires_at"]
     for key in (child, create_key(call, child["key"]), create_key(call, token_of(call, maker))):
-        assert may(call, key) == {"read"}
+        assert allowed_operations(call, key) == {"read"}
 
 
 def test_derived_key_loses_access_when_the_rules_of_its_user_are_removed(call: Browser) -> None:
     ada = create_user(call, rules=READ)
     child = create_key(call, create_key(call, user_id=ada)["key"], rules=ALL)
-    assert may(call, child) == {"read"}
+    assert allowed_operations(call, child) == {"read"}
     call.json("PATCH", f"/system/users/{ada}", json={"rules": []})
-    assert may(call, child) == set()
+    assert allowed_operations(call, child) == set()
 
 
 def test_restricted_key_sees_only_itself_and_its_derived_keys(
@@ -247,12 +247,12 @@ def test_root_lists_changes_and_revokes_all_keys(call: Browser) -> None:
     key, url = {"key": made["api_key"]}, f"/auth/keys/admin/{made['key_id']}"
     [listed] = call.json("GET", "/auth/keys/admin")["items"]
     assert (listed["key_id"], listed["username"]) == (made["key_id"], "ada")
-    assert may(call, key) == {"read"}
+    assert allowed_operations(call, key) == {"read"}
     told = call.json("PATCH", url, json={"label": "x"})
     assert (told["updated"], told["key_id"], told["label"]) == (True, made["key_id"], "x")
     shorter = call.json("PATCH", url, json={"rules": WRITE, "expires_in_days": 1})
     assert shorter["expires_at"] < told["expires_at"]
-    assert may(call, key) == {"read", "write"}
+    assert allowed_operations(call, key) == {"read", "write"}
     told = call.json("DELETE", url)
     assert (told["revoked"], told["key_id"]) == (True, made["key_id"])
     assert not is_in(call, key["key"])
