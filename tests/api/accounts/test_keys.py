@@ -49,7 +49,7 @@ def allowed_operations(call: Browser, key: dict[str, Any]) -> set[str]:
     return {word for word, status in told.items() if status != 404}
 
 
-def is_in(call: Browser, token: str) -> bool:
+def is_authenticated(call: Browser, token: str) -> bool:
     return {200: True, 401: False}[call.status("GET", "/files/", token=token)]
 
 
@@ -111,14 +111,14 @@ def test_revocation_is_immediate_and_covers_derived_keys_only_on_request(call: B
     child, login = create_key(call, maker["key"]), token_of(call, maker)
     grandchild = create_key(call, child["key"])
     last = create_key(call, grandchild["key"])
-    assert (is_in(call, maker["key"]), is_in(call, login)) == (True, True)
+    assert (is_authenticated(call, maker["key"]), is_authenticated(call, login)) == (True, True)
     for _ in range(2):
         told = call.json("DELETE", f"/auth/keys/{maker['key_id']}")
         assert told == {"revoked": True, "key_id": maker["key_id"], "others": 0}
-        assert not is_in(call, maker["key"])
-        assert (is_in(call, login), is_in(call, child["key"])) == (False, True)
+        assert not is_authenticated(call, maker["key"])
+        assert (is_authenticated(call, login), is_authenticated(call, child["key"])) == (False, True)
     assert call.json("DELETE", f"/auth/keys/{child['key_id']}?with_made=true")["others"] == 2
-    assert not any(is_in(call, one["key"]) for one in (child, grandchild, last))
+    assert not any(is_authenticated(call, one["key"]) for one in (child, grandchild, last))
 
 
 def test_key_derived_during_a_recursive_revocation_is_revoked_too(
@@ -134,7 +134,7 @@ def test_key_derived_during_a_recursive_revocation_is_revoked_too(
 
     monkeypatch.setattr(Accounts, "revoke", overtaken)
     reply = call.json("DELETE", f"/auth/keys/{stolen}?with_made=true")
-    assert (is_in(call, text), reply["others"]) == (False, 1)
+    assert (is_authenticated(call, text), reply["others"]) == (False, 1)
 
 
 def test_key_of_another_user_is_reported_as_not_found(call: Browser) -> None:
@@ -146,7 +146,7 @@ def test_key_of_another_user_is_reported_as_not_found(call: Browser) -> None:
             assert call.status(method, f"{url}/nonsense", json=body) == 400
         reply = call(method, f"/auth/keys/{other['key_id']}", json=body, token=mine["key"])
         assert (reply.status_code, reply.json()) == (404, missing.json())
-    assert is_in(call, other["key"])
+    assert is_authenticated(call, other["key"])
 
 
 def test_owner_may_rename_a_key_but_not_change_rules_or_expiry(call: Browser) -> None:
@@ -255,7 +255,7 @@ def test_root_lists_changes_and_revokes_all_keys(call: Browser) -> None:
     assert allowed_operations(call, key) == {"read", "write"}
     told = call.json("DELETE", url)
     assert (told["revoked"], told["key_id"]) == (True, made["key_id"])
-    assert not is_in(call, key["key"])
+    assert not is_authenticated(call, key["key"])
 
 
 def test_identity_file_key_is_listed_but_cannot_be_changed(call: Browser) -> None:
@@ -265,4 +265,4 @@ def test_identity_file_key_is_listed_but_cannot_be_changed(call: Browser) -> Non
     for method, body in CHANGES:
         reply = call(method, f"/auth/keys/admin/{record.key_id}", json=body)
         assert (reply.status_code, reply.json()["code"]) == (409, "ALREADY_EXISTS")
-    assert is_in(call, text)
+    assert is_authenticated(call, text)
