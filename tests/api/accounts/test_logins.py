@@ -22,7 +22,7 @@ def log_in(call: Browser, key: str, **more: bool) -> httpx.Response:
     return call("POST", "/auth/token", json={"api_key": key, **more}, token="")
 
 
-def chain(call: Browser, key: str) -> str:
+def first_refresh_token(call: Browser, key: str) -> str:
     """The first refresh token of a login."""
     return log_in(call, key, include_refresh=True).json()["refresh_token"]
 
@@ -45,7 +45,7 @@ def wrong(key: str) -> str:
 
 def test_login_returns_a_token_and_refresh_rotates_the_refresh_token(call: Browser) -> None:
     text, record = call.here.make_key()
-    first = chain(call, text)
+    first = first_refresh_token(call, text)
     plain = [log_in(call, text), log_in(call, text, include_refresh=False)]
     for reply in (*plain, renewed := use(call, first)):
         told, now = reply.json(), call.here.node.wall.now_ms() // 1000
@@ -66,7 +66,7 @@ def test_a_token_has_no_more_time_or_rights_than_its_key(call: Browser) -> None:
     ungranted = log_in(call, call.here.make_key(user_id=uuid4())[0]).json()["token"]
     assert statuses(call, ungranted) == {404}
     put_many(call.repository, ["/b", "/docs/a"])
-    first = chain(call, call.here.key(("/docs/**", "-r--l---")))
+    first = first_refresh_token(call, call.here.key(("/docs/**", "-r--l---")))
     token = use(call, used(call, first)).json()["token"]
     assert (call.read("/docs/a", token=token), call.read("/b", token=token)) == (b"x", None)
 
@@ -136,7 +136,7 @@ def test_failed_logins_are_rate_limited_per_address(few_tries: Browser) -> None:
 
 
 def test_failed_refreshes_are_rate_limited(few_tries: Browser) -> None:
-    token = chain(few_tries, few_tries.here.make_key()[0])
+    token = first_refresh_token(few_tries, few_tries.here.make_key()[0])
     codes = [use(few_tries, f"{token[:-32]}{n:032x}").status_code for n in range(4)]
     assert codes == [401] * 3 + [429]
     codes = [use(few_tries, f"aeor_r_{uuid4().hex}{0:032}").status_code for _ in range(10)]
@@ -156,14 +156,14 @@ def test_reused_refresh_token_revokes_its_whole_chain(call: Browser, key: str) -
         assert use(call, told["refresh_token"]).status_code == 401
     # The key and its other chains remain valid.
     assert statuses(call, other["token"], log_in(call, key).json()["token"]) == {200}
-    for token in (other["refresh_token"], chain(call, key)):
+    for token in (other["refresh_token"], first_refresh_token(call, key)):
         used(call, token)
 
 
 def test_refresh_may_be_retried_for_a_minute_and_later_revokes_the_chain(
     call: Browser, key: str
 ) -> None:
-    shared = chain(call, key)
+    shared = first_refresh_token(call, key)
     for _ in range(2):  # as two programs do that renew one token at once
         one = use(call, shared).json()
         call.here.wait(refresh_tokens.GRACE_MS - 5000)
@@ -177,10 +177,10 @@ def test_refresh_may_be_retried_for_a_minute_and_later_revokes_the_chain(
 
 def test_chain_expires_with_its_key_or_after_30_days_without_use(call: Browser, key: str) -> None:
     text, record = call.here.make_key()
-    revoked, token = chain(call, text), chain(call, key)
+    revoked, token = first_refresh_token(call, text), first_refresh_token(call, key)
     call("DELETE", f"/auth/keys/{record.key_id}")
     assert use(call, revoked).status_code == 401
-    brief = chain(call, call.here.make_key(expires_at=call.here.node.wall.now_ms() + DAY_MS)[0])
+    brief = first_refresh_token(call, call.here.make_key(expires_at=call.here.node.wall.now_ms() + DAY_MS)[0])
     call.here.wait(DAY_MS + 1)
     assert use(call, brief).status_code == 401
     for days in (28, 29, 29):
@@ -192,9 +192,9 @@ def test_chain_expires_with_its_key_or_after_30_days_without_use(call: Browser, 
 
 def test_all_invalid_refresh_tokens_get_the_same_error(call: Browser) -> None:
     text, record = call.here.make_key()
-    first = chain(call, text)
+    first = first_refresh_token(call, text)
     used(call, used(call, first))
-    other = chain(call, text)
+    other = first_refresh_token(call, text)
     call.here.wait(31 * DAY_MS)
     unknown = "aeor_r_" + record.key_id.hex[:16] + "0" * 48
     bad = ("", "nonsense", text, unknown, first, other, other[:-1], other[:-32] + "0" * 32)
@@ -208,7 +208,7 @@ def test_chains_per_key_are_limited_but_revoked_chains_are_remembered(
 ) -> None:
     monkeypatch.setattr(refresh_tokens, "MAX_SESSIONS", 3)
     text, record = call.here.make_key()
-    oldest, _, third = (chain(call, text) for _ in range(3))
+    oldest, _, third = (first_refresh_token(call, text) for _ in range(3))
     call.here.wait(3000)
     oldest = used(call, oldest)
     call.here.wait(60_000)
@@ -221,7 +221,7 @@ def test_chains_per_key_are_limited_but_revoked_chains_are_remembered(
     assert use(call, told["refresh_token"]).status_code == 401
     for _ in range(5):
         call.here.wait(3000)
-        chain(call, text)
+        first_refresh_token(call, text)
     assert statuses(call, told["token"]) == {401}
 
 
@@ -233,11 +233,11 @@ def test_cleanup_removes_expired_tokens_and_keys_and_reports_counts(
         return told["tokens_cleaned"], told["keys_cleaned"]
 
     accounts = call.here.node.accounts
-    chain(call, key)
+    first_refresh_token(call, key)
     gone, record = call.here.make_key(expires_at=call.here.node.wall.now_ms() + DAY_MS)
     assert cleaned() == (0, 0)
     call.here.wait(32 * DAY_MS)
-    kept = chain(call, key)
+    kept = first_refresh_token(call, key)
     assert cleaned() == (1, 0)
     call.here.wait(60 * DAY_MS)
     assert cleaned() == (1, 1)
