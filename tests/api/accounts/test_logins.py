@@ -27,12 +27,12 @@ def first_refresh_token(call: Browser, key: str) -> str:
     return log_in(call, key, include_refresh=True).json()["refresh_token"]
 
 
-def use(call: Browser, token: str) -> httpx.Response:
+def post_refresh(call: Browser, token: str) -> httpx.Response:
     return call("POST", "/auth/refresh", json={"refresh_token": token}, token="")
 
 
 def used(call: Browser, token: str) -> str:
-    return use(call, token).raise_for_status().json()["refresh_token"]
+    return post_refresh(call, token).raise_for_status().json()["refresh_token"]
 
 
 def statuses(call: Browser, *tokens: str) -> set[int]:
@@ -47,7 +47,7 @@ def test_login_returns_a_token_and_refresh_rotates_the_refresh_token(call: Brows
     text, record = call.here.make_key()
     first = first_refresh_token(call, text)
     plain = [log_in(call, text), log_in(call, text, include_refresh=False)]
-    for reply in (*plain, renewed := use(call, first)):
+    for reply in (*plain, renewed := post_refresh(call, first)):
         told, now = reply.json(), call.here.node.wall.now_ms() // 1000
         assert (reply.status_code, reply.headers["cache-control"]) == (200, "no-store")
         more = {"refresh_token"} if reply is renewed else set()
@@ -67,7 +67,7 @@ def test_a_token_has_no_more_time_or_rights_than_its_key(call: Browser) -> None:
     assert statuses(call, ungranted) == {404}
     put_many(call.repository, ["/b", "/docs/a"])
     first = first_refresh_token(call, call.here.key(("/docs/**", "-r--l---")))
-    token = use(call, used(call, first)).json()["token"]
+    token = post_refresh(call, used(call, first)).json()["token"]
     assert (call.read("/docs/a", token=token), call.read("/b", token=token)) == (b"x", None)
 
 
@@ -137,23 +137,23 @@ def test_failed_logins_are_rate_limited_per_address(few_tries: Browser) -> None:
 
 def test_failed_refreshes_are_rate_limited(few_tries: Browser) -> None:
     token = first_refresh_token(few_tries, few_tries.here.make_key()[0])
-    codes = [use(few_tries, f"{token[:-32]}{n:032x}").status_code for n in range(4)]
+    codes = [post_refresh(few_tries, f"{token[:-32]}{n:032x}").status_code for n in range(4)]
     assert codes == [401] * 3 + [429]
-    codes = [use(few_tries, f"aeor_r_{uuid4().hex}{0:032}").status_code for _ in range(10)]
+    codes = [post_refresh(few_tries, f"aeor_r_{uuid4().hex}{0:032}").status_code for _ in range(10)]
     assert (codes[0], codes[-1]) == (401, 429)
 
 
 # Chains
 def test_reused_refresh_token_revokes_its_whole_chain(call: Browser, key: str) -> None:
     first, other = (log_in(call, key, include_refresh=True).json() for _ in range(2))
-    second = use(call, first["refresh_token"]).json()
-    third = use(call, second["refresh_token"]).json()
+    second = post_refresh(call, first["refresh_token"]).json()
+    third = post_refresh(call, second["refresh_token"]).json()
     given = [told["token"] for told in (first, second, third)]
     assert statuses(call, *given) == {200}
-    assert use(call, first["refresh_token"]).status_code == 401
+    assert post_refresh(call, first["refresh_token"]).status_code == 401
     assert statuses(call, *given) == {401}
     for told in (third, second, first):
-        assert use(call, told["refresh_token"]).status_code == 401
+        assert post_refresh(call, told["refresh_token"]).status_code == 401
     # The key and its other chains remain valid.
     assert statuses(call, other["token"], log_in(call, key).json()["token"]) == {200}
     for token in (other["refresh_token"], first_refresh_token(call, key)):
@@ -165,29 +165,29 @@ def test_refresh_may_be_retried_for_a_minute_and_later_revokes_the_chain(
 ) -> None:
     shared = first_refresh_token(call, key)
     for _ in range(2):  # as two programs do that renew one token at once
-        one = use(call, shared).json()
+        one = post_refresh(call, shared).json()
         call.here.wait(refresh_tokens.GRACE_MS - 5000)
-        other = use(call, shared).json()
+        other = post_refresh(call, shared).json()
         assert statuses(call, one["token"], other["token"]) == {200}
         assert one["refresh_token"] == other["refresh_token"]
         before, shared = shared, one["refresh_token"]
         call.here.wait(5001)
-    assert [use(call, token).status_code for token in (before, shared)] == [401, 401]
+    assert [post_refresh(call, token).status_code for token in (before, shared)] == [401, 401]
 
 
 def test_chain_expires_with_its_key_or_after_30_days_without_use(call: Browser, key: str) -> None:
     text, record = call.here.make_key()
     revoked, token = first_refresh_token(call, text), first_refresh_token(call, key)
     call("DELETE", f"/auth/keys/{record.key_id}")
-    assert use(call, revoked).status_code == 401
+    assert post_refresh(call, revoked).status_code == 401
     brief = first_refresh_token(call, call.here.make_key(expires_at=call.here.node.wall.now_ms() + DAY_MS)[0])
     call.here.wait(DAY_MS + 1)
-    assert use(call, brief).status_code == 401
+    assert post_refresh(call, brief).status_code == 401
     for days in (28, 29, 29):
         call.here.wait(days * DAY_MS)
         token = used(call, token)
     call.here.wait(30 * DAY_MS)
-    assert use(call, token).status_code == 401
+    assert post_refresh(call, token).status_code == 401
 
 
 def test_all_invalid_refresh_tokens_get_the_same_error(call: Browser) -> None:
@@ -198,7 +198,7 @@ def test_all_invalid_refresh_tokens_get_the_same_error(call: Browser) -> None:
     call.here.wait(31 * DAY_MS)
     unknown = "aeor_r_" + record.key_id.hex[:16] + "0" * 48
     bad = ("", "nonsense", text, unknown, first, other, other[:-1], other[:-32] + "0" * 32)
-    refused = [use(call, token) for token in bad]
+    refused = [post_refresh(call, token) for token in bad]
     assert {reply.status_code for reply in refused} == {401}
     assert len({reply.text for reply in refused}) == 1
 
@@ -215,10 +215,10 @@ def test_chains_per_key_are_limited_but_revoked_chains_are_remembered(
     told = log_in(call, text, include_refresh=True).json()
     assert len(list(call.here.node.accounts.sessions.records.all(record.key_id.hex[:16]))) == 3
     # The most recently used chains remain.
-    assert {use(call, token).status_code for token in (oldest, third)} == {200}
+    assert {post_refresh(call, token).status_code for token in (oldest, third)} == {200}
 
     used(call, used(call, told["refresh_token"]))
-    assert use(call, told["refresh_token"]).status_code == 401
+    assert post_refresh(call, told["refresh_token"]).status_code == 401
     for _ in range(5):
         call.here.wait(3000)
         first_refresh_token(call, text)
@@ -242,5 +242,5 @@ def test_cleanup_removes_expired_tokens_and_keys_and_reports_counts(
     call.here.wait(60 * DAY_MS)
     assert cleaned() == (1, 1)
     assert (accounts.by_id(record.key_id), list(accounts.sessions.records.all())) == (None, [])
-    assert (use(call, kept).status_code, log_in(call, gone).status_code) == (401, 401)
+    assert (post_refresh(call, kept).status_code, log_in(call, gone).status_code) == (401, 401)
     assert log_in(call, key).status_code == 200
