@@ -31,7 +31,7 @@ def post_refresh(call: Browser, token: str) -> httpx.Response:
     return call("POST", "/auth/refresh", json={"refresh_token": token}, token="")
 
 
-def used(call: Browser, token: str) -> str:
+def rotate_token(call: Browser, token: str) -> str:
     return post_refresh(call, token).raise_for_status().json()["refresh_token"]
 
 
@@ -67,7 +67,7 @@ def test_a_token_has_no_more_time_or_rights_than_its_key(call: Browser) -> None:
     assert statuses(call, ungranted) == {404}
     put_many(call.repository, ["/b", "/docs/a"])
     first = first_refresh_token(call, call.here.key(("/docs/**", "-r--l---")))
-    token = post_refresh(call, used(call, first)).json()["token"]
+    token = post_refresh(call, rotate_token(call, first)).json()["token"]
     assert (call.read("/docs/a", token=token), call.read("/b", token=token)) == (b"x", None)
 
 
@@ -157,7 +157,7 @@ def test_reused_refresh_token_revokes_its_whole_chain(call: Browser, key: str) -
     # The key and its other chains remain valid.
     assert statuses(call, other["token"], log_in(call, key).json()["token"]) == {200}
     for token in (other["refresh_token"], first_refresh_token(call, key)):
-        used(call, token)
+        rotate_token(call, token)
 
 
 def test_refresh_may_be_retried_for_a_minute_and_later_revokes_the_chain(
@@ -185,7 +185,7 @@ def test_chain_expires_with_its_key_or_after_30_days_without_use(call: Browser, 
     assert post_refresh(call, brief).status_code == 401
     for days in (28, 29, 29):
         call.here.wait(days * DAY_MS)
-        token = used(call, token)
+        token = rotate_token(call, token)
     call.here.wait(30 * DAY_MS)
     assert post_refresh(call, token).status_code == 401
 
@@ -193,7 +193,7 @@ def test_chain_expires_with_its_key_or_after_30_days_without_use(call: Browser, 
 def test_all_invalid_refresh_tokens_get_the_same_error(call: Browser) -> None:
     text, record = call.here.make_key()
     first = first_refresh_token(call, text)
-    used(call, used(call, first))
+    rotate_token(call, rotate_token(call, first))
     other = first_refresh_token(call, text)
     call.here.wait(31 * DAY_MS)
     unknown = "aeor_r_" + record.key_id.hex[:16] + "0" * 48
@@ -210,14 +210,14 @@ def test_chains_per_key_are_limited_but_revoked_chains_are_remembered(
     text, record = call.here.make_key()
     oldest, _, third = (first_refresh_token(call, text) for _ in range(3))
     call.here.wait(3000)
-    oldest = used(call, oldest)
+    oldest = rotate_token(call, oldest)
     call.here.wait(60_000)
     told = log_in(call, text, include_refresh=True).json()
     assert len(list(call.here.node.accounts.sessions.records.all(record.key_id.hex[:16]))) == 3
     # The most recently used chains remain.
     assert {post_refresh(call, token).status_code for token in (oldest, third)} == {200}
 
-    used(call, used(call, told["refresh_token"]))
+    rotate_token(call, rotate_token(call, told["refresh_token"]))
     assert post_refresh(call, told["refresh_token"]).status_code == 401
     for _ in range(5):
         call.here.wait(3000)
