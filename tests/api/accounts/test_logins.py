@@ -39,7 +39,7 @@ def statuses(call: Browser, *tokens: str) -> set[int]:
     return {call.status("GET", "/files", token=token) for token in tokens}
 
 
-def wrong(key: str) -> str:
+def wrong_key(key: str) -> str:
     return key[:-64] + "0" * 64
 
 
@@ -74,12 +74,12 @@ def test_a_token_has_no_more_time_or_rights_than_its_key(call: Browser) -> None:
 def test_bad_keys_get_one_error_and_only_the_holder_learns_the_reason(
     call: Browser, key: str
 ) -> None:
-    bad = ["", key + " ", wrong(key), f"aeor_k_{0:016}_{0:064}"]
+    bad = ["", key + " ", wrong_key(key), f"aeor_k_{0:016}_{0:064}"]
     for word, change in (("revoked", {"is_revoked": True}), ("expired", {"expires_at": 1})):
         text, _ = call.here.make_key(**change)
         reply = log_in(call, text)
         assert (reply.status_code, word in reply.json()["error"]) == (401, True)
-        bad.append(wrong(text))
+        bad.append(wrong_key(text))
     replies = [log_in(call, one) for one in bad]
     [(status, told)] = {(reply.status_code, reply.text) for reply in replies}
     assert (status, "revoked" in told, "expired" in told) == (401, False, False)
@@ -100,15 +100,15 @@ def test_oversized_or_malformed_login_body_is_rejected(
 def test_failed_logins_are_rate_limited_per_key_without_blocking_its_holder(
     call: Browser, key: str
 ) -> None:
-    assert [log_in(call, wrong(key)).status_code for _ in range(30)] == [401] * 30
-    reply = log_in(call, wrong(key))
+    assert [log_in(call, wrong_key(key)).status_code for _ in range(30)] == [401] * 30
+    reply = log_in(call, wrong_key(key))
     assert (reply.status_code, reply.json()["code"]) == (429, "RATE_LIMITED")
     wait = int(reply.headers["retry-after"])
     assert 0 < wait <= 60
-    assert log_in(call, wrong(call.here.make_key()[0])).status_code == 401
+    assert log_in(call, wrong_key(call.here.make_key()[0])).status_code == 401
     assert log_in(call, key).status_code == 200
     call.here.wait(wait * 1000)
-    assert log_in(call, wrong(key)).status_code == 401
+    assert log_in(call, wrong_key(key)).status_code == 401
 
 
 def test_successful_logins_are_rate_limited_per_key(few_tries: Browser) -> None:
