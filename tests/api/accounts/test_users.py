@@ -12,7 +12,7 @@ from tests.support.repositories import put_many
 READ = [{"/docs/**": "-r--l---"}]
 
 
-def add(call: Browser, username: str = "ada", **body: object) -> dict[str, Any]:
+def create_user(call: Browser, username: str = "ada", **body: object) -> dict[str, Any]:
     reply = call("POST", "/system/users", json={"username": username, **body})
     assert reply.status_code == 201, reply.text
     return reply.json()
@@ -27,7 +27,7 @@ def status(call: Browser, key: str) -> int:
 
 
 def test_user_is_created_and_listed_but_not_readable_as_a_file(call: Browser) -> None:
-    made = add(call, email="ada@example.org", tags=["math"], rules=READ)
+    made = create_user(call, email="ada@example.org", tags=["math"], rules=READ)
     assert (made["username"], made["email"], made["tags"]) == ("ada", "ada@example.org", ["math"])
     assert made["rules"] == [{"glob": "/docs/**", "permitted": "-r--l---"}]
     assert (made["is_active"], made["is_duplicate"]) == (True, False)
@@ -37,11 +37,11 @@ def test_user_is_created_and_listed_but_not_readable_as_a_file(call: Browser) ->
 
 
 def test_usernames_are_unique_ignoring_case(call: Browser) -> None:
-    add(call, email=None, tags=None, rules=None)
+    create_user(call, email=None, tags=None, rules=None)
     for name in ("ada", "ADA"):
         reply = call("POST", "/system/users", json={"username": name})
         assert (reply.status_code, reply.json()["code"]) == (409, "ALREADY_EXISTS")
-    url = f"/system/users/{add(call, 'bob')['user_id']}"
+    url = f"/system/users/{create_user(call, 'bob')['user_id']}"
     assert call.status("PATCH", url, json={"username": "Ada"}) == 409
     assert call.status("PATCH", url, json={}) == 400
     assert call.json("PATCH", url, json={"username": "BOB"})["username"] == "BOB"
@@ -63,7 +63,7 @@ def test_unknown_user_is_not_found(common: Browser) -> None:
 
 def test_the_rules_of_a_user_bind_all_their_keys(call: Browser) -> None:
     put_many(call.repository, ["/docs/a", "/b"])
-    ada = add(call, rules=READ)
+    ada = create_user(call, rules=READ)
     for key in (key_of(call, ada), key_of(call, ada, rules=[{"**": "crudlify"}])):
         assert (call.read("/docs/a", token=key), call.read("/b", token=key)) == (b"x", None)
     call("PATCH", f"/system/users/{ada['user_id']}", json={"rules": [{"/b": "-r--l---"}]})
@@ -76,7 +76,7 @@ def test_deactivated_user_is_rejected_on_the_next_request(call: Browser) -> None
         renewed = call.status("POST", "/auth/refresh", json=body)
         return {status(call, key), status(call, login["token"]), renewed}
 
-    ada = add(call, rules=READ)
+    ada = create_user(call, rules=READ)
     key, url = key_of(call, ada), f"/system/users/{ada['user_id']}"
     login = call.json("POST", "/auth/token", json={"api_key": key, "include_refresh": True})
     assert status(call, key) == status(call, login["token"]) == 200
@@ -89,13 +89,13 @@ def test_deactivated_user_is_rejected_on_the_next_request(call: Browser) -> None
 
 
 def test_deleting_a_user_revokes_their_keys(call: Browser) -> None:
-    ada, bob = add(call, rules=READ), add(call, "bob", rules=READ)
+    ada, bob = create_user(call, rules=READ), create_user(call, "bob", rules=READ)
     key, other, url = key_of(call, ada), key_of(call, bob), f"/system/users/{ada['user_id']}"
     assert call.json("DELETE", url) == {"deleted": True, "user_id": ada["user_id"]}
     assert (status(call, key), status(call, other), call.status("GET", url)) == (401, 200, 404)
     listed = call.json("GET", "/auth/keys/admin")["items"]
     assert {one["username"]: one["is_revoked"] for one in listed} == {None: True, "bob": False}
-    assert add(call)["user_id"] != ada["user_id"]
+    assert create_user(call)["user_id"] != ada["user_id"]
     assert status(call, key) == 401
 
 
