@@ -18,7 +18,7 @@ def create_user(call: Browser, username: str = "ada", **body: object) -> dict[st
     return reply.json()
 
 
-def key_of(call: Browser, user: dict[str, Any], **body: object) -> str:
+def create_key_for(call: Browser, user: dict[str, Any], **body: object) -> str:
     return call("POST", "/auth/keys", json={"user_id": user["user_id"], **body}).json()["key"]
 
 
@@ -64,7 +64,7 @@ def test_unknown_user_is_not_found(common: Browser) -> None:
 def test_the_rules_of_a_user_bind_all_their_keys(call: Browser) -> None:
     put_many(call.repository, ["/docs/a", "/b"])
     ada = create_user(call, rules=READ)
-    for key in (key_of(call, ada), key_of(call, ada, rules=[{"**": "crudlify"}])):
+    for key in (create_key_for(call, ada), create_key_for(call, ada, rules=[{"**": "crudlify"}])):
         assert (call.read("/docs/a", token=key), call.read("/b", token=key)) == (b"x", None)
     call("PATCH", f"/system/users/{ada['user_id']}", json={"rules": [{"/b": "-r--l---"}]})
     assert (call.read("/docs/a", token=key), call.read("/b", token=key)) == (None, b"x")
@@ -77,7 +77,7 @@ def test_deactivated_user_is_rejected_on_the_next_request(call: Browser) -> None
         return {status(call, key), status(call, login["token"]), renewed}
 
     ada = create_user(call, rules=READ)
-    key, url = key_of(call, ada), f"/system/users/{ada['user_id']}"
+    key, url = create_key_for(call, ada), f"/system/users/{ada['user_id']}"
     login = call.json("POST", "/auth/token", json={"api_key": key, "include_refresh": True})
     assert status(call, key) == status(call, login["token"]) == 200
     assert call.json("PATCH", url, json={"is_active": False})["is_active"] is False
@@ -90,7 +90,7 @@ def test_deactivated_user_is_rejected_on_the_next_request(call: Browser) -> None
 
 def test_deleting_a_user_revokes_their_keys(call: Browser) -> None:
     ada, bob = create_user(call, rules=READ), create_user(call, "bob", rules=READ)
-    key, other, url = key_of(call, ada), key_of(call, bob), f"/system/users/{ada['user_id']}"
+    key, other, url = create_key_for(call, ada), create_key_for(call, bob), f"/system/users/{ada['user_id']}"
     assert call.json("DELETE", url) == {"deleted": True, "user_id": ada["user_id"]}
     assert (status(call, key), status(call, other), call.status("GET", url)) == (401, 200, 404)
     listed = call.json("GET", "/auth/keys/admin")["items"]
