@@ -24,7 +24,7 @@ def put(call: Browser, path: str, data: bytes = b"x", **fields: str) -> Response
     return reply
 
 
-def fill(call: Browser, *paths: str) -> None:
+def put_files(call: Browser, *paths: str) -> None:
     """Store files that hold their own paths."""
     for path in paths:
         put(call, path, path.encode())

@@ -61,7 +61,7 @@ from aeorsync.storage.records.policies import Policies
 from aeorsync.storage.records.roles import Roles
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.holdings import HoldingReply
-from tests.api.asking import fill, link, snapshot, unchanged
+from tests.api.asking import put_files, link, snapshot, unchanged
 from tests.api.streams import Served, served
 from tests.support import repositories
 from tests.support.clock import FakeClock
@@ -469,10 +469,10 @@ def there(call: Browser) -> Iterator[Served]:
 
 
 def _furnish(call: Browser) -> Browser:
-    fill(call, "/a", "/d/e")
+    put_files(call, "/a", "/d/e")
     link(call, "/l", "a")
     snapshot(call, "kept")
-    fill(call, "/b")
+    put_files(call, "/b")
     assert call("POST", "/versions/forks", json={"name": "apart"}).status_code == 201
     return call
 

@@ -4,12 +4,12 @@ from unittest.mock import patch
 
 from aeorsync.api.files import change_groups
 from aeorsync.api.state import caller_limits
-from tests.api.asking import fill, later
+from tests.api.asking import put_files, later
 from tests.api.conftest import Browser
 
 
 def test_restore_preview_is_subject_to_the_concurrency_limit(call: Browser) -> None:
-    fill(call, "/d/a")
+    put_files(call, "/d/a")
     body = {"at": call.here.node.wall.now_ms() + 1000, "dry_run": True}
     later(call, 5)
     with patch.object(caller_limits, "MAX_WALKS_PER_CALLER", 0):
@@ -18,7 +18,7 @@ def test_restore_preview_is_subject_to_the_concurrency_limit(call: Browser) -> N
 
 
 def test_only_the_copy_of_a_large_folder_waits_for_a_concurrency_slot(call: Browser) -> None:
-    fill(call, "/small/a", "/large/a", "/large/b", "/large/c")
+    put_files(call, "/small/a", "/large/a", "/large/b", "/large/c")
     walks = call.here.node.limits.walks
     with (
         patch.object(change_groups, "MAX_GROUP_ENTRIES", 2),

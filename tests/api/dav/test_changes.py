@@ -5,7 +5,7 @@ import hashlib
 import pytest
 
 from aeorsync.core.versions import Kind
-from tests.api.asking import fill, link, listed, put
+from tests.api.asking import put_files, link, listed, put
 from tests.api.conflicted import conflicts
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import LOCK_BODY, Dav, create_as_other_node, properties_by_path
@@ -165,7 +165,7 @@ def test_a_destination_on_another_host_is_refused(
 def test_a_limited_depth_neither_deletes_nor_moves_what_is_in_a_folder(
     call: Browser, dav: Dav, method: str
 ) -> None:
-    fill(call, "/d/a")
+    put_files(call, "/d/a")
     for depth in (0, 1):
         assert dav(method, "/d", depth=depth, destination="/e").status_code == 400
     assert dav(method, "/d/a", depth=0, destination="/a").is_success
@@ -243,7 +243,7 @@ def test_move_and_copy_honor_if_match(call: Browser, dav: Dav, method: str) -> N
 
 @pytest.mark.parametrize("may", ["c-------", "c-ud----"])
 def test_no_condition_confirms_a_guess_at_a_hidden_file(call: Browser, dav: Dav, may: str) -> None:
-    fill(call, "/box/other")
+    put_files(call, "/box/other")
     wrong, right = (dav("PUT", "/box/vote", text).headers["etag"] for text in (b"no", b"yes"))
     key = call.here.key(("/box/**", may))
     for method in ("PUT", "DELETE", "MOVE", "COPY"):
@@ -277,7 +277,7 @@ def test_editing_the_copy_of_a_symlink_leaves_the_original(call: Browser, dav: D
 
 @pytest.mark.parametrize("method", ["MOVE", "COPY"])
 def test_symlink_cannot_replace_its_own_target(call: Browser, dav: Dav, method: str) -> None:
-    fill(call, "/d/a")
+    put_files(call, "/d/a")
     link(call, "/l", "/d/a")
     for to in ("/d/a", "/d"):
         assert dav(method, "/l", destination=to).status_code == 403
@@ -299,14 +299,14 @@ def test_an_unseen_edit_outlasts_the_deletion_of_its_folder(call: Browser, dav: 
 
 def test_a_deleted_folder_leaves_the_file_of_its_name(call: Browser, dav: Dav) -> None:
     """If a file and a folder share a name, clients see only the folder."""
-    fill(call, "/x/a")
+    put_files(call, "/x/a")
     create_as_other_node(call, "/x", Kind.FILE)
     assert dav("DELETE", "/x/").status_code == 204
     assert (call.read("/x/a"), call.read("/x")) == (None, b"file")
 
 
 def test_a_move_keeps_what_it_replaces_in_a_snapshot_if_wanted(call: Browser, dav: Dav) -> None:
-    fill(call, "/a", "/b")
+    put_files(call, "/a", "/b")
     call("PUT", "/system/lifecycle", json={"snapshot_before_delete": True})
     dav("MOVE", "/a", destination="/b")
     [kept] = call.json("GET", "/versions/snapshots")["items"]

@@ -17,7 +17,7 @@ from aeorsync.api.dav import dead_properties, propfind
 from aeorsync.api.state import caller_limits
 from aeorsync.core.paths import TreePath
 from aeorsync.wire.limits import KIB, MIB
-from tests.api.asking import fill, put
+from tests.api.asking import put_files, put
 from tests.api.conftest import EACH_STORE, Browser, browsing
 from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
 from tests.api.dav.test_proppatch import COLOR, COLOR_PROPFIND, proppatch_body, read_color
@@ -84,7 +84,7 @@ def test_a_property_that_is_named_many_times_is_printed_once(dav: Dav) -> None:
 
 
 def test_a_listing_under_many_locks_is_sent_in_small_pages(call: Browser, dav: Dav) -> None:
-    fill(call, *(f"/d/{number}" for number in range(40)))
+    put_files(call, *(f"/d/{number}" for number in range(40)))
     for _ in range(30):
         dav("LOCK", "/d", LOCK_BODY.replace("exclusive", "shared").replace("Ada", "x" * 16000))
     body = '<propfind xmlns="DAV:"><prop><lockdiscovery/></prop></propfind>'
@@ -130,7 +130,7 @@ LONG_IF_HEADER = {"if": "(Not <DAV:no-lock>)" * 100}
 def test_only_a_long_request_is_subject_to_the_concurrency_limit(
     call: Browser, dav: Dav, method: str, path: str, body: str, fields: dict[str, str]
 ) -> None:
-    fill(call, "/d/a", "/d/b", "/d/c", "/d/d")
+    put_files(call, "/d/a", "/d/b", "/d/c", "/d/d")
     with patch.object(propfind, "_PAGE_ROWS", 3):
         with patch.object(caller_limits, "MAX_WALKS_PER_CALLER", 0):
             assert dav(method, path, body, **fields).status_code == 429
@@ -140,7 +140,7 @@ def test_only_a_long_request_is_subject_to_the_concurrency_limit(
 
 
 def test_parallel_listings_of_one_caller_read_two_pages_at_a_time(call: Browser) -> None:
-    fill(call, *(f"/d/{number}" for number in range(12)))
+    put_files(call, *(f"/d/{number}" for number in range(12)))
     next_page = propfind._PropfindListing.next_page
     running: list[object] = []
     counts: list[int] = []
@@ -171,7 +171,7 @@ def test_parallel_listings_of_one_caller_read_two_pages_at_a_time(call: Browser)
 def test_a_request_reads_only_the_properties_and_locks_of_its_paths(
     call: Browser, dav: Dav
 ) -> None:
-    fill(call, "/a", *(f"/d/{number}" for number in range(20)))
+    put_files(call, "/a", *(f"/d/{number}" for number in range(20)))
     for number in range(20):
         dav("PROPPATCH", f"/d/{number}", SET_COLOR_RED)
         dav("LOCK", f"/d/{number}", LOCK_BODY)
@@ -195,7 +195,7 @@ def test_the_property_quota_is_per_caller_and_survives_a_restart(
 ) -> None:
     monkeypatch.setattr(dead_properties, "MAX_BYTES_PER_CALLER", 2000)
     with browsing(loop, tmp_path) as call:
-        fill(call, "/a", "/b")
+        put_files(call, "/a", "/b")
         key = call.here.key(WRITER_RULE)
         assert call.status("PROPPATCH", "/dav/a", content=SET_LARGE_COLOR, token=key) == 207
         assert call.status("MOVE", "/dav/a", headers={"destination": "/dav/moved"}) == 201
@@ -211,7 +211,7 @@ def test_properties_of_files_deleted_by_other_routes_free_their_quota(
 ) -> None:
     monkeypatch.setattr(dead_properties, "MAX_BYTES_PER_CALLER", 2000)
     monkeypatch.setattr(dead_properties, "_RECORDS_CHECKED_PER_WRITE", 1)
-    fill(call, "/a", "/b", "/y", "/z")
+    put_files(call, "/a", "/b", "/y", "/z")
     key = call.here.key(WRITER_RULE)
     for path in ("/a", "/b"):
         dav("PROPPATCH", path, SET_COLOR_RED)
@@ -223,7 +223,7 @@ def test_properties_of_files_deleted_by_other_routes_free_their_quota(
 
 
 def test_a_refused_move_leaves_no_copies_of_properties(call: Browser, dav: Dav) -> None:
-    fill(call, "/d/a", "/d.txt", "/e/b")
+    put_files(call, "/d/a", "/d.txt", "/e/b")
     for path in ("/d/a", "/d.txt"):
         dav("PROPPATCH", path, SET_COLOR_RED)
     before = call.repository.list_records("webdav properties")

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.api.dav import locks
-from tests.api.asking import fill, later, put
+from tests.api.asking import put_files, later, put
 from tests.api.conftest import EACH_STORE, Browser, browsing
 from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
 
@@ -154,7 +154,7 @@ def test_root_can_find_and_release_the_lock_of_any_key(call: Browser, dav: Dav) 
 
 
 def test_a_lock_protects_only_what_its_key_may_change(call: Browser, dav: Dav) -> None:
-    fill(call, "/d/a", "/d/read-only")
+    put_files(call, "/d/a", "/d/read-only")
     key = call.here.key(("/d/read-only", "-r--l---"), ("/d{,/**}", "crudl---"))
     dav("LOCK", "/d", LOCK_BODY, token=key)
     assert dav("PUT", "/d/a", b"2").status_code == 423

@@ -8,14 +8,14 @@ from aeorsync.api.app import API_ENDPOINTS, App
 from aeorsync.api.dav import propfind
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.runtime.clock import SystemClock
-from tests.api.asking import basic, fill, link, put
+from tests.api.asking import basic, put_files, link, put
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import DAV, Dav, properties_by_path
 from tests.server.site import serving, statuses
 
 
 def test_the_root_and_a_missing_slash_are_the_same_folder(call: Browser, dav: Dav) -> None:
-    fill(call, "/a.txt")
+    put_files(call, "/a.txt")
     for url in ("/dav", "/dav/"):
         reply = call("PROPFIND", url, headers={"depth": "1"})
         assert set(properties_by_path(reply)) == {"/dav/", "/dav/a.txt"}
@@ -24,7 +24,7 @@ def test_the_root_and_a_missing_slash_are_the_same_folder(call: Browser, dav: Da
 
 def test_listing_has_size_dates_etag_and_resource_type(call: Browser, dav: Dav) -> None:
     put(call, "/d/ä & b.txt", b"text", mtime="1700000000000")
-    fill(call, "/d/e/f")
+    put_files(call, "/d/e/f")
     found = properties_by_path(dav("PROPFIND", "/d", depth=1))
     assert set(found) == {"/dav/d/", "/dav/d/ä & b.txt", "/dav/d/e/"}
     file = found["/dav/d/ä & b.txt"]
@@ -40,7 +40,7 @@ def test_listing_has_size_dates_etag_and_resource_type(call: Browser, dav: Dav) 
 def test_a_listing_has_every_name_once_as_deep_as_asked(
     call: Browser, dav: Dav, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    fill(call, "/a", "/d/b", "/d/e/c", "/d/e/f/g", "/d/h", "/x")
+    put_files(call, "/a", "/d/b", "/d/e/c", "/d/e/f/g", "/d/h", "/x")
     deep = ["", "a", "d/", "d/b", "d/e/", "d/e/c", "d/e/f/", "d/e/f/g", "d/h", "x"]
     for at_once in (100, 1, 2, 3):
         monkeypatch.setattr(propfind, "_PAGE_ROWS", at_once)
@@ -57,7 +57,7 @@ def test_a_listing_has_every_name_once_as_deep_as_asked(
 
 
 def test_allprop_has_the_live_properties_of_rfc_4918_each_once(call: Browser, dav: Dav) -> None:
-    fill(call, "/a.txt")
+    put_files(call, "/a.txt")
     names = ["creationdate", "getcontentlength", "getcontenttype", "getetag", "getlastmodified"]
     names += ["lockdiscovery", "resourcetype", "supportedlock"]
     for inner in ("<allprop/>", "<propname/>", "<allprop/><include><getetag/></include>"):
@@ -71,7 +71,7 @@ def test_allprop_has_the_live_properties_of_rfc_4918_each_once(call: Browser, da
 def test_explorer_gets_short_rows_since_it_limits_the_size_of_a_listing(
     call: Browser, dav: Dav
 ) -> None:
-    fill(call, "/a.txt")
+    put_files(call, "/a.txt")
     agent = "Microsoft-WebDAV-MiniRedir/10.0.19045"
     assert len(properties_by_path(dav("PROPFIND", "/", depth=1))["/dav/a.txt"]) == 8
     assert len(properties_by_path(dav("PROPFIND", "/", depth=1, agent=agent))["/dav/a.txt"]) == 5
@@ -81,7 +81,7 @@ def test_explorer_gets_short_rows_since_it_limits_the_size_of_a_listing(
 
 
 def test_named_properties_are_reported_as_found_or_missing(call: Browser, dav: Dav) -> None:
-    fill(call, "/a")
+    put_files(call, "/a")
     body = """<propfind xmlns="DAV:"><prop><getcontentlength/><getcontentlanguage/>
         <supportedlock/><lockdiscovery/><x xmlns="urn:y"/></prop></propfind>"""
     reply = dav("PROPFIND", "/a", body, depth=0)
@@ -131,7 +131,7 @@ def test_get_supports_ranges_and_conditional_requests(call: Browser, dav: Dav) -
 
 
 def test_symlinks_appear_as_their_targets(call: Browser, dav: Dav) -> None:
-    fill(call, "/real/a", "/b")
+    put_files(call, "/real/a", "/b")
     for name, target in (("to_file", "b"), ("to_folder", "real"), ("lost", "nothing")):
         link(call, f"/{name}", target)
     found = properties_by_path(dav("PROPFIND", "/", depth=1))
@@ -143,12 +143,12 @@ def test_symlinks_appear_as_their_targets(call: Browser, dav: Dav) -> None:
 
 
 def test_name_is_found_under_another_unicode_normalization(call: Browser, dav: Dav) -> None:
-    fill(call, "/caf\u00e9/th\u00e9")
+    put_files(call, "/caf\u00e9/th\u00e9")
     assert dav("GET", "/cafe\u0301/the\u0301").content == "/caf\u00e9/th\u00e9".encode()
 
 
 def test_restricted_key_can_list_the_ancestors_of_its_folder(call: Browser, dav: Dav) -> None:
-    fill(call, "/assets/a", "/secret/b")
+    put_files(call, "/assets/a", "/secret/b")
     key = call.here.key(("/assets/**", "-r--l---"))
     assert set(properties_by_path(dav("PROPFIND", "/", depth=1, token=key))) == {
         "/dav/",

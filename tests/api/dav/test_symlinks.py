@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.api.asking import fill, link
+from tests.api.asking import put_files, link
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import Dav, properties_by_path
 
@@ -22,7 +22,7 @@ from tests.api.dav.conftest import Dav, properties_by_path
 def test_nothing_is_deleted_or_moved_through_a_symlink(
     call: Browser, dav: Dav, method: str, path: str, to: str | None
 ) -> None:
-    fill(call, "/photos/a", "/photos/sub/b", "/project/notes")
+    put_files(call, "/photos/a", "/photos/sub/b", "/project/notes")
     link(call, "/project/link", "../photos")
     root = call.repository.head.root
     reply = dav(method, path, **({"destination": to} if to else {}))
@@ -35,7 +35,7 @@ def test_nothing_is_deleted_or_moved_through_a_symlink(
 def test_deleting_a_symlink_or_its_folder_leaves_the_target(
     call: Browser, dav: Dav, path: str
 ) -> None:
-    fill(call, "/photos/a")
+    put_files(call, "/photos/a")
     link(call, "/project/link", "../photos")
     assert dav("DELETE", path).status_code == 204
     assert (call.read("/photos/a"), call.status("GET", "/links/project/link")) == (
@@ -45,7 +45,7 @@ def test_deleting_a_symlink_or_its_folder_leaves_the_target(
 
 
 def test_files_are_read_and_written_through_a_symlink(call: Browser, dav: Dav) -> None:
-    fill(call, "/photos/a", "/b")
+    put_files(call, "/photos/a", "/b")
     link(call, "/link", "photos")
     assert dav("PUT", "/link/a", b"new").status_code == 204
     assert dav("COPY", "/b", destination="/link/b").status_code == 201
@@ -68,7 +68,7 @@ def test_files_are_read_and_written_through_a_symlink(call: Browser, dav: Dav) -
 def test_a_walk_ends_whatever_the_symlinks(
     call: Browser, dav: Dav, links: dict[str, str], beyond: set[str]
 ) -> None:
-    fill(call, "/a/x", "/b/y")
+    put_files(call, "/a/x", "/b/y")
     for path, target in links.items():
         link(call, path, target)
     folders, found = ["/"], set[str]()

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from aeorsync.wire import limits
-from tests.api.asking import fill, listed
+from tests.api.asking import put_files, listed
 from tests.api.conftest import Browser
 
 
@@ -15,7 +15,7 @@ def statuses(call: Browser, *changes: dict[str, Any]) -> list[int]:
 
 
 def test_failed_change_does_not_block_the_others(call: Browser) -> None:
-    fill(call, "/a", "/b", "/c", "/d/e", "/f/g")
+    put_files(call, "/a", "/b", "/c", "/d/e", "/f/g")
     assert statuses(
         call,
         {"op": "delete", "path": "/a"},

@@ -2,12 +2,12 @@
 
 import pytest
 
-from tests.api.asking import fill, later, link, listed, put, unchanged
+from tests.api.asking import put_files, later, link, listed, put, unchanged
 from tests.api.conftest import Browser
 
 
 def test_delete_removes_a_file_or_a_symlink_but_not_its_target(call: Browser) -> None:
-    fill(call, "/d/a")
+    put_files(call, "/d/a")
     link(call, "/l", "d/a")
     reply = call("DELETE", "/files/l")
     assert reply.json() == {"deleted": True, "path": "l", "entry_type": "symlink"}
@@ -19,7 +19,7 @@ def test_delete_removes_a_file_or_a_symlink_but_not_its_target(call: Browser) ->
 
 
 def test_non_empty_folder_is_deleted_only_with_recursive(call: Browser) -> None:
-    fill(call, "/d/a", "/d/e/b", "/x")
+    put_files(call, "/d/a", "/d/e/b", "/x")
     reply = call("DELETE", "/files/d")
     assert reply.status_code == 400
     assert "recursive" in reply.json()["error"]
@@ -62,7 +62,7 @@ def test_move_preserves_content_and_metadata(call: Browser) -> None:
 
 
 def test_move_overwrites_only_with_replace(call: Browser) -> None:
-    fill(call, "/a", "/b", "/d/e")
+    put_files(call, "/a", "/b", "/d/e")
     later(call, 2)  # short-lived versions are not kept
     assert call.status("PATCH", "/files/a", json={"to": "/b"}) == 409
     assert call.status("PATCH", "/files/a", json={"to": "/b", "replace": True}) == 200
@@ -79,14 +79,14 @@ def test_mkdir_creates_parents_and_is_idempotent(call: Browser) -> None:
     assert reply.status_code == 201
     assert reply.json() == {"path": "/d/e/f", "entry_type": 3, "created": True}
     assert call("HEAD", "/files/d/e/f").headers["x-aeordb-type"] == "directory"
-    fill(call, "/d/e/f/a")
+    put_files(call, "/d/e/f/a")
     reply = call("POST", "/files/mkdir", json={"path": "/d/e/f"})
     assert (reply.status_code, reply.json()["created"]) == (201, False)
     assert listed(call, depth=-1) == ["/d/e/f/a"]
 
 
 def test_copy_into_a_folder_reports_errors_per_source(call: Browser) -> None:
-    fill(call, "/a", "/d/b", "/d/e/c")
+    put_files(call, "/a", "/d/b", "/d/e/c")
     reply = call("POST", "/files/copy", json={"paths": ["/a", "d"], "destination": "/to"})
     assert reply.json() == {"copied": ["/to/a", "/to/d", "/to/d/b", "/to/d/e", "/to/d/e/c"]}
     assert (call.read("/to/d/e/c"), call.read("/a")) == (b"/d/e/c", b"/a")
@@ -97,7 +97,7 @@ def test_copy_into_a_folder_reports_errors_per_source(call: Browser) -> None:
 
 
 def test_exact_copy_uses_the_destination_as_the_new_path(call: Browser) -> None:
-    fill(call, "/plan.txt", "/d/b", "/d/e/c")
+    put_files(call, "/plan.txt", "/d/b", "/d/e/c")
 
     def copy(path: str, to: str, **more: bool) -> tuple[int, object]:
         body = {"paths": [path], "destination": to, "exact": True, **more}
@@ -158,14 +158,14 @@ def test_the_body_of_a_move_is_limited(still: Browser) -> None:
 
 
 def test_copy_into_an_ancestor_reads_the_state_before_the_copy(call: Browser) -> None:
-    fill(call, "/a/a/x", "/a/a/a/x")
+    put_files(call, "/a/a/x", "/a/a/a/x")
     assert call.status("POST", "/files/copy", json={"paths": ["/a/a"], "destination": "/"}) == 200
     assert (call.read("/a/x"), call.read("/a/a/x")) == (b"/a/a/x", b"/a/a/a/x")
 
 
 @pytest.mark.parametrize("replace", [False, True])
 def test_a_moved_folder_replaces_no_hidden_file(call: Browser, *, replace: bool) -> None:
-    fill(call, "/mine/a", "/box/a")
+    put_files(call, "/mine/a", "/box/a")
     key = call.here.key(("/box/a", "c-------"), ("/**", "crudl---"))
     if not replace:
         assert call.status("DELETE", "/files/box?recursive=true", token=key) == 200
@@ -175,7 +175,7 @@ def test_a_moved_folder_replaces_no_hidden_file(call: Browser, *, replace: bool)
 
 
 def test_a_key_that_may_replace_nothing_causes_no_snapshot(call: Browser) -> None:
-    fill(call, "/mine/a", "/secret")
+    put_files(call, "/mine/a", "/secret")
     call("PUT", "/system/lifecycle", json={"snapshot_before_delete": True})
     key = call.here.key(("/mine/**", "crudl---"))
     wish = {"paths": ["/mine/a"], "destination": "/secret", "exact": True, "replace": True}

@@ -15,14 +15,14 @@ from aeorsync.core import paths
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.hashing import symlink_identity
 from aeorsync.wire.limits import MIB
-from tests.api.asking import fill, link, listed, pages, problem, put, snapshot
+from tests.api.asking import put_files, link, listed, pages, problem, put, snapshot
 from tests.api.conftest import Browser
 from tests.support import repositories
 from tests.support.repositories import memory_repository, put_many
 
 
 def test_a_folder_is_listed_with_folders_first_and_names_without_case(call: Browser) -> None:
-    fill(call, "/d/b.txt", "/d/A.txt", "/d/Z/inner", "/d/a/inner", "/d/c.txt", "/other")
+    put_files(call, "/d/b.txt", "/d/A.txt", "/d/Z/inner", "/d/a/inner", "/d/c.txt", "/other")
     assert listed(call, "/d") == ["/d/a", "/d/Z", "/d/A.txt", "/d/b.txt", "/d/c.txt"]
     assert listed(call, "/d/") == listed(call, "/d")
 
@@ -57,7 +57,7 @@ def test_the_root_can_be_listed_in_any_spelling(still: Browser, path: bytes) -> 
 
 
 def test_system_and_config_folders_are_not_listed(call: Browser) -> None:
-    fill(call, "/.aeordb-config/cors.json", "/.hidden", "/d/.aeordb-x")
+    put_files(call, "/.aeordb-config/cors.json", "/.hidden", "/d/.aeordb-x")
     call.here.make_key()
     assert listed(call) == ["/d", "/.hidden"]
     assert listed(call, depth=-1) == ["/d/.aeordb-x", "/.hidden"]
@@ -65,7 +65,7 @@ def test_system_and_config_folders_are_not_listed(call: Browser) -> None:
 
 def test_a_depth_lists_the_files_below(call: Browser) -> None:
     below = ["/d/1", "/d/e/2", "/d/e/f/3", "/d/e/f/g/4"]
-    fill(call, *below, "/x")
+    put_files(call, *below, "/x")
     call("POST", "/files/mkdir", json={"path": "/d/empty"})
     assert listed(call, "/d", depth=1) == below[:2]
     assert listed(call, "/d", depth=2) == below[:3]
@@ -74,7 +74,7 @@ def test_a_depth_lists_the_files_below(call: Browser) -> None:
 
 def test_glob_filters_the_listing(call: Browser) -> None:
     texts = ["/a.txt", "/b.txt", "/d/c.txt"]
-    fill(call, *texts)
+    put_files(call, *texts)
     assert listed(call, glob="*.txt", depth=0) == texts[:2]
     assert listed(call, glob="[!a]*") == ["/d", "/b.txt"]
     assert listed(call, glob="") == ["/d", "/a.txt", "/b.txt"]
@@ -133,7 +133,7 @@ def named(call: Browser, folder: str, name: str, limit: int, **fields: Any) -> l
 
 
 def test_files_and_folders_are_found_at_any_depth(call: Browser) -> None:
-    fill(call, "/Photos/2024/beach.jpg", "/Photos/photo.txt", "/a/b/c/My PHOTOS.zip", "/other/x")
+    put_files(call, "/Photos/2024/beach.jpg", "/Photos/photo.txt", "/a/b/c/My PHOTOS.zip", "/other/x")
     found = ["/Photos", "/Photos/photo.txt", "/a/b/c/My PHOTOS.zip"]
     for limit in (1, 2, 3, 100):
         assert named(call, "", "photo", limit) == found
@@ -153,7 +153,7 @@ def test_name_search_ignores_case_and_unicode_normalization(call: Browser) -> No
 
 
 def test_words_match_in_any_order_and_support_wildcards(call: Browser) -> None:
-    fill(call, "/2026/beach.JPG", "/2026/Beach/1.jpg", "/old/beach 2026.png", "/old/a.jpg.txt")
+    put_files(call, "/2026/beach.JPG", "/2026/Beach/1.jpg", "/old/beach 2026.png", "/old/a.jpg.txt")
     for words, found in {
         "2026 beach": ["/2026/Beach", "/2026/beach.JPG", "/old/beach 2026.png"],
         "*.jpg": ["/2026/Beach/1.jpg", "/2026/beach.JPG"],
@@ -166,7 +166,7 @@ def test_words_match_in_any_order_and_support_wildcards(call: Browser) -> None:
 
 
 def test_name_search_combines_with_glob_and_snapshot(call: Browser) -> None:
-    fill(call, "/a/note.txt", "/a/note.md")
+    put_files(call, "/a/note.txt", "/a/note.md")
     snapshot(call, "s")
     assert call.status("DELETE", "/files/a/note.md") == 200
     assert listed(call, name="note", glob="*.md") == []
@@ -175,7 +175,7 @@ def test_name_search_combines_with_glob_and_snapshot(call: Browser) -> None:
 
 
 def test_name_search_omits_hidden_paths(call: Browser) -> None:
-    fill(call, "/open/secret plan", "/closed/secret/x", "/secret/way/to", "/secret/other/secret")
+    put_files(call, "/open/secret plan", "/closed/secret/x", "/secret/way/to", "/secret/other/secret")
     rules = (KeyRule("/open/**", "-r--l---"), KeyRule("/secret/way/**", "-r--l---"))
     user = call.here.make_user(rules=rules)
     text, _ = call.here.make_key(user_id=user.user_id)

@@ -11,7 +11,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError
 from aeorsync.runtime import blocking
 from aeorsync.storage.changes import operations
-from tests.api.asking import fill, later, listed, problem, unchanged
+from tests.api.asking import put_files, later, listed, problem, unchanged
 from tests.api.conftest import Browser
 from tests.storage.stores import lose
 from tests.support.repositories import files, put
@@ -25,7 +25,7 @@ def delete(call: Browser, *paths: str) -> None:
 
 def test_deleted_files_are_listed_newest_first_with_a_total(call: Browser) -> None:
     delete(call, "/d/a", "/d/e/b", "/back", "/c")
-    fill(call, "/back")
+    put_files(call, "/back")
     reply = call.json("GET", "/files/deleted?path=/&limit=2")
     first, second = reply["items"]
     assert (first["name"], first["reason"], first["entry_type"]) == ("c", "deleted", 2)

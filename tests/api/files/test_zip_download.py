@@ -16,7 +16,7 @@ from aeorsync.core.paths import TreePath, parse
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.wire import limits
 from aeorsync.wire.headers import format_attachment
-from tests.api.asking import damage, fill, link, put, snapshot
+from tests.api.asking import damage, put_files, link, put, snapshot
 from tests.api.conftest import Browser
 from tests.support.repositories import put_many
 
@@ -34,7 +34,7 @@ def unpacked(reply: Response) -> zipfile.ZipFile:
 
 
 def test_archive_includes_all_contents_of_a_folder(call: Browser) -> None:
-    fill(call, "/d/a.txt", "/d/deep/é ü.bin", "/other")
+    put_files(call, "/d/a.txt", "/d/deep/é ü.bin", "/other")
     call("POST", "/files/mkdir", json={"path": "/d/empty"})
     archive = unpacked(download(call, "/d"))
     assert sorted(archive.namelist()) == ["d/", "d/a.txt", "d/deep/", "d/deep/é ü.bin", "d/empty/"]
@@ -105,7 +105,7 @@ def test_a_file_called_download_is_read_as_every_file(call: Browser) -> None:
 
 
 def test_archive_is_named_after_its_contents(call: Browser) -> None:
-    fill(call, "/d/a", "/d/é.txt", "/f", '/x"; filename="y.exe')
+    put_files(call, "/d/a", "/d/é.txt", "/f", '/x"; filename="y.exe')
     for chosen, name in (
         (["/"], "files"),
         (["/d"], "d"),

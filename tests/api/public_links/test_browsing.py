@@ -12,7 +12,7 @@ from aeorsync.api.state.node import PublicLinkSettings
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.paths import parse
 from aeorsync.storage.changes.operations import FileState, put_file
-from tests.api.asking import fill, later, link, pages, problem, put, unchanged
+from tests.api.asking import put_files, later, link, pages, problem, put, unchanged
 from tests.api.conftest import Browser, Start
 from tests.api.public_links.conftest import (
     BROWSER_HEADERS,
@@ -187,7 +187,7 @@ def test_link_stops_working_when_its_creator_loses_access(
 def test_transferred_link_outlives_its_creator_and_keeps_its_restrictions(
     call: Browser, share: CreateLink
 ) -> None:
-    fill(call, "/docs/open", "/docs/closed")
+    put_files(call, "/docs/open", "/docs/closed")
     key = create_reader_key(call, {"/docs/closed": "--------"})
     made, patch = share("/docs", token=key["key"]), {"user_id": str(ROOT)}
     assert listed_names(request_as_visitor(call, made["url"], JSON)) == ["open"]
@@ -349,7 +349,7 @@ def test_symlinks_in_an_archive_reveal_no_path_outside_the_share(
 
 
 def test_creating_a_link_does_not_reveal_whether_a_hidden_folder_exists(call: Browser) -> None:
-    fill(call, "/docs/closed/a", "/docs/open/a")
+    put_files(call, "/docs/closed/a", "/docs/open/a")
     rules = [{"/docs/closed*": "--------"}, {"/docs/closed*/**": "--------"}, {"**": "crudl---"}]
     key = call.json("POST", "/auth/keys", json={"rules": rules})["key"]
     for name, status in (("closed", 404), ("closed too", 404), ("open", 201)):
@@ -416,7 +416,7 @@ def test_a_key_that_may_do_nothing_is_not_given_the_links_of_its_user(
 def test_link_whose_creator_lost_all_rules_cannot_be_transferred(
     call: Browser, share: CreateLink
 ) -> None:
-    fill(call, "/docs/open", "/docs/closed")
+    put_files(call, "/docs/open", "/docs/closed")
     key = create_reader_key(call, {"/docs/closed": "--------"})
     made = share("/docs", token=key["key"])
     call.json("PATCH", f"/system/users/{key['user_id']}", json={"rules": []})

@@ -1,6 +1,6 @@
 """The creator of a public link is warned about who else can read the uploaded files."""
 
-from tests.api.asking import fill
+from tests.api.asking import put_files
 from tests.api.conftest import Browser
 from tests.api.public_links.conftest import CreateLink
 
@@ -15,7 +15,7 @@ def make_key(call: Browser, label: str, *rules: tuple[str, str]) -> str:
 def test_an_upload_link_names_the_links_and_keys_that_can_read(
     call: Browser, share: CreateLink
 ) -> None:
-    fill(call, "/docs/inbox/a", "/photos/a")
+    put_files(call, "/docs/inbox/a", "/photos/a")
     assert "warnings" not in share("/docs/inbox", hand_in=True)
     share("/photos")
     share("/docs")
@@ -30,7 +30,7 @@ def test_an_upload_link_names_the_links_and_keys_that_can_read(
 
 
 def test_a_download_link_names_the_upload_links_below_it(call: Browser, share: CreateLink) -> None:
-    fill(call, "/docs/inbox/a", "/photos/a")
+    put_files(call, "/docs/inbox/a", "/photos/a")
     share("/docs/inbox", hand_in=True)
     assert "warnings" not in share("/photos")
     assert share("/docs")["warnings"] == [
@@ -41,7 +41,7 @@ def test_a_download_link_names_the_upload_links_below_it(call: Browser, share: C
 def test_a_limited_key_learns_nothing_of_other_keys_and_links(
     call: Browser, share: CreateLink
 ) -> None:
-    fill(call, "/docs/inbox/a")
+    put_files(call, "/docs/inbox/a")
     token = make_key(call, "mine", ("/docs{,/**}", "crudl---"))
     before = share("/docs/inbox", token, hand_in=True)["warnings"]
     share("/docs")

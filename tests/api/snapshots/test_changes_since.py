@@ -2,13 +2,13 @@
 
 import pytest
 
-from tests.api.asking import fill, pages, put
+from tests.api.asking import put_files, pages, put
 from tests.api.conftest import Browser
 
 
 @pytest.mark.parametrize(("kind", "here"), [("forks", "?fork=x"), ("snapshots", "")])
 def test_changes_are_listed_by_path(call: Browser, kind: str, here: str) -> None:
-    fill(call, "/a", "/b", "/same")
+    put_files(call, "/a", "/b", "/same")
     call("POST", f"/versions/{kind}", json={"name": "x"})
     url = f"/versions/{kind}/x/changes"
     assert call.json("GET", url) == {"items": [], "next": None}
