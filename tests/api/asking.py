@@ -30,7 +30,7 @@ def put_files(call: Browser, *paths: str) -> None:
         put(call, path, path.encode())
 
 
-def link(call: Browser, path: str, target: str) -> None:
+def put_symlink(call: Browser, path: str, target: str) -> None:
     assert call("PUT", f"/links{path}", json={"target": target}).status_code == 201
 
 

@@ -61,7 +61,7 @@ from aeorsync.storage.records.policies import Policies
 from aeorsync.storage.records.roles import Roles
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.holdings import HoldingReply
-from tests.api.asking import put_files, link, snapshot, unchanged
+from tests.api.asking import put_files, put_symlink, snapshot, unchanged
 from tests.api.streams import Served, served
 from tests.support import repositories
 from tests.support.clock import FakeClock
@@ -470,7 +470,7 @@ def there(call: Browser) -> Iterator[Served]:
 
 def _furnish(call: Browser) -> Browser:
     put_files(call, "/a", "/d/e")
-    link(call, "/l", "a")
+    put_symlink(call, "/l", "a")
     snapshot(call, "kept")
     put_files(call, "/b")
     assert call("POST", "/versions/forks", json={"name": "apart"}).status_code == 201

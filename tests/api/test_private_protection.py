@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.core.paths import parse
 from aeorsync.core.private import layout
-from tests.api.asking import link
+from tests.api.asking import put_symlink
 from tests.api.conftest import Browser
 from tests.api.public_links.conftest import JSON, CreateLink, request_as_visitor, share
 from tests.api.test_limited_writers import key
@@ -108,7 +108,7 @@ def test_public_link_to_the_parent_shows_nothing_of_a_private_folder(
 ) -> None:
     make(call)
     put(call, "/home/notes.private/a", b"ordinary")
-    link(call, "/home/shortcut", "diary.private")
+    put_symlink(call, "/home/shortcut", "diary.private")
     url = share("/home")["url"]
     names = [one["name"] for one in request_as_visitor(call, url, JSON).json()["items"]]
     assert names == ["notes.private", "plain.txt"]

@@ -5,7 +5,7 @@ import hashlib
 import pytest
 
 from aeorsync.core.versions import Kind
-from tests.api.asking import put_files, link, listed, put
+from tests.api.asking import put_files, put_symlink, listed, put
 from tests.api.conflicted import conflicts
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import LOCK_BODY, Dav, create_as_other_node, properties_by_path
@@ -174,7 +174,7 @@ def test_a_limited_depth_neither_deletes_nor_moves_what_is_in_a_folder(
 
 def test_deleting_or_moving_a_symlink_leaves_its_target(call: Browser, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
-    link(call, "/l", "a")
+    put_symlink(call, "/l", "a")
     assert dav("MOVE", "/l", destination="/m").status_code == 201
     assert dav("GET", "/m").content == b"1"
     assert dav("DELETE", "/m").status_code == 204
@@ -183,7 +183,7 @@ def test_deleting_or_moving_a_symlink_leaves_its_target(call: Browser, dav: Dav)
 
 def test_a_symlink_is_deleted_by_the_etag_that_it_shows(call: Browser, dav: Dav) -> None:
     old = dav("PUT", "/a", b"1").headers["etag"]
-    link(call, "/l", "a")
+    put_symlink(call, "/l", "a")
     new = dav("PUT", "/a", b"2").headers["etag"]
     assert [dav("DELETE", "/l", if_match=tag).status_code for tag in (old, new)] == [412, 204]
     assert (call.read("/a"), call.status("GET", "/links/l")) == (b"2", 404)
@@ -191,7 +191,7 @@ def test_a_symlink_is_deleted_by_the_etag_that_it_shows(call: Browser, dav: Dav)
 
 def test_put_and_lock_on_a_symlink_apply_to_its_target(call: Browser, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
-    link(call, "/l", "a")
+    put_symlink(call, "/l", "a")
     token = dav("LOCK", "/l", LOCK_BODY).headers["lock-token"]
     assert dav("PUT", "/a", b"2").status_code == 423
     assert dav("PUT", "/l", b"2", holds=token).status_code == 204
@@ -269,7 +269,7 @@ def test_a_copy_over_a_file_is_no_conflict_with_the_next_save(call: Browser, dav
 
 def test_editing_the_copy_of_a_symlink_leaves_the_original(call: Browser, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
-    link(call, "/l", "a")
+    put_symlink(call, "/l", "a")
     assert dav("COPY", "/l", destination="/copy").status_code == 201
     dav("PUT", "/copy", b"2")
     assert (call.read("/a"), call.read("/copy")) == (b"1", b"2")
@@ -278,7 +278,7 @@ def test_editing_the_copy_of_a_symlink_leaves_the_original(call: Browser, dav: D
 @pytest.mark.parametrize("method", ["MOVE", "COPY"])
 def test_symlink_cannot_replace_its_own_target(call: Browser, dav: Dav, method: str) -> None:
     put_files(call, "/d/a")
-    link(call, "/l", "/d/a")
+    put_symlink(call, "/l", "/d/a")
     for to in ("/d/a", "/d"):
         assert dav(method, "/l", destination=to).status_code == 403
     assert call.read("/d/a") == b"/d/a"

@@ -8,7 +8,7 @@ from aeorsync.api.app import API_ENDPOINTS, App
 from aeorsync.api.dav import propfind
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.runtime.clock import SystemClock
-from tests.api.asking import basic, put_files, link, put
+from tests.api.asking import basic, put_files, put_symlink, put
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import DAV, Dav, properties_by_path
 from tests.server.site import serving, statuses
@@ -133,7 +133,7 @@ def test_get_supports_ranges_and_conditional_requests(call: Browser, dav: Dav) -
 def test_symlinks_appear_as_their_targets(call: Browser, dav: Dav) -> None:
     put_files(call, "/real/a", "/b")
     for name, target in (("to_file", "b"), ("to_folder", "real"), ("lost", "nothing")):
-        link(call, f"/{name}", target)
+        put_symlink(call, f"/{name}", target)
     found = properties_by_path(dav("PROPFIND", "/", depth=1))
     assert set(found) == {"/dav/", "/dav/b", "/dav/real/", "/dav/to_file", "/dav/to_folder/"}
     inside = properties_by_path(dav("PROPFIND", "/to_folder", depth=1))

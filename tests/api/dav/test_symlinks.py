@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.api.asking import put_files, link
+from tests.api.asking import put_files, put_symlink
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import Dav, properties_by_path
 
@@ -23,7 +23,7 @@ def test_nothing_is_deleted_or_moved_through_a_symlink(
     call: Browser, dav: Dav, method: str, path: str, to: str | None
 ) -> None:
     put_files(call, "/photos/a", "/photos/sub/b", "/project/notes")
-    link(call, "/project/link", "../photos")
+    put_symlink(call, "/project/link", "../photos")
     root = call.repository.head.root
     reply = dav(method, path, **({"destination": to} if to else {}))
     assert (reply.status_code, call.repository.head.root) == (403, root)
@@ -36,7 +36,7 @@ def test_deleting_a_symlink_or_its_folder_leaves_the_target(
     call: Browser, dav: Dav, path: str
 ) -> None:
     put_files(call, "/photos/a")
-    link(call, "/project/link", "../photos")
+    put_symlink(call, "/project/link", "../photos")
     assert dav("DELETE", path).status_code == 204
     assert (call.read("/photos/a"), call.status("GET", "/links/project/link")) == (
         b"/photos/a",
@@ -46,7 +46,7 @@ def test_deleting_a_symlink_or_its_folder_leaves_the_target(
 
 def test_files_are_read_and_written_through_a_symlink(call: Browser, dav: Dav) -> None:
     put_files(call, "/photos/a", "/b")
-    link(call, "/link", "photos")
+    put_symlink(call, "/link", "photos")
     assert dav("PUT", "/link/a", b"new").status_code == 204
     assert dav("COPY", "/b", destination="/link/b").status_code == 201
     assert dav("COPY", "/link/a", destination="/c").status_code == 201
@@ -70,7 +70,7 @@ def test_a_walk_ends_whatever_the_symlinks(
 ) -> None:
     put_files(call, "/a/x", "/b/y")
     for path, target in links.items():
-        link(call, path, target)
+        put_symlink(call, path, target)
     folders, found = ["/"], set[str]()
     while folders and len(found) < 50:
         _, *names = (

@@ -2,13 +2,13 @@
 
 import pytest
 
-from tests.api.asking import put_files, later, link, listed, put, unchanged
+from tests.api.asking import put_files, later, put_symlink, listed, put, unchanged
 from tests.api.conftest import Browser
 
 
 def test_delete_removes_a_file_or_a_symlink_but_not_its_target(call: Browser) -> None:
     put_files(call, "/d/a")
-    link(call, "/l", "d/a")
+    put_symlink(call, "/l", "d/a")
     reply = call("DELETE", "/files/l")
     assert reply.json() == {"deleted": True, "path": "l", "entry_type": "symlink"}
     version = call("HEAD", "/files/d/a").headers["x-aeorsync-version"]
@@ -48,7 +48,7 @@ def test_a_deletion_of_an_older_version_keeps_the_newer_one(call: Browser) -> No
 
 def test_move_preserves_content_and_metadata(call: Browser) -> None:
     born = put(call, "/a", mode="755", mtime="1").json()["created_at"]
-    link(call, "/l", "../x")
+    put_symlink(call, "/l", "../x")
     reply = call("PATCH", "/files/a", json={"to": "/d/e/b"})
     assert reply.status_code == 200
     assert reply.json() == {"from": "/a", "to": "/d/e/b", "entry_type": "file"}

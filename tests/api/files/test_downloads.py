@@ -5,7 +5,7 @@ from urllib.parse import unquote
 import pytest
 
 from aeorsync.api.bodies import streaming
-from tests.api.asking import link, listed, problem, put
+from tests.api.asking import put_symlink, listed, problem, put
 from tests.api.conftest import Browser
 
 
@@ -161,21 +161,21 @@ def test_query_parameters_are_validated(still: Browser, query: str, status: int)
 
 def test_a_symlink_is_followed(call: Browser) -> None:
     put(call, "/d/real.txt", b"hello")
-    link(call, "/d/l", "real.txt")
-    link(call, "/far", "/d/l")
-    link(call, "/up/down", "../d/./real.txt")
+    put_symlink(call, "/d/l", "real.txt")
+    put_symlink(call, "/far", "/d/l")
+    put_symlink(call, "/up/down", "../d/./real.txt")
     for path in ("/d/l", "/far", "/up/down"):
         reply = call("GET", f"/files{path}")
         assert (reply.status_code, reply.content) == (200, b"hello")
         assert reply.headers["x-aeordb-path"] == path
         assert reply.headers["x-aeordb-link-target"] == "/d/real.txt"
         assert call("HEAD", f"/files{path}").headers["x-aeordb-type"] == "file"
-    link(call, "/folder", "d")
+    put_symlink(call, "/folder", "d")
     assert listed(call, "/folder") == listed(call, "/folder/") == ["/d/l", "/d/real.txt"]
 
 
 def test_nofollow_returns_the_symlink_itself(call: Browser) -> None:
-    link(call, "/l", "../x y/é")
+    put_symlink(call, "/l", "../x y/é")
     reply = call("GET", "/files/l?nofollow=true")
     body = reply.json()
     assert body["target"] == "../x y/é"
@@ -189,17 +189,17 @@ def test_nofollow_returns_the_symlink_itself(call: Browser) -> None:
 def test_symlink_chain_length_is_limited(call: Browser) -> None:
     put(call, "/l0", b"end")
     for at in range(33):
-        link(call, f"/l{at + 1}", f"l{at}")
+        put_symlink(call, f"/l{at + 1}", f"l{at}")
     assert call.read("/l32") == b"end"
     assert call.status("GET", "/files/l33") == 400
 
 
 def test_dangling_or_looping_symlink_fails_get_but_answers_head(call: Browser) -> None:
-    link(call, "/around", "l")
-    link(call, "/chain", "gone/too")
+    put_symlink(call, "/around", "l")
+    put_symlink(call, "/chain", "gone/too")
     nowhere = ("nowhere", "../../etc/passwd", "/chain", "a\u200b/../..")
     for target, status in {**dict.fromkeys(nowhere, 404), "/around": 400}.items():
-        link(call, "/l", target)
+        put_symlink(call, "/l", target)
         assert call.status("GET", "/files/l") == status, target
         assert call.json("GET", "/files/l?nofollow=1")["target"] == target
         head = call("HEAD", "/files/l")

@@ -8,7 +8,7 @@ import pytest
 from httpx import Response
 
 from aeorsync.wire import limits
-from tests.api.asking import link, put, snapshot
+from tests.api.asking import put_symlink, put, snapshot
 from tests.api.conftest import Browser
 
 TEXT = "one\ntwo\nthré\nfour"
@@ -145,7 +145,7 @@ def test_bytes_scanned_are_limited_even_if_few_are_returned(
 
 def test_fetch_follows_symlinks_and_reads_snapshots(call: Browser) -> None:
     put(call, "/d/a", b"old")
-    link(call, "/l", "/d/a")
+    put_symlink(call, "/l", "/d/a")
     snapshot(call, "s")
     put(call, "/d/a", b"new")
     body = {"paths": ["/l"]}

@@ -15,7 +15,7 @@ from aeorsync.core import paths
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.hashing import symlink_identity
 from aeorsync.wire.limits import MIB
-from tests.api.asking import put_files, link, listed, pages, problem, put, snapshot
+from tests.api.asking import put_files, put_symlink, listed, pages, problem, put, snapshot
 from tests.api.conftest import Browser
 from tests.support import repositories
 from tests.support.repositories import memory_repository, put_many
@@ -30,7 +30,7 @@ def test_a_folder_is_listed_with_folders_first_and_names_without_case(call: Brow
 def test_row_has_all_metadata_of_a_file_symlink_or_folder(call: Browser) -> None:
     assert call.json("GET", "/files") == {"items": [], "total": 0, "limit": None, "offset": 0}
     stored = put(call, "/a.txt", b"hello", mtime="1500.75", mode="755").json()
-    link(call, "/l", "../x")
+    put_symlink(call, "/l", "../x")
     call("POST", "/files/mkdir", json={"path": "/d"})
     folder, file, symlink = call.json("GET", "/files")["items"]
     same = ("path", "hash", "size", "created_at", "updated_at", "content_type", "content_hash")

@@ -5,7 +5,7 @@ import zipfile
 
 import pytest
 
-from tests.api.asking import link, put
+from tests.api.asking import put_symlink, put
 from tests.api.conftest import Browser
 
 MODES = {
@@ -22,7 +22,7 @@ def files(call: Browser) -> dict[str, str]:
     """Create files, a 700 folder, a 755 folder and a symlink. Return the modes by path."""
     for path, mode in MODES.items():
         put(call, path, mode=mode)
-    link(call, "/m/link", "secret")
+    put_symlink(call, "/m/link", "secret")
     folders = [{"path": "/m/shut", "mode": "700"}, {"path": "/m/open"}]
     assert call.status("POST", "/blobs/commit", json={"files": [], "folders": folders}) == 200
     return {**MODES, "/m/shut": "700", "/m/open": "755"}

@@ -16,7 +16,7 @@ from aeorsync.core.paths import TreePath, parse
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.wire import limits
 from aeorsync.wire.headers import format_attachment
-from tests.api.asking import damage, put_files, link, put, snapshot
+from tests.api.asking import damage, put_files, put_symlink, put, snapshot
 from tests.api.conftest import Browser
 from tests.support.repositories import put_many
 
@@ -67,8 +67,8 @@ def test_times_executable_bits_and_links_are_kept(call: Browser) -> None:
     put(call, "/d/plain", b"1" * 1000, mtime="1700000000000")
     put(call, "/d/old", mtime="-999999999999")
     put(call, "/d/far", mtime="4100000000000")
-    link(call, "/d/l", "plain")
-    link(call, "/d/out", "../../etc/passwd")
+    put_symlink(call, "/d/l", "plain")
+    put_symlink(call, "/d/out", "../../etc/passwd")
     archive = unpacked(download(call, "/d"))
     assert {info.filename: info.external_attr >> 16 for info in archive.infolist()} == {
         "d/": 0o40755,
@@ -152,7 +152,7 @@ def test_large_archive_uses_zip64(call: Browser, monkeypatch: pytest.MonkeyPatch
 def test_symlink_whose_name_may_collide_with_a_folder_is_omitted(call: Browser) -> None:
     put(call, "/d/é/x")
     for name in ("É", "e\u0301", "other"):
-        link(call, f"/d/{name}", "/etc")
+        put_symlink(call, f"/d/{name}", "/etc")
     archive = unpacked(download(call, "/d"))
     assert sorted(archive.namelist()) == ["d/", "d/other", "d/é/", "d/é/x"]
 
@@ -213,6 +213,6 @@ def test_no_name_leaves_the_folder_it_is_unpacked_into(parts: list[str]) -> None
 
 
 def test_file_comes_before_a_symlink_whose_name_may_collide_with_it(call: Browser) -> None:
-    link(call, "/d/A", "../outside")
+    put_symlink(call, "/d/A", "../outside")
     put(call, "/d/a")
     assert unpacked(download(call, "/d")).namelist() == ["d/", "d/a", "d/A"]

@@ -1,4 +1,4 @@
-"""`/s/{link}`: visitors without a key browse and download only the shared files."""
+"""`/s/{put_symlink}`: visitors without a key browse and download only the shared files."""
 
 import io
 import zipfile
@@ -12,7 +12,7 @@ from aeorsync.api.state.node import PublicLinkSettings
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.paths import parse
 from aeorsync.storage.changes.operations import FileState, put_file
-from tests.api.asking import put_files, later, link, pages, problem, put, unchanged
+from tests.api.asking import put_files, later, put_symlink, pages, problem, put, unchanged
 from tests.api.conftest import Browser, Start
 from tests.api.public_links.conftest import (
     BROWSER_HEADERS,
@@ -72,7 +72,7 @@ def test_a_program_gets_the_bytes_of_a_file_or_an_archive(
     assert (
         request_as_visitor(call, f"{url}/a.txt", headers={"range": "bytes=1-2"}).content == b"el"
     )
-    link(call, "/d/latest", "deep")
+    put_symlink(call, "/d/latest", "deep")
     reply = request_as_visitor(call, f"{url}/latest")
     assert 'filename="latest.zip"' in reply.headers["content-disposition"]
     assert zipfile.ZipFile(io.BytesIO(reply.content)).read("deep/b") == b"b"
@@ -95,7 +95,7 @@ def test_a_browser_gets_a_file_unless_it_has_it_already(call: Browser, share: Cr
 def test_symlink_does_not_expose_hidden_system_files(call: Browser, share: CreateLink) -> None:
     put(call, "/.aeordb-config/mail.json", b"secret")
     put(call, "/a", b"1")
-    link(call, "/mail", ".aeordb-config/mail.json")
+    put_symlink(call, "/mail", ".aeordb-config/mail.json")
     url = share("/")["url"]
     assert listed_names(request_as_visitor(call, url, JSON)) == ["a"]
     for name in ("mail", ".aeordb-config/mail.json"):
@@ -328,7 +328,7 @@ def test_links_keys_and_tokens_honor_expires_in_minutes(call: Browser) -> None:
 def test_folder_listing_can_be_paginated(call: Browser, share: CreateLink) -> None:
     for path in ("a", "b/1", "b/2", "b.txt", "c/1", "d"):
         put(call, f"/d/{path}")
-    link(call, "/d/bb", "/elsewhere")
+    put_symlink(call, "/d/bb", "/elsewhere")
     url = share("/d")["url"]
     told = pages(lambda after: request_as_visitor(call, f"{url}?limit=2&after={after}", JSON))
     found = [[(one["name"], one["files"]) for one in page["items"]] for page in told]
@@ -342,7 +342,7 @@ def test_symlinks_in_an_archive_reveal_no_path_outside_the_share(
     put(call, "/home/d/a")
     targets = {"near": "../a", "far": "/home/d/a", "out": "../../letter", "off": "/home/letter"}
     for name, target in targets.items():
-        link(call, f"/home/d/l/{name}", target)
+        put_symlink(call, f"/home/d/l/{name}", target)
     whole = zipfile.ZipFile(io.BytesIO(request_as_visitor(call, share("/home/d")["url"]).content))
     told = {name: whole.read(name) for name in whole.namelist() if name.startswith("d/l/")}
     assert told == {"d/l/": b"", "d/l/near": b"../a", "d/l/far": b"../a"}

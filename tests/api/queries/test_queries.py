@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.api.queries import queries
 from aeorsync.storage.tree.views import View
-from tests.api.asking import link, pages, put, snapshot
+from tests.api.asking import put_symlink, pages, put, snapshot
 from tests.api.conftest import Browser
 
 FILES = {
@@ -43,7 +43,7 @@ def matching_paths(call: Browser, token: str | None = None, **query_fields: obje
 
 def test_all_filters_must_match(call: Browser) -> None:
     create_files(call, FILES)
-    link(call, "/d/l", "c.txt")
+    put_symlink(call, "/d/l", "c.txt")
     assert matching_paths(call, glob="/d*") == ["/d", "/d!"]
     assert set(matching_paths(call)) == {*FILES, "/d", "/d/e", "/d/l", "/d!"}
     assert matching_paths(call, path="/d/e") == ["/d/e/f.txt", "/d/e/g.json"]

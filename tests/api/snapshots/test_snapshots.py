@@ -8,7 +8,7 @@ from aeorsync.api.request import revision
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import SYSTEM
 from aeorsync.storage.snapshots.revisions import PastRevision
-from tests.api.asking import later, link, put, snapshot
+from tests.api.asking import later, put_symlink, put, snapshot
 from tests.api.conflicted import conflict, show
 from tests.api.conftest import EACH_STORE, Browser
 from tests.storage.stores import lose
@@ -23,7 +23,7 @@ def old(call: Browser) -> dict[str, object]:
     keep_no_versions(call.repository)
     put(call, "/d/a.txt", b"first")
     put(call, "/gone.txt", b"gone")
-    link(call, "/l", "d/a.txt")
+    put_symlink(call, "/l", "d/a.txt")
     made = snapshot(call, "one")
     put(call, "/d/a.txt", b"second")
     put(call, "/new.txt", b"new")
