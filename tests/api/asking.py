@@ -40,7 +40,7 @@ def snapshot(call: Browser, name: str) -> dict[str, Any]:
     return reply.json()
 
 
-def listed(call: Browser, folder: str = "", **query: Any) -> list[str]:
+def listed_paths(call: Browser, folder: str = "", **query: Any) -> list[str]:
     """The paths in a listing."""
     return [item["path"] for item in call.json("GET", f"/files{folder}", params=query)["items"]]
 

@@ -3,7 +3,7 @@
 from httpx import Response
 
 from aeorsync.core.private import layout
-from tests.api.asking import listed
+from tests.api.asking import listed_paths
 from tests.api.blob_calls import commit, committed, file, upload
 from tests.api.conftest import Browser
 from tests.api.test_limited_writers import key
@@ -15,7 +15,7 @@ def test_a_moved_marker_file_takes_the_store_along(call: Browser) -> None:
     make(call)
     call.json("PATCH", f"/files{ROOT}", json={"to": "/work/journal"})
     assert call.read("/work/journal.private/BBB/CCC") == b"sealed too"
-    assert listed(call, "/home") == ["/home/plain.txt"]
+    assert listed_paths(call, "/home") == ["/home/plain.txt"]
 
 
 def test_a_marker_file_stays_if_its_store_cannot_follow(call: Browser) -> None:
@@ -46,7 +46,7 @@ def test_each_store_follows_its_marker_file_when_a_client_renames_the_parent(
     assert call.read("/work/diary.private/BBB/CCC") == b"sealed too"
     assert call.read(f"/work/a/diary.private/{layout.KDF_FILE}") == b"another"
     assert call("GET", "/files/work/diary").headers["content-type"] == layout.MARKER_TYPE
-    assert listed(call, "/home", depth=-1) == []
+    assert listed_paths(call, "/home", depth=-1) == []
 
 
 def test_private_folders_of_one_name_keep_their_stores_when_both_parents_are_renamed(
@@ -73,11 +73,11 @@ def test_a_commit_may_delete_the_directories_that_the_store_leaves(call: Browser
         call, file("/work/diary", layout.MARKER_CONTENT), deletes=deletes
     ).raise_for_status()
     assert [one["path"] for one in reply.json()["deletes"]] == [one["path"] for one in deletes]
-    assert listed(call) == ["/work"]
+    assert listed_paths(call) == ["/work"]
 
 
 def test_a_commit_that_would_split_a_private_folder_changes_nothing(call: Browser) -> None:
     make(call)
     token = key(call, *inside(f"{STORE}/BBB", DENY), ("**", WRITE))
     assert rename_parent(call, ROOT, token=token).status_code == 409
-    assert (call.read(ROOT), listed(call)) == (layout.MARKER_CONTENT, ["/home"])
+    assert (call.read(ROOT), listed_paths(call)) == (layout.MARKER_CONTENT, ["/home"])

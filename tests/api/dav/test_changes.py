@@ -5,7 +5,7 @@ import hashlib
 import pytest
 
 from aeorsync.core.versions import Kind
-from tests.api.asking import put_files, put_symlink, listed, put
+from tests.api.asking import put_files, put_symlink, listed_paths, put
 from tests.api.conflicted import conflicts
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import LOCK_BODY, Dav, create_as_other_node, properties_by_path
@@ -158,7 +158,7 @@ def test_a_destination_on_another_host_is_refused(
 ) -> None:
     dav("PUT", "/a", b"1")
     headers = {"destination": f"http://{host}/dav/b", "host": "node:80"}
-    assert (call.status(method, "/dav/a", headers=headers), listed(call)) == (status, ["/a"])
+    assert (call.status(method, "/dav/a", headers=headers), listed_paths(call)) == (status, ["/a"])
 
 
 @pytest.mark.parametrize("method", ["DELETE", "MOVE"])
@@ -237,7 +237,7 @@ def test_move_and_copy_honor_if_match(call: Browser, dav: Dav, method: str) -> N
     old = dav("PUT", "/a", b"1").headers["etag"]
     new = dav("PUT", "/a", b"2").headers["etag"]
     assert dav(method, "/a", destination="/b", if_match=old).status_code == 412
-    assert listed(call) == ["/a"]
+    assert listed_paths(call) == ["/a"]
     assert dav(method, "/a", destination="/b", if_match=new).status_code == 201
 
 
@@ -294,7 +294,7 @@ def test_an_unseen_edit_outlasts_the_deletion_of_its_folder(call: Browser, dav: 
     assert dav("DELETE", "/doc.sb").status_code == 403
     assert (call.read("/doc.sb/old"), call.read("/doc.sb/read")) == (b"Ada's", b"1")
     assert dav("DELETE", "/doc.sb").status_code == 204
-    assert listed(call) == []
+    assert listed_paths(call) == []
 
 
 def test_a_deleted_folder_leaves_the_file_of_its_name(call: Browser, dav: Dav) -> None:

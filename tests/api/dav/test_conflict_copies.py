@@ -4,7 +4,7 @@ from urllib.parse import quote
 
 import pytest
 
-from tests.api.asking import listed, put
+from tests.api.asking import listed_paths, put
 from tests.api.conflicted import conflicts
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import LOCK_BODY, Dav, properties_by_path
@@ -34,7 +34,7 @@ def test_a_copy_is_listed_and_read_under_the_name_that_synced_folders_use(
     assert dav("GET", copy).content == b"ada"
     assert list(properties_by_path(dav("PROPFIND", copy))) == [f"/dav{copy}"]
     call.json("POST", f"/sync/conflicts{name}", json={"keep_both": ""})
-    assert sorted(listed(call)) == sorted([name, copy])
+    assert sorted(listed_paths(call)) == sorted([name, copy])
     assert len(properties_by_path(dav("PROPFIND", "/"))) == 3
 
 
@@ -48,7 +48,7 @@ def test_deleting_a_copy_resolves_the_conflict(call: Browser, dav: Dav, copy: st
 
 def test_deleting_the_file_leaves_its_copy(call: Browser, dav: Dav, copy: str) -> None:
     assert dav("DELETE", "/safe.kdbx").status_code == 204
-    assert (listed(call), dav("GET", copy).content) == ([copy], b"ada")
+    assert (listed_paths(call), dav("GET", copy).content) == ([copy], b"ada")
 
 
 @pytest.mark.usefixtures("copy")
@@ -64,7 +64,7 @@ def test_renaming_a_copy_resolves_the_conflict(
 ) -> None:
     assert dav("MOVE", copy, destination=to).is_success
     assert (call.read(to), call.read("/safe.kdbx"), conflicts(call)) == (b"ada", kept, [])
-    assert set(listed(call)) == {"/safe.kdbx", to}
+    assert set(listed_paths(call)) == {"/safe.kdbx", to}
 
 
 def test_copying_a_copy_leaves_the_conflict(call: Browser, dav: Dav, copy: str) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 import httpx
 import pytest
 
-from tests.api.asking import listed, put
+from tests.api.asking import listed_paths, put
 from tests.api.conflicted import conflicts
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
@@ -65,7 +65,7 @@ def test_explorer_copies_makes_renames_and_deletes(call: Browser, dav: Dav) -> N
     assert (reply.content, conflicts(call)) == (b"a", [])
     explorer(412, "MOVE", "/Photos/a.jpg", destination="/Photos", overwrite="F")
     explorer(204, "DELETE", "/Photos")
-    assert listed(call) == []
+    assert listed_paths(call) == []
 
 
 @pytest.mark.parametrize("has_colleague", [False, True])
@@ -82,7 +82,7 @@ def test_word_saves_a_document_on_a_drive(call: Browser, dav: Dav, *, has_collea
     word(204, "DELETE", "/4D5E6F.tmp")
     word(204, "DELETE", "/~$doc.docx")
     assert call.read("/doc.docx") == b"second"
-    assert (listed(call), conflicts(call)) == (["/doc.docx"], ["/doc.docx"] * has_colleague)
+    assert (listed_paths(call), conflicts(call)) == (["/doc.docx"], ["/doc.docx"] * has_colleague)
 
 
 def test_office_opens_and_saves_a_url(call: Browser, dav: Dav) -> None:

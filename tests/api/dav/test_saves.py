@@ -11,7 +11,7 @@ from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import decode_entry
 from aeorsync.storage.records.dav_reads import digest, parse_slot
 from aeorsync.storage.tree.snapshot_records import DAV_READS
-from tests.api.asking import listed, put
+from tests.api.asking import listed_paths, put
 from tests.api.conflicted import conflicts
 from tests.api.conftest import Browser, client_of
 from tests.api.dav.conftest import LOCK_BODY, Dav
@@ -75,7 +75,7 @@ def test_a_save_over_an_unread_edit_is_a_conflict_on_the_document(
     call: Browser, dav: Dav, steps: Sequence[Step]
 ) -> None:
     send_save_steps(dav, steps)
-    assert (conflict_contents(call), listed(call)) == ([b"bob", b"ada"], ["/doc"])
+    assert (conflict_contents(call), listed_paths(call)) == ([b"bob", b"ada"], ["/doc"])
 
 
 @each_save
@@ -87,9 +87,9 @@ def test_the_next_save_keeps_the_other_side_of_the_conflict(
     send_save_steps(
         dav, [tuple(part.replace("bob", "bob again") for part in step) for step in steps]
     )
-    texts = [text for path in listed(call) for text in conflict_contents(call, path)]
+    texts = [text for path in listed_paths(call) for text in conflict_contents(call, path)]
     assert (sorted(texts), call.read("/doc")) == ([b"ada", b"bob again"], b"bob again")
-    assert all(path.startswith("/doc") for path in listed(call))
+    assert all(path.startswith("/doc") for path in listed_paths(call))
 
 
 @pytest.mark.parametrize(
@@ -104,7 +104,7 @@ def test_a_discarded_side_does_not_come_back_with_the_next_save(
     send_save_steps(dav, steps)
     call.json("POST", "/sync/conflicts/doc", json={"pick": "winner"})
     send_save_steps(dav, steps)
-    assert {text for path in listed(call) for text in conflict_contents(call, path)} == {b"bob"}
+    assert {text for path in listed_paths(call) for text in conflict_contents(call, path)} == {b"bob"}
 
 
 @each_save
@@ -115,7 +115,7 @@ def test_saves_of_what_was_read_cause_no_conflict_and_keep_the_mode(
     dav("GET", "/doc")
     for _ in range(2):
         send_save_steps(dav, steps)
-    assert (conflict_contents(call), listed(call), conflicts(call)) == ([b"bob"], ["/doc"], [])
+    assert (conflict_contents(call), listed_paths(call), conflicts(call)) == ([b"bob"], ["/doc"], [])
     assert call("HEAD", "/files/doc").headers["x-aeorsync-mode"] == "700"
 
 
@@ -143,13 +143,13 @@ def test_deleting_an_unread_edit_is_refused_once_for_each_edit(call: Browser, da
     assert (conflict_contents(call), conflicts(call)) == ([b"ada"], [])
     put(call, "/doc", b"ada again")
     assert [dav("DELETE", "/doc").status_code for _ in range(2)] == [403, 204]
-    assert listed(call) == []
+    assert listed_paths(call) == []
 
 
 @pytest.mark.usefixtures("edited")
 def test_an_edit_can_be_deleted_after_reading_it(call: Browser, dav: Dav) -> None:
     dav("GET", "/doc")
-    assert (dav("DELETE", "/doc").status_code, listed(call)) == (204, [])
+    assert (dav("DELETE", "/doc").status_code, listed_paths(call)) == (204, [])
 
 
 @pytest.mark.parametrize("method", ["DELETE", "MOVE", "COPY"])

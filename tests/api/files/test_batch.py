@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from aeorsync.wire import limits
-from tests.api.asking import put_files, listed
+from tests.api.asking import put_files, listed_paths
 from tests.api.conftest import Browser
 
 
@@ -27,7 +27,7 @@ def test_failed_change_does_not_block_the_others(call: Browser) -> None:
         {"op": "move", "path": "/b", "to": "/d/e"},
         {"op": "move", "path": "/c", "to": "/new/c"},
     ) == [200, 404, 404, 404, 400, 200, 409, 200]
-    assert listed(call, depth=-1) == ["/b", "/new/c", "/d/e"]
+    assert listed_paths(call, depth=-1) == ["/b", "/new/c", "/d/e"]
     restores = ({"op": "restore", "path": path} for path in ("/a", "/never"))
     assert statuses(call, *restores) == [200, 404]
     assert call.read("/a") == b"/a"

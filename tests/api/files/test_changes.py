@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.api.asking import put_files, later, put_symlink, listed, put, unchanged
+from tests.api.asking import put_files, later, put_symlink, listed_paths, put, unchanged
 from tests.api.conftest import Browser
 
 
@@ -23,10 +23,10 @@ def test_non_empty_folder_is_deleted_only_with_recursive(call: Browser) -> None:
     reply = call("DELETE", "/files/d")
     assert reply.status_code == 400
     assert "recursive" in reply.json()["error"]
-    assert listed(call, depth=-1) == ["/d/a", "/d/e/b", "/x"]
+    assert listed_paths(call, depth=-1) == ["/d/a", "/d/e/b", "/x"]
     reply = call("DELETE", "/files/d/?recursive=true")
     assert reply.json() == {"deleted": True, "path": "d", "entry_type": "directory"}
-    assert listed(call, depth=-1) == ["/x"]
+    assert listed_paths(call, depth=-1) == ["/x"]
     call("POST", "/files/mkdir", json={"path": "/empty"})
     assert call.status("DELETE", "/files/empty") == 200
 
@@ -54,7 +54,7 @@ def test_move_preserves_content_and_metadata(call: Browser) -> None:
     assert reply.json() == {"from": "/a", "to": "/d/e/b", "entry_type": "file"}
     assert call.json("PATCH", "/files/l", json={"to": "d/m"})["entry_type"] == "symlink"
     assert call.json("PATCH", "/files/d/", json={"to": "/x/y"})["entry_type"] == "directory"
-    assert listed(call, depth=-1) == ["/x/y/e/b", "/x/y/m"]
+    assert listed_paths(call, depth=-1) == ["/x/y/e/b", "/x/y/m"]
     assert call.json("GET", "/links/x/y/m")["target"] == "../x"
     moved = call("GET", "/files/x/y/e/b")
     assert (moved.content, moved.headers["x-aeordb-created"]) == (b"x", str(born))
@@ -68,7 +68,7 @@ def test_move_overwrites_only_with_replace(call: Browser) -> None:
     assert call.status("PATCH", "/files/a", json={"to": "/b", "replace": True}) == 200
     assert call.read("/b") == b"/a"
     assert call.status("PATCH", "/files/b", json={"to": "/d", "replace": True}) == 200
-    assert listed(call, depth=-1) == ["/d"]
+    assert listed_paths(call, depth=-1) == ["/d"]
     assert call.status("POST", "/files/restore", json={"path": "/d/e"}) == 409
     kept = call.json("GET", "/versions/history/b")["kept"]
     assert sorted(one["end"] for one in kept) == ["deleted", "replaced"]
@@ -82,7 +82,7 @@ def test_mkdir_creates_parents_and_is_idempotent(call: Browser) -> None:
     put_files(call, "/d/e/f/a")
     reply = call("POST", "/files/mkdir", json={"path": "/d/e/f"})
     assert (reply.status_code, reply.json()["created"]) == (201, False)
-    assert listed(call, depth=-1) == ["/d/e/f/a"]
+    assert listed_paths(call, depth=-1) == ["/d/e/f/a"]
 
 
 def test_copy_into_a_folder_reports_errors_per_source(call: Browser) -> None:

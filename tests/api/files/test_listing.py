@@ -15,7 +15,7 @@ from aeorsync.core import paths
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.hashing import symlink_identity
 from aeorsync.wire.limits import MIB
-from tests.api.asking import put_files, put_symlink, listed, pages, problem, put, snapshot
+from tests.api.asking import put_files, put_symlink, listed_paths, pages, problem, put, snapshot
 from tests.api.conftest import Browser
 from tests.support import repositories
 from tests.support.repositories import memory_repository, put_many
@@ -23,8 +23,8 @@ from tests.support.repositories import memory_repository, put_many
 
 def test_a_folder_is_listed_with_folders_first_and_names_without_case(call: Browser) -> None:
     put_files(call, "/d/b.txt", "/d/A.txt", "/d/Z/inner", "/d/a/inner", "/d/c.txt", "/other")
-    assert listed(call, "/d") == ["/d/a", "/d/Z", "/d/A.txt", "/d/b.txt", "/d/c.txt"]
-    assert listed(call, "/d/") == listed(call, "/d")
+    assert listed_paths(call, "/d") == ["/d/a", "/d/Z", "/d/A.txt", "/d/b.txt", "/d/c.txt"]
+    assert listed_paths(call, "/d/") == listed_paths(call, "/d")
 
 
 def test_row_has_all_metadata_of_a_file_symlink_or_folder(call: Browser) -> None:
@@ -48,7 +48,7 @@ def test_row_has_all_metadata_of_a_file_symlink_or_folder(call: Browser) -> None
     assert (folder["entry_type"], folder["size"], folder["hash"]) == (3, 0, "")
     assert symlink["content_type"] is folder["content_type"] is folder["content_hash"] is None
     assert folder["etag"]
-    assert listed(call, "/d") == []
+    assert listed_paths(call, "/d") == []
 
 
 @pytest.mark.parametrize("path", [b"/files", b"/files/", b"//files", b"/files//"])
@@ -59,36 +59,36 @@ def test_the_root_can_be_listed_in_any_spelling(still: Browser, path: bytes) -> 
 def test_system_and_config_folders_are_not_listed(call: Browser) -> None:
     put_files(call, "/.aeordb-config/cors.json", "/.hidden", "/d/.aeordb-x")
     call.here.make_key()
-    assert listed(call) == ["/d", "/.hidden"]
-    assert listed(call, depth=-1) == ["/d/.aeordb-x", "/.hidden"]
+    assert listed_paths(call) == ["/d", "/.hidden"]
+    assert listed_paths(call, depth=-1) == ["/d/.aeordb-x", "/.hidden"]
 
 
 def test_a_depth_lists_the_files_below(call: Browser) -> None:
     below = ["/d/1", "/d/e/2", "/d/e/f/3", "/d/e/f/g/4"]
     put_files(call, *below, "/x")
     call("POST", "/files/mkdir", json={"path": "/d/empty"})
-    assert listed(call, "/d", depth=1) == below[:2]
-    assert listed(call, "/d", depth=2) == below[:3]
-    assert listed(call, "/d", depth=-1) == listed(call, "/d", depth=999) == below
+    assert listed_paths(call, "/d", depth=1) == below[:2]
+    assert listed_paths(call, "/d", depth=2) == below[:3]
+    assert listed_paths(call, "/d", depth=-1) == listed_paths(call, "/d", depth=999) == below
 
 
 def test_glob_filters_the_listing(call: Browser) -> None:
     texts = ["/a.txt", "/b.txt", "/d/c.txt"]
     put_files(call, *texts)
-    assert listed(call, glob="*.txt", depth=0) == texts[:2]
-    assert listed(call, glob="[!a]*") == ["/d", "/b.txt"]
-    assert listed(call, glob="") == ["/d", "/a.txt", "/b.txt"]
-    assert listed(call, glob="*.txt", depth=-1) == listed(call, glob="/**", depth=-1) == texts
-    assert listed(call, glob="/d/*", depth=-1) == ["/d/c.txt"]
-    assert listed(call, glob="nothing", depth=-1) == []
+    assert listed_paths(call, glob="*.txt", depth=0) == texts[:2]
+    assert listed_paths(call, glob="[!a]*") == ["/d", "/b.txt"]
+    assert listed_paths(call, glob="") == ["/d", "/a.txt", "/b.txt"]
+    assert listed_paths(call, glob="*.txt", depth=-1) == listed_paths(call, glob="/**", depth=-1) == texts
+    assert listed_paths(call, glob="/d/*", depth=-1) == ["/d/c.txt"]
+    assert listed_paths(call, glob="nothing", depth=-1) == []
 
 
 def test_limit_and_offset_select_a_page_and_total_counts_all_rows(still: Browser) -> None:
     reply = still.json("GET", "/files", params={"limit": 2, "offset": 1})
     assert [item["name"] for item in reply["items"]] == ["a", "b"]
     assert (reply["total"], reply["limit"], reply["offset"]) == (4, 2, 1)
-    assert listed(still, offset=3) == ["/l"]
-    assert listed(still, offset=99) == listed(still, limit=0) == []
+    assert listed_paths(still, offset=3) == ["/l"]
+    assert listed_paths(still, offset=99) == listed_paths(still, limit=0) == []
 
 
 def test_rows_are_sorted_as_asked(call: Browser) -> None:
@@ -103,8 +103,8 @@ def test_rows_are_sorted_as_asked(call: Browser) -> None:
     }
     for sort, names in orders.items():
         paths = [f"/{name}" for name in names]
-        assert listed(call, sort=sort, order="asc") == ["/f", *paths], sort
-        assert listed(call, sort=sort, order="desc") == ["/f", *paths[::-1]], sort
+        assert listed_paths(call, sort=sort, order="asc") == ["/f", *paths], sort
+        assert listed_paths(call, sort=sort, order="desc") == ["/f", *paths[::-1]], sort
 
 
 @pytest.mark.parametrize(
@@ -139,7 +139,7 @@ def test_files_and_folders_are_found_at_any_depth(call: Browser) -> None:
         assert named(call, "", "photo", limit) == found
     assert named(call, "/a", "photo", 2) == found[2:]
     assert named(call, "/Photos/", "photo", 2) == found[1:2]
-    assert listed(call, name="photo", sort="size", order="desc") == [found[0], *found[:0:-1]]
+    assert listed_paths(call, name="photo", sort="size", order="desc") == [found[0], *found[:0:-1]]
 
 
 def test_name_search_ignores_case_and_unicode_normalization(call: Browser) -> None:
@@ -162,16 +162,16 @@ def test_words_match_in_any_order_and_support_wildcards(call: Browser) -> None:
         "1.jp*jpg": [],
         "beach sand": [],
     }.items():
-        assert listed(call, words=words, after="") == found, words
+        assert listed_paths(call, words=words, after="") == found, words
 
 
 def test_name_search_combines_with_glob_and_snapshot(call: Browser) -> None:
     put_files(call, "/a/note.txt", "/a/note.md")
     snapshot(call, "s")
     assert call.status("DELETE", "/files/a/note.md") == 200
-    assert listed(call, name="note", glob="*.md") == []
-    assert listed(call, name="note", glob="*.md", snapshot="s", after="") == ["/a/note.md"]
-    assert listed(call, name="") == ["/a"]
+    assert listed_paths(call, name="note", glob="*.md") == []
+    assert listed_paths(call, name="note", glob="*.md", snapshot="s", after="") == ["/a/note.md"]
+    assert listed_paths(call, name="") == ["/a"]
 
 
 def test_name_search_omits_hidden_paths(call: Browser) -> None:
@@ -263,7 +263,7 @@ def test_a_folder_is_sorted_once_for_all_its_pages_while_nothing_in_it_changes(
     )
 
     def names(**query: str) -> list[str]:
-        parts = (listed(many, "/d", limit=5, offset=at, **query) for at in (0, 5, 10))
+        parts = (listed_paths(many, "/d", limit=5, offset=at, **query) for at in (0, 5, 10))
         return [path for part in parts for path in part]
 
     many("PUT", "/files/d-", content=b"x")
@@ -300,10 +300,10 @@ def test_a_long_listing_of_a_snapshot_shows_the_snapshot(
     many: Browser, monkeypatch: pytest.MonkeyPatch, hold_s: float
 ) -> None:
     monkeypatch.setattr(listing, "VIEW_HOLD_S", hold_s)
-    before = listed(many, "/d")
+    before = listed_paths(many, "/d")
     snapshot(many, "s")
     many("DELETE", "/files/d/B50")
-    assert listed(many, "/d", snapshot="s") == before != listed(many, "/d")
+    assert listed_paths(many, "/d", snapshot="s") == before != listed_paths(many, "/d")
 
 
 def test_listing_releases_memory_and_pins_when_sent_or_refused(

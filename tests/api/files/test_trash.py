@@ -11,7 +11,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError
 from aeorsync.runtime import blocking
 from aeorsync.storage.changes import operations
-from tests.api.asking import put_files, later, listed, problem, unchanged
+from tests.api.asking import put_files, later, listed_paths, problem, unchanged
 from tests.api.conftest import Browser
 from tests.storage.stores import lose
 from tests.support.repositories import files, put
@@ -31,16 +31,16 @@ def test_deleted_files_are_listed_newest_first_with_a_total(call: Browser) -> No
     assert (first["name"], first["reason"], first["entry_type"]) == ("c", "deleted", 2)
     assert (reply["total"], first["deleted_at"] > second["deleted_at"]) == (3, True)
     assert call.json("GET", "/files/deleted?limit=0") == {"items": [], "total": 3}
-    assert listed(call, "/deleted") == ["/c", "/d/e/b", "/d/a"]
+    assert listed_paths(call, "/deleted") == ["/c", "/d/e/b", "/d/a"]
     for path, gone in {"/d": ["/d/e/b", "/d/a"], "/d/a": ["/d/a"], "/x": []}.items():
-        assert listed(call, "/deleted", path=path) == gone
+        assert listed_paths(call, "/deleted", path=path) == gone
 
 
 def test_deletions_are_found_by_a_part_of_their_names(call: Browser) -> None:
     delete(call, "/d/Über.txt", "/d/e/overdue", "/c", "/d/over/x")
-    assert listed(call, "/deleted", name="ÜBER") == ["/d/Über.txt"]
-    assert listed(call, "/deleted", name="over") == ["/d/e/overdue"]
-    assert listed(call, "/deleted", name="over", path="/c") == []
+    assert listed_paths(call, "/deleted", name="ÜBER") == ["/d/Über.txt"]
+    assert listed_paths(call, "/deleted", name="over") == ["/d/e/overdue"]
+    assert listed_paths(call, "/deleted", name="over", path="/c") == []
     page = call.json("GET", "/files/deleted?path=/&name=c&after=")
     assert [item["path"] for item in page["items"]] == ["/c"]
 
@@ -60,7 +60,7 @@ def test_live_unknown_and_system_paths_cannot_be_restored(still: Browser) -> Non
 def test_a_folder_called_deleted_can_be_listed(call: Browser) -> None:
     call("PUT", "/files/deleted/a", content=b"1")
     assert call.json("GET", "/files/deleted")["items"][0]["path"] == "/deleted/a"
-    assert listed(call, "/deleted", path="/") == []
+    assert listed_paths(call, "/deleted", path="/") == []
 
 
 def test_a_file_whose_bytes_are_gone_is_not_restored(call: Browser) -> None:

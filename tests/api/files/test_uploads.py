@@ -16,7 +16,7 @@ from aeorsync.api.state import caller_limits
 from aeorsync.core import etags
 from aeorsync.core.hashing import chunk_id, file_identity
 from aeorsync.wire import limits
-from tests.api.asking import listed, problem, put, unchanged
+from tests.api.asking import listed_paths, problem, put, unchanged
 from tests.api.conftest import Browser
 from tests.support.repositories import entry_at
 
@@ -209,7 +209,7 @@ def test_a_body_of_unknown_length_is_stopped_at_the_limit(
 def test_a_body_shorter_than_announced_leaves_nothing(call: Browser, size: int) -> None:
     fields = {"Content-Length": str(size + 1)}
     assert call.status("PUT", "/files/a", content=in_pieces(bytes(size)), headers=fields) == 400
-    assert listed(call) == []
+    assert listed_paths(call) == []
 
 
 @pytest.mark.parametrize("size", [MAX_SMALL_BODY, MAX_SMALL_BODY + 1])

@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.api.files import listing
 from aeorsync.core.auth.api_keys import read_rules
-from tests.api.asking import listed, pages, snapshot
+from tests.api.asking import listed_paths, pages, snapshot
 from tests.api.conflicted import conflict
 from tests.api.conftest import Browser
 from tests.support.repositories import put_many
@@ -65,7 +65,7 @@ def test_page_continues_after_a_name_that_does_not_exist(call: Browser) -> None:
     fill(call, "/d/a", "/d/c", "/d/e/f")
 
     def behind(after: str, **query: Any) -> list[str]:
-        return listed(call, "/d", after=after, **query)
+        return listed_paths(call, "/d", after=after, **query)
 
     assert behind("b") == behind("/d/b") == behind("a") == behind("a/") == ["/d/c", "/d/e"]
     assert behind("c/x//../y\0\x07") == ["/d/e"]

@@ -12,7 +12,7 @@ from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.snapshots.revisions import ForkRevision, Revision
 from aeorsync.storage.snapshots.snapshots import forks
-from tests.api.asking import listed, put, snapshot
+from tests.api.asking import listed_paths, put, snapshot
 from tests.api.conftest import Browser
 from tests.support import repositories
 from tests.support.repositories import files
@@ -78,9 +78,9 @@ def test_fork_parameter_directs_every_read_and_write_to_the_fork(call: Browser) 
         assert entries(call.repository) == before, url
         assert entries(fork) != there, url
     below = ["/c.txt", "/empty/a.txt", "/here/n.txt", "/l", "/large.bin", "/moved.txt"]
-    assert sorted(listed(call, depth=-1, fork="f")) == [*below, "/new.json"]
-    assert listed(call, fork="f")[:4] == ["/d", "/empty", "/here", "/c.txt"]
-    assert (listed(call, "/d/", fork="f"), call.read("/d/a.txt?fork=f")) == ([], None)
+    assert sorted(listed_paths(call, depth=-1, fork="f")) == [*below, "/new.json"]
+    assert listed_paths(call, fork="f")[:4] == ["/d", "/empty", "/here", "/c.txt"]
+    assert (listed_paths(call, "/d/", fork="f"), call.read("/d/a.txt?fork=f")) == ([], None)
     for method, url, given in READS:
         answer = call(method, f"{url}{'&' if '?' in url else '?'}fork=f", **given)
         assert (answer.is_success, b"here" in answer.content) == (True, True), url
@@ -111,7 +111,7 @@ def test_file_deleted_in_a_fork_can_be_recreated(call: Browser) -> None:
     assert call.read("/d/?fork=f") is None
     assert call.status("DELETE", "/files/d/a.txt?fork=f") == 404
     put(call, "/d/a.txt?fork=f", b"again")
-    assert listed(call, "/d", fork="f") == ["/d/a.txt"]
+    assert listed_paths(call, "/d", fork="f") == ["/d/a.txt"]
 
 
 def test_conditional_requests_in_a_fork_use_the_etags_of_the_fork(call: Browser) -> None:
@@ -145,7 +145,7 @@ def test_a_folder_is_moved_in_a_fork_as_the_fork_has_it(call: Browser) -> None:
     call("DELETE", "/files/d/a.txt?fork=f")
     assert call.status("DELETE", "/files/d?fork=f") == 400
     call.json("PATCH", "/files/d?fork=f", json={"to": "/e"})
-    assert sorted(listed(call, depth=-1, fork="f")) == ["/c.txt", "/e/b.txt", "/e/new.txt"]
+    assert sorted(listed_paths(call, depth=-1, fork="f")) == ["/c.txt", "/e/b.txt", "/e/new.txt"]
 
 
 def test_promoting_a_fork_applies_its_changes_and_removes_it(call: Browser) -> None:

@@ -7,7 +7,7 @@ import pytest
 from aeorsync.api.snapshots import restores
 from aeorsync.cli.files.history import history_lines
 from aeorsync.core.hashing import chunk_id
-from tests.api.asking import later, listed, pages, put, snapshot
+from tests.api.asking import later, listed_paths, pages, put, snapshot
 from tests.api.conftest import Browser
 from tests.storage.stores import lose
 from tests.support.repositories import files
@@ -65,7 +65,7 @@ def test_folder_restore_to_a_time_matches_its_preview_and_can_be_undone(
     assert files(call.repository) == now
     done = call.json("POST", url, json=body)
     assert {**done, "restored": False, "before": None} == looked
-    then = {path: call.read(path) for path in listed(call, "/d")}
+    then = {path: call.read(path) for path in listed_paths(call, "/d")}
     assert then == {"/d/a.txt": b"monday", "/d/b.txt": b"stays", "/d/c.txt": b"deleted on tuesday"}
     later(call, HOUR)
     call("POST", url, json={"at": done["before"]})
