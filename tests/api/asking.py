@@ -54,7 +54,7 @@ def pages(ask: Callable[[Any], Response], after: str | None = "") -> Iterator[An
             return
 
 
-def problem(reply: Response) -> tuple[int, str]:
+def status_and_code(reply: Response) -> tuple[int, str]:
     return reply.status_code, reply.json()["code"]
 
 

@@ -19,7 +19,7 @@ from aeorsync.storage.content.files import LostChunkError
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.framing import Decoder, Kind, parse_chunk
 from aeorsync.wire.sync import CHUNKS_HEADER, FRAMES_TYPE, IDS_TYPE
-from tests.api.asking import problem
+from tests.api.asking import status_and_code
 from tests.api.conftest import Browser, NoMember, Start
 from tests.support.repositories import put
 
@@ -84,7 +84,7 @@ def test_damaged_chunk_is_repaired_from_a_peer_during_a_read(
 def test_read_fails_with_corrupt_if_no_peer_has_the_chunk(call: Browser, helper: Helper) -> None:
     helper.holds = False
     reply = call("GET", "/files/a")
-    assert problem(reply) == (500, "CORRUPT")
+    assert status_and_code(reply) == (500, "CORRUPT")
     assert "no reachable peer" in reply.json()["error"]
     assert call.status("HEAD", "/files/a") == 200
     helper.holds = True

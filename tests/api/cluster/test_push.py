@@ -17,7 +17,7 @@ from aeorsync.wire.framing import Codec, encode, encode_chunk
 from aeorsync.wire.framing import Kind as Frame
 from aeorsync.wire.push import OfferHeader
 from aeorsync.wire.sync import KeyedEntry, pack
-from tests.api.asking import problem
+from tests.api.asking import status_and_code
 from tests.api.blob_calls import names
 from tests.api.conftest import Browser, NoMember
 from tests.support.repositories import files
@@ -141,7 +141,7 @@ def test_unrequested_or_duplicate_chunk_is_rejected(
     offer(node, ONE)
     for sender, text in ((78, b"one"), (SENDER, b"three")):
         reply = bring(node, chunk(text), node_id=sender)
-        assert (problem(reply), holds(node, text)) == ((409, "STALE"), False)
+        assert (status_and_code(reply), holds(node, text)) == ((409, "STALE"), False)
     offer(node, ONE)
     assert bring(node, chunk(b"one"), chunk(b"one")).status_code == 400
 

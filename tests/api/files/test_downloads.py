@@ -5,7 +5,7 @@ from urllib.parse import unquote
 import pytest
 
 from aeorsync.api.bodies import streaming
-from tests.api.asking import put_symlink, listed_paths, problem, put
+from tests.api.asking import put_symlink, listed_paths, status_and_code, put
 from tests.api.conftest import Browser
 
 
@@ -85,7 +85,7 @@ def test_head_tells_a_folder_from_a_file(still: Browser, path: str) -> None:
 
 @pytest.mark.parametrize("path", ["/files/no", "/files/no/", "/files/a/", "/files/a/b"])
 def test_missing_path_is_not_found(still: Browser, path: str) -> None:
-    assert problem(still("GET", path)) == (404, "NOT_FOUND")
+    assert status_and_code(still("GET", path)) == (404, "NOT_FOUND")
     head = still("HEAD", path)
     assert (head.status_code, head.content) == (404, b"")
 
@@ -113,7 +113,7 @@ def test_unsupported_range_returns_the_whole_file_and_unsatisfiable_416(call: Br
         reply = call("GET", "/files/a", headers={"Range": f"bytes={ignored}"})
         assert (reply.status_code, reply.content) == (200, data)
         reply = call("GET", "/files/a", headers={"Range": f"bytes={beyond}"})
-        assert problem(reply) == (416, "BAD_RANGE")
+        assert status_and_code(reply) == (416, "BAD_RANGE")
         assert reply.headers["content-range"] == f"bytes */{len(data)}"
 
 

@@ -15,7 +15,7 @@ from aeorsync.core import paths
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.hashing import symlink_identity
 from aeorsync.wire.limits import MIB
-from tests.api.asking import put_files, put_symlink, listed_paths, pages, problem, put, snapshot
+from tests.api.asking import put_files, put_symlink, listed_paths, pages, status_and_code, put, snapshot
 from tests.api.conftest import Browser
 from tests.support import repositories
 from tests.support.repositories import memory_repository, put_many
@@ -118,7 +118,7 @@ def test_rows_are_sorted_as_asked(call: Browser) -> None:
     ids=lambda query: query[:30],
 )
 def test_invalid_listing_options_are_rejected(still: Browser, query: str) -> None:
-    assert problem(still("GET", f"/files?{query}")) == (400, "INVALID_INPUT")
+    assert status_and_code(still("GET", f"/files?{query}")) == (400, "INVALID_INPUT")
 
 
 # Finding by name

@@ -11,7 +11,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError
 from aeorsync.runtime import blocking
 from aeorsync.storage.changes import operations
-from tests.api.asking import put_files, later, listed_paths, problem, unchanged
+from tests.api.asking import put_files, later, listed_paths, status_and_code, unchanged
 from tests.api.conftest import Browser
 from tests.storage.stores import lose
 from tests.support.repositories import files, put
@@ -77,7 +77,7 @@ def test_file_with_a_wrong_content_hash_is_not_restored(call: Browser) -> None:
     delete(call, "/a")
     lie = CorruptError("the chunks of a file do not match its content hash")
     with unchanged(call), patch.object(call.repository, "check_content", side_effect=lie):
-        assert problem(call("POST", "/files/restore", json={"path": "/a"})) == (500, "CORRUPT")
+        assert status_and_code(call("POST", "/files/restore", json={"path": "/a"})) == (500, "CORRUPT")
 
 
 def test_restore_is_stale_if_the_path_changes_concurrently(
@@ -97,7 +97,7 @@ def test_restore_is_stale_if_the_path_changes_concurrently(
 
     monkeypatch.setattr(trash, "with_recovery", overtaken)
     reply = call("POST", "/files/restore", json={"path": "/a"})
-    assert problem(reply) == (409, "STALE")
+    assert status_and_code(reply) == (409, "STALE")
     assert call.read("/a") is None
     monkeypatch.undo()
     assert call.status("POST", "/files/restore", json={"path": "/a"}) == 200

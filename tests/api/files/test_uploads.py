@@ -16,7 +16,7 @@ from aeorsync.api.state import caller_limits
 from aeorsync.core import etags
 from aeorsync.core.hashing import chunk_id, file_identity
 from aeorsync.wire import limits
-from tests.api.asking import listed_paths, problem, put, unchanged
+from tests.api.asking import listed_paths, status_and_code, put, unchanged
 from tests.api.conftest import Browser
 from tests.support.repositories import entry_at
 
@@ -78,7 +78,7 @@ def test_multipart_or_content_encoded_body_is_rejected(
     still: Browser, field: str, value: str, advice: str
 ) -> None:
     reply = still("PUT", "/files/new.txt", content=b"wrapped", headers={field: value})
-    assert problem(reply) == (415, "UNSUPPORTED_MEDIA_TYPE")
+    assert status_and_code(reply) == (415, "UNSUPPORTED_MEDIA_TYPE")
     assert advice in reply.json()["error"]
 
 
@@ -104,14 +104,14 @@ def test_mtime_and_mode_are_stored_and_the_mode_survives_an_overwrite(call: Brow
 )
 def test_invalid_header_is_rejected(still: Browser, field: str, value: str) -> None:
     reply = still("PUT", "/files/new", content=b"x", headers={field: value})
-    assert problem(reply) == (400, "INVALID_INPUT")
+    assert status_and_code(reply) == (400, "INVALID_INPUT")
 
 
 def test_if_match_accepts_only_the_latest_etag(call: Browser) -> None:
     old = put(call, "/a", b"1").headers["etag"]
     new = put(call, "/a", b"2", if_match=old).headers["etag"]
     late = call("PUT", "/files/a", content=b"3", headers={"If-Match": old})
-    assert (problem(late), call.read("/a")) == ((412, "PRECONDITION_FAILED"), b"2")
+    assert (status_and_code(late), call.read("/a")) == ((412, "PRECONDITION_FAILED"), b"2")
     node = call.here.node
     seen = entry_at(node.repository, "/a").context
     assert etags.read_etag(node.seal_secret, "/a", new.strip('"')) == seen
@@ -163,7 +163,7 @@ def test_an_edit_of_an_older_version_is_a_conflict_and_loses_nothing(call: Brows
 
 @pytest.mark.parametrize("path", ["/files/d", "/files/a/b", "/files/a/b/c"])
 def test_no_file_is_stored_where_a_folder_is_or_under_a_file(still: Browser, path: str) -> None:
-    assert problem(still("PUT", path, content=b"2")) == (409, "ALREADY_EXISTS")
+    assert status_and_code(still("PUT", path, content=b"2")) == (409, "ALREADY_EXISTS")
 
 
 @pytest.mark.parametrize("path", ["/files/", "/files/a/", "/files/a%2F", "/files//"])
@@ -174,7 +174,7 @@ def test_a_path_that_names_a_folder_cannot_be_stored_at(still: Browser, path: st
 def test_a_file_that_is_too_large_is_refused_before_it_is_read(still: Browser) -> None:
     fields = {"Content-Length": str(limits.MAX_BODY + 1)}
     reply = still("PUT", "/files/new", content=unread(), headers=fields)
-    assert (problem(reply), reply.headers["connection"]) == ((413, "PAYLOAD_TOO_LARGE"), "close")
+    assert (status_and_code(reply), reply.headers["connection"]) == ((413, "PAYLOAD_TOO_LARGE"), "close")
 
 
 @pytest.mark.parametrize("fields", [{"Content-Length": "100000"}, {"Expect": "100-continue"}])
@@ -263,7 +263,7 @@ def test_body_is_stored_only_if_it_matches_its_checksum(call: Browser, size: int
         put(call, "/a", data, **{field: value})
         with unchanged(call):
             other = call("PUT", "/files/a", content=data[:-1] + b"!", headers={field: value})
-        assert (problem(other), field in other.json()["error"]) == ((400, "INVALID_INPUT"), True)
+        assert (status_and_code(other), field in other.json()["error"]) == ((400, "INVALID_INPUT"), True)
 
 
 def test_upload_continues_in_small_pieces_when_memory_is_short(call: Browser) -> None:

@@ -12,7 +12,7 @@ from aeorsync.api.state.node import PublicLinkSettings
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.paths import parse
 from aeorsync.storage.changes.operations import FileState, put_file
-from tests.api.asking import put_files, later, put_symlink, pages, problem, put, unchanged
+from tests.api.asking import put_files, later, put_symlink, pages, status_and_code, put, unchanged
 from tests.api.conftest import Browser, Start
 from tests.api.public_links.conftest import (
     BROWSER_HEADERS,
@@ -161,7 +161,7 @@ def test_revoked_or_expired_link_returns_410(call: Browser, share: CreateLink) -
     assert request_as_visitor(call, made["url"]).status_code == 200
     assert call.status("DELETE", f"/auth/keys/{made['key_id']}") == 200
     gone = request_as_visitor(call, made["url"])
-    assert problem(gone) == (410, "ENDED")
+    assert status_and_code(gone) == (410, "ENDED")
     page = request_as_visitor(call, made["url"], BROWSER_HEADERS)
     assert (page.status_code, 'data-state="ended"' in page.text) == (410, True)
     late = share("/a", days=1)["url"]

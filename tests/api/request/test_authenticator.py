@@ -8,7 +8,7 @@ from aeorsync.api.request import authenticator as auth
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import SYNC_SCOPE
-from tests.api.asking import later, problem, put
+from tests.api.asking import later, status_and_code, put
 from tests.api.conftest import Browser, Start
 
 
@@ -29,7 +29,7 @@ def now(call: Browser) -> int:
 )
 def test_missing_or_malformed_credentials_return_401(still: Browser, header: str | bytes) -> None:
     reply = still("GET", "/files", headers={"Authorization": header})
-    assert problem(reply) == (401, "AUTH_REQUIRED")
+    assert status_and_code(reply) == (401, "AUTH_REQUIRED")
     assert reply.headers["www-authenticate"] == 'Bearer, Basic realm="aeorsync"'
 
 

@@ -16,7 +16,7 @@ from aeorsync.cluster.acknowledgements.guarantees import ConsistencySettings
 from aeorsync.core.replication.cursors import Cursor, format_cursor
 from aeorsync.storage.records.members import Members
 from aeorsync.wire.peers import SyncAcknowledgement, VotingStatus
-from tests.api.asking import problem, put, unchanged
+from tests.api.asking import status_and_code, put, unchanged
 from tests.api.conftest import Browser
 
 QUORUM, READ = {"X-Consistency": "quorum"}, {"X-Read": "quorum"}
@@ -68,8 +68,8 @@ def test_nothing_is_changed_or_read_when_too_few_nodes_can_be_reached(call: Brow
         ("POST", "/versions/snapshots", {"json": {"name": "one"}}),
     ):
         with unchanged(call):
-            assert problem(call(method, url, headers=QUORUM, **said)) == TOO_FEW, url
-    assert problem(call("GET", "/files/", headers=READ)) == TOO_FEW
+            assert status_and_code(call(method, url, headers=QUORUM, **said)) == TOO_FEW, url
+    assert status_and_code(call("GET", "/files/", headers=READ)) == TOO_FEW
 
 
 def test_retry_after_504_writes_no_second_version_and_waits_for_a_quorum(
@@ -78,7 +78,7 @@ def test_retry_after_504_writes_no_second_version_and_waits_for_a_quorum(
     fields = {"Idempotency-Key": "a", **QUORUM}
     write = partial(call, "PUT", "/files/a", content=b"1", headers=fields)
     reply = write()
-    assert problem(reply) == (504, "NOT_ACKNOWLEDGED")
+    assert status_and_code(reply) == (504, "NOT_ACKNOWLEDGED")
     assert (reply.json()["acknowledged_by"], reply.json()["missing_nodes"]) == ([7], [2, 3])
     stream.close()  # node 2 is gone, but the retry is still accepted
     with unchanged(call):
@@ -107,7 +107,7 @@ def test_quorum_read_shows_no_write_that_a_quorum_has_not_acknowledged(
 
     # A local write arrives after the catch-up with all peers and before the read.
     monkeypatch.setattr(call.here.node.member.guarantees, "pull_from_majority", write_meanwhile)
-    assert problem(call("GET", "/files/a", headers=READ)) == TOO_FEW
+    assert status_and_code(call("GET", "/files/a", headers=READ)) == TOO_FEW
     tell(call)
     assert call("GET", "/files/a", headers=READ).text == "1"
 

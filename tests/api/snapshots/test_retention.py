@@ -5,7 +5,7 @@ import threading
 
 import pytest
 
-from tests.api.asking import later, problem, put, snapshot
+from tests.api.asking import later, status_and_code, put, snapshot
 from tests.api.conftest import Browser
 from tests.support.loops import until
 
@@ -70,7 +70,7 @@ def test_disabled_snapshots_forbid_new_snapshots_and_tree_restores(call: Browser
         ("POST", "/versions/restore/d", {"snapshot": "s"}),
     ):
         reply = call(method, url, json=body)
-        assert problem(reply) == (403, "FORBIDDEN")
+        assert status_and_code(reply) == (403, "FORBIDDEN")
         assert "/system/lifecycle" in reply.json()["error"]
     assert call.read("/a") == b"new"
     assert call.status("DELETE", "/files/a") == 200

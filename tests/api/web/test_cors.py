@@ -10,7 +10,7 @@ from aeorsync.api.app import App
 from aeorsync.api.web.cors import Cors
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.server.endpoints import ENDPOINTS
-from tests.api.asking import basic, problem
+from tests.api.asking import basic, status_and_code
 from tests.api.conftest import Browser, browsing
 
 APP = "https://app.example"
@@ -56,7 +56,7 @@ def test_other_pages_methods_and_headers_are_refused(open_call: Browser) -> None
         ask(open_call, method="TRACE"),
         ask(open_call, names="X-Ot her"),
     ):
-        assert problem(reply) == (403, "FORBIDDEN")
+        assert status_and_code(reply) == (403, "FORBIDDEN")
     assert "access-control-allow-origin" not in ask(open_call, origin="null").headers
 
 

@@ -13,7 +13,7 @@ from aeorsync.api.web.idempotency import IdempotentRequest
 from aeorsync.core.stored_responses import RETENTION_MS
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.wire.headers import RETRY_HEADER
-from tests.api.asking import problem, put
+from tests.api.asking import status_and_code, put
 from tests.api.conflicted import conflict, conflicts
 from tests.api.conftest import EACH_STORE, Browser
 from tests.support.repositories import files
@@ -131,7 +131,7 @@ def test_idempotency_key_reused_for_another_request_is_rejected(call: Browser) -
         "condition": ("/files/a", {"content": b"one", "headers": {"If-Match": "*"}}),
         "length": ("/files/a", {"content": b"one" * 100_000}),
     }.items():
-        assert problem(again(call, "PUT", url, **said)) == (422, "ID_REUSED"), other
+        assert status_and_code(again(call, "PUT", url, **said)) == (422, "ID_REUSED"), other
     assert files(call.repository) == {"/a": b"one"}
 
 
