@@ -58,7 +58,7 @@ def status_and_code(reply: Response) -> tuple[int, str]:
     return reply.status_code, reply.json()["code"]
 
 
-def basic(password: str, user: bytes = b"me") -> dict[str, str]:
+def basic_auth_header(password: str, user: bytes = b"me") -> dict[str, str]:
     return {"authorization": f"Basic {b64encode(user + b':' + password.encode()).decode()}"}
 
 

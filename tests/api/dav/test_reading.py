@@ -8,7 +8,7 @@ from aeorsync.api.app import API_ENDPOINTS, App
 from aeorsync.api.dav import propfind
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.runtime.clock import SystemClock
-from tests.api.asking import basic, put_files, put_symlink, put
+from tests.api.asking import basic_auth_header, put_files, put_symlink, put
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import DAV, Dav, properties_by_path
 from tests.server.site import serving, statuses
@@ -170,7 +170,7 @@ def test_only_basic_authentication_is_offered(call: Browser, dav: Dav) -> None:
         assert reply.status_code == 401
         assert reply.headers["www-authenticate"] == 'Basic realm="aeorsync"'
     key, _ = call.here.make_key()
-    assert call.status("PROPFIND", "/dav/", headers=basic(key)) == 207
+    assert call.status("PROPFIND", "/dav/", headers=basic_auth_header(key)) == 207
 
 
 def test_options_lists_methods_and_advertises_dav_to_windows_at_the_root(call: Browser) -> None:

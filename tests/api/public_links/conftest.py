@@ -7,7 +7,7 @@ import pytest
 from httpx import Response
 from nacl.pwhash import argon2id
 
-from tests.api.asking import basic
+from tests.api.asking import basic_auth_header
 from tests.api.conftest import Browser
 
 CreateLink = Callable[..., dict[str, Any]]
@@ -35,7 +35,7 @@ def request_as_visitor(
     """Send a request without a key."""
     call.client.cookies.clear()
     password = fields.pop("password", None)
-    headers = {**kind, **fields.pop("headers", {}), **(basic(password) if password else {})}
+    headers = {**kind, **fields.pop("headers", {}), **(basic_auth_header(password) if password else {})}
     token = None if password else ""  # the password replaces the bearer of root
     return call(fields.pop("method", "GET"), url, token=token, headers=headers, **fields)
 

@@ -5,7 +5,7 @@ import pytest
 from aeorsync.api.request.credentials import MAX_HOSTS, record_host
 from aeorsync.runtime.redact import redact
 from aeorsync.wire import limits
-from tests.api.asking import basic
+from tests.api.asking import basic_auth_header
 from tests.api.conftest import Browser, Start
 
 PAGE = {"Origin": "http://evil.example", "Sec-Fetch-Site": "cross-site"}
@@ -14,8 +14,8 @@ PAGE = {"Origin": "http://evil.example", "Sec-Fetch-Site": "cross-site"}
 def test_any_user_name_goes_with_an_api_key_or_a_token(call: Browser) -> None:
     key, _ = call.here.make_key()
     for user in (b"", b"root", "Zoë新".encode(), b"Zo\xeb", b"a b\0\xff"):
-        assert call.status("GET", "/sync/peers", headers=basic(key, user)) == 200, user
-        assert call.status("GET", "/files", headers=basic(call.here.token, user)) == 200, user
+        assert call.status("GET", "/sync/peers", headers=basic_auth_header(key, user)) == 200, user
+        assert call.status("GET", "/files", headers=basic_auth_header(call.here.token, user)) == 200, user
 
 
 def test_browsers_are_not_asked_for_a_password(still: Browser) -> None:
@@ -25,7 +25,7 @@ def test_browsers_are_not_asked_for_a_password(still: Browser) -> None:
 
 
 def test_a_page_of_another_site_cannot_use_the_password_in_a_browser(call: Browser) -> None:
-    fields = basic(call.here.make_key()[0]) | PAGE
+    fields = basic_auth_header(call.here.make_key()[0]) | PAGE
     assert call.status("PUT", "/files/a", headers=fields) == 403
     assert call.status("GET", "/files", headers=fields) == 401
     assert call.read("/a") is None
@@ -37,13 +37,13 @@ def test_wrong_keys_are_rate_limited_and_the_right_key_still_works(
     monkeypatch.setattr(limits, "MAX_ADDRESS_LOGINS", 3)
     call = start()
     key, _ = call.here.make_key()
-    wrong = basic(key[:-1] + ("0" if key[-1] != "0" else "1"))
+    wrong = basic_auth_header(key[:-1] + ("0" if key[-1] != "0" else "1"))
     assert [call.status("GET", "/files", headers=wrong) for _ in range(4)] == [401, 401, 401, 429]
-    assert call.status("GET", "/files", headers=basic(key)) == 200
+    assert call.status("GET", "/files", headers=basic_auth_header(key)) == 200
 
 
 def test_a_log_does_not_show_the_password() -> None:
-    field = basic("aeor_k_secret")["authorization"]
+    field = basic_auth_header("aeor_k_secret")["authorization"]
     assert redact(f"Authorization: {field}") == "Authorization: Basic ***"
 
 

@@ -10,7 +10,7 @@ from aeorsync.api.app import App
 from aeorsync.api.web.cors import Cors
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.server.endpoints import ENDPOINTS
-from tests.api.asking import basic, status_and_code
+from tests.api.asking import basic_auth_header, status_and_code
 from tests.api.conftest import Browser, browsing
 
 APP = "https://app.example"
@@ -90,7 +90,7 @@ def test_an_allowed_page_may_use_webdav_with_a_password(open_call: Browser) -> N
     reply = ask(open_call, method="PROPFIND", names="authorization,depth")
     assert "PROPFIND" in reply.headers["access-control-allow-methods"]
     page = {"origin": APP, "sec-fetch-site": "cross-site", "sec-fetch-dest": "empty"}
-    page |= basic(open_call.here.make_key()[0])
+    page |= basic_auth_header(open_call.here.make_key()[0])
     for method, status in (("PUT", 201), ("PROPFIND", 207), ("GET", 200)):
         reply = open_call(method, "/dav/b", headers=page)
         assert (reply.status_code, reply.headers["access-control-allow-origin"]) == (status, APP)
