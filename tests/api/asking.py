@@ -62,7 +62,7 @@ def basic_auth_header(password: str, user: bytes = b"me") -> dict[str, str]:
     return {"authorization": f"Basic {b64encode(user + b':' + password.encode()).decode()}"}
 
 
-def later(call: Browser, seconds: int) -> int:
+def advance_clock(call: Browser, seconds: int) -> int:
     """Advance the node's clock and return the new time."""
     call.here.wait(seconds * 1000)
     return call.here.node.wall.now_ms()

@@ -4,14 +4,14 @@ from unittest.mock import patch
 
 from aeorsync.api.files import change_groups
 from aeorsync.api.state import caller_limits
-from tests.api.asking import put_files, later
+from tests.api.asking import put_files, advance_clock
 from tests.api.conftest import Browser
 
 
 def test_restore_preview_is_subject_to_the_concurrency_limit(call: Browser) -> None:
     put_files(call, "/d/a")
     body = {"at": call.here.node.wall.now_ms() + 1000, "dry_run": True}
-    later(call, 5)
+    advance_clock(call, 5)
     with patch.object(caller_limits, "MAX_WALKS_PER_CALLER", 0):
         assert call.status("POST", "/versions/restore/d", json=body) == 429
     assert call.status("POST", "/versions/restore/d", json=body) == 200

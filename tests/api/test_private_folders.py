@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.core.private import layout
 from aeorsync.search.formats import extractor_for
-from tests.api.asking import later
+from tests.api.asking import advance_clock
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import LOCK_BODY, Dav, dav
 from tests.api.files.test_search import Searcher, _in_this_process, node
@@ -35,13 +35,13 @@ def make(call: Browser) -> None:
 
 def change(call: Browser) -> None:
     """Change each kind of entry in the private folder, and the plain file beside it."""
-    later(call, 3600)
+    advance_clock(call, 3600)
     put(call, ROOT, layout.MARKER_CONTENT + b"\n", layout.MARKER_TYPE)
     put(call, f"{STORE}/pepperAAA", b"sealed later")
     put(call, f"{STORE}/DDD", b"new")
     call("DELETE", f"/files{STORE}/BBB?recursive=true").raise_for_status()
     put(call, "/home/plain.txt", b"of tuesday", "text/plain")
-    later(call, 3600)
+    advance_clock(call, 3600)
 
 
 def state(call: Browser) -> dict[str, str]:
@@ -101,10 +101,10 @@ def test_restore_keeps_a_newer_private_folder_and_its_parent(
 ) -> None:
     put(call, was, b"plain", "text/plain")
     url, body = mark(call)[way]
-    later(call, 3600)
+    advance_clock(call, 3600)
     call("DELETE", f"/files/{was.split('/')[1]}?recursive=true").raise_for_status()
     make(call)
-    later(call, 3600)
+    advance_clock(call, 3600)
     before = state(call)
     assert post(call, url, **body)["private"] == [ROOT]
     assert state(call) == before
@@ -117,9 +117,9 @@ def test_fully_deleted_private_folder_is_restored_completely(call: Browser, way:
     make(call)
     url, body = mark(call)[way]
     before = state(call)
-    later(call, 3600)
+    advance_clock(call, 3600)
     call("DELETE", "/files/home?recursive=true").raise_for_status()
-    later(call, 3600)
+    advance_clock(call, 3600)
     assert not post(call, url, **body).get("private")
     assert state(call) == before
 
@@ -169,7 +169,7 @@ def test_deleted_marker_file_and_store_can_be_restored_in_any_order(call: Browse
 def test_deleted_store_is_not_restored_into_a_new_private_folder(call: Browser) -> None:
     make(call)
     call("DELETE", "/files/home?recursive=true").raise_for_status()
-    later(call, 3600)
+    advance_clock(call, 3600)
     put(call, f"{STORE}/{layout.KDF_FILE}", b"{}", "application/json")
     done = post(call, "/files/restore", path="/home", recursive=True)
     assert (done["paths"], done["private"]) == (["/home/plain.txt"], [ROOT])

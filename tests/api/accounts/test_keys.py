@@ -9,7 +9,7 @@ from aeorsync.core.auth.api_keys import MAX_RECORD
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.storage.records import accounts
 from aeorsync.storage.records.accounts import Accounts, new_root_key
-from tests.api.asking import later, unchanged
+from tests.api.asking import advance_clock, unchanged
 from tests.api.conftest import Browser
 from tests.support.repositories import put_many
 
@@ -72,7 +72,7 @@ def test_new_key_works_and_its_secret_is_returned_only_once(call: Browser) -> No
 def test_expiry_days_are_clamped_and_null_means_the_default(common: Browser) -> None:
     for days, lives in ((None, 730), (0, 1)):
         made = create_key(common, expires_in_days=days, label=None, rules=None, user_id=None)
-        assert abs(made["expires_at"] - later(common, 0) - lives * DAY_MS) < 60_000
+        assert abs(made["expires_at"] - advance_clock(common, 0) - lives * DAY_MS) < 60_000
 
 
 @pytest.mark.parametrize(
@@ -125,7 +125,7 @@ def test_key_derived_during_a_recursive_revocation_is_revoked_too(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stolen = UUID(create_key(call)["key_id"])
-    text, record = new_root_key(later(call, 0))
+    text, record = new_root_key(advance_clock(call, 0))
     revoke = Accounts.revoke
 
     def overtaken(accounts: Accounts, *args: Any, **more: Any) -> Any:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.api.dav import locks
-from tests.api.asking import put_files, later, put
+from tests.api.asking import put_files, advance_clock, put
 from tests.api.conftest import EACH_STORE, Browser, browsing
 from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
 
@@ -74,12 +74,12 @@ def test_expired_lock_token_works_until_someone_else_writes(call: Browser, dav: 
     dav("PUT", "/a", b"1")
     long = "Infinite, Second-4100000000"
     token = dav("LOCK", "/a", LOCK_BODY, timeout=long).headers["lock-token"]
-    later(call, 3590)
+    advance_clock(call, 3590)
     assert dav("PUT", "/a", b"2").status_code == 423
     assert dav("LOCK", "/a", holds=token).status_code == 200
-    later(call, 3590)
+    advance_clock(call, 3590)
     assert dav("PUT", "/a", b"2").status_code == 423
-    later(call, 20)
+    advance_clock(call, 20)
     assert dav("PUT", "/a", b"2", holds=token).status_code == 204
     assert dav("PUT", "/a", b"Ada's", agent="Ada").status_code == 204
     assert dav("PUT", "/a", b"3", holds=token).status_code == 412
@@ -199,7 +199,7 @@ def test_expired_locks_do_not_count_toward_the_limit(
         201,
         507,
     ]
-    later(call, 3601)
+    advance_clock(call, 3601)
     assert dav("LOCK", "/c", LOCK_BODY).status_code == 201
 
 
@@ -215,7 +215,7 @@ def test_a_malformed_lock_is_refused(dav: Dav) -> None:
 def test_expired_lock_is_void_once_its_parent_folder_is_locked(call: Browser, dav: Dav) -> None:
     dav("MKCOL", "/d")
     ended = dav("LOCK", "/d/a", LOCK_BODY).headers["lock-token"]
-    later(call, 3601)
+    advance_clock(call, 3601)
     token = dav("LOCK", "/d", LOCK_BODY).headers["lock-token"]
     assert dav("LOCK", "/d/a", holds=ended).status_code == 412
     assert dav("PUT", "/d/a", b"1", holds=token).status_code == 204

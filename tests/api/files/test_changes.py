@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.api.asking import put_files, later, put_symlink, listed_paths, put, unchanged
+from tests.api.asking import put_files, advance_clock, put_symlink, listed_paths, put, unchanged
 from tests.api.conftest import Browser
 
 
@@ -63,7 +63,7 @@ def test_move_preserves_content_and_metadata(call: Browser) -> None:
 
 def test_move_overwrites_only_with_replace(call: Browser) -> None:
     put_files(call, "/a", "/b", "/d/e")
-    later(call, 2)  # short-lived versions are not kept
+    advance_clock(call, 2)  # short-lived versions are not kept
     assert call.status("PATCH", "/files/a", json={"to": "/b"}) == 409
     assert call.status("PATCH", "/files/a", json={"to": "/b", "replace": True}) == 200
     assert call.read("/b") == b"/a"
@@ -110,7 +110,7 @@ def test_exact_copy_uses_the_destination_as_the_new_path(call: Browser) -> None:
     assert copy("/d/b", "/plan.txt") == (409, None)
     assert copy("/d/b", "/x") == (409, None)
     assert call.read("/plan.txt") == b"/plan.txt"
-    later(call, 2)  # short-lived versions are not kept
+    advance_clock(call, 2)  # short-lived versions are not kept
     assert copy("/d/b", "/plan.txt", replace=True) == (200, ["/plan.txt"])
     assert call.read("/plan.txt") == b"/d/b"
     [kept] = call.json("GET", "/versions/history/plan.txt")["kept"]

@@ -11,7 +11,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError
 from aeorsync.runtime import blocking
 from aeorsync.storage.changes import operations
-from tests.api.asking import put_files, later, listed_paths, status_and_code, unchanged
+from tests.api.asking import put_files, advance_clock, listed_paths, status_and_code, unchanged
 from tests.api.conftest import Browser
 from tests.storage.stores import lose
 from tests.support.repositories import files, put
@@ -108,9 +108,9 @@ def test_folder_restore_includes_only_files_deleted_around_the_same_time(call: B
     for name in ("long ago", "a", "sub/b"):
         call("PUT", f"/files/d/{name}", content=name.encode())
     call("DELETE", "/files/d/long ago")
-    later(call, 3_600)
+    advance_clock(call, 3_600)
     call("DELETE", "/files/d/a")
-    later(call, 10)
+    advance_clock(call, 10)
     call("DELETE", "/files/d?recursive=1")
     reply = call("POST", "/files/restore", json={"path": "/d", "recursive": True})
     assert (reply.status_code, reply.json()["changed"]) == (200, 4)
@@ -125,10 +125,10 @@ def test_folder_restore_keeps_newer_files_and_restores_the_rest(
     for name in ("a", "b", "sub/c", "file/d"):
         call("PUT", f"/files/d/{name}", content=b"old")
     call("DELETE", "/files/d?recursive=1")
-    later(call, 1_000)
+    advance_clock(call, 1_000)
     for name in ("a", "new", "file", "newer"):
         call("PUT", f"/files/d/{name}", content=b"made since")
-    later(call, 1)
+    advance_clock(call, 1)
     call("DELETE", "/files/d/newer")
     reply = call.json("POST", "/files/restore", json={"path": "/d", "recursive": True})
     assert reply["paths"] == ["/d/b", "/d/sub", "/d/sub/c"]

@@ -12,7 +12,7 @@ from aeorsync.api.state.node import PublicLinkSettings
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.paths import parse
 from aeorsync.storage.changes.operations import FileState, put_file
-from tests.api.asking import put_files, later, put_symlink, pages, status_and_code, put, unchanged
+from tests.api.asking import put_files, advance_clock, put_symlink, pages, status_and_code, put, unchanged
 from tests.api.conftest import Browser, Start
 from tests.api.public_links.conftest import (
     BROWSER_HEADERS,
@@ -149,7 +149,7 @@ def test_file_recreated_at_a_shared_path_is_not_served(call: Browser, share: Cre
         assert request_as_visitor(call, url, JSON).status_code == 200
         assert call.status("DELETE", f"/files{path}?recursive=true") == 200
         assert request_as_visitor(call, url).status_code == 404
-        later(call, 1)
+        advance_clock(call, 1)
         put(call, "/d/a.txt", b"other")
         assert request_as_visitor(call, url).status_code == 404
         assert newest_link(call)["state"] == "resting"
@@ -165,7 +165,7 @@ def test_revoked_or_expired_link_returns_410(call: Browser, share: CreateLink) -
     page = request_as_visitor(call, made["url"], BROWSER_HEADERS)
     assert (page.status_code, 'data-state="ended"' in page.text) == (410, True)
     late = share("/a", days=1)["url"]
-    later(call, 86_401)
+    advance_clock(call, 86_401)
     assert request_as_visitor(call, late).status_code == 410
 
 
@@ -256,7 +256,7 @@ def test_password_is_required_before_anything_is_revealed(
     assert "HttpOnly" in cookie
     known = {"cookie": cookie.partition(";")[0]}
     assert "Our plans" in request_as_visitor(call, url, BROWSER_HEADERS, headers=known).text
-    later(call, 86_401)
+    advance_clock(call, 86_401)
     assert request_as_visitor(call, url, BROWSER_HEADERS, headers=known).status_code == 401
 
 
@@ -269,7 +269,7 @@ def test_wrong_passwords_are_rate_limited_without_blocking_the_right_one(
     statuses = [request_as_visitor(call, one, password=f"no{n}").status_code for n in range(12)]
     assert (statuses[0], statuses[-1]) == (401, 429)
     assert request_as_visitor(call, one, password="one").status_code == 200
-    later(call, 61)
+    advance_clock(call, 61)
     assert request_as_visitor(call, other, password="other").status_code == 200
 
 
@@ -319,9 +319,9 @@ def test_links_keys_and_tokens_honor_expires_in_minutes(call: Browser) -> None:
         by_key = [call.status("GET", "/files/a", token=one) for one in (key, token)]
         return [request_as_visitor(call, url).status_code, *by_key]
 
-    later(call, 110)
+    advance_clock(call, 110)
     assert statuses() == [200, 200, 200]
-    later(call, 20)
+    advance_clock(call, 20)
     assert statuses() == [410, 401, 401]
 
 

@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 from aeorsync.api.state.link_usage import LinkUsageBuffer
 from aeorsync.errors import DiskFullError
 from aeorsync.storage.records.public_links import LinkUsage, PublicLinks
-from tests.api.asking import later, put
+from tests.api.asking import advance_clock, put
 from tests.api.conftest import Browser
 from tests.api.public_links.conftest import (
     BROWSER_HEADERS,
@@ -132,7 +132,7 @@ def test_a_node_that_cannot_write_gives_downloads_and_counts_them_later(
         patch.setattr(PublicLinks, "add_usage", full)
         assert request_as_visitor(call, url).status_code == 200
     assert newest_link(call)["downloads"] == 1
-    later(call, 2)
+    advance_clock(call, 2)
     request_as_visitor(call, url)
     links = call.here.node.accounts.public_links
     assert links.total_usage(links.find(url.rpartition("/")[2]).key_id).downloads == 2

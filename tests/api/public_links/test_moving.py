@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.api.asking import later, put
+from tests.api.asking import advance_clock, put
 from tests.api.conftest import Browser
 from tests.api.public_links.conftest import CreateLink, newest_link, request_as_visitor
 from tests.support.repositories import put_many
@@ -79,7 +79,7 @@ def test_link_does_not_return_to_its_old_path_after_an_unrelated_deletion(
     dav(call, "MOVE", "/plan", "/plan 2025")
     put(call, "/plan", b"private")
     assert request_as_visitor(call, url).content == b"shared"
-    later(call, seconds)
+    advance_clock(call, seconds)
     dav(call, "DELETE", "/plan 2025", agent=agent)
     assert request_as_visitor(call, url).status_code == 404
 

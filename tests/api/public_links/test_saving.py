@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.api.asking import later, put
+from tests.api.asking import advance_clock, put
 from tests.api.conftest import Browser
 from tests.api.public_links.conftest import CreateLink, newest_link, request_as_visitor
 from tests.support.repositories import put_many
@@ -62,7 +62,7 @@ def test_a_link_survives_a_save_by_delete_and_rename(
     url = share("/family.kdbx")["url"]
     put(call, "/family.kdbx.tmp.17", b"new")
     call("DELETE", "/files/family.kdbx")
-    later(call, 1)
+    advance_clock(call, 1)
     move(call, route, "/family.kdbx.tmp.17", "/family.kdbx")
     assert request_as_visitor(call, url).content == b"new"
 
@@ -76,7 +76,7 @@ def test_a_file_that_comes_late_or_from_another_key_is_no_save(
     url = share("/plan")["url"]
     put(call, "/new.tmp", b"private")
     move(call, route, "/plan", "/old.tmp")
-    later(call, 61 if doubt == "late" else 1)
+    advance_clock(call, 61 if doubt == "late" else 1)
     key = call.json("POST", "/auth/keys", json={})["key"] if doubt == "other key" else None
     move(call, route, "/new.tmp", "/plan", token=key)
     assert request_as_visitor(call, url).status_code == 404

@@ -8,7 +8,7 @@ from aeorsync.api.request import authenticator as auth
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import SYNC_SCOPE
-from tests.api.asking import later, status_and_code, put
+from tests.api.asking import advance_clock, status_and_code, put
 from tests.api.conftest import Browser, Start
 
 
@@ -41,7 +41,7 @@ def test_invalid_token_or_key_is_rejected(still: Browser) -> None:
 def test_cached_token_is_rejected_once_it_expires(call: Browser) -> None:
     token = call.here.mint(life=600)
     assert status(call, token) == 200
-    later(call, 600 + tokens.LEEWAY + 1)
+    advance_clock(call, 600 + tokens.LEEWAY + 1)
     assert status(call, token) == 401
 
 
@@ -106,7 +106,7 @@ def test_an_expired_key_and_its_tokens_are_refused(call: Browser) -> None:
     text, record = call.here.make_key(expires_at=(now(call) + 3600) * 1000)
     token = call.here.mint(key_id=record.key_id, life=9000)
     assert (status(call, text), status(call, token)) == (200, 200)
-    later(call, 3600)
+    advance_clock(call, 3600)
     assert (status(call, text), status(call, token)) == (401, 401)
 
 

@@ -1,6 +1,6 @@
 """Last-Modified, and conditional reads and writes by date."""
 
-from tests.api.asking import later, put
+from tests.api.asking import advance_clock, put
 from tests.api.conftest import Browser
 
 OLD = "Sun, 06 Nov 1994 08:49:37 GMT"
@@ -21,7 +21,7 @@ def test_if_modified_since_detects_changes_within_the_same_second(call: Browser)
     early = dated(call)
     put(call, "/a", b"three")
     assert call("GET", "/files/a", headers={"If-Modified-Since": early}).content == b"three"
-    later(call, 5)
+    advance_clock(call, 5)
     last = dated(call)
     assert call.status("HEAD", "/files/a", headers={"If-Modified-Since": last}) == 304
     assert call.status("GET", "/files/a", headers={"If-Modified-Since": OLD}) == 200
@@ -57,7 +57,7 @@ def test_if_range_with_a_date_needs_an_exact_match(call: Browser) -> None:
     assert call("GET", "/files/a", headers=part).content == b"he"
     put(call, "/a", b"world")
     assert call("GET", "/files/a", headers=part).content == b"world"
-    later(call, 5)
+    advance_clock(call, 5)
     assert call("GET", "/files/a", headers=part).content == b"world"
     ahead = {"Range": "bytes=0-1", "If-Range": "Fri, 31 Dec 2100 23:59:59 GMT"}
     assert call("GET", "/files/a", headers=ahead).content == b"world"

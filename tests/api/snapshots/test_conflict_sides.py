@@ -1,6 +1,6 @@
 """Both sides of a conflict are in the history, and come back with a restore to their time."""
 
-from tests.api.asking import later
+from tests.api.asking import advance_clock
 from tests.api.conflicted import conflict, conflicts, settle
 from tests.api.conftest import Browser
 
@@ -16,8 +16,8 @@ def test_history_lists_the_other_side_of_a_conflict_and_it_can_be_restored(call:
 
 def test_restore_to_the_time_of_a_conflict_brings_back_both_sides(call: Browser) -> None:
     conflict(call)
-    then = later(call, 60)
-    later(call, 60)
+    then = advance_clock(call, 60)
+    advance_clock(call, 60)
     settle(call, pick="winner").raise_for_status()
     done = call.json("POST", "/versions/restore/a", json={"at": then})
     [other] = [

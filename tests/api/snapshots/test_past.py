@@ -7,7 +7,7 @@ import pytest
 from aeorsync.api.snapshots import restores
 from aeorsync.cli.files.history import history_lines
 from aeorsync.core.hashing import chunk_id
-from tests.api.asking import later, listed_paths, pages, put, snapshot
+from tests.api.asking import advance_clock, listed_paths, pages, put, snapshot
 from tests.api.conftest import Browser
 from tests.storage.stores import lose
 from tests.support.repositories import files
@@ -26,15 +26,15 @@ def days(call: Browser) -> list[int]:
     put(call, "/d/a.txt", b"monday")
     put(call, "/d/b.txt", b"stays")
     put(call, "/d/c.txt", b"deleted on tuesday")
-    moments.append(later(call, HOUR))
-    later(call, 24 * HOUR)
+    moments.append(advance_clock(call, HOUR))
+    advance_clock(call, 24 * HOUR)
     put(call, "/d/a.txt", b"tuesday")
     call("DELETE", "/files/d/c.txt")
-    moments.append(later(call, HOUR))
-    later(call, 24 * HOUR)
+    moments.append(advance_clock(call, HOUR))
+    advance_clock(call, 24 * HOUR)
     put(call, "/d/a.txt", b"wednesday")
     put(call, "/d/new/e.txt", b"new")
-    later(call, HOUR)
+    advance_clock(call, HOUR)
     return moments
 
 
@@ -67,7 +67,7 @@ def test_folder_restore_to_a_time_matches_its_preview_and_can_be_undone(
     assert {**done, "restored": False, "before": None} == looked
     then = {path: call.read(path) for path in listed_paths(call, "/d")}
     assert then == {"/d/a.txt": b"monday", "/d/b.txt": b"stays", "/d/c.txt": b"deleted on tuesday"}
-    later(call, HOUR)
+    advance_clock(call, HOUR)
     call("POST", url, json={"at": done["before"]})
     assert files(call.repository) == now
 
@@ -88,10 +88,10 @@ def test_deleted_file_with_a_future_mtime_is_restored_with_its_folder(
     call: Browser,
 ) -> None:
     put(call, "/d/a.jpg", b"a boat", mtime=str(1 << 42))
-    then = later(call, HOUR)
-    later(call, HOUR)
+    then = advance_clock(call, HOUR)
+    advance_clock(call, HOUR)
     call("DELETE", "/files/d?recursive=true")
-    later(call, HOUR)
+    advance_clock(call, HOUR)
     done = call.json("POST", "/versions/restore/d", json={"at": then})
     assert done["unknown"] == []
     assert call.read("/d/a.jpg") == b"a boat"
@@ -125,7 +125,7 @@ def test_file_with_missing_content_does_not_block_restoring_the_others(
 
 def test_restore_to_a_time_follows_a_later_folder_rename(call: Browser, days: list[int]) -> None:
     call("PATCH", "/files/d", json={"to": "/e"})
-    later(call, 5)
+    advance_clock(call, 5)
     put(call, "/e/a.txt", b"after the move")
     body = {"at": days[0], "dry_run": True}
     [file] = call.json("POST", "/versions/restore/e/a.txt", json=body)["changes"]
@@ -141,7 +141,7 @@ def test_restore_to_a_time_follows_a_later_folder_rename(call: Browser, days: li
 def test_long_history_is_paginated(call: Browser) -> None:
     for number in range(8):
         call("PUT", "/files/log", content=b"%d" % number)
-        later(call, 5)
+        advance_clock(call, 5)
         if number % 3 == 0:
             snapshot(call, f"{number}")
     whole = call.json("GET", "/versions/history/log")

@@ -3,7 +3,7 @@
 from typing import Any
 
 from aeorsync.storage.changes import moves
-from tests.api.asking import later, put
+from tests.api.asking import advance_clock, put
 from tests.api.conftest import Browser
 from tests.api.streams import Served
 from tests.support.repositories import put_many
@@ -12,13 +12,13 @@ EVENTS = "/system/events"
 
 
 def move(call: Browser, path: str, to: str) -> None:
-    later(call, 2)
+    advance_clock(call, 2)
     assert call.status("PATCH", f"/files{path}", json={"to": to}) == 200
 
 
 def write(call: Browser, path: str, *texts: bytes) -> None:
     for text in texts:
-        later(call, 2)
+        advance_clock(call, 2)
         put(call, path, text)
 
 

@@ -3,7 +3,7 @@
 from typing import Any
 
 from aeorsync.core.hashing import chunk_id
-from tests.api.asking import later, put
+from tests.api.asking import advance_clock, put
 from tests.api.conftest import Browser
 from tests.storage.stores import lose
 
@@ -19,11 +19,11 @@ def rewritten(call: Browser) -> int:
     """Write two files and replace them; return a time in between."""
     for name in "ab":
         put(call, f"/d/{name}", f"good {name}".encode())
-    good = later(call, 10)
-    later(call, 10)
+    good = advance_clock(call, 10)
+    advance_clock(call, 10)
     for name in ("a", "b", "new"):
         put(call, f"/d/{name}", b"bad")
-    later(call, 10)
+    advance_clock(call, 10)
     return good
 
 
@@ -56,10 +56,10 @@ def test_limit_sets_the_page_of_a_preview_and_is_refused_without_dry_run(call: B
 
 def test_a_time_before_the_first_file_gets_the_end_of_the_first_upload(call: Browser) -> None:
     call("POST", "/files/mkdir", json={"path": "/d"})
-    empty = later(call, 10)
-    later(call, 10)
+    empty = advance_clock(call, 10)
+    advance_clock(call, 10)
     put(call, "/d/first", b"first")
-    later(call, 5)
+    advance_clock(call, 5)
     good = rewritten(call)
     for url in (URL, "/versions/restore/"):
         earliest = preview(call, empty, url)["earliest"]
@@ -69,10 +69,10 @@ def test_a_time_before_the_first_file_gets_the_end_of_the_first_upload(call: Bro
 
 def test_a_time_at_which_all_files_were_deleted_is_not_too_early(call: Browser) -> None:
     put(call, "/d/a", b"a")
-    later(call, 10)
+    advance_clock(call, 10)
     call("DELETE", "/files/d/a")
-    emptied = later(call, 10)
-    later(call, 10)
+    emptied = advance_clock(call, 10)
+    advance_clock(call, 10)
     put(call, "/d/a", b"again")
-    later(call, 10)
+    advance_clock(call, 10)
     assert "earliest" not in preview(call, emptied)

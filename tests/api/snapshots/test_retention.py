@@ -5,7 +5,7 @@ import threading
 
 import pytest
 
-from tests.api.asking import later, status_and_code, put, snapshot
+from tests.api.asking import advance_clock, status_and_code, put, snapshot
 from tests.api.conftest import Browser
 from tests.support.loops import until
 
@@ -111,7 +111,7 @@ def test_cleanup_prunes_only_expired_snapshots(call: Browser) -> None:
     put(call, "/a", b"2")
     call("POST", "/versions/restore/a", json={"snapshot": "old"})  # makes an automatic one
     automatic = next(name for name in names(call) if name.startswith("auto-"))
-    later(call, 40 * 86_400)
+    advance_clock(call, 40 * 86_400)
     put(call, "/a", b"3")
     snapshot(call, "new")
     clean = "/system/tasks/cleanup"
@@ -120,7 +120,7 @@ def test_cleanup_prunes_only_expired_snapshots(call: Browser) -> None:
     rules(call, snapshot_retention={"auto_months": 1, "manual_months": 2})
     assert call.json("POST", clean)["snapshots_pruned"] == 1
     assert (automatic in names(call), len(names(call))) == (False, 2)
-    later(call, 40 * 86_400)
+    advance_clock(call, 40 * 86_400)
     assert call.json("POST", clean)["snapshots_pruned"] == 1
     assert names(call) == ["new"]
 
@@ -139,6 +139,6 @@ def test_snapshot_before_delete_is_made_at_most_once_a_minute(call: Browser) -> 
     name = names(call)[0]
     assert name.startswith("auto-pre-delete 20")
     assert call.read(f"/b?snapshot={name}") == b"b"
-    later(call, 60)
+    advance_clock(call, 60)
     call("DELETE", "/files/d")
     assert len(names(call)) == 2

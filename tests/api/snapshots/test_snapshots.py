@@ -8,7 +8,7 @@ from aeorsync.api.request import revision
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import SYSTEM
 from aeorsync.storage.snapshots.revisions import PastRevision
-from tests.api.asking import later, put_symlink, put, snapshot
+from tests.api.asking import advance_clock, put_symlink, put, snapshot
 from tests.api.conflicted import conflict, show
 from tests.api.conftest import EACH_STORE, Browser
 from tests.storage.stores import lose
@@ -290,7 +290,7 @@ def test_restoring_a_conflict_needs_no_content_for_its_deleted_side(
     put(call, "/a", b"edited", base=seen)
     snapshot(call, "torn")
     put(call, "/a", b"later")
-    later(call, 2 * 86_400)
+    advance_clock(call, 2 * 86_400)
     call.here.node.files.collector.run(deleted=True)
     call.json("POST", f"/versions/restore{path}", json={by: "torn"})
     assert call.read("/a") == b"edited"
