@@ -68,7 +68,7 @@ def advance_clock(call: Browser, seconds: int) -> int:
     return call.here.node.wall.now_ms()
 
 
-def damage(folder: Path, at: int) -> None:
+def corrupt_pack(folder: Path, at: int) -> None:
     """Flip a bit in the pack of a data folder."""
     [pack] = (folder / "packs").glob("*.pack")
     data = bytearray(pack.read_bytes())

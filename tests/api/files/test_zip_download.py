@@ -16,7 +16,7 @@ from aeorsync.core.paths import TreePath, parse
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.wire import limits
 from aeorsync.wire.headers import format_attachment
-from tests.api.asking import damage, put_files, put_symlink, put, snapshot
+from tests.api.asking import corrupt_pack, put_files, put_symlink, put, snapshot
 from tests.api.conftest import Browser
 from tests.support.repositories import put_many
 
@@ -168,7 +168,7 @@ def test_files_whose_sanitized_names_collide_are_both_included(call: Browser) ->
 def test_damage_found_while_sending_aborts_the_archive(call: Browser, tmp_path: Path) -> None:
     put(call, "/d/a", random.Random(1).randbytes(4 * limits.MIB))
     put(call, "/d/b", b"after it")
-    damage(tmp_path, 7 * limits.MIB // 2)
+    corrupt_pack(tmp_path, 7 * limits.MIB // 2)
     with pytest.raises(zipfile.BadZipFile):
         unpacked(download(call, "/d"))
 
