@@ -77,7 +77,7 @@ def corrupt_pack(folder: Path, at: int) -> None:
 
 
 @contextmanager
-def unchanged(call: Browser) -> Iterator[None]:
+def assert_no_commits(call: Browser) -> Iterator[None]:
     """Fail if anything is committed inside the block."""
     before = call.here.node.repository.head
     yield

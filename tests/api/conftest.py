@@ -61,7 +61,7 @@ from aeorsync.storage.records.policies import Policies
 from aeorsync.storage.records.roles import Roles
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.holdings import HoldingReply
-from tests.api.asking import put_files, put_symlink, snapshot, unchanged
+from tests.api.asking import put_files, put_symlink, snapshot, assert_no_commits
 from tests.api.streams import Served, served
 from tests.support import repositories
 from tests.support.clock import FakeClock
@@ -496,5 +496,5 @@ def still(request: pytest.FixtureRequest, kept_in: str) -> Iterator[Browser]:
     """
     find = request.getfixturevalue
     call = find("furnished") if kept_in == "embedded" else _furnish(find("call"))
-    with unchanged(call):
+    with assert_no_commits(call):
         yield call

@@ -9,7 +9,7 @@ from aeorsync.core.auth.api_keys import MAX_RECORD
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.storage.records import accounts
 from aeorsync.storage.records.accounts import Accounts, new_root_key
-from tests.api.asking import advance_clock, unchanged
+from tests.api.asking import advance_clock, assert_no_commits
 from tests.api.conftest import Browser
 from tests.support.repositories import put_many
 
@@ -89,7 +89,7 @@ def test_expiry_days_are_clamped_and_null_means_the_default(common: Browser) -> 
 def test_invalid_request_creates_no_key(
     common: Browser, body: dict[str, object], status: int
 ) -> None:
-    with unchanged(common):
+    with assert_no_commits(common):
         assert [common.status("POST", url, json=body) for url in URLS] == [status, status]
 
 

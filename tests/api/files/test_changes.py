@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.api.asking import put_files, advance_clock, put_symlink, listed_paths, put, unchanged
+from tests.api.asking import put_files, advance_clock, put_symlink, listed_paths, put, assert_no_commits
 from tests.api.conftest import Browser
 
 
@@ -179,5 +179,5 @@ def test_a_key_that_may_replace_nothing_causes_no_snapshot(call: Browser) -> Non
     call("PUT", "/system/lifecycle", json={"snapshot_before_delete": True})
     key = call.here.key(("/mine/**", "crudl---"))
     wish = {"paths": ["/mine/a"], "destination": "/secret", "exact": True, "replace": True}
-    with unchanged(call):
+    with assert_no_commits(call):
         assert call.status("POST", "/files/copy", json=wish, token=key) == 404

@@ -11,7 +11,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError
 from aeorsync.runtime import blocking
 from aeorsync.storage.changes import operations
-from tests.api.asking import put_files, advance_clock, listed_paths, status_and_code, unchanged
+from tests.api.asking import put_files, advance_clock, listed_paths, status_and_code, assert_no_commits
 from tests.api.conftest import Browser
 from tests.storage.stores import lose
 from tests.support.repositories import files, put
@@ -76,7 +76,7 @@ def test_a_file_whose_bytes_are_gone_is_not_restored(call: Browser) -> None:
 def test_file_with_a_wrong_content_hash_is_not_restored(call: Browser) -> None:
     delete(call, "/a")
     lie = CorruptError("the chunks of a file do not match its content hash")
-    with unchanged(call), patch.object(call.repository, "check_content", side_effect=lie):
+    with assert_no_commits(call), patch.object(call.repository, "check_content", side_effect=lie):
         assert status_and_code(call("POST", "/files/restore", json={"path": "/a"})) == (500, "CORRUPT")
 
 

@@ -16,7 +16,7 @@ from aeorsync.api.state import caller_limits
 from aeorsync.core import etags
 from aeorsync.core.hashing import chunk_id, file_identity
 from aeorsync.wire import limits
-from tests.api.asking import listed_paths, status_and_code, put, unchanged
+from tests.api.asking import listed_paths, status_and_code, put, assert_no_commits
 from tests.api.conftest import Browser
 from tests.support.repositories import entry_at
 
@@ -261,7 +261,7 @@ def test_body_is_stored_only_if_it_matches_its_checksum(call: Browser, size: int
         "X-AeorSync-Content-Hash": blake3(data).hexdigest(),
     }.items():
         put(call, "/a", data, **{field: value})
-        with unchanged(call):
+        with assert_no_commits(call):
             other = call("PUT", "/files/a", content=data[:-1] + b"!", headers={field: value})
         assert (status_and_code(other), field in other.json()["error"]) == ((400, "INVALID_INPUT"), True)
 

@@ -12,7 +12,7 @@ from aeorsync.api.state.node import PublicLinkSettings
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.paths import parse
 from aeorsync.storage.changes.operations import FileState, put_file
-from tests.api.asking import put_files, advance_clock, put_symlink, pages, status_and_code, put, unchanged
+from tests.api.asking import put_files, advance_clock, put_symlink, pages, status_and_code, put, assert_no_commits
 from tests.api.conftest import Browser, Start
 from tests.api.public_links.conftest import (
     BROWSER_HEADERS,
@@ -293,7 +293,7 @@ def test_invalid_request_creates_no_link(call: Browser) -> None:
         ({"path": "/a", "secret_hash": "x"}, 422),
         ({}, 422),
     ):
-        with unchanged(call):
+        with assert_no_commits(call):
             assert call.status("POST", "/auth/keys", json={"public_link": asked}) == status, asked
 
 

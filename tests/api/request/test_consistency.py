@@ -16,7 +16,7 @@ from aeorsync.cluster.acknowledgements.guarantees import ConsistencySettings
 from aeorsync.core.replication.cursors import Cursor, format_cursor
 from aeorsync.storage.records.members import Members
 from aeorsync.wire.peers import SyncAcknowledgement, VotingStatus
-from tests.api.asking import status_and_code, put, unchanged
+from tests.api.asking import status_and_code, put, assert_no_commits
 from tests.api.conftest import Browser
 
 QUORUM, READ = {"X-Consistency": "quorum"}, {"X-Read": "quorum"}
@@ -67,7 +67,7 @@ def test_nothing_is_changed_or_read_when_too_few_nodes_can_be_reached(call: Brow
         ("POST", "/blobs/commit", {"json": {"folders": [{"path": "/d"}]}}),
         ("POST", "/versions/snapshots", {"json": {"name": "one"}}),
     ):
-        with unchanged(call):
+        with assert_no_commits(call):
             assert status_and_code(call(method, url, headers=QUORUM, **said)) == TOO_FEW, url
     assert status_and_code(call("GET", "/files/", headers=READ)) == TOO_FEW
 
@@ -81,7 +81,7 @@ def test_retry_after_504_writes_no_second_version_and_waits_for_a_quorum(
     assert status_and_code(reply) == (504, "NOT_ACKNOWLEDGED")
     assert (reply.json()["acknowledged_by"], reply.json()["missing_nodes"]) == ([7], [2, 3])
     stream.close()  # node 2 is gone, but the retry is still accepted
-    with unchanged(call):
+    with assert_no_commits(call):
         assert write().status_code == 504
         tell(call)
         reply = write()
