@@ -27,7 +27,7 @@ from tests.api.conftest import Browser
 FRAMES = {"Content-Type": FRAMES_TYPE}
 
 
-def names(*chunks: bytes) -> list[str]:
+def hex_ids(*chunks: bytes) -> list[str]:
     return [chunk_id(data).hex() for data in chunks]
 
 
@@ -52,7 +52,7 @@ def upload(call: Browser, *chunks: bytes, **fields: Any) -> dict[str, int]:
 
 def check(call: Browser, *chunks: bytes, **fields: Any) -> tuple[list[str], list[str]]:
     """Return the chunks that the node has and the chunks that it needs."""
-    told = call.json("POST", "/blobs/check", json={"hashes": names(*chunks)}, **fields)
+    told = call.json("POST", "/blobs/check", json={"hashes": hex_ids(*chunks)}, **fields)
     return told["have"], told["needed"]
 
 
@@ -60,7 +60,7 @@ def file(path: str, *chunks: bytes, **fields: object) -> dict[str, object]:
     """One file of a commit, made of these chunks."""
     whole = b"".join(chunks)
     stated = {"size": len(whole), "content_hash": content_hash(whole).hex()}
-    return {"path": path, "chunks": names(*chunks), **stated, **fields}
+    return {"path": path, "chunks": hex_ids(*chunks), **stated, **fields}
 
 
 def commit(call: Browser, *files: dict[str, object], **fields: Any) -> httpx.Response:

@@ -27,7 +27,7 @@ from tests.api.blob_calls import (
     file,
     framed,
     frames_of,
-    names,
+    hex_ids,
     upload,
 )
 from tests.api.conftest import KEY, Browser
@@ -43,7 +43,7 @@ def test_the_configuration_names_the_cluster(common: Browser) -> None:
 
 def test_a_file_is_uploaded_as_aeordb_documents_it(call: Browser) -> None:
     one, two = b"a" * 262_144, b"the rest"
-    first, second = names(one, two)
+    first, second = hex_ids(one, two)
     assert check(call, one, two) == ([], [first, second])
     for status, word in ((201, "created"), (200, "exists")):
         reply = call("PUT", f"/blobs/chunks/{first}", content=one)
@@ -58,7 +58,7 @@ def test_a_file_is_uploaded_as_aeordb_documents_it(call: Browser) -> None:
 
 
 def test_chunk_with_a_wrong_hash_or_excessive_size_is_rejected(common: Browser) -> None:
-    right, wrong = names(b"right", b"wrong")
+    right, wrong = hex_ids(b"right", b"wrong")
     reply = common("PUT", f"/blobs/chunks/{right}", content=b"wrong")
     assert reply.status_code == 400
     assert (reply.json()["expected"], reply.json()["got"]) == (right, wrong)
@@ -70,7 +70,7 @@ def test_chunk_with_a_wrong_hash_or_excessive_size_is_rejected(common: Browser) 
 
 
 def test_an_empty_chunk_is_a_chunk_and_adds_nothing_to_a_file(call: Browser) -> None:
-    empty, one = names(b"", b"one")
+    empty, one = hex_ids(b"", b"one")
     assert call.status("PUT", f"/blobs/chunks/{empty}", content=b"") == 201
     upload(call, b"one")
     committed(call, {"path": "/a", "chunks": [empty, one, empty], "size": 3})
@@ -132,7 +132,7 @@ def test_valid_chunks_of_a_corrupt_or_truncated_batch_are_stored(call: Browser) 
     body = framed(b"three", b"cut" * 100)[:-20]
     assert call.status("POST", "/blobs/chunks", content=body, headers=FRAMES) == 400
     needed = check(call, b"one", b"two", b"right", b"three", b"cut" * 100)[1]
-    assert needed == names(b"right", b"cut" * 100)
+    assert needed == hex_ids(b"right", b"cut" * 100)
 
 
 NO_BATCHES = {
@@ -192,11 +192,11 @@ def test_uncommitted_chunks_expire_after_a_day_and_are_requested_again(call: Bro
     upload(call, b"asked", b"left", b"used")
     committed(call, file("/used", b"used"))
     assert needed_after(GRACE_MS - 3_600_000, b"asked") == []
-    assert needed_after(2 * 3_600_000, b"asked", b"left", b"used") == names(b"left")
-    assert needed_after(GRACE_MS + 1, b"asked", b"used") == names(b"asked")
+    assert needed_after(2 * 3_600_000, b"asked", b"left", b"used") == hex_ids(b"left")
+    assert needed_after(GRACE_MS + 1, b"asked", b"used") == hex_ids(b"asked")
     assert call.read("/used") == b"used"
     reply = commit(call, file("/a", b"left"))
-    assert (reply.status_code, reply.json()["missing"]) == (400, names(b"left"))
+    assert (reply.status_code, reply.json()["missing"]) == (400, hex_ids(b"left"))
     upload(call, b"left")
     committed(call, file("/a", b"left"))
 
@@ -204,7 +204,7 @@ def test_uncommitted_chunks_expire_after_a_day_and_are_requested_again(call: Bro
 def test_blobs_are_read_by_chunk_hash_or_by_file_hash(call: Browser) -> None:
     text = b"text " * 1000
     upload(call, b"one", text)
-    name, unknown = names(text, b"x")
+    name, unknown = hex_ids(text, b"x")
     reply = call("GET", f"/blobs/{name}")
     assert (reply.content, reply.headers["x-aeordb-hash"]) == (text, name)
     assert reply.headers["content-type"] == "application/octet-stream"
@@ -234,7 +234,7 @@ def test_stretches_of_any_length_give_the_chunks_of_the_whole_file(
         chunks += taken["chunks"]
         start += taken["size"]
     chunker = Chunker()
-    assert chunks == names(*chunker.feed(FILM)) + names(chunker.finish())
+    assert chunks == hex_ids(*chunker.feed(FILM)) + hex_ids(chunker.finish())
     committed(call, {"path": "/mine/film", "chunks": chunks}, token=key)
     assert call.read("/mine/film") == FILM
     with patch.object(blobs, "MAX_STRETCH_BYTES", len(FILM) - 1):

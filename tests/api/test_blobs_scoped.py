@@ -18,7 +18,7 @@ from tests.api.blob_calls import (
     file,
     in_frames,
     in_json,
-    names,
+    hex_ids,
     upload,
 )
 from tests.api.conftest import Browser, browsing
@@ -38,7 +38,7 @@ def call(call: Browser) -> Browser:
 
 def readable(call: Browser, token: str, *chunks: bytes) -> list[bytes]:
     """Return the chunks that the token can download. JSON and frames must agree."""
-    sent = in_json(call, names(*chunks), token=token)
+    sent = in_json(call, hex_ids(*chunks), token=token)
     framed_chunks, missing = in_frames(call, [chunk_id(data) for data in chunks], token=token)
     assert sorted(data for _, data in sent) == sorted(data for _, data in framed_chunks)
     assert {name for name, _ in framed_chunks} | set(missing) == {chunk_id(c) for c in chunks}
@@ -67,7 +67,7 @@ def test_restricted_key_can_diff_and_fetch_a_file_with_many_chunks(call: Browser
     assert readable(call, call.here.key(("/open/a", "-r------")), *parts[:5]) == parts[:5]
     token = call.here.key(READER)
     diff = call.json("POST", "/sync/diff", json={}, token=token)
-    assert diff["chunk_hashes_needed"] == sorted(names(*parts))
+    assert diff["chunk_hashes_needed"] == sorted(hex_ids(*parts))
     found = dict(in_json(call, diff["chunk_hashes_needed"], token=token))
     assert [found[name] for name in diff["changes"]["files_added"][0]["chunk_hashes"]] == parts
 
@@ -84,9 +84,9 @@ def test_chunks_listed_in_a_diff_can_be_fetched_after_the_file_is_replaced(call:
 
 def test_blobs_are_read_by_the_same_rules(call: Browser) -> None:
     token = call.here.key(READER)
-    assert call("GET", f"/blobs/{names(b'one')[0]}", token=token).content == b"one"
+    assert call("GET", f"/blobs/{hex_ids(b'one')[0]}", token=token).content == b"one"
     [item] = call.json("GET", "/files/hidden")["items"]
-    for name in (*names(b"hidden", b"unknown"), item["hash"]):
+    for name in (*hex_ids(b"hidden", b"unknown"), item["hash"]):
         reply = call("GET", f"/blobs/{name}", token=token)
         told = {"error": f"there is no chunk or file with hash {name}", "code": "NOT_FOUND"}
         assert (reply.status_code, reply.json()) == (404, told)
@@ -97,7 +97,7 @@ def test_key_commits_readable_previously_uploaded_or_attached_chunks(call: Brows
     token = call.here.key(WRITER)
     upload(call, b"two", token=token)
     asked = (b"one", b"two", b"three")
-    assert check(call, *asked, token=token) == (names(b"one", b"two"), names(b"three"))
+    assert check(call, *asked, token=token) == (hex_ids(b"one", b"two"), hex_ids(b"three"))
     moved = file("/open/b", b"one", b"two")
     [told] = committed(call, moved, deletes=[{"path": "/open/a"}], token=token)
     assert call.read("/open/b", token=token) == b"onetwo"
@@ -114,15 +114,15 @@ def test_chunk_uploads_of_a_key_are_remembered_across_a_restart_for_a_day(
         token = call.here.key(WRITER)
         upload(call, b"one", token=token)
     with browsing(loop, tmp_path, wall=wall) as call:
-        assert check(call, b"one", token=token) == (names(b"one"), [])
+        assert check(call, b"one", token=token) == (hex_ids(b"one"), [])
         wall.now += DAY_MS
-        assert check(call, b"one", token=token) == ([], names(b"one"))
+        assert check(call, b"one", token=token) == ([], hex_ids(b"one"))
 
 
 def test_knowing_a_hash_gives_no_access_to_the_chunk(call: Browser) -> None:
     token = call.here.key(WRITER)
     for data in (b"hidden", b"unknown"):
-        [name] = names(data)
+        [name] = hex_ids(data)
         assert call.status("PUT", f"/blobs/chunks/{name}", content=b"wrong!", token=token) == 400
         assert check(call, data, token=token) == ([], [name])
         ids = {"Content-Type": IDS_TYPE}
@@ -142,7 +142,7 @@ def test_knowing_a_hash_gives_no_access_to_the_chunk(call: Browser) -> None:
 def test_uploader_may_commit_a_chunk_and_learns_nothing_of_other_uploaders(call: Browser) -> None:
     token, other = call.here.key(WRITER), call.here.key(WRITER)
     for status in (201, 200):
-        url = f"/blobs/chunks/{names(b'hidden')[0]}"
+        url = f"/blobs/chunks/{hex_ids(b'hidden')[0]}"
         assert call.status("PUT", url, content=b"hidden", token=token) == status
     assert check(call, b"hidden", token=other)[0] == []
     assert commit(call, file("/open/b", b"hidden"), token=other).status_code == 400

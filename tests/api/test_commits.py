@@ -18,7 +18,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.content.files import FileReader
 from aeorsync.wire import limits
 from aeorsync.wire.headers import format_etag
-from tests.api.blob_calls import check, commit, commit_framed, committed, file, names, upload
+from tests.api.blob_calls import check, commit, commit_framed, committed, file, hex_ids, upload
 from tests.api.conftest import Browser
 from tests.support.loops import until
 from tests.support.repositories import entry_at, put
@@ -31,7 +31,7 @@ def test_missing_chunks_are_named(common: Browser) -> None:
     upload(common, b"one")
     reply = commit(common, file("/ok", b"one"), file("/bad", b"one", b"lost", b"too"))
     assert (reply.status_code, reply.json()["path"], common.read("/ok")) == (400, "/bad", None)
-    assert reply.json()["missing"] == names(b"lost", b"too")
+    assert reply.json()["missing"] == hex_ids(b"lost", b"too")
 
 
 @pytest.mark.parametrize("chunks", [[b"one"], [b"one", b"two"]], ids=["one chunk", "two"])
@@ -171,7 +171,7 @@ def test_large_file_is_verified_by_content_hash_and_a_bad_chunk_is_found(call: B
     assert (reply.status_code, reply.json()["path"]) == (400, "/lie")
     with damaged(call, chunk_id(PARTS[33]), codec=0, data=b"x" * 4000):
         reply = commit(call, file("/bad", *PARTS))
-    assert (reply.status_code, reply.json()["missing"]) == (400, names(PARTS[33]))
+    assert (reply.status_code, reply.json()["missing"]) == (400, hex_ids(PARTS[33]))
 
 
 def test_damaged_chunk_list_is_detected_and_rebuilt(call: Browser) -> None:
@@ -189,8 +189,8 @@ def test_damaged_chunk_is_requested_again(call: Browser) -> None:
     upload(call, b"one", b"two")
     with damaged(call, chunk_id(b"one"), data=b"bad"):
         reply = commit(call, file("/a", b"one", b"two"))
-    assert (reply.status_code, reply.json()["missing"]) == (400, names(b"one"))
-    assert check(call, b"one", b"two")[1] == names(b"one")
+    assert (reply.status_code, reply.json()["missing"]) == (400, hex_ids(b"one"))
+    assert check(call, b"one", b"two")[1] == hex_ids(b"one")
     upload(call, b"one")
     committed(call, file("/a", b"one", b"two"))
     assert call.read("/a") == b"onetwo"

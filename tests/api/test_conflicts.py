@@ -14,7 +14,7 @@ from aeorsync.core.paths import TreePath, parse
 from aeorsync.storage.changes import operations
 from aeorsync.storage.commit.replaced_versions import MAX_BASE_SIZE
 from aeorsync.storage.repository import Repository
-from tests.api.blob_calls import commit, commit_framed, committed, file, names, upload
+from tests.api.blob_calls import commit, commit_framed, committed, file, hex_ids, upload
 from tests.api.conflicted import conflict, conflicts, settle, show
 from tests.api.conftest import Browser
 from tests.support.clock import FakeClock
@@ -407,9 +407,9 @@ def test_diff_lists_losing_versions_with_their_chunks_and_etags(call: Browser) -
     second, first = winner["losers"]
     for told, text in ((winner, b"third"), (second, b"second"), (first, b"first")):
         assert told["content_hash"] == content_hash(text).hex()
-        assert told["chunk_hashes"] == names(text)
+        assert told["chunk_hashes"] == hex_ids(text)
     assert (second["kind"], second["size"], second["node_id"]) == ("file", 6, 7)
-    assert diff(call)["chunk_hashes_needed"] == names(b"third")
+    assert diff(call)["chunk_hashes_needed"] == hex_ids(b"third")
     by_id = {version["id"]: version["etag"] for version in show(call)["versions"]}
     assert by_id[second["version"]] == second["etag"]
     assert by_id[winner["version"]] == winner["base"] != winner["etag"]

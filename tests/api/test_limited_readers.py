@@ -11,7 +11,7 @@ from aeorsync.api.file_events import CONFLICT, EventEntry, FileEvent
 from aeorsync.api.web import sse
 from aeorsync.cluster import feed
 from aeorsync.core.auth.api_keys import KeyRule
-from tests.api.blob_calls import names
+from tests.api.blob_calls import hex_ids
 from tests.api.conftest import Browser
 from tests.api.readers import told
 from tests.api.streams import Served, Stream
@@ -38,7 +38,7 @@ def test_diff_lists_only_readable_paths_whatever_the_request_selects(
     for asked in ({}, {"paths": ["**"]}, {"paths": ["/other/**", "/open/*"]}):
         reply = diff(call, key, **asked)
         assert told(reply) == {"files_added": ["/open/a"]}, asked
-        assert reply["chunk_hashes_needed"] == names(b"/open/a")
+        assert reply["chunk_hashes_needed"] == hex_ids(b"/open/a")
     assert told(diff(call, key, paths=["/other/**"])) == {}
 
 

@@ -23,7 +23,7 @@ from aeorsync.wire import framing
 from aeorsync.wire.deltas import WANTS_TYPE, Delta, encode_wants, parse_delta
 from aeorsync.wire.framing import Chunk, Kind
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
-from tests.api.blob_calls import commit_framed, file, frames_of, in_frames, in_json, names
+from tests.api.blob_calls import commit_framed, file, frames_of, in_frames, in_json, hex_ids
 from tests.api.conftest import Browser
 from tests.support.clock import FakeClock
 from tests.support.fake_placement import FakePlacement
@@ -78,7 +78,7 @@ def test_more_hashes_than_aeordb_takes_are_accepted_and_read_a_batch_at_a_time(
     ids = store(call, *texts)
     strangers = [chunk_id(b"no %d" % number) for number in range(10_001)]
     found = in_json(call, [name.hex() for name in (*strangers, *ids)])
-    assert found == list(zip(names(*texts), texts, strict=True))
+    assert found == list(zip(hex_ids(*texts), texts, strict=True))
     assert in_frames(call, [*strangers, *ids]) == (list(zip(ids, texts, strict=True)), strangers)
     with patch.object(
         call.repository, "stored_chunks", wraps=call.repository.stored_chunks

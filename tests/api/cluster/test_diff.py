@@ -18,7 +18,7 @@ from aeorsync.wire import limits
 from aeorsync.wire.brief import UnchangedReply, state_digest
 from aeorsync.wire.framing import Frame, Kind
 from aeorsync.wire.sync import FRAMES_TYPE, NODE_HEADER, DiffEnd, DiffHeader, KeyedEntry
-from tests.api.blob_calls import commit_framed, file, frames_of, names
+from tests.api.blob_calls import commit_framed, file, frames_of, hex_ids
 from tests.api.conftest import Browser
 from tests.api.readers import read_frames, told
 from tests.support.repositories import memory_repository, pull, put, put_many
@@ -98,7 +98,7 @@ def test_diff_from_a_known_root_lists_only_changes(call: Browser) -> None:
         "directories_deleted": ["/old"],
     }
     assert reply["changes"]["directories_deleted"] == [{"path": "/old"}]
-    assert reply["chunk_hashes_needed"] == sorted(names(b"/changed", b"/new"))
+    assert reply["chunk_hashes_needed"] == sorted(hex_ids(b"/changed", b"/new"))
     assert reply["full"] is False
     assert diff(call, since_root_hash=root.upper()) == reply
 
@@ -107,7 +107,7 @@ def test_large_file_lists_all_chunks_in_order_as_hashes_or_raw_ids(call: Browser
     parts = [b"%04d" % number * 1000 for number in range(40)]
     commit_framed(call, [file("/big", *parts), file("/small", parts[0])], parts)
     plain, packed = (diff(call, packed=one)["changes"]["files_added"] for one in (False, True))
-    assert plain[0]["chunk_hashes"] == names(*parts)
+    assert plain[0]["chunk_hashes"] == hex_ids(*parts)
     for said, raw, listed in zip(plain, packed, call.json("GET", "/files/")["items"], strict=True):
         for name in ("hash", "etag", "mtime", "content_hash"):
             assert said[name] == listed[name]
@@ -172,7 +172,7 @@ def test_aeordb_peer_receives_no_system_config_permission_or_log_paths(
     put(call.repository, "/.aeordb-logs/old/x", b"x")
     as_aeordb = {"current_root_hash": "ab" * 32, "node_id": 2**64 - 1, "virtual_time": 5}
     answer = diff(call, call.here.mint(scope=SYNC_SCOPE), **as_aeordb)
-    assert (told(answer), answer["chunk_hashes_needed"]) == ({"files_added": ["/a"]}, names(b"1"))
+    assert (told(answer), answer["chunk_hashes_needed"]) == ({"files_added": ["/a"]}, hex_ids(b"1"))
 
 
 def test_pages_follow_the_cursor_and_fit_the_chunk_limit_of_a_peer(call: Browser) -> None:

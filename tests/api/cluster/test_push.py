@@ -18,7 +18,7 @@ from aeorsync.wire.framing import Kind as Frame
 from aeorsync.wire.push import OfferHeader
 from aeorsync.wire.sync import KeyedEntry, pack
 from tests.api.asking import status_and_code
-from tests.api.blob_calls import names
+from tests.api.blob_calls import hex_ids
 from tests.api.conftest import Browser, NoMember
 from tests.support.repositories import files
 
@@ -85,7 +85,7 @@ ONE, BOTH = entries(item(b"a", b"one")), entries(item(b"a", b"one"), item(b"b", 
 
 def test_a_page_is_applied_once_its_chunks_are_here(node: Browser) -> None:
     reply = offer(node, BOTH).json()
-    assert (set(reply["lacking"]), reply["applied"]) == ({*names(b"one", b"two")}, 0)
+    assert (set(reply["lacking"]), reply["applied"]) == ({*hex_ids(b"one", b"two")}, 0)
     assert files(node.repository) == {}
     assert bring(node, chunk(b"one"), chunk(b"two")).json() == {"stored": 2, "refused": []}
     reply = offer(node, BOTH).json()
@@ -128,7 +128,7 @@ def test_corrupt_or_missing_chunk_rejects_only_the_affected_file(
 ) -> None:
     offer(node, BOTH)
     reply = bring(node, chunk(b"lie", chunk_id(b"one")), chunk(b"two")).json()
-    assert reply == {"stored": 1, "refused": names(b"one")}
+    assert reply == {"stored": 1, "refused": hex_ids(b"one")}
     assert (holds(node, b"one"), holds(node, b"lie"), holds(node, b"two")) == (False, False, True)
     reply = offer(node, BOTH, encode(Frame.MISSING, chunk_id(b"one"))).json()
     assert (reply["applied"], reply["problem_count"]) == (1, 1)
