@@ -31,7 +31,7 @@ def hex_ids(*chunks: bytes) -> list[str]:
     return [chunk_id(data).hex() for data in chunks]
 
 
-def framed(*chunks: bytes, header: object = None, squeezed: bool = False) -> bytes:
+def framed_body(*chunks: bytes, header: object = None, squeezed: bool = False) -> bytes:
     """A body of frames that carries some chunks."""
     frames = [encode(Kind.HEADER, msgspec.msgpack.encode({} if header is None else header))]
     for data in chunks:
@@ -47,7 +47,7 @@ def framed(*chunks: bytes, header: object = None, squeezed: bool = False) -> byt
 
 def upload(call: Browser, *chunks: bytes, **fields: Any) -> dict[str, int]:
     """Send chunks in one batch."""
-    return call.json("POST", "/blobs/chunks", content=framed(*chunks), headers=FRAMES, **fields)
+    return call.json("POST", "/blobs/chunks", content=framed_body(*chunks), headers=FRAMES, **fields)
 
 
 def check(call: Browser, *chunks: bytes, **fields: Any) -> tuple[list[str], list[str]]:
@@ -81,7 +81,7 @@ def commit_framed(
 ) -> httpx.Response:
     """Commit with the chunks in the same body."""
     header = msgspec.convert({"files": list(files), **fields}, CommitRequest)
-    body = framed(*chunks, header=header)
+    body = framed_body(*chunks, header=header)
     return call("POST", "/blobs/commit", content=body, headers=FRAMES)
 
 

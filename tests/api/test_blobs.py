@@ -25,7 +25,7 @@ from tests.api.blob_calls import (
     commit_framed,
     committed,
     file,
-    framed,
+    framed_body,
     frames_of,
     hex_ids,
     upload,
@@ -109,7 +109,7 @@ def test_batch_upload_accepts_many_chunks_and_compressed_chunks(call: Browser) -
     assert upload(call, *chunks, chunks[0]) == {"created": 50, "exists": 1}
     assert upload(call, *chunks) == {"created": 0, "exists": 50}
     assert check(call, *chunks)[1] == []
-    body = framed(b"text " * 5000, squeezed=True)
+    body = framed_body(b"text " * 5000, squeezed=True)
     assert len(body) < 1000
     assert call.status("POST", "/blobs/chunks", content=body, headers=FRAMES) == 200
     committed(call, file("/a", b"text " * 5000))
@@ -126,10 +126,10 @@ def test_after_parameter_of_older_clients_is_accepted(common: Browser, after: st
 
 def test_valid_chunks_of_a_corrupt_or_truncated_batch_are_stored(call: Browser) -> None:
     wrong = encode_chunk(chunk_id(b"right"), Codec.RAW, 5, b"wrong")
-    body = framed(b"one", b"two").removesuffix(END) + wrong + END
+    body = framed_body(b"one", b"two").removesuffix(END) + wrong + END
     reply = call("POST", "/blobs/chunks", content=body, headers=FRAMES)
     assert (reply.status_code, reply.json()["expected"]) == (400, chunk_id(b"right").hex())
-    body = framed(b"three", b"cut" * 100)[:-20]
+    body = framed_body(b"three", b"cut" * 100)[:-20]
     assert call.status("POST", "/blobs/chunks", content=body, headers=FRAMES) == 400
     needed = check(call, b"one", b"two", b"right", b"three", b"cut" * 100)[1]
     assert needed == hex_ids(b"right", b"cut" * 100)
@@ -157,7 +157,7 @@ def test_malformed_batch_body_is_rejected(common: Browser, name: str) -> None:
 def test_upload_over_the_memory_budget_returns_429_with_retry_after(call: Browser) -> None:
     budget = call.here.node.limits.budget
     left, budget.available = budget.available, 1000
-    body = framed(b"x" * 5000)
+    body = framed_body(b"x" * 5000)
     for reply in (
         call("POST", "/blobs/chunks", content=body, headers=FRAMES),
         commit(call, *(file(f"/{number}") for number in range(100))),
@@ -310,7 +310,7 @@ def test_invalid_recipe_is_rejected_and_stores_nothing(held: Browser) -> None:
 
 def test_malformed_recipe_list_or_id_list_is_rejected(held: Browser) -> None:
     good = encode_recipe(recipe(NEW, OLD))
-    for body in (b"", END, HEADER, good + END, framed(b"x"), HEADER + good, b"x" * 99):
+    for body in (b"", END, HEADER, good + END, framed_body(b"x"), HEADER + good, b"x" * 99):
         assert held.status("POST", "/blobs/recipes", content=body, headers=FRAMES) == 400, body
     for body, status in ((b"x", 400), (bytes(32 * (MAX_PARTS_REQUEST_IDS + 1)), 413)):
         assert held.status("POST", "/blobs/parts", content=body, headers=IDS) == status

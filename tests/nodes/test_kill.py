@@ -16,7 +16,7 @@ from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import NotFoundError, PreconditionError
 from aeorsync.wire.blobs import CommitRequest
-from tests.api.blob_calls import FRAMES, file, framed
+from tests.api.blob_calls import FRAMES, file, framed_body
 from tests.nodes.conftest import aeorsync
 from tests.support.balancer import Balancer
 from tests.support.nodes import NodeProcess, Pair, await_same_tree, pair, wait_until
@@ -233,14 +233,14 @@ def test_upload_resumes_after_the_node_is_killed(node: NodeProcess) -> None:
         own = [*chunks, os.urandom(1000)]
         with node.client(bearer) as client:
             assert set(own) >= set(needed(client, own)) >= {own[-1]}
-            reply = client.post("/blobs/chunks", content=framed(*own[:20]), headers=FRAMES)
+            reply = client.post("/blobs/chunks", content=framed_body(*own[:20]), headers=FRAMES)
             assert reply.status_code == 200, reply.text
-        kill_while_sending(node, bearer, framed(*own[20:40]))
+        kill_while_sending(node, bearer, framed_body(*own[20:40]))
         node.start()
         with node.client(bearer) as client:
             left = needed(client, own)
             assert not set(left) & set(own[:20])
-            reply = client.post("/blobs/chunks", content=framed(*left), headers=FRAMES)
+            reply = client.post("/blobs/chunks", content=framed_body(*left), headers=FRAMES)
             assert sum(reply.json().values()) == len(left)
             reply = client.post("/blobs/commit", json={"files": [file(path, *own, base="")]})
             assert reply.status_code == 200, reply.text
@@ -257,7 +257,7 @@ def test_crash_loses_only_volatile_chunks(node: NodeProcess) -> None:
     kept, gone = [b"kept one", b"kept two"], [b"gone one", b"gone two"]
     with node.client() as client:
         for query, chunks in (("", kept), ("?volatile=true", gone)):
-            reply = client.post(f"/blobs/chunks{query}", content=framed(*chunks), headers=FRAMES)
+            reply = client.post(f"/blobs/chunks{query}", content=framed_body(*chunks), headers=FRAMES)
             assert reply.json() == {"created": 2, "exists": 0}
         assert needed(client, kept) == []
     node.kill()
@@ -267,7 +267,7 @@ def test_crash_loses_only_volatile_chunks(node: NodeProcess) -> None:
         refused = client.post("/blobs/commit", json={"files": [file("/f", *kept, *gone)]})
         assert refused.status_code == 400
         assert refused.json()["missing"] == [chunk_id(chunk).hex() for chunk in gone]
-        client.post("/blobs/chunks?volatile=true", content=framed(*gone), headers=FRAMES)
+        client.post("/blobs/chunks?volatile=true", content=framed_body(*gone), headers=FRAMES)
         assert needed(client, gone) == [], "whoever is told that they are here may count on it"
     node.kill()
     node.start()
@@ -276,7 +276,7 @@ def test_crash_loses_only_volatile_chunks(node: NodeProcess) -> None:
     node.kill()
     node.start()
     assert node.read("/f") == b"".join([*kept, *gone])
-    wrong = node.request("POST", "/blobs/chunks?volatile=2", content=framed(*gone), headers=FRAMES)
+    wrong = node.request("POST", "/blobs/chunks?volatile=2", content=framed_body(*gone), headers=FRAMES)
     assert wrong.status_code == 400
 
 
@@ -313,7 +313,7 @@ def test_hundreds_of_files_are_committed_in_one_step(node: NodeProcess) -> None:
     key = scoped(node)
     with node.client(key) as client:
         header = msgspec.convert({"files": files}, CommitRequest)
-        body = framed(*texts, header=header)
+        body = framed_body(*texts, header=header)
         reply = client.post("/blobs/commit", content=body, headers=FRAMES)
         assert reply.status_code == 200, reply.text
         assert reply.json()["committed"] == 300

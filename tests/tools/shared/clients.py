@@ -20,7 +20,7 @@ from typing import Any, Final, Protocol
 import httpx
 
 from aeorsync.core.hashing import chunk_id
-from tests.api.blob_calls import FRAMES, framed
+from tests.api.blob_calls import FRAMES, framed_body
 from tests.support.nodes import NO_TLS
 from tests.tools.kills.load import digest
 from tests.tools.kills.oracle import Content, Findings, Names
@@ -248,7 +248,7 @@ class Writer(Client):
     def _put_chunk(self, path: str, body: bytes) -> None:
         """Write a file as the folder client does: its bytes first, and then what it is made of."""
         sent = self.ask(
-            "POST", "/blobs/chunks?volatile=true", headers=FRAMES, content=framed(body)
+            "POST", "/blobs/chunks?volatile=true", headers=FRAMES, content=framed_body(body)
         )
         if sent.status_code != 200:
             self.wrong(f"a chunk was refused: {sent.text:.200}")
