@@ -56,7 +56,7 @@ def check(call: Browser, *chunks: bytes, **fields: Any) -> tuple[list[str], list
     return told["have"], told["needed"]
 
 
-def file(path: str, *chunks: bytes, **fields: object) -> dict[str, object]:
+def file_entry(path: str, *chunks: bytes, **fields: object) -> dict[str, object]:
     """One file of a commit, made of these chunks."""
     whole = b"".join(chunks)
     stated = {"size": len(whole), "content_hash": content_hash(whole).hex()}

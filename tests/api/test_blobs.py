@@ -24,7 +24,7 @@ from tests.api.blob_calls import (
     commit,
     commit_framed,
     committed,
-    file,
+    file_entry,
     framed_body,
     frames_of,
     hex_ids,
@@ -112,7 +112,7 @@ def test_batch_upload_accepts_many_chunks_and_compressed_chunks(call: Browser) -
     body = framed_body(b"text " * 5000, squeezed=True)
     assert len(body) < 1000
     assert call.status("POST", "/blobs/chunks", content=body, headers=FRAMES) == 200
-    committed(call, file("/a", b"text " * 5000))
+    committed(call, file_entry("/a", b"text " * 5000))
     assert call.read("/a") == b"text " * 5000
 
 
@@ -120,7 +120,7 @@ def test_batch_upload_accepts_many_chunks_and_compressed_chunks(call: Browser) -
 def test_after_parameter_of_older_clients_is_accepted(common: Browser, after: str) -> None:
     data = f"after {after}".encode()
     assert upload(common, data, params={"after": after}) == {"created": 1, "exists": 0}
-    committed(common, file("/after", data))
+    committed(common, file_entry("/after", data))
     assert common.read("/after") == data
 
 
@@ -160,7 +160,7 @@ def test_upload_over_the_memory_budget_returns_429_with_retry_after(call: Browse
     body = framed_body(b"x" * 5000)
     for reply in (
         call("POST", "/blobs/chunks", content=body, headers=FRAMES),
-        commit(call, *(file(f"/{number}") for number in range(100))),
+        commit(call, *(file_entry(f"/{number}") for number in range(100))),
         call("POST", "/blobs/check", json={"hashes": [chunk_id(b"").hex()] * 100}),
     ):
         assert (reply.status_code, reply.json()["retryable"]) == (429, True)
@@ -190,15 +190,15 @@ def test_uncommitted_chunks_expire_after_a_day_and_are_requested_again(call: Bro
         return check(call, *chunks)[1]
 
     upload(call, b"asked", b"left", b"used")
-    committed(call, file("/used", b"used"))
+    committed(call, file_entry("/used", b"used"))
     assert needed_after(GRACE_MS - 3_600_000, b"asked") == []
     assert needed_after(2 * 3_600_000, b"asked", b"left", b"used") == hex_ids(b"left")
     assert needed_after(GRACE_MS + 1, b"asked", b"used") == hex_ids(b"asked")
     assert call.read("/used") == b"used"
-    reply = commit(call, file("/a", b"left"))
+    reply = commit(call, file_entry("/a", b"left"))
     assert (reply.status_code, reply.json()["missing"]) == (400, hex_ids(b"left"))
     upload(call, b"left")
-    committed(call, file("/a", b"left"))
+    committed(call, file_entry("/a", b"left"))
 
 
 def test_blobs_are_read_by_chunk_hash_or_by_file_hash(call: Browser) -> None:
@@ -208,7 +208,7 @@ def test_blobs_are_read_by_chunk_hash_or_by_file_hash(call: Browser) -> None:
     reply = call("GET", f"/blobs/{name}")
     assert (reply.content, reply.headers["x-aeordb-hash"]) == (text, name)
     assert reply.headers["content-type"] == "application/octet-stream"
-    committed(call, file("/d/a.txt", b"one", text), file("/b", b"one"))
+    committed(call, file_entry("/d/a.txt", b"one", text), file_entry("/b", b"one"))
     [identity] = [one["hash"] for one in call.json("GET", "/files/d")["items"]]
     reply = call("GET", f"/blobs/{identity}")
     assert (reply.status_code, reply.content) == (200, b"one" + text)
@@ -277,7 +277,7 @@ def test_recipe_builds_an_edited_chunk_that_its_sender_may_commit(
     token = held.here.key(("/open/**", "crudl---")) if has_rules else None
     assert parts(held, OLD, b"unknown", token=token) == {chunk_id(OLD): chunk_signature(OLD)}
     assert make(held, recipe(NEW, OLD), token=token).json() == {"made": 1, "refused": []}
-    committed(held, file("/open/new", NEW), token=token)
+    committed(held, file_entry("/open/new", NEW), token=token)
     assert held.read("/open/new", token=token) == NEW
 
 

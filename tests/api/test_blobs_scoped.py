@@ -15,7 +15,7 @@ from tests.api.blob_calls import (
     commit,
     commit_framed,
     committed,
-    file,
+    file_entry,
     in_frames,
     in_json,
     hex_ids,
@@ -63,7 +63,7 @@ def test_a_key_gets_the_chunks_of_what_it_may_read_now_and_no_others(call: Brows
 def test_restricted_key_can_diff_and_fetch_a_file_with_many_chunks(call: Browser) -> None:
     parts = [b"%06d" % number * 500 for number in range(300)]
     upload(call, *parts)
-    committed(call, file("/open/a", *parts))
+    committed(call, file_entry("/open/a", *parts))
     assert readable(call, call.here.key(("/open/a", "-r------")), *parts[:5]) == parts[:5]
     token = call.here.key(READER)
     diff = call.json("POST", "/sync/diff", json={}, token=token)
@@ -98,12 +98,12 @@ def test_key_commits_readable_previously_uploaded_or_attached_chunks(call: Brows
     upload(call, b"two", token=token)
     asked = (b"one", b"two", b"three")
     assert check(call, *asked, token=token) == (hex_ids(b"one", b"two"), hex_ids(b"three"))
-    moved = file("/open/b", b"one", b"two")
+    moved = file_entry("/open/b", b"one", b"two")
     [told] = committed(call, moved, deletes=[{"path": "/open/a"}], token=token)
     assert call.read("/open/b", token=token) == b"onetwo"
     assert committed(call, {**moved, "base": told["etag"]}, token=token) == [told]
     with patch.dict(call.client.headers, {"authorization": f"Bearer {token}"}):
-        assert commit_framed(call, [file("/open/c", b"three")], [b"three"]).status_code == 200
+        assert commit_framed(call, [file_entry("/open/c", b"three")], [b"three"]).status_code == 200
 
 
 def test_chunk_uploads_of_a_key_are_remembered_across_a_restart_for_a_day(
@@ -128,7 +128,7 @@ def test_knowing_a_hash_gives_no_access_to_the_chunk(call: Browser) -> None:
         ids = {"Content-Type": IDS_TYPE}
         raw = call("POST", "/blobs/check", content=chunk_id(data), headers=ids, token=token)
         assert raw.content == chunk_id(data)
-        reply = commit(call, file("/open/b", data), token=token)
+        reply = commit(call, file_entry("/open/b", data), token=token)
         told = reply.json()
         assert (reply.status_code, told["path"], told["missing"]) == (400, "/open/b", [name])
         text = (
@@ -145,11 +145,11 @@ def test_uploader_may_commit_a_chunk_and_learns_nothing_of_other_uploaders(call:
         url = f"/blobs/chunks/{hex_ids(b'hidden')[0]}"
         assert call.status("PUT", url, content=b"hidden", token=token) == status
     assert check(call, b"hidden", token=other)[0] == []
-    assert commit(call, file("/open/b", b"hidden"), token=other).status_code == 400
+    assert commit(call, file_entry("/open/b", b"hidden"), token=other).status_code == 400
     assert upload(call, b"hidden", b"new", b"new", token=other) == {"created": 2, "exists": 1}
     assert upload(call, b"hidden", b"new", token=other) == {"created": 0, "exists": 2}
     assert upload(call, b"new", token=token) == {"created": 1, "exists": 0}
-    committed(call, file("/open/b", b"hidden"), token=token)
+    committed(call, file_entry("/open/b", b"hidden"), token=token)
 
 
 @pytest.mark.parametrize(

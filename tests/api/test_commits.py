@@ -18,7 +18,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.content.files import FileReader
 from aeorsync.wire import limits
 from aeorsync.wire.headers import format_etag
-from tests.api.blob_calls import check, commit, commit_framed, committed, file, hex_ids, upload
+from tests.api.blob_calls import check, commit, commit_framed, committed, file_entry, hex_ids, upload
 from tests.api.conftest import Browser
 from tests.support.loops import until
 from tests.support.repositories import entry_at, put
@@ -29,7 +29,7 @@ PARTS = [b"%04d" % number * 1000 for number in range(40)]
 
 def test_missing_chunks_are_named(common: Browser) -> None:
     upload(common, b"one")
-    reply = commit(common, file("/ok", b"one"), file("/bad", b"one", b"lost", b"too"))
+    reply = commit(common, file_entry("/ok", b"one"), file_entry("/bad", b"one", b"lost", b"too"))
     assert (reply.status_code, reply.json()["path"], common.read("/ok")) == (400, "/bad", None)
     assert reply.json()["missing"] == hex_ids(b"lost", b"too")
 
@@ -41,7 +41,7 @@ def test_missing_chunks_are_named(common: Browser) -> None:
 def test_declared_size_and_content_hash_are_verified(
     common: Browser, wrong: dict[str, object], chunks: list[bytes]
 ) -> None:
-    files = [file("/ok", b"one"), file("/bad", *chunks, **wrong)]
+    files = [file_entry("/ok", b"one"), file_entry("/bad", *chunks, **wrong)]
     upload(common, *chunks)
     for reply in (commit(common, *files), commit_framed(common, files, chunks)):
         assert (reply.status_code, reply.json()["path"], common.read("/ok")) == (400, "/bad", None)
@@ -50,9 +50,9 @@ def test_declared_size_and_content_hash_are_verified(
 def test_file_split_into_too_many_small_chunks_is_rejected(call: Browser) -> None:
     crumbs = [b"%d" % number for number in range(100)]
     upload(call, *crumbs, b"x" * 200_000)
-    assert commit(call, file("/crumbs", *crumbs)).status_code == 400
-    assert commit(call, file("/hidden", b"x" * 200_000, *crumbs)).status_code == 400
-    committed(call, file("/few", *crumbs[:64]))
+    assert commit(call, file_entry("/crumbs", *crumbs)).status_code == 400
+    assert commit(call, file_entry("/hidden", b"x" * 200_000, *crumbs)).status_code == 400
+    committed(call, file_entry("/few", *crumbs[:64]))
     assert call.read("/few") == b"".join(crumbs[:64])
 
 
@@ -63,31 +63,31 @@ def test_file_split_into_too_many_small_chunks_is_rejected(call: Browser) -> Non
 def test_bad_path_rejects_the_whole_commit_and_is_reported(
     common: Browser, path: str, status: int
 ) -> None:
-    reply = commit(common, file("/ok"), file(path))
+    reply = commit(common, file_entry("/ok"), file_entry(path))
     assert (reply.status_code, reply.json()["path"], common.read("/ok")) == (status, path, None)
 
 
 def test_empty_or_oversized_commit_or_a_duplicate_path_is_rejected(call: Browser) -> None:
     upload(call, b"one", b"two")
-    twice = commit(call, file("/a", b"one"), file("/a", b"two"))
+    twice = commit(call, file_entry("/a", b"one"), file_entry("/a", b"two"))
     assert (twice.status_code, twice.json()["path"]) == (400, "/a")
-    assert commit(call, file("/a"), links=[{"path": "/a", "target": "/b"}]).status_code == 400
-    assert commit(call, file("/a"), folders=[{"path": "/a"}]).status_code == 400
+    assert commit(call, file_entry("/a"), links=[{"path": "/a", "target": "/b"}]).status_code == 400
+    assert commit(call, file_entry("/a"), folders=[{"path": "/a"}]).status_code == 400
     assert commit(call, deletes=[{"path": "/a"}] * 2).status_code == 400
     assert commit(call).status_code == 400
     with patch.object(limits, "MAX_COMMIT", 2):
-        assert commit(call, file("/a"), file("/b"), file("/c")).status_code == 413
+        assert commit(call, file_entry("/a"), file_entry("/b"), file_entry("/c")).status_code == 413
         assert call.read("/a") is None
-        committed(call, file("/a"), file("/b"))
+        committed(call, file_entry("/a"), file_entry("/b"))
 
 
 def test_one_commit_applies_files_deletes_folders_and_symlinks_together(call: Browser) -> None:
     upload(call, b"one")
-    committed(call, file("/old/a", b"one"), file("/kept", b"one"))
+    committed(call, file_entry("/old/a", b"one"), file_entry("/kept", b"one"))
     before = call.repository.head.seq
     reply = commit(
         call,
-        file("/new/a", b"one", mtime_ns=1_700_000_000_123_456_789, executable=True),
+        file_entry("/new/a", b"one", mtime_ns=1_700_000_000_123_456_789, executable=True),
         deletes=[{"path": "/old/a"}, {"path": "/old"}, {"path": "/never"}],
         folders=[{"path": "/empty/deep", "mtime_ns": 5_000_000}],
         links=[{"path": "/link", "target": "kept", "mtime_ns": 7_000_000}],
@@ -105,7 +105,7 @@ def test_out_of_range_mtime_is_clamped(common: Browser) -> None:
     upload(common, b"one")
     far = {"mtime_ns": (1 << 63) - 1}
     links = [{"path": "/link", "target": "late", **far}]
-    committed(common, file("/late", b"one", **far), folders=[{"path": "/d", **far}], links=links)
+    committed(common, file_entry("/late", b"one", **far), folders=[{"path": "/d", **far}], links=links)
     assert common("HEAD", "/files/late").headers["x-aeorsync-mtime"] == "4611686018427.387903"
 
 
@@ -120,15 +120,15 @@ def test_deleting_a_version_that_has_not_replicated_yet_is_stale(common: Browser
 
 
 def test_rejected_change_rolls_back_the_commit_and_is_reported(call: Browser) -> None:
-    committed(call, file("/folder/a"), file("/file"))
+    committed(call, file_entry("/folder/a"), file_entry("/file"))
     for kind, change in (
         ("deletes", {"path": "/folder"}),
-        ("files", file("/folder")),
-        ("files", file("/file/below")),
+        ("files", file_entry("/folder")),
+        ("files", file_entry("/file/below")),
         ("folders", {"path": "/file"}),
         ("links", {"path": "/folder", "target": "x"}),
     ):
-        body = {"files": [file("/other")]}
+        body = {"files": [file_entry("/other")]}
         body.setdefault(kind, []).append(change)
         reply = call("POST", "/blobs/commit", json=body)
         assert reply.status_code in {400, 409}, reply.text
@@ -138,12 +138,12 @@ def test_rejected_change_rolls_back_the_commit_and_is_reported(call: Browser) ->
 def test_content_type_is_guessed_if_none_is_given(call: Browser) -> None:
     texts = {"/a.json": b"{}", "/b": b"words", "/c": b"\0\1", "/d.bin": b"words"}
     upload(call, *texts.values())
-    files = [file(path, data) for path, data in texts.items()]
-    committed(call, *files, file("/e", b"words", content_type="x/y"))
+    files = [file_entry(path, data) for path, data in texts.items()]
+    committed(call, *files, file_entry("/e", b"words", content_type="x/y"))
     told = [call("HEAD", f"/files{path}").headers["content-type"] for path in (*texts, "/e")]
     plain, unknown = "text/plain", "application/octet-stream"
     assert told == ["application/json", plain, unknown, unknown, "x/y"]
-    attached = [file("/f", b"fresh words"), file("/g", b"\0\2", b"more")]
+    attached = [file_entry("/f", b"fresh words"), file_entry("/g", b"\0\2", b"more")]
     assert commit_framed(call, attached, [b"fresh words", b"\0\2", b"more"]).status_code == 200
     told = [call("HEAD", f"/files{path}").headers["content-type"] for path in ("/f", "/g")]
     assert told == [plain, unknown]
@@ -163,36 +163,36 @@ def damaged(call: Browser, name: bytes, **changes: object) -> Any:
 def test_large_file_is_verified_by_content_hash_and_a_bad_chunk_is_found(call: Browser) -> None:
     upload(call, *PARTS)
     with patch.object(FileReader, "compute_hash", side_effect=AssertionError("chunk by chunk")):
-        committed(call, file("/right", *PARTS))
+        committed(call, file_entry("/right", *PARTS))
     assert call.read("/right") == b"".join(PARTS)
     part = call("GET", "/files/right", headers={"Range": "bytes=99990-100009"})
     assert part.content == b"".join(PARTS)[99_990:100_010]
-    reply = commit(call, file("/lie", *PARTS, content_hash=content_hash(b"other").hex()))
+    reply = commit(call, file_entry("/lie", *PARTS, content_hash=content_hash(b"other").hex()))
     assert (reply.status_code, reply.json()["path"]) == (400, "/lie")
     with damaged(call, chunk_id(PARTS[33]), codec=0, data=b"x" * 4000):
-        reply = commit(call, file("/bad", *PARTS))
+        reply = commit(call, file_entry("/bad", *PARTS))
     assert (reply.status_code, reply.json()["missing"]) == (400, hex_ids(PARTS[33]))
 
 
 def test_damaged_chunk_list_is_detected_and_rebuilt(call: Browser) -> None:
     upload(call, *PARTS)
-    committed(call, file("/a", *PARTS))
+    committed(call, file_entry("/a", *PARTS))
     content = entry_at(call.repository, "/a").versions[0].content
     assert content.depth == 1
     with damaged(call, content.refs[:HASH_SIZE], data=b"x"):
-        assert commit(call, file("/b", *PARTS)).status_code == 400
-    committed(call, file("/b", *PARTS))
+        assert commit(call, file_entry("/b", *PARTS)).status_code == 400
+    committed(call, file_entry("/b", *PARTS))
     assert call.read("/a") == call.read("/b") == b"".join(PARTS)
 
 
 def test_damaged_chunk_is_requested_again(call: Browser) -> None:
     upload(call, b"one", b"two")
     with damaged(call, chunk_id(b"one"), data=b"bad"):
-        reply = commit(call, file("/a", b"one", b"two"))
+        reply = commit(call, file_entry("/a", b"one", b"two"))
     assert (reply.status_code, reply.json()["missing"]) == (400, hex_ids(b"one"))
     assert check(call, b"one", b"two")[1] == hex_ids(b"one")
     upload(call, b"one")
-    committed(call, file("/a", b"one", b"two"))
+    committed(call, file_entry("/a", b"one", b"two"))
     assert call.read("/a") == b"onetwo"
 
 
@@ -222,7 +222,7 @@ class Sender:
 
 @pytest.fixture(params=["root", "a key with rules"])
 def sender(request: pytest.FixtureRequest, call: Browser) -> Sender:
-    files = [file("/d/one", b"one"), file("/d/two", b"two"), file("/hidden")]
+    files = [file_entry("/d/one", b"one"), file_entry("/d/two", b"two"), file_entry("/hidden")]
     commit_framed(call, files, [b"one", b"two"]).raise_for_status()
     if request.param == "root":
         return Sender(call, None)
@@ -232,7 +232,7 @@ def sender(request: pytest.FixtureRequest, call: Browser) -> Sender:
 
 def test_commit_returns_the_new_cursor_and_implicitly_created_folders(sender: Sender) -> None:
     begin = sender.place()
-    new = file("/d/so/far/in", b"one", base="", mtime_ns=5)
+    new = file_entry("/d/so/far/in", b"one", base="", mtime_ns=5)
     first = sender.commit(begin, new, on_conflict="keep")
     place = first["root_hash"]
     assert first["above"] == ["/d/so", "/d/so/far"]
@@ -253,25 +253,25 @@ def test_commit_returns_no_cursor_for_an_outdated_or_invalid_cursor(sender: Send
     for where in ("/d/two", "/hidden"):
         begin = sender.place()
         put(sender.call.repository, where, b"meanwhile")
-        assert sender.commit(begin, file(f"/d/after{where}", b"one"))["root_hash"] == "", where
+        assert sender.commit(begin, file_entry(f"/d/after{where}", b"one"))["root_hash"] == "", where
     for at, since in enumerate((None, "", "00" * 32, "no place", "x" * 100_000)):
-        assert sender.commit(since, file(f"/d/{at}", b"one"))["root_hash"] == "", at
+        assert sender.commit(since, file_entry(f"/d/{at}", b"one"))["root_hash"] == "", at
 
 
 def test_commit_returns_no_cursor_after_a_conflict_or_overwritten_deletion(sender: Sender) -> None:
-    reply = sender.commit(sender.place(), file("/d/two", b"one", base=""))
+    reply = sender.commit(sender.place(), file_entry("/d/two", b"one", base=""))
     assert (reply["files"][0]["conflict"], reply["root_hash"]) == (True, "")
     commit(sender.call, deletes=[{"path": "/d/one"}])
-    reply = sender.commit(sender.place(), file("/d/one", b"one", base=""))
+    reply = sender.commit(sender.place(), file_entry("/d/one", b"one", base=""))
     # Its ETag does not cover the deletion.
     assert (reply["files"][0]["conflict"], reply["root_hash"]) == (False, "")
 
 
 def test_commit_returns_no_cursor_if_an_implicit_folder_replaces_a_file(sender: Sender) -> None:
-    reply = sender.commit(sender.place(), file("/d/one/in", b"one"), deletes=[{"path": "/d/one"}])
+    reply = sender.commit(sender.place(), file_entry("/d/one/in", b"one"), deletes=[{"path": "/d/one"}])
     assert reply["root_hash"] == ""
     begin, named = sender.place(), [{"path": "/d/two"}]
-    reply = sender.commit(begin, file("/d/two/in", b"one"), deletes=named, folders=named)
+    reply = sender.commit(begin, file_entry("/d/two/in", b"one"), deletes=named, folders=named)
     assert reply["root_hash"] == sender.diff(begin)[0]
 
 
@@ -288,7 +288,7 @@ def test_commit_returns_no_cursor_if_batched_with_other_writers(call: Browser) -
 
     repository.commit(hold)
     assert runs.wait(20)
-    wanted = {"files": [file("/p", b"mine", base="")], "since_root_hash": begin}
+    wanted = {"files": [file_entry("/p", b"mine", base="")], "since_root_hash": begin}
 
     async def both() -> dict[str, Any]:
         mine = asyncio.ensure_future(call.client.post("/blobs/commit", json=wanted))

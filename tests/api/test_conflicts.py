@@ -14,7 +14,7 @@ from aeorsync.core.paths import TreePath, parse
 from aeorsync.storage.changes import operations
 from aeorsync.storage.commit.replaced_versions import MAX_BASE_SIZE
 from aeorsync.storage.repository import Repository
-from tests.api.blob_calls import commit, commit_framed, committed, file, hex_ids, upload
+from tests.api.blob_calls import commit, commit_framed, committed, file_entry, hex_ids, upload
 from tests.api.conflicted import conflict, conflicts, settle, show
 from tests.api.conftest import Browser
 from tests.support.clock import FakeClock
@@ -79,7 +79,7 @@ def test_a_large_common_base_is_readable_only_where_a_snapshot_has_it(
     if has_snapshot:
         call.json("POST", "/versions/snapshots", json={"name": "kept"})
     for text in (b"theirs", b"mine"):
-        commit_framed(call, [file("/a", text, base=tag)], [text])
+        commit_framed(call, [file_entry("/a", text, base=tag)], [text])
     told = show(call)["base"]
     assert told["content_hash"] == content_hash(base).hex()
     assert call("GET", told["href"]).content == base if has_snapshot else told["href"] is None
@@ -280,7 +280,7 @@ def test_versions_are_discarded_one_by_one_until_the_conflict_is_resolved(call: 
             assert left == [one["content_hash"] for one in versions]
     assert conflicts(call) == []
     upload(call, b"next")
-    assert not committed(call, file("/a", b"next", base=told["etag"]))[0]["conflict"]
+    assert not committed(call, file_entry("/a", b"next", base=told["etag"]))[0]["conflict"]
 
 
 # Batch resolution
@@ -395,7 +395,7 @@ def only(call: Browser, **asked: object) -> Any:
 
 
 def test_diff_has_exact_mtimes_and_no_base_without_a_conflict(call: Browser) -> None:
-    committed(call, file("/d/a", mtime_ns=1_800_000_000_123_456_789))
+    committed(call, file_entry("/d/a", mtime_ns=1_800_000_000_123_456_789))
     assert only(call)["mtime_ns"] == 1_800_000_000_123_456_789
     assert not {"base", "losers"} & set(only(call))
     assert diff(call)["changes"]["directories_added"][0]["mtime_ns"] > 0
@@ -425,8 +425,8 @@ def test_a_base_from_a_diff_edits_just_that_version(call: Browser) -> None:
     upload(call, b"edited", b"winner")
     edit, again = committed(
         call,
-        file("/a", b"edited", base=told["losers"][0]["etag"]),
-        file("/a", b"winner", base=told["base"]),
+        file_entry("/a", b"edited", base=told["losers"][0]["etag"]),
+        file_entry("/a", b"winner", base=told["base"]),
     )
     told = only(call)
     assert (edit["conflict"], told["base"], call.read("/a")) == (True, again["etag"], b"winner")
@@ -443,7 +443,7 @@ def test_diff_reports_a_change_to_losing_versions_only(call: Browser) -> None:
     assert [one["version"] for one in modified["losers"]] == [told["losers"][0]["version"]]
 
     upload(call, b"edited")
-    committed(call, file("/a", b"edited", base=modified["losers"][0]["etag"]))
+    committed(call, file_entry("/a", b"edited", base=modified["losers"][0]["etag"]))
     settle(call, pick=modified["version"]).raise_for_status()
     changes = diff(call, since_root_hash=news["root_hash"])["changes"]
     [modified] = changes["files_modified"]
@@ -457,8 +457,8 @@ def test_edit_conflicts_with_a_deletion_and_fails_if_a_folder_replaced_it(
     tags = {path: call("HEAD", f"/files{path}").headers["etag"] for path in ("/a", "/b")}
     committed(call, deletes=[{"path": path} for path in tags])
     call("POST", "/files/mkdir", json={"path": "/b"})
-    committed(call, file("/a", base=tags["/a"]))
-    reply = commit(call, file("/b", base=tags["/b"]))
+    committed(call, file_entry("/a", base=tags["/a"]))
+    reply = commit(call, file_entry("/b", base=tags["/b"]))
     assert (reply.status_code, reply.json()["path"]) == (409, "/b")
     [loser] = only(call)["losers"]
     assert (loser["deleted"], "chunk_hashes" in loser) == (True, False)
@@ -472,7 +472,7 @@ def test_a_loser_of_the_same_bytes_and_another_mode_is_not_dropped_by_an_edit(
         put(call.repository, "/a", b"same", base=(), executable=executable)
     assert len(only(call)["losers"]) == 1
     upload(call, b"edited")
-    assert committed(call, file("/a", b"edited", base=only(call)["base"]))[0]["conflict"]
+    assert committed(call, file_entry("/a", b"edited", base=only(call)["base"]))[0]["conflict"]
 
 
 # The "newest" policy: the newest version wins, and the others can be restored

@@ -25,7 +25,7 @@ from aeorsync.wire import framing
 from aeorsync.wire.framing import Kind
 from aeorsync.wire.headers import FROM_HEADER
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
-from tests.api.blob_calls import commit_framed, file, frames_of
+from tests.api.blob_calls import commit_framed, file_entry, frames_of
 from tests.api.conftest import Browser, NoMember, Start
 from tests.api.readers import read_frames
 from tests.support.clock import FakeClock
@@ -133,7 +133,7 @@ def test_restricted_peer_cannot_fetch_chunks_outside_its_sync_paths(call: Browse
 
 def test_restricted_peer_can_fetch_chunk_lists_and_system_records(call: Browser) -> None:
     parts = [b"%04d" % number * 1000 for number in range(40)]
-    commit_framed(call, [file("/public/large", *parts)], parts).raise_for_status()
+    commit_framed(call, [file_entry("/public/large", *parts)], parts).raise_for_status()
     large = entry_at(call.repository, "/public/large").versions[0].content
     assert large.depth
     call.here.make_key()

@@ -6,7 +6,7 @@ from contextlib import closing
 import httpx
 import pytest
 
-from tests.api.blob_calls import commit, commit_framed, file
+from tests.api.blob_calls import commit, commit_framed, file_entry
 from tests.api.conflicted import conflict, settle, show
 from tests.api.conftest import Browser
 from tests.support.no_history import keep_no_versions
@@ -33,7 +33,7 @@ def base_of_both(call: Browser) -> dict[str, str]:
 
 
 def edit_the_winner(call: Browser, text: bytes) -> httpx.Response:
-    edit = file("/a", text, base=side(call, 0, "etag"), content_type="text/plain")
+    edit = file_entry("/a", text, base=side(call, 0, "etag"), content_type="text/plain")
     return commit_framed(call, [edit], [text])
 
 

@@ -4,7 +4,7 @@ from httpx import Response
 
 from aeorsync.core.private import layout
 from tests.api.asking import listed_paths
-from tests.api.blob_calls import commit, committed, file, upload
+from tests.api.blob_calls import commit, committed, file_entry, upload
 from tests.api.conftest import Browser
 from tests.api.test_limited_writers import key
 from tests.api.test_private_folders import ROOT, STORE, make, put
@@ -30,7 +30,7 @@ def test_a_marker_file_stays_if_its_store_cannot_follow(call: Browser) -> None:
 def rename_parent(call: Browser, *markers: str, token: str | None = None) -> Response:
     """Commit what a synced folder sends after ``mv home work``."""
     upload(call, layout.MARKER_CONTENT, token=token)
-    moved = [file(path.replace("/home", "/work"), layout.MARKER_CONTENT) for path in markers]
+    moved = [file_entry(path.replace("/home", "/work"), layout.MARKER_CONTENT) for path in markers]
     deletes = [{"path": path} for path in ("/home/plain.txt", *markers)]
     folders = [{"path": "/work"}, {"path": "/work/diary.private"}]
     return commit(call, *moved, deletes=deletes, folders=folders, token=token)
@@ -56,10 +56,10 @@ def test_private_folders_of_one_name_keep_their_stores_when_both_parents_are_ren
     moves = [("/a/diary", "/z/diary", 1), ("/b/diary", "/y/diary", 2)]
     for old, _, mtime in moves:
         committed(
-            call, file(old, layout.MARKER_CONTENT, content_type=layout.MARKER_TYPE, mtime_ns=mtime)
+            call, file_entry(old, layout.MARKER_CONTENT, content_type=layout.MARKER_TYPE, mtime_ns=mtime)
         )
         put(call, f"{old}.private/{layout.KDF_FILE}", old.encode())
-    moved = (file(new, layout.MARKER_CONTENT, mtime_ns=mtime) for _, new, mtime in moves)
+    moved = (file_entry(new, layout.MARKER_CONTENT, mtime_ns=mtime) for _, new, mtime in moves)
     committed(call, *moved, deletes=[{"path": old} for old, _, _ in moves])
     for old, new, _ in moves:
         assert call.read(f"{new}.private/{layout.KDF_FILE}") == old.encode()
@@ -70,7 +70,7 @@ def test_a_commit_may_delete_the_directories_that_the_store_leaves(call: Browser
     upload(call, layout.MARKER_CONTENT)
     deletes = [{"path": path} for path in (STORE, ROOT, "/home/plain.txt", "/home")]
     reply = commit(
-        call, file("/work/diary", layout.MARKER_CONTENT), deletes=deletes
+        call, file_entry("/work/diary", layout.MARKER_CONTENT), deletes=deletes
     ).raise_for_status()
     assert [one["path"] for one in reply.json()["deletes"]] == [one["path"] for one in deletes]
     assert listed_paths(call) == ["/work"]

@@ -16,7 +16,7 @@ from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import NotFoundError, PreconditionError
 from aeorsync.wire.blobs import CommitRequest
-from tests.api.blob_calls import FRAMES, file, framed_body
+from tests.api.blob_calls import FRAMES, file_entry, framed_body
 from tests.nodes.conftest import aeorsync
 from tests.support.balancer import Balancer
 from tests.support.nodes import NodeProcess, Pair, await_same_tree, pair, wait_until
@@ -242,14 +242,14 @@ def test_upload_resumes_after_the_node_is_killed(node: NodeProcess) -> None:
             assert not set(left) & set(own[:20])
             reply = client.post("/blobs/chunks", content=framed_body(*left), headers=FRAMES)
             assert sum(reply.json().values()) == len(left)
-            reply = client.post("/blobs/commit", json={"files": [file(path, *own, base="")]})
+            reply = client.post("/blobs/commit", json={"files": [file_entry(path, *own, base="")]})
             assert reply.status_code == 200, reply.text
             first = reply.json()
         node.kill()
         node.start()
         with node.client(bearer) as client:
             assert client.get(f"/files{path}").content == b"".join(own)
-            again = client.post("/blobs/commit", json={"files": [file(path, *own, base="")]})
+            again = client.post("/blobs/commit", json={"files": [file_entry(path, *own, base="")]})
             assert again.json() == first
 
 
@@ -264,14 +264,14 @@ def test_crash_loses_only_volatile_chunks(node: NodeProcess) -> None:
     node.start()
     with node.client() as client:
         assert needed(client, [*kept, *gone]) == gone
-        refused = client.post("/blobs/commit", json={"files": [file("/f", *kept, *gone)]})
+        refused = client.post("/blobs/commit", json={"files": [file_entry("/f", *kept, *gone)]})
         assert refused.status_code == 400
         assert refused.json()["missing"] == [chunk_id(chunk).hex() for chunk in gone]
         client.post("/blobs/chunks?volatile=true", content=framed_body(*gone), headers=FRAMES)
         assert needed(client, gone) == [], "whoever is told that they are here may count on it"
     node.kill()
     node.start()
-    done = node.request("POST", "/blobs/commit", json={"files": [file("/f", *kept, *gone)]})
+    done = node.request("POST", "/blobs/commit", json={"files": [file_entry("/f", *kept, *gone)]})
     assert done.status_code == 200, done.text
     node.kill()
     node.start()
@@ -307,7 +307,7 @@ def kill_while_sending(node: NodeProcess, bearer: str | None, body: bytes) -> No
 def test_hundreds_of_files_are_committed_in_one_step(node: NodeProcess) -> None:
     texts = [b"text of file %d\n" % number * (number % 50 + 1) for number in range(300)]
     files = [
-        file(f"/team/d{number % 30}/f{number}.txt", text, base="", mtime_ns=number)
+        file_entry(f"/team/d{number % 30}/f{number}.txt", text, base="", mtime_ns=number)
         for number, text in enumerate(texts)
     ]
     key = scoped(node)

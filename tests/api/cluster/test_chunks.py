@@ -23,7 +23,7 @@ from aeorsync.wire import framing
 from aeorsync.wire.deltas import WANTS_TYPE, Delta, encode_wants, parse_delta
 from aeorsync.wire.framing import Chunk, Kind
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
-from tests.api.blob_calls import commit_framed, file, frames_of, in_frames, in_json, hex_ids
+from tests.api.blob_calls import commit_framed, file_entry, frames_of, in_frames, in_json, hex_ids
 from tests.api.conftest import Browser
 from tests.support.clock import FakeClock
 from tests.support.fake_placement import FakePlacement
@@ -155,7 +155,7 @@ def test_memory_budget_applies_to_clients_but_not_to_peers(call: Browser) -> Non
 @pytest.mark.parametrize("is_deleted", [False, True])
 def test_chunks_of_the_system_are_for_peers_only(call: Browser, *, is_deleted: bool) -> None:
     parts = [b"%04d" % number * 1000 for number in range(40)]
-    commit_framed(call, [file("/long", *parts)], parts)
+    commit_framed(call, [file_entry("/long", *parts)], parts)
     repository, path = call.repository, parse("/.aeordb-system/k", allow_system=True)
     content = entry_at(repository, "/long").versions[0].content
     assert content.depth

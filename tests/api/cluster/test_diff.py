@@ -18,7 +18,7 @@ from aeorsync.wire import limits
 from aeorsync.wire.brief import UnchangedReply, state_digest
 from aeorsync.wire.framing import Frame, Kind
 from aeorsync.wire.sync import FRAMES_TYPE, NODE_HEADER, DiffEnd, DiffHeader, KeyedEntry
-from tests.api.blob_calls import commit_framed, file, frames_of, hex_ids
+from tests.api.blob_calls import commit_framed, file_entry, frames_of, hex_ids
 from tests.api.conftest import Browser
 from tests.api.readers import read_frames, told
 from tests.support.repositories import memory_repository, pull, put, put_many
@@ -105,7 +105,7 @@ def test_diff_from_a_known_root_lists_only_changes(call: Browser) -> None:
 
 def test_large_file_lists_all_chunks_in_order_as_hashes_or_raw_ids(call: Browser) -> None:
     parts = [b"%04d" % number * 1000 for number in range(40)]
-    commit_framed(call, [file("/big", *parts), file("/small", parts[0])], parts)
+    commit_framed(call, [file_entry("/big", *parts), file_entry("/small", parts[0])], parts)
     plain, packed = (diff(call, packed=one)["changes"]["files_added"] for one in (False, True))
     assert plain[0]["chunk_hashes"] == hex_ids(*parts)
     for said, raw, listed in zip(plain, packed, call.json("GET", "/files/")["items"], strict=True):
