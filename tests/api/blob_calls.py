@@ -69,7 +69,7 @@ def commit(call: Browser, *files: dict[str, object], **fields: Any) -> httpx.Res
     return call("POST", "/blobs/commit", json={"files": list(files), **fields}, token=token)
 
 
-def committed(call: Browser, *files: dict[str, object], **fields: Any) -> list[dict[str, Any]]:
+def commit_files(call: Browser, *files: dict[str, object], **fields: Any) -> list[dict[str, Any]]:
     """Commit successfully and return the result for each file."""
     reply = commit(call, *files, **fields)
     assert reply.status_code == 200, reply.text

@@ -23,7 +23,7 @@ from tests.api.blob_calls import (
     check,
     commit,
     commit_framed,
-    committed,
+    commit_files,
     file_entry,
     framed_body,
     frames_of,
@@ -53,7 +53,7 @@ def test_a_file_is_uploaded_as_aeordb_documents_it(call: Browser) -> None:
     reply = commit(call, {"path": "/a.txt", "chunks": [first, second], "content_type": "text/x"})
     [told] = reply.json()["files"]
     assert (reply.json()["committed"], told["path"], told["size"]) == (1, "/a.txt", len(one + two))
-    committed(call, {"path": "/other name", "chunk_hashes": [second]})
+    commit_files(call, {"path": "/other name", "chunk_hashes": [second]})
     assert (call.read("/a.txt"), call.read("/other name")) == (one + two, two)
 
 
@@ -73,8 +73,8 @@ def test_an_empty_chunk_is_a_chunk_and_adds_nothing_to_a_file(call: Browser) -> 
     empty, one = hex_ids(b"", b"one")
     assert call.status("PUT", f"/blobs/chunks/{empty}", content=b"") == 201
     upload(call, b"one")
-    committed(call, {"path": "/a", "chunks": [empty, one, empty], "size": 3})
-    committed(call, {"path": "/b", "chunks": [empty]}, {"path": "/c", "chunks": []})
+    commit_files(call, {"path": "/a", "chunks": [empty, one, empty], "size": 3})
+    commit_files(call, {"path": "/b", "chunks": [empty]}, {"path": "/c", "chunks": []})
     assert (call.read("/a"), call.read("/b"), call.read("/c")) == (b"one", b"", b"")
 
 
@@ -98,7 +98,7 @@ def test_raw_chunk_ids_are_accepted_unless_truncated_or_mixed_with_hashes(call: 
         refused = commit(call, {"path": "/a", **stated})
         assert (refused.status_code, refused.json()["path"], call.read("/a")) == (400, "/a", None)
     stated = {"chunk_ids": ids, "size": 9, "content_hash": content_hash(b"onetwoone").hex()}
-    committed(call, {"path": "/a", **stated})
+    commit_files(call, {"path": "/a", **stated})
     assert commit_framed(call, [{"path": "/b", **stated}], []).status_code == 200
     assert call.read("/a") == call.read("/b") == b"onetwoone"
 
@@ -112,7 +112,7 @@ def test_batch_upload_accepts_many_chunks_and_compressed_chunks(call: Browser) -
     body = framed_body(b"text " * 5000, squeezed=True)
     assert len(body) < 1000
     assert call.status("POST", "/blobs/chunks", content=body, headers=FRAMES) == 200
-    committed(call, file_entry("/a", b"text " * 5000))
+    commit_files(call, file_entry("/a", b"text " * 5000))
     assert call.read("/a") == b"text " * 5000
 
 
@@ -120,7 +120,7 @@ def test_batch_upload_accepts_many_chunks_and_compressed_chunks(call: Browser) -
 def test_after_parameter_of_older_clients_is_accepted(common: Browser, after: str) -> None:
     data = f"after {after}".encode()
     assert upload(common, data, params={"after": after}) == {"created": 1, "exists": 0}
-    committed(common, file_entry("/after", data))
+    commit_files(common, file_entry("/after", data))
     assert common.read("/after") == data
 
 
@@ -190,7 +190,7 @@ def test_uncommitted_chunks_expire_after_a_day_and_are_requested_again(call: Bro
         return check(call, *chunks)[1]
 
     upload(call, b"asked", b"left", b"used")
-    committed(call, file_entry("/used", b"used"))
+    commit_files(call, file_entry("/used", b"used"))
     assert needed_after(GRACE_MS - 3_600_000, b"asked") == []
     assert needed_after(2 * 3_600_000, b"asked", b"left", b"used") == hex_ids(b"left")
     assert needed_after(GRACE_MS + 1, b"asked", b"used") == hex_ids(b"asked")
@@ -198,7 +198,7 @@ def test_uncommitted_chunks_expire_after_a_day_and_are_requested_again(call: Bro
     reply = commit(call, file_entry("/a", b"left"))
     assert (reply.status_code, reply.json()["missing"]) == (400, hex_ids(b"left"))
     upload(call, b"left")
-    committed(call, file_entry("/a", b"left"))
+    commit_files(call, file_entry("/a", b"left"))
 
 
 def test_blobs_are_read_by_chunk_hash_or_by_file_hash(call: Browser) -> None:
@@ -208,7 +208,7 @@ def test_blobs_are_read_by_chunk_hash_or_by_file_hash(call: Browser) -> None:
     reply = call("GET", f"/blobs/{name}")
     assert (reply.content, reply.headers["x-aeordb-hash"]) == (text, name)
     assert reply.headers["content-type"] == "application/octet-stream"
-    committed(call, file_entry("/d/a.txt", b"one", text), file_entry("/b", b"one"))
+    commit_files(call, file_entry("/d/a.txt", b"one", text), file_entry("/b", b"one"))
     [identity] = [one["hash"] for one in call.json("GET", "/files/d")["items"]]
     reply = call("GET", f"/blobs/{identity}")
     assert (reply.status_code, reply.content) == (200, b"one" + text)
@@ -235,7 +235,7 @@ def test_stretches_of_any_length_give_the_chunks_of_the_whole_file(
         start += taken["size"]
     chunker = Chunker()
     assert chunks == hex_ids(*chunker.feed(FILM)) + hex_ids(chunker.finish())
-    committed(call, {"path": "/mine/film", "chunks": chunks}, token=key)
+    commit_files(call, {"path": "/mine/film", "chunks": chunks}, token=key)
     assert call.read("/mine/film") == FILM
     with patch.object(blobs, "MAX_STRETCH_BYTES", len(FILM) - 1):
         assert call.status("POST", "/blobs/stretches", content=FILM) == 413
@@ -277,7 +277,7 @@ def test_recipe_builds_an_edited_chunk_that_its_sender_may_commit(
     token = held.here.key(("/open/**", "crudl---")) if has_rules else None
     assert parts(held, OLD, b"unknown", token=token) == {chunk_id(OLD): chunk_signature(OLD)}
     assert make(held, recipe(NEW, OLD), token=token).json() == {"made": 1, "refused": []}
-    committed(held, file_entry("/open/new", NEW), token=token)
+    commit_files(held, file_entry("/open/new", NEW), token=token)
     assert held.read("/open/new", token=token) == NEW
 
 

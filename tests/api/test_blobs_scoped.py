@@ -14,7 +14,7 @@ from tests.api.blob_calls import (
     check,
     commit,
     commit_framed,
-    committed,
+    commit_files,
     file_entry,
     in_frames,
     in_json,
@@ -63,7 +63,7 @@ def test_a_key_gets_the_chunks_of_what_it_may_read_now_and_no_others(call: Brows
 def test_restricted_key_can_diff_and_fetch_a_file_with_many_chunks(call: Browser) -> None:
     parts = [b"%06d" % number * 500 for number in range(300)]
     upload(call, *parts)
-    committed(call, file_entry("/open/a", *parts))
+    commit_files(call, file_entry("/open/a", *parts))
     assert readable(call, call.here.key(("/open/a", "-r------")), *parts[:5]) == parts[:5]
     token = call.here.key(READER)
     diff = call.json("POST", "/sync/diff", json={}, token=token)
@@ -99,9 +99,9 @@ def test_key_commits_readable_previously_uploaded_or_attached_chunks(call: Brows
     asked = (b"one", b"two", b"three")
     assert check(call, *asked, token=token) == (hex_ids(b"one", b"two"), hex_ids(b"three"))
     moved = file_entry("/open/b", b"one", b"two")
-    [told] = committed(call, moved, deletes=[{"path": "/open/a"}], token=token)
+    [told] = commit_files(call, moved, deletes=[{"path": "/open/a"}], token=token)
     assert call.read("/open/b", token=token) == b"onetwo"
-    assert committed(call, {**moved, "base": told["etag"]}, token=token) == [told]
+    assert commit_files(call, {**moved, "base": told["etag"]}, token=token) == [told]
     with patch.dict(call.client.headers, {"authorization": f"Bearer {token}"}):
         assert commit_framed(call, [file_entry("/open/c", b"three")], [b"three"]).status_code == 200
 
@@ -149,7 +149,7 @@ def test_uploader_may_commit_a_chunk_and_learns_nothing_of_other_uploaders(call:
     assert upload(call, b"hidden", b"new", b"new", token=other) == {"created": 2, "exists": 1}
     assert upload(call, b"hidden", b"new", token=other) == {"created": 0, "exists": 2}
     assert upload(call, b"new", token=token) == {"created": 1, "exists": 0}
-    committed(call, file_entry("/open/b", b"hidden"), token=token)
+    commit_files(call, file_entry("/open/b", b"hidden"), token=token)
 
 
 @pytest.mark.parametrize(
@@ -193,7 +193,7 @@ def test_deleting_a_folder_preserves_files_hidden_from_the_caller(call: Browser)
     token = call.here.key(("/open/f/secret{,/**}", "--------"), WRITER)
     reply = commit(call, deletes=[{"path": "/open/f"}], token=token)
     assert (reply.status_code, reply.json()["path"]) == (400, "/open/f")
-    committed(call, deletes=[{"path": "/open/f/a"}, {"path": "/open/f"}], token=token)
+    commit_files(call, deletes=[{"path": "/open/f/a"}, {"path": "/open/f"}], token=token)
     assert call.read("/open/f/secret/x") == b"x"
 
 

@@ -18,7 +18,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.content.files import FileReader
 from aeorsync.wire import limits
 from aeorsync.wire.headers import format_etag
-from tests.api.blob_calls import check, commit, commit_framed, committed, file_entry, hex_ids, upload
+from tests.api.blob_calls import check, commit, commit_framed, commit_files, file_entry, hex_ids, upload
 from tests.api.conftest import Browser
 from tests.support.loops import until
 from tests.support.repositories import entry_at, put
@@ -52,7 +52,7 @@ def test_file_split_into_too_many_small_chunks_is_rejected(call: Browser) -> Non
     upload(call, *crumbs, b"x" * 200_000)
     assert commit(call, file_entry("/crumbs", *crumbs)).status_code == 400
     assert commit(call, file_entry("/hidden", b"x" * 200_000, *crumbs)).status_code == 400
-    committed(call, file_entry("/few", *crumbs[:64]))
+    commit_files(call, file_entry("/few", *crumbs[:64]))
     assert call.read("/few") == b"".join(crumbs[:64])
 
 
@@ -78,12 +78,12 @@ def test_empty_or_oversized_commit_or_a_duplicate_path_is_rejected(call: Browser
     with patch.object(limits, "MAX_COMMIT", 2):
         assert commit(call, file_entry("/a"), file_entry("/b"), file_entry("/c")).status_code == 413
         assert call.read("/a") is None
-        committed(call, file_entry("/a"), file_entry("/b"))
+        commit_files(call, file_entry("/a"), file_entry("/b"))
 
 
 def test_one_commit_applies_files_deletes_folders_and_symlinks_together(call: Browser) -> None:
     upload(call, b"one")
-    committed(call, file_entry("/old/a", b"one"), file_entry("/kept", b"one"))
+    commit_files(call, file_entry("/old/a", b"one"), file_entry("/kept", b"one"))
     before = call.repository.head.seq
     reply = commit(
         call,
@@ -105,7 +105,7 @@ def test_out_of_range_mtime_is_clamped(common: Browser) -> None:
     upload(common, b"one")
     far = {"mtime_ns": (1 << 63) - 1}
     links = [{"path": "/link", "target": "late", **far}]
-    committed(common, file_entry("/late", b"one", **far), folders=[{"path": "/d", **far}], links=links)
+    commit_files(common, file_entry("/late", b"one", **far), folders=[{"path": "/d", **far}], links=links)
     assert common("HEAD", "/files/late").headers["x-aeorsync-mtime"] == "4611686018427.387903"
 
 
@@ -120,7 +120,7 @@ def test_deleting_a_version_that_has_not_replicated_yet_is_stale(common: Browser
 
 
 def test_rejected_change_rolls_back_the_commit_and_is_reported(call: Browser) -> None:
-    committed(call, file_entry("/folder/a"), file_entry("/file"))
+    commit_files(call, file_entry("/folder/a"), file_entry("/file"))
     for kind, change in (
         ("deletes", {"path": "/folder"}),
         ("files", file_entry("/folder")),
@@ -139,7 +139,7 @@ def test_content_type_is_guessed_if_none_is_given(call: Browser) -> None:
     texts = {"/a.json": b"{}", "/b": b"words", "/c": b"\0\1", "/d.bin": b"words"}
     upload(call, *texts.values())
     files = [file_entry(path, data) for path, data in texts.items()]
-    committed(call, *files, file_entry("/e", b"words", content_type="x/y"))
+    commit_files(call, *files, file_entry("/e", b"words", content_type="x/y"))
     told = [call("HEAD", f"/files{path}").headers["content-type"] for path in (*texts, "/e")]
     plain, unknown = "text/plain", "application/octet-stream"
     assert told == ["application/json", plain, unknown, unknown, "x/y"]
@@ -163,7 +163,7 @@ def damaged(call: Browser, name: bytes, **changes: object) -> Any:
 def test_large_file_is_verified_by_content_hash_and_a_bad_chunk_is_found(call: Browser) -> None:
     upload(call, *PARTS)
     with patch.object(FileReader, "compute_hash", side_effect=AssertionError("chunk by chunk")):
-        committed(call, file_entry("/right", *PARTS))
+        commit_files(call, file_entry("/right", *PARTS))
     assert call.read("/right") == b"".join(PARTS)
     part = call("GET", "/files/right", headers={"Range": "bytes=99990-100009"})
     assert part.content == b"".join(PARTS)[99_990:100_010]
@@ -176,12 +176,12 @@ def test_large_file_is_verified_by_content_hash_and_a_bad_chunk_is_found(call: B
 
 def test_damaged_chunk_list_is_detected_and_rebuilt(call: Browser) -> None:
     upload(call, *PARTS)
-    committed(call, file_entry("/a", *PARTS))
+    commit_files(call, file_entry("/a", *PARTS))
     content = entry_at(call.repository, "/a").versions[0].content
     assert content.depth == 1
     with damaged(call, content.refs[:HASH_SIZE], data=b"x"):
         assert commit(call, file_entry("/b", *PARTS)).status_code == 400
-    committed(call, file_entry("/b", *PARTS))
+    commit_files(call, file_entry("/b", *PARTS))
     assert call.read("/a") == call.read("/b") == b"".join(PARTS)
 
 
@@ -192,7 +192,7 @@ def test_damaged_chunk_is_requested_again(call: Browser) -> None:
     assert (reply.status_code, reply.json()["missing"]) == (400, hex_ids(b"one"))
     assert check(call, b"one", b"two")[1] == hex_ids(b"one")
     upload(call, b"one")
-    committed(call, file_entry("/a", b"one", b"two"))
+    commit_files(call, file_entry("/a", b"one", b"two"))
     assert call.read("/a") == b"onetwo"
 
 

@@ -14,7 +14,7 @@ from aeorsync.core.paths import TreePath, parse
 from aeorsync.storage.changes import operations
 from aeorsync.storage.commit.replaced_versions import MAX_BASE_SIZE
 from aeorsync.storage.repository import Repository
-from tests.api.blob_calls import commit, commit_framed, committed, file_entry, hex_ids, upload
+from tests.api.blob_calls import commit, commit_framed, commit_files, file_entry, hex_ids, upload
 from tests.api.conflicted import conflict, conflicts, settle, show
 from tests.api.conftest import Browser
 from tests.support.clock import FakeClock
@@ -280,7 +280,7 @@ def test_versions_are_discarded_one_by_one_until_the_conflict_is_resolved(call: 
             assert left == [one["content_hash"] for one in versions]
     assert conflicts(call) == []
     upload(call, b"next")
-    assert not committed(call, file_entry("/a", b"next", base=told["etag"]))[0]["conflict"]
+    assert not commit_files(call, file_entry("/a", b"next", base=told["etag"]))[0]["conflict"]
 
 
 # Batch resolution
@@ -395,7 +395,7 @@ def only(call: Browser, **asked: object) -> Any:
 
 
 def test_diff_has_exact_mtimes_and_no_base_without_a_conflict(call: Browser) -> None:
-    committed(call, file_entry("/d/a", mtime_ns=1_800_000_000_123_456_789))
+    commit_files(call, file_entry("/d/a", mtime_ns=1_800_000_000_123_456_789))
     assert only(call)["mtime_ns"] == 1_800_000_000_123_456_789
     assert not {"base", "losers"} & set(only(call))
     assert diff(call)["changes"]["directories_added"][0]["mtime_ns"] > 0
@@ -423,7 +423,7 @@ def test_a_base_from_a_diff_edits_just_that_version(call: Browser) -> None:
     conflict(call)
     told = only(call)
     upload(call, b"edited", b"winner")
-    edit, again = committed(
+    edit, again = commit_files(
         call,
         file_entry("/a", b"edited", base=told["losers"][0]["etag"]),
         file_entry("/a", b"winner", base=told["base"]),
@@ -443,7 +443,7 @@ def test_diff_reports_a_change_to_losing_versions_only(call: Browser) -> None:
     assert [one["version"] for one in modified["losers"]] == [told["losers"][0]["version"]]
 
     upload(call, b"edited")
-    committed(call, file_entry("/a", b"edited", base=modified["losers"][0]["etag"]))
+    commit_files(call, file_entry("/a", b"edited", base=modified["losers"][0]["etag"]))
     settle(call, pick=modified["version"]).raise_for_status()
     changes = diff(call, since_root_hash=news["root_hash"])["changes"]
     [modified] = changes["files_modified"]
@@ -455,9 +455,9 @@ def test_edit_conflicts_with_a_deletion_and_fails_if_a_folder_replaced_it(
 ) -> None:
     put_many(call.repository, ["/a", "/b"])
     tags = {path: call("HEAD", f"/files{path}").headers["etag"] for path in ("/a", "/b")}
-    committed(call, deletes=[{"path": path} for path in tags])
+    commit_files(call, deletes=[{"path": path} for path in tags])
     call("POST", "/files/mkdir", json={"path": "/b"})
-    committed(call, file_entry("/a", base=tags["/a"]))
+    commit_files(call, file_entry("/a", base=tags["/a"]))
     reply = commit(call, file_entry("/b", base=tags["/b"]))
     assert (reply.status_code, reply.json()["path"]) == (409, "/b")
     [loser] = only(call)["losers"]
@@ -472,7 +472,7 @@ def test_a_loser_of_the_same_bytes_and_another_mode_is_not_dropped_by_an_edit(
         put(call.repository, "/a", b"same", base=(), executable=executable)
     assert len(only(call)["losers"]) == 1
     upload(call, b"edited")
-    assert committed(call, file_entry("/a", b"edited", base=only(call)["base"]))[0]["conflict"]
+    assert commit_files(call, file_entry("/a", b"edited", base=only(call)["base"]))[0]["conflict"]
 
 
 # The "newest" policy: the newest version wins, and the others can be restored

@@ -4,7 +4,7 @@ from httpx import Response
 
 from aeorsync.core.private import layout
 from tests.api.asking import listed_paths
-from tests.api.blob_calls import commit, committed, file_entry, upload
+from tests.api.blob_calls import commit, commit_files, file_entry, upload
 from tests.api.conftest import Browser
 from tests.api.test_limited_writers import key
 from tests.api.test_private_folders import ROOT, STORE, make, put
@@ -55,12 +55,12 @@ def test_private_folders_of_one_name_keep_their_stores_when_both_parents_are_ren
     upload(call, layout.MARKER_CONTENT)
     moves = [("/a/diary", "/z/diary", 1), ("/b/diary", "/y/diary", 2)]
     for old, _, mtime in moves:
-        committed(
+        commit_files(
             call, file_entry(old, layout.MARKER_CONTENT, content_type=layout.MARKER_TYPE, mtime_ns=mtime)
         )
         put(call, f"{old}.private/{layout.KDF_FILE}", old.encode())
     moved = (file_entry(new, layout.MARKER_CONTENT, mtime_ns=mtime) for _, new, mtime in moves)
-    committed(call, *moved, deletes=[{"path": old} for old, _, _ in moves])
+    commit_files(call, *moved, deletes=[{"path": old} for old, _, _ in moves])
     for old, new, _ in moves:
         assert call.read(f"{new}.private/{layout.KDF_FILE}") == old.encode()
 
