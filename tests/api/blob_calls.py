@@ -94,7 +94,7 @@ def frames_of(reply: httpx.Response) -> list[Frame]:
     return frames
 
 
-def in_json(call: Browser, hashes: list[str], **fields: object) -> list[tuple[str, bytes]]:
+def fetch_chunks_json(call: Browser, hashes: list[str], **fields: object) -> list[tuple[str, bytes]]:
     """Fetch chunks as AeorDB does."""
     chunks = call.json("POST", "/sync/chunks", json={"hashes": hashes}, **fields)["chunks"]
     assert all(set(chunk) == {"hash", "data", "size"} for chunk in chunks)

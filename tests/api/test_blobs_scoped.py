@@ -17,7 +17,7 @@ from tests.api.blob_calls import (
     commit_files,
     file_entry,
     in_frames,
-    in_json,
+    fetch_chunks_json,
     hex_ids,
     upload,
 )
@@ -38,7 +38,7 @@ def call(call: Browser) -> Browser:
 
 def readable(call: Browser, token: str, *chunks: bytes) -> list[bytes]:
     """Return the chunks that the token can download. JSON and frames must agree."""
-    sent = in_json(call, hex_ids(*chunks), token=token)
+    sent = fetch_chunks_json(call, hex_ids(*chunks), token=token)
     framed_chunks, missing = in_frames(call, [chunk_id(data) for data in chunks], token=token)
     assert sorted(data for _, data in sent) == sorted(data for _, data in framed_chunks)
     assert {name for name, _ in framed_chunks} | set(missing) == {chunk_id(c) for c in chunks}
@@ -68,7 +68,7 @@ def test_restricted_key_can_diff_and_fetch_a_file_with_many_chunks(call: Browser
     token = call.here.key(READER)
     diff = call.json("POST", "/sync/diff", json={}, token=token)
     assert diff["chunk_hashes_needed"] == sorted(hex_ids(*parts))
-    found = dict(in_json(call, diff["chunk_hashes_needed"], token=token))
+    found = dict(fetch_chunks_json(call, diff["chunk_hashes_needed"], token=token))
     assert [found[name] for name in diff["changes"]["files_added"][0]["chunk_hashes"]] == parts
 
 

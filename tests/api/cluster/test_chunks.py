@@ -23,7 +23,7 @@ from aeorsync.wire import framing
 from aeorsync.wire.deltas import WANTS_TYPE, Delta, encode_wants, parse_delta
 from aeorsync.wire.framing import Chunk, Kind
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
-from tests.api.blob_calls import commit_framed, file_entry, frames_of, in_frames, in_json, hex_ids
+from tests.api.blob_calls import commit_framed, file_entry, frames_of, in_frames, fetch_chunks_json, hex_ids
 from tests.api.conftest import Browser
 from tests.support.clock import FakeClock
 from tests.support.fake_placement import FakePlacement
@@ -46,8 +46,8 @@ def test_json_keeps_the_requested_order_and_case_and_omits_unknown_chunks(
     one, two = store(common, b"one", b"two" * 1000)
     others = [UNKNOWN.hex(), "", "ab", "abc", "\u0000", "\u0661" * 64, "zz" * 32, "a\n"]
     asked = [two.hex().upper(), *others, one.hex()]
-    assert in_json(common, asked) == [(asked[0], b"two" * 1000), (asked[-1], b"one")]
-    assert in_json(common, others) == in_json(common, []) == []
+    assert fetch_chunks_json(common, asked) == [(asked[0], b"two" * 1000), (asked[-1], b"one")]
+    assert fetch_chunks_json(common, others) == fetch_chunks_json(common, []) == []
 
 
 def test_frames_carry_chunks_as_stored_and_name_the_missing(common: Browser) -> None:
@@ -77,7 +77,7 @@ def test_more_hashes_than_aeordb_takes_are_accepted_and_read_a_batch_at_a_time(
     texts = [b"%d" % number for number in range(150)]
     ids = store(call, *texts)
     strangers = [chunk_id(b"no %d" % number) for number in range(10_001)]
-    found = in_json(call, [name.hex() for name in (*strangers, *ids)])
+    found = fetch_chunks_json(call, [name.hex() for name in (*strangers, *ids)])
     assert found == list(zip(hex_ids(*texts), texts, strict=True))
     assert in_frames(call, [*strangers, *ids]) == (list(zip(ids, texts, strict=True)), strangers)
     with patch.object(
@@ -97,7 +97,7 @@ def test_oversized_json_response_is_refused_before_it_begins(
         reply = common("POST", "/sync/chunks", json={"hashes": [UNKNOWN.hex(), *hashes]})
         assert (reply.status_code, reply.json()["code"]) == (413, "PAYLOAD_TOO_LARGE")
         assert reply.json()["chunks_so_far"] == fitting + 1
-        assert len(in_json(common, hashes[:fitting])) == fitting
+        assert len(fetch_chunks_json(common, hashes[:fitting])) == fitting
         assert len(in_frames(common, ids)[0]) == 3
 
 
@@ -105,7 +105,7 @@ def test_damaged_chunk_is_omitted_from_a_json_response(call: Browser) -> None:
     one, two = store(call, b"one", b"two")
     found = [StoredChunk(one, 0, 3, b"bad"), *call.repository.stored_chunks([two])]
     with patch.object(call.repository, "stored_chunks", return_value=found):
-        assert in_json(call, [one.hex(), two.hex()]) == [(two.hex(), b"two")]
+        assert fetch_chunks_json(call, [one.hex(), two.hex()]) == [(two.hex(), b"two")]
 
 
 @pytest.mark.usefixtures("in_folder")
@@ -166,9 +166,9 @@ def test_chunks_of_the_system_are_for_peers_only(call: Browser, *, is_deleted: b
         repository.commit(lambda draft: operations.delete(draft, path)).result()
     secret, [shown] = [*map(chunk_id, parts), content.refs[:32]], store(call, b"open")
     hashes = [name.hex() for name in (*secret, shown)]
-    assert in_json(call, hashes) == [(shown.hex(), b"open")]
+    assert fetch_chunks_json(call, hashes) == [(shown.hex(), b"open")]
     assert in_frames(call, [*secret, shown]) == ([(shown, b"open")], secret)
-    assert len(in_json(call, hashes, token=call.here.mint(scope=SYNC_SCOPE))) == len(hashes)
+    assert len(fetch_chunks_json(call, hashes, token=call.here.mint(scope=SYNC_SCOPE))) == len(hashes)
 
 
 def test_file_on_unreachable_nodes_is_unavailable_not_corrupt(call: Browser) -> None:
