@@ -103,7 +103,7 @@ def fetch_chunks_json(call: Browser, hashes: list[str], **fields: object) -> lis
     return found
 
 
-def in_frames(
+def fetch_chunks_framed(
     call: Browser, ids: list[bytes], **fields: object
 ) -> tuple[list[tuple[bytes, bytes]], list[bytes]]:
     """Fetch chunks as nodes do. Return the chunks and the ids reported as missing."""

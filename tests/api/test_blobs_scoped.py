@@ -16,7 +16,7 @@ from tests.api.blob_calls import (
     commit_framed,
     commit_files,
     file_entry,
-    in_frames,
+    fetch_chunks_framed,
     fetch_chunks_json,
     hex_ids,
     upload,
@@ -39,7 +39,7 @@ def call(call: Browser) -> Browser:
 def readable(call: Browser, token: str, *chunks: bytes) -> list[bytes]:
     """Return the chunks that the token can download. JSON and frames must agree."""
     sent = fetch_chunks_json(call, hex_ids(*chunks), token=token)
-    framed_chunks, missing = in_frames(call, [chunk_id(data) for data in chunks], token=token)
+    framed_chunks, missing = fetch_chunks_framed(call, [chunk_id(data) for data in chunks], token=token)
     assert sorted(data for _, data in sent) == sorted(data for _, data in framed_chunks)
     assert {name for name, _ in framed_chunks} | set(missing) == {chunk_id(c) for c in chunks}
     return [data for _, data in sent]

@@ -23,7 +23,7 @@ from aeorsync.wire import framing
 from aeorsync.wire.deltas import WANTS_TYPE, Delta, encode_wants, parse_delta
 from aeorsync.wire.framing import Chunk, Kind
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
-from tests.api.blob_calls import commit_framed, file_entry, frames_of, in_frames, fetch_chunks_json, hex_ids
+from tests.api.blob_calls import commit_framed, file_entry, frames_of, fetch_chunks_framed, fetch_chunks_json, hex_ids
 from tests.api.conftest import Browser
 from tests.support.clock import FakeClock
 from tests.support.fake_placement import FakePlacement
@@ -52,18 +52,18 @@ def test_json_keeps_the_requested_order_and_case_and_omits_unknown_chunks(
 
 def test_frames_carry_chunks_as_stored_and_name_the_missing(common: Browser) -> None:
     one, two = store(common, b"one", b"two" * 1000)
-    sent, missing = in_frames(common, [two, UNKNOWN, one, two])
+    sent, missing = fetch_chunks_framed(common, [two, UNKNOWN, one, two])
     assert (sent, missing) == ([(two, b"two" * 1000), (one, b"one")], [UNKNOWN])
-    assert in_frames(common, []) == ([], [])
+    assert fetch_chunks_framed(common, []) == ([], [])
     strangers = [chunk_id(b"no %d" % number) for number in range(10)]
     with patch("aeorsync.api.cluster.chunks._MAX_IDS_PER_FRAME", 3):
-        assert in_frames(common, strangers)[1] == strangers
+        assert fetch_chunks_framed(common, strangers)[1] == strangers
 
 
 def test_request_and_response_formats_are_independent(common: Browser) -> None:
     [one] = store(common, b"one")
     asked = {"json": {"hashes": [one.hex()]}, "headers": {"Accept": FRAMES_TYPE}}
-    assert in_frames(common, [], content=None, **asked)[0] == [(one, b"one")]
+    assert fetch_chunks_framed(common, [], content=None, **asked)[0] == [(one, b"one")]
     # A JSON response ignores the bases.
     wants = encode_wants([one], {one: store(common, b"on")})
     for kind, body in ((IDS_TYPE, one), (WANTS_TYPE, wants)):
@@ -79,11 +79,11 @@ def test_more_hashes_than_aeordb_takes_are_accepted_and_read_a_batch_at_a_time(
     strangers = [chunk_id(b"no %d" % number) for number in range(10_001)]
     found = fetch_chunks_json(call, [name.hex() for name in (*strangers, *ids)])
     assert found == list(zip(hex_ids(*texts), texts, strict=True))
-    assert in_frames(call, [*strangers, *ids]) == (list(zip(ids, texts, strict=True)), strangers)
+    assert fetch_chunks_framed(call, [*strangers, *ids]) == (list(zip(ids, texts, strict=True)), strangers)
     with patch.object(
         call.repository, "stored_chunks", wraps=call.repository.stored_chunks
     ) as read:
-        assert len(in_frames(call, [UNKNOWN, *ids])[0]) == 150
+        assert len(fetch_chunks_framed(call, [UNKNOWN, *ids])[0]) == 150
     assert [len(one.args[0]) for one in read.call_args_list] == [8, 64, 64, 15]
 
 
@@ -98,7 +98,7 @@ def test_oversized_json_response_is_refused_before_it_begins(
         assert (reply.status_code, reply.json()["code"]) == (413, "PAYLOAD_TOO_LARGE")
         assert reply.json()["chunks_so_far"] == fitting + 1
         assert len(fetch_chunks_json(common, hashes[:fitting])) == fitting
-        assert len(in_frames(common, ids)[0]) == 3
+        assert len(fetch_chunks_framed(common, ids)[0]) == 3
 
 
 def test_damaged_chunk_is_omitted_from_a_json_response(call: Browser) -> None:
@@ -167,7 +167,7 @@ def test_chunks_of_the_system_are_for_peers_only(call: Browser, *, is_deleted: b
     secret, [shown] = [*map(chunk_id, parts), content.refs[:32]], store(call, b"open")
     hashes = [name.hex() for name in (*secret, shown)]
     assert fetch_chunks_json(call, hashes) == [(shown.hex(), b"open")]
-    assert in_frames(call, [*secret, shown]) == ([(shown, b"open")], secret)
+    assert fetch_chunks_framed(call, [*secret, shown]) == ([(shown, b"open")], secret)
     assert len(fetch_chunks_json(call, hashes, token=call.here.mint(scope=SYNC_SCOPE))) == len(hashes)
 
 
