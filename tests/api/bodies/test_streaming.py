@@ -29,7 +29,7 @@ NAME = chunk_id(b"precious")
 
 
 @dataclass
-class Helper(NoMember):
+class FakeChunkFetcher(NoMember):
     """A fake cluster that can supply the chunk while ``holds`` is true."""
 
     repository: Repository | None = None
@@ -44,12 +44,12 @@ class Helper(NoMember):
 
 
 @pytest.fixture
-def helper() -> Helper:
-    return Helper()
+def helper() -> FakeChunkFetcher:
+    return FakeChunkFetcher()
 
 
 @pytest.fixture
-def call(start: Start, tmp_path: Path, helper: Helper) -> Browser:
+def call(start: Start, tmp_path: Path, helper: FakeChunkFetcher) -> Browser:
     """A node with a file ``/a`` whose only chunk is damaged."""
     call = start(member=helper)
     helper.repository = call.repository
@@ -72,7 +72,7 @@ def ask(call: Browser, manner: str = "") -> tuple[list[bytes], list[bytes]]:
 
 
 def test_damaged_chunk_is_repaired_from_a_peer_during_a_read(
-    call: Browser, helper: Helper
+    call: Browser, helper: FakeChunkFetcher
 ) -> None:
     reply = call("GET", "/files/a")
     assert (reply.status_code, reply.content) == (200, b"precious")
@@ -81,7 +81,7 @@ def test_damaged_chunk_is_repaired_from_a_peer_during_a_read(
     assert len(helper.asked) == 1
 
 
-def test_read_fails_with_corrupt_if_no_peer_has_the_chunk(call: Browser, helper: Helper) -> None:
+def test_read_fails_with_corrupt_if_no_peer_has_the_chunk(call: Browser, helper: FakeChunkFetcher) -> None:
     helper.holds = False
     reply = call("GET", "/files/a")
     assert status_and_code(reply) == (500, "CORRUPT")
@@ -91,20 +91,20 @@ def test_read_fails_with_corrupt_if_no_peer_has_the_chunk(call: Browser, helper:
     assert call.read("/a") == b"precious"
 
 
-def test_ineffective_repair_is_not_retried_within_a_request(call: Browser, helper: Helper) -> None:
+def test_ineffective_repair_is_not_retried_within_a_request(call: Browser, helper: FakeChunkFetcher) -> None:
     helper.repository = None
     assert call.status("GET", "/files/a") == 500
     assert helper.asked == [{NAME}]
 
 
-def test_checked_request_returns_a_repaired_chunk(call: Browser, helper: Helper) -> None:
+def test_checked_request_returns_a_repaired_chunk(call: Browser, helper: FakeChunkFetcher) -> None:
     assert ask(call)[0] == [b"precioux"]
     assert ask(call, "checked") == ([b"precious"], [])
     assert helper.asked == [{NAME}]
     assert ask(call) == ([b"precious"], [])
 
 
-def test_held_only_request_starts_no_search_on_peers(call: Browser, helper: Helper) -> None:
+def test_held_only_request_starts_no_search_on_peers(call: Browser, helper: FakeChunkFetcher) -> None:
     assert ask(call, "held") == ([], [NAME])
     assert helper.asked == []
     # The chunk is now known to be lost, so an ordinary request starts a search.
@@ -117,14 +117,14 @@ def test_a_deleted_file_is_restored_with_what_a_peer_holds(call: Browser) -> Non
     assert call.read("/a") == b"precious"
 
 
-def test_a_fetch_waits_for_the_peer_too(call: Browser, helper: Helper) -> None:
+def test_a_fetch_waits_for_the_peer_too(call: Browser, helper: FakeChunkFetcher) -> None:
     reply = call("POST", "/files/fetch", json={"paths": ["/a"]})
     assert reply.json()["/a"]["content"] == "precious"
     assert helper.asked == [{NAME}]
 
 
 def test_diff_repairs_a_damaged_chunk_list_from_a_peer(
-    call: Browser, helper: Helper, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    call: Browser, helper: FakeChunkFetcher, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     repository = call.repository
     call("PUT", "/files/large", content=random.Random(1).randbytes(12 << 20))
