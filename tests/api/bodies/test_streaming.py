@@ -60,7 +60,7 @@ def call(start: Start, tmp_path: Path, helper: FakeChunkFetcher) -> Browser:
     return call
 
 
-def ask(call: Browser, manner: str = "") -> tuple[list[bytes], list[bytes]]:
+def request_chunk(call: Browser, manner: str = "") -> tuple[list[bytes], list[bytes]]:
     """Request the chunk as a peer and return (chunks, missing)."""
     headers = {"Accept": FRAMES_TYPE, "Content-Type": IDS_TYPE, CHUNKS_HEADER: manner}
     token = call.here.mint(scope=SYNC_SCOPE)
@@ -98,17 +98,17 @@ def test_ineffective_repair_is_not_retried_within_a_request(call: Browser, helpe
 
 
 def test_checked_request_returns_a_repaired_chunk(call: Browser, helper: FakeChunkFetcher) -> None:
-    assert ask(call)[0] == [b"precioux"]
-    assert ask(call, "checked") == ([b"precious"], [])
+    assert request_chunk(call)[0] == [b"precioux"]
+    assert request_chunk(call, "checked") == ([b"precious"], [])
     assert helper.asked == [{NAME}]
-    assert ask(call) == ([b"precious"], [])
+    assert request_chunk(call) == ([b"precious"], [])
 
 
 def test_held_only_request_starts_no_search_on_peers(call: Browser, helper: FakeChunkFetcher) -> None:
-    assert ask(call, "held") == ([], [NAME])
+    assert request_chunk(call, "held") == ([], [NAME])
     assert helper.asked == []
     # The chunk is now known to be lost, so an ordinary request starts a search.
-    assert ask(call) == ([b"precious"], [])
+    assert request_chunk(call) == ([b"precious"], [])
 
 
 def test_a_deleted_file_is_restored_with_what_a_peer_holds(call: Browser) -> None:
