@@ -199,7 +199,7 @@ def held(call: Browser) -> Browser:
     return call
 
 
-def ask(
+def request_chunk(
     call: Browser, wanted: bytes, *bases: bytes, token: str | None = None, **headers: str
 ) -> list[Chunk | Delta]:
     """Request a chunk, offering delta bases, and return the chunks or deltas received."""
@@ -214,24 +214,24 @@ def test_useful_base_yields_a_delta_unless_whole_chunks_are_requested(
     held: Browser,
 ) -> None:
     for token in (None, held.here.mint(scope=SYNC_SCOPE)):
-        [delta] = ask(held, NEW, OLD, token=token)
+        [delta] = request_chunk(held, NEW, OLD, token=token)
         assert (type(delta), len(delta.stored) < 100) == (Delta, True)
         assert [unpack(chunk) for chunk in apply_deltas(held.repository, [delta])] == [NEW]
     for bases in ((), (b"unknown",), (OLD[::-1],), (NEW,)):
-        [chunk] = ask(held, NEW, *bases)
+        [chunk] = request_chunk(held, NEW, *bases)
         assert (type(chunk), unpack(StoredChunk(*chunk))) == (Chunk, NEW)
     for headers in ({"Accept-Encoding": "identity"}, {"X-AeorSync-Chunks": "checked"}):
-        assert [type(one) for one in ask(held, NEW, OLD, **headers)] == [Chunk], headers
+        assert [type(one) for one in request_chunk(held, NEW, OLD, **headers)] == [Chunk], headers
 
 
 def test_unreadable_base_is_ignored(held: Browser) -> None:
     half = OLD[::-1][:9000] + b"edited" + OLD[::-1][9000:]
     put(held.repository, "/open/half", half)
     token = held.here.key(("/open/**", "-r--l---"))
-    assert [type(one) for one in ask(held, NEW, OLD, token=token)] == [Delta]
+    assert [type(one) for one in request_chunk(held, NEW, OLD, token=token)] == [Delta]
     for bases in ([OLD[::-1]], [OLD[::-1], OLD]):
-        assert [type(one) for one in ask(held, half, *bases, token=token)] == [Chunk]
-    assert ask(held, NEW[::-1], OLD, token=token) == [], "nor does such a chunk come as a delta"
+        assert [type(one) for one in request_chunk(held, half, *bases, token=token)] == [Chunk]
+    assert request_chunk(held, NEW[::-1], OLD, token=token) == [], "nor does such a chunk come as a delta"
 
 
 def test_many_chunks_that_are_elsewhere_do_not_hold_up_the_node(call: Browser) -> None:
