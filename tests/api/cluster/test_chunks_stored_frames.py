@@ -32,7 +32,7 @@ PLAIN += [b"%d" % number * 20_000 for number in range(10)]
 NAMES = [chunk_id(plain) for plain in PLAIN]
 
 
-class Giver:
+class ChunkServer:
     """An app that always sends the same chunks. Peers have the chunks in ``elsewhere``."""
 
     def __init__(self, repository: Repository, elsewhere: Collection[bytes] = ()) -> None:
@@ -65,7 +65,7 @@ def repository(tmp_path: Path) -> Iterator[Repository]:
     made.close()
 
 
-def fetched(giver: Giver, pause: float = 0) -> list[bytes]:
+def fetched(giver: ChunkServer, pause: float = 0) -> list[bytes]:
     """Return the verified plain bytes of each chunk. The response may be aborted."""
     found: list[Chunk] = []
     decoder = Decoder()
@@ -90,12 +90,12 @@ def fetched(giver: Giver, pause: float = 0) -> list[bytes]:
 
 @pytest.mark.parametrize("pause", [0, 0.002], ids=["fast", "slow"])
 def test_all_chunks_come_in_the_order_asked(repository: Repository, pause: float) -> None:
-    assert fetched(Giver(repository), pause) == PLAIN
+    assert fetched(ChunkServer(repository), pause) == PLAIN
 
 
 def test_chunks_are_sent_even_if_no_thread_can_write_to_the_socket(repository: Repository) -> None:
     with patch.object(ResponseSender, "_may_write_from_thread", return_value=False):
-        assert fetched(Giver(repository)) == PLAIN
+        assert fetched(ChunkServer(repository)) == PLAIN
 
 
 def test_failed_sendfile_falls_back_to_reading_the_chunk(repository: Repository) -> None:
@@ -111,7 +111,7 @@ def test_failed_sendfile_falls_back_to_reading_the_chunk(repository: Repository)
         return send(out, file, at, min(size, 1000))
 
     with patch.object(os, "sendfile", faulty):
-        assert fetched(Giver(repository)) == PLAIN
+        assert fetched(ChunkServer(repository)) == PLAIN
     assert calls > len(PLAIN)
 
 
@@ -119,7 +119,7 @@ def test_failed_sendfile_falls_back_to_reading_the_chunk(repository: Repository)
 def test_chunk_lost_while_sending_comes_from_a_peer_or_aborts_the_response(
     repository: Repository, *, is_known: bool
 ) -> None:
-    giver = Giver(repository, [PLAIN[50]] if is_known else ())
+    giver = ChunkServer(repository, [PLAIN[50]] if is_known else ())
     ranges = repository.store.ranges
 
     def late(names: Collection[bytes]) -> object:
@@ -137,5 +137,5 @@ def test_chunk_lost_while_sending_comes_from_a_peer_or_aborts_the_response(
 
 
 def test_direct_sending_is_declined_if_a_chunk_is_in_no_pack_file(repository: Repository) -> None:
-    node: Any = Giver(repository)
+    node: Any = ChunkServer(repository)
     assert chunks.stored_chunks_response(node, [*NAMES, b"x" * 32]) is None
