@@ -65,7 +65,7 @@ def repository(tmp_path: Path) -> Iterator[Repository]:
     made.close()
 
 
-def fetched(giver: ChunkServer, pause: float = 0) -> list[bytes]:
+def fetch_verified_chunks(giver: ChunkServer, pause: float = 0) -> list[bytes]:
     """Return the verified plain bytes of each chunk. The response may be aborted."""
     found: list[Chunk] = []
     decoder = Decoder()
@@ -90,12 +90,12 @@ def fetched(giver: ChunkServer, pause: float = 0) -> list[bytes]:
 
 @pytest.mark.parametrize("pause", [0, 0.002], ids=["fast", "slow"])
 def test_all_chunks_come_in_the_order_asked(repository: Repository, pause: float) -> None:
-    assert fetched(ChunkServer(repository), pause) == PLAIN
+    assert fetch_verified_chunks(ChunkServer(repository), pause) == PLAIN
 
 
 def test_chunks_are_sent_even_if_no_thread_can_write_to_the_socket(repository: Repository) -> None:
     with patch.object(ResponseSender, "_may_write_from_thread", return_value=False):
-        assert fetched(ChunkServer(repository)) == PLAIN
+        assert fetch_verified_chunks(ChunkServer(repository)) == PLAIN
 
 
 def test_failed_sendfile_falls_back_to_reading_the_chunk(repository: Repository) -> None:
@@ -111,7 +111,7 @@ def test_failed_sendfile_falls_back_to_reading_the_chunk(repository: Repository)
         return send(out, file, at, min(size, 1000))
 
     with patch.object(os, "sendfile", faulty):
-        assert fetched(ChunkServer(repository)) == PLAIN
+        assert fetch_verified_chunks(ChunkServer(repository)) == PLAIN
     assert calls > len(PLAIN)
 
 
@@ -131,7 +131,7 @@ def test_chunk_lost_while_sending_comes_from_a_peer_or_aborts_the_response(
         patch.object(repository.store, "ranges", late),
         patch.object(ResponseSender, "_may_write_from_thread", return_value=False),
     ):
-        found = fetched(giver)
+        found = fetch_verified_chunks(giver)
     assert found == PLAIN[: len(PLAIN) if is_known else min(len(found), 50)]
     assert (NAMES[50] in repository.missing_chunks(NAMES)) is not is_known
 
