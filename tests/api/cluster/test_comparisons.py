@@ -22,7 +22,7 @@ from tests.support.repositories import put, put_many
 IDS = {"Content-Type": IDS_TYPE}
 
 
-def ask(call: Browser, *ids: str) -> dict[str, Any]:
+def request_tree_nodes(call: Browser, *ids: str) -> dict[str, Any]:
     return call.json("POST", "/sync/nodes", json={"ids": ids, "include_system": True})
 
 
@@ -31,9 +31,9 @@ def test_response_has_the_roots_the_requested_nodes_and_the_missing_ids(call: Br
     call("DELETE", "/files/gone")
     head = call.repository.head
     roots = {"root_hash": head.root.hex(), "graves_hash": head.graves.hex(), "seq": head.seq}
-    assert ask(call) == {**roots, "node_id": head.node, "nodes": [], "missing": [], "more": False}
+    assert request_tree_nodes(call) == {**roots, "node_id": head.node, "nodes": [], "missing": [], "more": False}
     assert head.graves != EMPTY_ROOT
-    told = ask(call, head.root.hex(), "ab" * 32)
+    told = request_tree_nodes(call, head.root.hex(), "ab" * 32)
     [node] = told["nodes"]
     body = base64.b64decode(node["data"])
     assert node["hash"] == head.root.hex() == node_id(body).hex()
@@ -67,13 +67,13 @@ def test_bad_requests_are_refused(common: Browser) -> None:
 
 def test_reported_tree_stays_readable_after_later_writes(call: Browser) -> None:
     put_many(call.repository, [f"/f{at}" for at in range(200)])
-    told = ask(call)["root_hash"]
+    told = request_tree_nodes(call)["root_hash"]
     for at in range(3):
         put(call.repository, f"/f{at}", b"y")
-    [node] = ask(call, told)["nodes"]
+    [node] = request_tree_nodes(call, told)["nodes"]
     root = decode_node(base64.b64decode(node["data"]))
     below = [child_id(ref).hex() for ref in root.values] if root.level else []
-    assert ask(call, *below)["missing"] == []
+    assert request_tree_nodes(call, *below)["missing"] == []
 
 
 def test_pinned_trees_are_limited_in_number_and_expire(
