@@ -39,7 +39,7 @@ def diff(call: Browser, token: str | None = None, **body: Any) -> dict[str, Any]
     return reply.json()
 
 
-def in_frames(
+def framed_diff(
     call: Browser, token: str | None = None, **body: Any
 ) -> tuple[DiffHeader, list[KeyedEntry], DiffEnd]:
     reply = call("POST", "/sync/diff", json=body, token=token, headers=FRAMES)
@@ -48,7 +48,7 @@ def in_frames(
 
 
 def keys(call: Browser, token: str | None = None, **body: Any) -> list[bytes]:
-    return [key for key, _ in in_frames(call, token, **body)[1]]
+    return [key for key, _ in framed_diff(call, token, **body)[1]]
 
 
 # In JSON
@@ -234,20 +234,20 @@ def test_frames_identify_the_node_and_carry_the_next_cursor(call: Browser) -> No
     put_many(call.repository, ["/a", "/gone"])
     call("DELETE", "/files/gone")
     peer = call.here.mint(scope=SYNC_SCOPE)
-    header, items, end = in_frames(call, peer, cursor=None)
+    header, items, end = framed_diff(call, peer, cursor=None)
     assert (header.node_id, header.database) == (7, call.repository.database_id)
     assert header.deltas is True
     assert header.root_hash == end.root_hash == call.repository.head.root.hex()
     assert ([key for key, _ in items], end.more) == ([b"a", b"gone"], False)
     assert decode_entry(items[1][1]).versions[0].deleted
-    assert in_frames(call, peer, cursor=end.cursor)[1:] == ([], end)
+    assert framed_diff(call, peer, cursor=end.cursor)[1:] == ([], end)
 
 
 def test_caller_with_identical_trees_skips_the_full_listing(call: Browser) -> None:
     put_many(call.repository, ["/a", "/gone"])
     call("DELETE", "/files/gone")
     root, graves = call.repository.head.root.hex(), call.repository.head.graves.hex()
-    _, items, end = in_frames(call, current_root_hash=root, current_graves_hash=graves)
+    _, items, end = framed_diff(call, current_root_hash=root, current_graves_hash=graves)
     assert items == []
     assert keys(call, current_root_hash=root, current_graves_hash=root) == [b"a", b"gone"]
     assert keys(call, current_root_hash=root) == [b"a", b"gone"]
@@ -257,7 +257,7 @@ def test_caller_with_identical_trees_skips_the_full_listing(call: Browser) -> No
 
 def test_what_came_from_the_asking_node_is_left_out(call: Browser) -> None:
     peer = call.here.mint(scope=SYNC_SCOPE)
-    cursor = in_frames(call, peer)[2].cursor
+    cursor = framed_diff(call, peer)[2].cursor
     with closing(memory_repository(5)) as source:
         put(source, "/x", b"1")
         pull(call.repository, source)
@@ -269,13 +269,13 @@ def test_what_came_from_the_asking_node_is_left_out(call: Browser) -> None:
 def test_knowledge_is_sent_only_on_request_to_an_unfiltered_caught_up_peer(call: Browser) -> None:
     put_many(call.repository, ["/a", "/b", "/c"])
     peer = call.here.mint(scope=SYNC_SCOPE)
-    known = in_frames(call, peer, knowledge=True)[2].knowledge
+    known = framed_diff(call, peer, knowledge=True)[2].knowledge
     assert dict(known) == call.repository.known_versions() != {}
-    assert in_frames(call, peer, knowledge=False)[2].knowledge is None
-    assert in_frames(call, peer, knowledge=True, paths=["/a"])[2].knowledge is None
-    assert in_frames(call, knowledge=True)[2].knowledge is None
+    assert framed_diff(call, peer, knowledge=False)[2].knowledge is None
+    assert framed_diff(call, peer, knowledge=True, paths=["/a"])[2].knowledge is None
+    assert framed_diff(call, knowledge=True)[2].knowledge is None
     with patch("aeorsync.cluster.feed.PAGE_ITEMS", 2):
-        assert in_frames(call, peer, knowledge=True)[2].knowledge is None
+        assert framed_diff(call, peer, knowledge=True)[2].knowledge is None
 
 
 def test_up_to_date_peer_receives_a_single_end_frame(call: Browser) -> None:
@@ -286,7 +286,7 @@ def test_up_to_date_peer_receives_a_single_end_frame(call: Browser) -> None:
 
     put(call.repository, "/a", b"a")
     peer = call.here.mint(scope=SYNC_SCOPE)
-    end = in_frames(call, peer, node_id=3, knowledge=True)[2]
+    end = framed_diff(call, peer, node_id=3, knowledge=True)[2]
     text = state_digest(end.root_hash, end.knowledge).text
     [word] = page(text, peer)
     same = msgspec.msgpack.decode(word.payload, type=UnchangedReply)
@@ -297,6 +297,6 @@ def test_up_to_date_peer_receives_a_single_end_frame(call: Browser) -> None:
         assert len(page(text, peer, **body)) > 1, body
     call.repository.add_knowledge({77 << 32: 5})
     assert len(page(text, peer)) > 1
-    end = in_frames(call, peer, node_id=3, knowledge=True)[2]
+    end = framed_diff(call, peer, node_id=3, knowledge=True)[2]
     put(call.repository, "/b", b"b")
     assert len(page(state_digest(end.root_hash, end.knowledge).text, peer)) > 2
