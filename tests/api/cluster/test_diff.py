@@ -141,7 +141,7 @@ def test_invalid_node_id_is_rejected(common: Browser, node_id: str) -> None:
     assert reply.status_code == 400
 
 
-def keep_a_secret(call: Browser) -> None:
+def write_system_file(call: Browser) -> None:
     put(call.repository, "/a", b"1")
     path = parse("/.aeordb-system/k", allow_system=True)
     state = operations.FileState(call.repository.store_bytes(b"secret"), "text/plain")
@@ -149,7 +149,7 @@ def keep_a_secret(call: Browser) -> None:
 
 
 def test_system_namespace_is_sent_to_peers_and_to_root_on_request(call: Browser) -> None:
-    keep_a_secret(call)
+    write_system_file(call)
     for scope, body, sees in (
         (SYNC_SCOPE, {}, True),
         (SYNC_SCOPE, {"paths": ["/a"]}, True),
@@ -167,7 +167,7 @@ def test_system_namespace_is_sent_to_peers_and_to_root_on_request(call: Browser)
 def test_aeordb_peer_receives_no_system_config_permission_or_log_paths(
     call: Browser,
 ) -> None:
-    keep_a_secret(call)
+    write_system_file(call)
     put_many(call.repository, ["/.aeordb-config/cors.json", "/.aeordb-permissions"])
     put(call.repository, "/.aeordb-logs/old/x", b"x")
     as_aeordb = {"current_root_hash": "ab" * 32, "node_id": 2**64 - 1, "virtual_time": 5}
