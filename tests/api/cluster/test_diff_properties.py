@@ -31,7 +31,7 @@ histories = st.lists(operations | turns, max_size=40)
 small = st.integers(1, 3)
 
 
-def read_along(
+def read_during_writes(
     history: list[Operation | str], repository: Repository, new: Callable[[], Any]
 ) -> list[Any]:
     """Interleave readers with a history of writes, then let all readers catch up."""
@@ -61,7 +61,7 @@ def test_json_pages_lead_every_reader_to_the_tree(
 ) -> None:
     repository, sieve = memory_repository(), ReaderFilter(shows_system=system)
     with patch.object(limits, "MAX_PAGE", page), patch.object(feed, "MAX_ROWS_PER_PAGE", scan):
-        for reader in read_along(history, repository, lambda: JsonReader(repository, sieve)):
+        for reader in read_during_writes(history, repository, lambda: JsonReader(repository, sieve)):
             assert reader.tree == Tree.from_repository(repository, system=system)
             assert reader.token == repository.head.root.hex()
     repository.close()
@@ -76,7 +76,7 @@ def test_frames_deliver_every_key_despite_concurrent_writes(
         closing(memory_repository()) as repository,
         patch.multiple(feed, PAGE_ITEMS=page, MAX_ROWS_PER_PAGE=scan),
     ):
-        for reader in read_along(history, repository, lambda: FrameReader(repository)):
+        for reader in read_during_writes(history, repository, lambda: FrameReader(repository)):
             assert reader.entries == everything(repository)
             told = len(reader.told)
             reader.catch_up()
