@@ -23,7 +23,7 @@ def call(call: Browser) -> Browser:
     return call
 
 
-def ask(call: Browser, fields: dict[str, str], path: str = "/sync/diff") -> httpx.Response:
+def call_as_node(call: Browser, fields: dict[str, str], path: str = "/sync/diff") -> httpx.Response:
     """Call as node 42, unless the fields say otherwise."""
     headers = {"Accept": FRAMES_TYPE, FROM_HEADER: "42", **fields}
     body = {} if path == "/sync/diff" else {"t0": 1, "node_id": 42}
@@ -34,34 +34,34 @@ def test_diff_registers_the_caller_as_a_member_and_refuses_a_removed_node(
     call: Browser,
 ) -> None:
     roster = call.here.node.member.roster
-    _, items, _ = read_frames(ask(call, {}).content)
+    _, items, _ = read_frames(call_as_node(call, {}).content)
     assert any(key.endswith(b"members\x0042.json") for key, _ in items)
     assert call.run(roster.members()).keys() == {42, 7}
     call.run(roster.remove(42))
     for path in ("/sync/diff", "/sync/clock", "/sync/wake"):
-        refused = ask(call, {}, path)
+        refused = call_as_node(call, {}, path)
         assert (refused.status_code, refused.json()["code"]) == (403, "REMOVED"), path
-    assert ask(call, {FROM_HEADER: "43"}).status_code == 200
+    assert call_as_node(call, {FROM_HEADER: "43"}).status_code == 200
 
 
 def test_a_node_whose_certificate_was_revoked_is_refused_until_it_has_a_new_key(
     call: Browser,
 ) -> None:
     old, new = (format_serial(int(Serial(42, made, made))) for made in (100, 200))
-    assert ask(call, {CERTIFICATE_HEADER: old}).status_code == 200
+    assert call_as_node(call, {CERTIFICATE_HEADER: old}).status_code == 200
     call.here.node.member.roster.revocations.add([parse_serial(old)])
-    for refused in (ask(call, {CERTIFICATE_HEADER: old}), ask(call, {})):
+    for refused in (call_as_node(call, {CERTIFICATE_HEADER: old}), call_as_node(call, {})):
         assert (refused.status_code, refused.json()["code"]) == (403, "REVOKED")
-    assert ask(call, {CERTIFICATE_HEADER: new}).status_code == ask(call, {}).status_code == 200
-    assert ask(call, {CERTIFICATE_HEADER: "x"}).status_code == 400
+    assert call_as_node(call, {CERTIFICATE_HEADER: new}).status_code == call_as_node(call, {}).status_code == 200
+    assert call_as_node(call, {CERTIFICATE_HEADER: "x"}).status_code == 400
 
 
 def test_clone_of_a_running_node_is_refused(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("aeorsync.cluster.members.roster.LATE_REQUEST_GRACE_S", -1.0)
-    replies = [ask(call, {RUN_HEADER: run}) for run in ("a1", "b2", "a1", "b2", "a1")]
+    replies = [call_as_node(call, {RUN_HEADER: run}) for run in ("a1", "b2", "a1", "b2", "a1")]
     assert [reply.status_code for reply in replies] == [200, 200, 200, 403, 200]
     assert replies[3].json()["code"] == "TWIN"
     for broken in ("", "x", "-1", "A1", "1" * 17, "0x1"):
-        assert ask(call, {RUN_HEADER: broken}).status_code == 400, broken
+        assert call_as_node(call, {RUN_HEADER: broken}).status_code == 400, broken
