@@ -30,7 +30,7 @@ def policies(call: Browser, field: str = "path") -> list[Any]:
     return [one[field] for one in call.json("GET", "/sync/policies")["items"]]
 
 
-def say(call: Browser, path: str, **body: Any) -> dict[str, Any]:
+def set_policy(call: Browser, path: str, **body: Any) -> dict[str, Any]:
     return call.json("PUT", "/sync/policies", json={"path": path, **body})
 
 
@@ -38,10 +38,10 @@ def test_a_policy_is_made_changed_and_removed(call: Browser) -> None:
     unsaid = dict.fromkeys(("consistency", "conflicts", "copies", "zones", "keep_versions"))
     writers = {"writers": [7, 8], "writer_names": ["desk", "nas"]}
     said = {"path": "/photos/**", **writers, "warnings": []}
-    assert say(call, "/photos", writers=["nas", 7]) == unsaid | said
-    made = say(call, "photos/**", consistency=2, conflicts="global_lww")
+    assert set_policy(call, "/photos", writers=["nas", 7]) == unsaid | said
+    made = set_policy(call, "photos/**", consistency=2, conflicts="global_lww")
     assert (made["consistency"], made["conflicts"], made["writers"]) == ("2", "newest", [7, 8])
-    assert say(call, "/photos/", writers=None) == {**made, "writers": None, "writer_names": None}
+    assert set_policy(call, "/photos/", writers=None) == {**made, "writers": None, "writer_names": None}
     assert policies(call) == ["/photos/**"]
     removed = call.json("DELETE", "/sync/policies?path=/photos")
     assert removed == {"removed": True, "path": "/photos/**"}
@@ -70,25 +70,25 @@ def test_invalid_policy_changes_nothing(call: Browser) -> None:
 def test_no_writers_mean_all_nodes_and_writers_nested_too_deeply_are_refused(
     call: Browser,
 ) -> None:
-    assert say(call, "/", writers=[])["writers"] == []
+    assert set_policy(call, "/", writers=[])["writers"] == []
     for path, writers in (("/a", ["nas"]), ("/a/a", []), ("/a/a/a", ["nas"])):
-        say(call, path, writers=writers)
+        set_policy(call, path, writers=writers)
     assert call.status("PUT", "/sync/policies", json={"path": "/a/a/a/a", "writers": []}) == 400
     assert len(policies(call)) == 4
 
 
 def test_placement_policy_warns_about_a_single_copy_or_an_unknown_zone(call: Browser) -> None:
-    made = say(call, "/films", copies=2, zones=["attic"])
+    made = set_policy(call, "/films", copies=2, zones=["attic"])
     assert (made["copies"], made["zones"], made["warnings"]) == (2, ["attic"], [])
-    assert "on one node only" in say(call, "/films", copies="1")["warnings"][0]
+    assert "on one node only" in set_policy(call, "/films", copies="1")["warnings"][0]
     assert policies(call, "warnings") != [[]]
-    made = say(call, "/films", copies="all", zones=["attic", "cellar"])
+    made = set_policy(call, "/films", copies="all", zones=["attic", "cellar"])
     assert (made["copies"], ["cellar" in one for one in made["warnings"]]) == ("all", [True])
-    made = say(call, "/films", copies=None, zones=None)
+    made = set_policy(call, "/films", copies=None, zones=None)
     assert (made["copies"], made["zones"], made["warnings"]) == (None, None, [])
 
 
 def test_removed_writer_is_distinguished_from_a_new_node_of_the_same_name(call: Browser) -> None:
     call.repository.policies.update("/old", {"writers": (GONE,)}).result()
-    assert say(call, "/new", writers=["nas"])["writers"] == [8]
+    assert set_policy(call, "/new", writers=["nas"])["writers"] == [8]
     assert policies(call, "writer_names") == [["nas"], ["nas (removed)"]]
