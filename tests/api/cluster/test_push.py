@@ -72,7 +72,7 @@ def offer(node: Browser, *frames: bytes, **fields: object) -> httpx.Response:
     return node("POST", "/sync/offer", content=header(**fields) + b"".join(frames) + END)
 
 
-def bring(node: Browser, *frames: bytes, **fields: object) -> httpx.Response:
+def push_chunks(node: Browser, *frames: bytes, **fields: object) -> httpx.Response:
     return node("POST", "/sync/offer/chunks", content=header(**fields) + b"".join(frames) + END)
 
 
@@ -87,7 +87,7 @@ def test_a_page_is_applied_once_its_chunks_are_here(node: Browser) -> None:
     reply = offer(node, BOTH).json()
     assert (set(reply["lacking"]), reply["applied"]) == ({*hex_ids(b"one", b"two")}, 0)
     assert files(node.repository) == {}
-    assert bring(node, chunk(b"one"), chunk(b"two")).json() == {"stored": 2, "refused": []}
+    assert push_chunks(node, chunk(b"one"), chunk(b"two")).json() == {"stored": 2, "refused": []}
     reply = offer(node, BOTH).json()
     assert (reply["lacking"], reply["applied"], reply["problems"]) == ([], 2, [])
     assert files(node.repository) == {"/a": b"one", "/b": b"two"}
@@ -116,7 +116,7 @@ BAD: dict[str, KeyedEntry] = {
 def test_invalid_entry_is_rejected_and_the_rest_is_applied(node: Browser, lie: str) -> None:
     page = entries(item(b"a", b"one"), BAD[lie], item(b"b", b"one"))
     offer(node, page)
-    bring(node, chunk(b"one"))
+    push_chunks(node, chunk(b"one"))
     reply = offer(node, page).json()
     assert (reply["applied"], reply["problem_count"]) == (2, 1)
     assert reply["problems"][0]["text"]
@@ -127,7 +127,7 @@ def test_corrupt_or_missing_chunk_rejects_only_the_affected_file(
     node: Browser,
 ) -> None:
     offer(node, BOTH)
-    reply = bring(node, chunk(b"lie", chunk_id(b"one")), chunk(b"two")).json()
+    reply = push_chunks(node, chunk(b"lie", chunk_id(b"one")), chunk(b"two")).json()
     assert reply == {"stored": 1, "refused": hex_ids(b"one")}
     assert (holds(node, b"one"), holds(node, b"lie"), holds(node, b"two")) == (False, False, True)
     reply = offer(node, BOTH, encode(Frame.MISSING, chunk_id(b"one"))).json()
@@ -140,18 +140,18 @@ def test_unrequested_or_duplicate_chunk_is_rejected(
 ) -> None:
     offer(node, ONE)
     for sender, text in ((78, b"one"), (SENDER, b"three")):
-        reply = bring(node, chunk(text), node_id=sender)
+        reply = push_chunks(node, chunk(text), node_id=sender)
         assert (status_and_code(reply), holds(node, text)) == ((409, "STALE"), False)
     offer(node, ONE)
-    assert bring(node, chunk(b"one"), chunk(b"one")).status_code == 400
+    assert push_chunks(node, chunk(b"one"), chunk(b"one")).status_code == 400
 
 
 def test_pending_senders_and_page_size_are_limited(node: Browser) -> None:
     with patch.object(limits, "MAX_PUSHING_PEERS", 2):
         for sender in (1, 2, 3):
             offer(node, ONE, node_id=sender)
-        assert bring(node, chunk(b"one"), node_id=1).status_code == 409
-        assert bring(node, chunk(b"one"), node_id=2).status_code == 200
+        assert push_chunks(node, chunk(b"one"), node_id=1).status_code == 409
+        assert push_chunks(node, chunk(b"one"), node_id=2).status_code == 200
     with patch.object(limits, "MAX_PAGE_BYTES", 1000):
         assert offer(node, *[entries()] * 8).status_code == 413
 
