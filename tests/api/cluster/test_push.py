@@ -76,7 +76,7 @@ def push_chunks(node: Browser, *frames: bytes, **fields: object) -> httpx.Respon
     return node("POST", "/sync/offer/chunks", content=header(**fields) + b"".join(frames) + END)
 
 
-def holds(node: Browser, text: bytes) -> bool:
+def has_chunk(node: Browser, text: bytes) -> bool:
     return not node.repository.missing_chunks([chunk_id(text)])
 
 
@@ -129,7 +129,7 @@ def test_corrupt_or_missing_chunk_rejects_only_the_affected_file(
     offer(node, BOTH)
     reply = push_chunks(node, chunk(b"lie", chunk_id(b"one")), chunk(b"two")).json()
     assert reply == {"stored": 1, "refused": hex_ids(b"one")}
-    assert (holds(node, b"one"), holds(node, b"lie"), holds(node, b"two")) == (False, False, True)
+    assert (has_chunk(node, b"one"), has_chunk(node, b"lie"), has_chunk(node, b"two")) == (False, False, True)
     reply = offer(node, BOTH, encode(Frame.MISSING, chunk_id(b"one"))).json()
     assert (reply["applied"], reply["problem_count"]) == (1, 1)
     assert files(node.repository) == {"/b": b"two"}
@@ -141,7 +141,7 @@ def test_unrequested_or_duplicate_chunk_is_rejected(
     offer(node, ONE)
     for sender, text in ((78, b"one"), (SENDER, b"three")):
         reply = push_chunks(node, chunk(text), node_id=sender)
-        assert (status_and_code(reply), holds(node, text)) == ((409, "STALE"), False)
+        assert (status_and_code(reply), has_chunk(node, text)) == ((409, "STALE"), False)
     offer(node, ONE)
     assert push_chunks(node, chunk(b"one"), chunk(b"one")).status_code == 400
 
