@@ -21,7 +21,7 @@ def write(call: Browser, path: str, text: str, **headers: str) -> dict[str, Any]
     return {"version": file["version"], "etag": file["etag"]}
 
 
-def ask(call: Browser, token: str | None = None, **versions: dict[str, Any]) -> Any:
+def query_seen(call: Browser, token: str | None = None, **versions: dict[str, Any]) -> Any:
     body = {"versions": {f"/{name}": one for name, one in versions.items()}}
     return call.json("POST", "/sync/seen", json=body, token=token)
 
@@ -30,12 +30,12 @@ def test_version_is_current_until_replaced_or_deleted_even_in_a_conflict(
     call: Browser,
 ) -> None:
     a, b = write(call, "/a", "1"), write(call, "/b", "1")
-    assert ask(call, a=a, b=b) == {"stands": ["/a", "/b"], "past": []}
+    assert query_seen(call, a=a, b=b) == {"stands": ["/a", "/b"], "past": []}
     second = write(call, "/a", "2")
     call.json("DELETE", "/files/b")
-    assert ask(call, a=a, b=b) == {"stands": [], "past": ["/a", "/b"]}
+    assert query_seen(call, a=a, b=b) == {"stands": [], "past": ["/a", "/b"]}
     write(call, "/a", "3", **{"X-AeorSync-Base": a["etag"]})
-    assert (ask(call, a=second)["stands"], ask(call, a=a)["past"]) == (["/a"], ["/a"])
+    assert (query_seen(call, a=second)["stands"], query_seen(call, a=a)["past"]) == (["/a"], ["/a"])
 
 
 def test_forged_versions_are_unseen_and_hidden_paths_are_reported_as_hidden(
@@ -43,14 +43,14 @@ def test_forged_versions_are_unseen_and_hidden_paths_are_reported_as_hidden(
 ) -> None:
     a, b = write(call, "/a", "1"), write(call, "/b", "1")
     nothing = {"stands": [], "past": []}
-    assert ask(call, b=a) == nothing
+    assert query_seen(call, b=a) == nothing
     incarnation, _, number = a["version"].partition("-")
     following = f"{incarnation}-{int(number, 16) + 1:x}"
     for version in (following, f"0{a['version']}", "", "-", "x-y", "1-1"):
-        assert ask(call, a={**a, "version": version}) == nothing, version
+        assert query_seen(call, a={**a, "version": version}) == nothing, version
     for etag in ("", '"x"', "*", a["etag"][:-3] + 'A"'):
-        assert ask(call, a={**a, "etag": etag}) == nothing, etag
-    told = ask(call, call.here.key(("/a", "-r--l---")), a=a, b=b, none=b)
+        assert query_seen(call, a={**a, "etag": etag}) == nothing, etag
+    told = query_seen(call, call.here.key(("/a", "-r--l---")), a=a, b=b, none=b)
     assert told == {"stands": ["/a"], "past": [], "hidden": ["/b", "/none"]}
 
 
@@ -112,7 +112,7 @@ def test_a_deletion_in_a_batch_is_confirmed_by_its_header(
     headers = {"X-AeorSync-Confirmed": "true"}
     call.json("POST", "/files/batch", json={"changes": changes}, headers=headers)
     call.json("DELETE", "/files/c")
-    assert ask(call, **held)["confirmed"] == ["/d/a", "/d/e/b", "/d/z", "/top"]
+    assert query_seen(call, **held)["confirmed"] == ["/d/a", "/d/e/b", "/d/z", "/top"]
 
 
 def test_later_confirmation_skips_live_and_hidden_files(
@@ -125,4 +125,4 @@ def test_later_confirmation_skips_live_and_hidden_files(
     body = {"versions": {f"/{name}": one for name, one in held.items()}, "confirm": True}
     reply = call.json("POST", "/sync/deletions", json=body, token=token)
     call.json("DELETE", "/files/live")
-    assert (list(reply["deleted_at"]), ask(call, **held)["confirmed"]) == (["/gone"], ["/gone"])
+    assert (list(reply["deleted_at"]), query_seen(call, **held)["confirmed"]) == (["/gone"], ["/gone"])
