@@ -15,7 +15,7 @@ from aeorsync.storage.changes import operations
 from aeorsync.storage.commit.replaced_versions import MAX_BASE_SIZE
 from aeorsync.storage.repository import Repository
 from tests.api.blob_calls import commit, commit_framed, commit_files, file_entry, hex_ids, upload
-from tests.api.conflicted import conflict, conflicts, settle, show
+from tests.api.conflicted import create_conflict, conflicts, settle, show
 from tests.api.conftest import Browser
 from tests.support.clock import FakeClock
 from tests.support.no_history import keep_no_versions
@@ -101,7 +101,7 @@ def test_ordinary_and_system_paths_are_not_listed_as_conflicts(
 
 
 def test_truncated_conflict_list_sets_more(call: Browser) -> None:
-    conflict(call, "/a", "/b", "/c")
+    create_conflict(call, "/a", "/b", "/c")
     with patch("aeorsync.wire.limits.MAX_PAGE", 2):
         told = call.json("GET", "/sync/conflicts")
     assert ([meta["path"] for meta in told["items"]], told["more"]) == (["/a", "/b"], True)
@@ -155,10 +155,10 @@ def test_resolution_replicates_to_all_nodes(call: Browser, other: Repository, ro
 
 def test_empty_resolution_or_dismissal_keeps_the_winner(call: Browser) -> None:
     for body in (b"", b" ", b"{}", b'{"pick": null}'):
-        conflict(call, path := f"/{len(body)}")
+        create_conflict(call, path := f"/{len(body)}")
         told = call.json("POST", f"/sync/conflicts{path}", content=body)
         assert (told["resolved"], told["pick"], call.read(path)) == (True, "winner", b"winner")
-    conflict(call)
+    create_conflict(call)
     told = call.json("POST", "/sync/dismiss/a")
     assert (told["dismissed"], told["path"], call.read("/a")) == (True, "/a", b"winner")
     assert call.status("GET", "/sync/conflicts/a") == call.status("POST", "/sync/dismiss/a") == 404
@@ -182,7 +182,7 @@ def test_a_deletion_is_a_side_that_may_be_picked(
 
 
 def test_resolution_with_a_stale_if_match_returns_412(call: Browser) -> None:
-    conflict(call)
+    create_conflict(call)
     before = show(call)["etag"]
     put(call.repository, "/a", b"third", base=())
     for tag, status, left in ((before, 412, ["/a"]), (show(call)["etag"], 200, [])):
@@ -192,7 +192,7 @@ def test_resolution_with_a_stale_if_match_returns_412(call: Browser) -> None:
 
 def test_invalid_resolution_request_changes_nothing(call: Browser) -> None:
     put(call.repository, "/taken", b"taken")
-    conflict(call)
+    create_conflict(call)
     root, winner = call.repository.head.root, show(call)["versions"][0]["id"]
     for url, body, status in (
         ("conflicts/a", {"pick": "both"}, 400),
@@ -236,7 +236,7 @@ def test_invalid_resolution_request_changes_nothing(call: Browser) -> None:
 def test_keep_both_saves_the_other_version_beside_the_path_idempotently(
     call: Browser, pick: str | None, texts: tuple[bytes, bytes]
 ) -> None:
-    conflict(call, "/d/a")
+    create_conflict(call, "/d/a")
     asked = {"json": {"keep_both": "b", "pick": pick}, "headers": {"Idempotency-Key": "once"}}
     told, again = (call.json("POST", "/sync/conflicts/d/a", **asked) for _ in range(2))
     [copy] = told["copies"]
@@ -249,7 +249,7 @@ def test_keep_both_saves_the_other_version_beside_the_path_idempotently(
 def test_empty_give_up_field_sent_to_guard_older_servers_is_ignored(
     call: Browser,
 ) -> None:
-    conflict(call)
+    create_conflict(call)
     settled = settle(call, keep_both="b", give_up="").json()
     assert settled["resolved"]
     assert settle(call, undo=settled["version"], give_up="").status_code == 200
@@ -259,7 +259,7 @@ def test_empty_give_up_field_sent_to_guard_older_servers_is_ignored(
 def test_keep_both_needs_permission_to_read_and_to_create_the_copy(
     call: Browser,
 ) -> None:
-    conflict(call, "/d/a")
+    create_conflict(call, "/d/a")
     blind = call.here.key(("/d/a", "c-u-----"), ("/d/**", "crudl---"))
     narrow = call.here.key(("/d/a", "-ru-----"))
     for token in (blind, narrow):
@@ -270,7 +270,7 @@ def test_keep_both_needs_permission_to_read_and_to_create_the_copy(
 
 
 def test_versions_are_discarded_one_by_one_until_the_conflict_is_resolved(call: Browser) -> None:
-    conflict(call, texts=[b"%d" % number for number in range(6)])
+    create_conflict(call, texts=[b"%d" % number for number in range(6)])
     for given in (2, 1, 3, 1, 1):
         versions = show(call)["versions"]
         told = settle(call, give_up=versions.pop(given)["id"]).json()
@@ -289,7 +289,7 @@ def resolved(items: list[dict[str, Any]]) -> list[tuple[str, bool]]:
 
 
 def test_batch_resolves_each_conflict_independently_by_path_or_prefix(call: Browser) -> None:
-    conflict(call, "/a", "/b", "/d/a.txt", "/d/e/b.txt", "/dd", "/e")
+    create_conflict(call, "/a", "/b", "/d/a.txt", "/d/e/b.txt", "/dd", "/e")
     put(call.repository, "/fine", b"1")
     items = settle(call, "", paths=["/a", "/b", "/fine", "/none"], pick="loser").json()["items"]
     assert resolved(items) == [("/a", True), ("/b", True), ("/fine", False), ("/none", False)]
@@ -307,7 +307,7 @@ def test_batch_resolves_each_conflict_independently_by_path_or_prefix(call: Brow
 
 
 def test_resolving_needs_update_permission_and_reveals_no_hidden_conflict(call: Browser) -> None:
-    conflict(call, "/open/a", "/readonly/b", "/hidden/c")
+    create_conflict(call, "/open/a", "/readonly/b", "/hidden/c")
     token = call.here.key(("/open/**", "crudl---"), ("/readonly/**", "-r--l---"))
     items = settle(call, "", token, prefix="/", pick="winner").json()["items"]
     assert resolved(items) == [("/open/a", True), ("/readonly/b", False)]
@@ -323,7 +323,7 @@ def test_resolving_needs_update_permission_and_reveals_no_hidden_conflict(call: 
 def test_resolution_is_undone_with_the_version_in_its_response(
     call: Browser, asked: dict[str, str]
 ) -> None:
-    conflict(call)
+    create_conflict(call)
     before = show(call)
     told = settle(call, undo=settle(call, **asked).json()["version"]).json()
     assert (told["resolved"], told["copies"], told["kept"]) == (False, [], [])
@@ -340,7 +340,7 @@ def test_resolution_is_undone_with_the_version_in_its_response(
 
 
 def test_undoing_a_manual_merge_keeps_the_merged_version_in_history(call: Browser) -> None:
-    conflict(call)
+    create_conflict(call)
     call("PUT", "/files/a", content=b"combined")
     settled = call.json("GET", "/versions/history/a")["history"][0]["version"]
     [kept] = settle(call, undo=settled).json()["kept"]
@@ -348,7 +348,7 @@ def test_undoing_a_manual_merge_keeps_the_merged_version_in_history(call: Browse
 
 
 def test_undo_needs_the_same_permission_as_resolving(call: Browser) -> None:
-    conflict(call, "/d/a")
+    create_conflict(call, "/d/a")
     settled = settle(call, "/d/a").json()["version"]
     denied = settle(call, "/d/a", call.here.key(("/d/**", "cr-dl---")), undo=settled)
     missing = settle(call, "/d/b", undo=settled)
@@ -361,7 +361,7 @@ def test_undo_needs_the_same_permission_as_resolving(call: Browser) -> None:
 def test_undo_invalidates_the_last_modified_date_of_the_resolution(
     call: Browser,
 ) -> None:
-    conflict(call)
+    create_conflict(call)
     call.here.wait(60_000)
     settled = settle(call, pick="loser").json()["version"]
     seen = call("HEAD", "/files/a").headers["last-modified"]
@@ -373,7 +373,7 @@ def test_undo_invalidates_the_last_modified_date_of_the_resolution(
 def test_batch_undo_is_per_path_and_never_overwrites_a_later_write(
     call: Browser,
 ) -> None:
-    conflict(call, "/a", "/b", "/c")
+    create_conflict(call, "/a", "/b", "/c")
     told = settle(call, "", pick="both", prefix="/").json()["items"]
     settled = {one["path"]: one["version"] for one in told} | {"/none": "1-1"}
     call("PUT", "/files/b", content=b"since")
@@ -402,7 +402,7 @@ def test_diff_has_exact_mtimes_and_no_base_without_a_conflict(call: Browser) -> 
 
 
 def test_diff_lists_losing_versions_with_their_chunks_and_etags(call: Browser) -> None:
-    conflict(call, texts=[b"first", b"second", b"third"])
+    create_conflict(call, texts=[b"first", b"second", b"third"])
     winner = only(call)
     second, first = winner["losers"]
     for told, text in ((winner, b"third"), (second, b"second"), (first, b"first")):
@@ -420,7 +420,7 @@ def test_diff_lists_losing_versions_with_their_chunks_and_etags(call: Browser) -
 
 
 def test_a_base_from_a_diff_edits_just_that_version(call: Browser) -> None:
-    conflict(call)
+    create_conflict(call)
     told = only(call)
     upload(call, b"edited", b"winner")
     edit, again = commit_files(
@@ -434,7 +434,7 @@ def test_a_base_from_a_diff_edits_just_that_version(call: Browser) -> None:
 
 
 def test_diff_reports_a_change_to_losing_versions_only(call: Browser) -> None:
-    conflict(call, texts=[b"first", b"second", b"third"])
+    create_conflict(call, texts=[b"first", b"second", b"third"])
     told, since = only(call), diff(call)["root_hash"]
     given = settle(call, give_up=told["losers"][1]["version"]).json()
     news = diff(call, since_root_hash=since)
@@ -486,7 +486,7 @@ def losers(call: Browser) -> list[int]:
 
 def test_conflicts_are_hidden_while_the_newest_policy_applies(call: Browser) -> None:
     say(call, "newest")
-    conflict(call, "/auto/a", "/b")
+    create_conflict(call, "/auto/a", "/b")
     assert (conflicts(call), losers(call)) == (["/b"], [0, 1])
     assert call.status("GET", "/sync/conflicts/auto/a") == 404
     assert settle(call, "/auto/a", pick="loser").status_code == 404
@@ -504,7 +504,7 @@ def test_conflicts_are_hidden_while_the_newest_policy_applies(call: Browser) -> 
 
 def test_version_that_lost_under_the_newest_policy_can_be_restored(call: Browser) -> None:
     say(call, "newest")
-    conflict(call, "/auto/a")
+    create_conflict(call, "/auto/a")
     [lost] = call.json("GET", "/versions/history/auto/a")["kept"]
     assert call.read(f"/auto/a?version={lost['version']}") == b"loser"
     call.json("POST", "/versions/restore/auto/a", json={"version": lost["version"]})
@@ -530,7 +530,7 @@ def test_key_cannot_resolve_a_conflict_with_a_folder_of_hidden_files(
 ) -> None:
     say(call, "newest")
     put(other, "/auto/both/hidden", b"theirs")
-    conflict(call, "/auto/both", "/auto/alone")
+    create_conflict(call, "/auto/both", "/auto/alone")
     exchange(call.repository, other)
     token = call.here.key(("/auto/both/hidden", "--------"), ("/auto/**", "crudl---"))
     for path in ("/auto/alone", "/auto/both"):

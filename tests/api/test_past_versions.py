@@ -7,7 +7,7 @@ import httpx
 import pytest
 
 from tests.api.blob_calls import commit, commit_framed, file_entry
-from tests.api.conflicted import conflict, settle, show
+from tests.api.conflicted import create_conflict, settle, show
 from tests.api.conftest import Browser
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import entry_at, memory_repository, pull, put
@@ -57,7 +57,7 @@ WAYS: dict[str, tuple[Callable[[Browser], httpx.Response], list[int] | None]] = 
 
 @pytest.mark.parametrize("way", WAYS)
 def test_discarded_version_is_in_the_history_and_can_be_restored(call: Browser, way: str) -> None:
-    conflict(call)
+    create_conflict(call)
     act, sizes = WAYS[way]
     told = act(call).raise_for_status().json()
     assert sizes is None or [one["size"] for one in told.get("items", [told])[0]["kept"]] == sizes
@@ -70,7 +70,7 @@ def test_discarded_version_is_in_the_history_and_can_be_restored(call: Browser, 
 
 
 def test_response_includes_the_restore_command(call: Browser) -> None:
-    conflict(call, "/with a blank")
+    create_conflict(call, "/with a blank")
     loser = show(call, "/with a blank")["versions"][1]["id"]
     [told] = settle(call, "/with a blank").json()["kept"]
     command = f"aeorsync restore '/with a blank' --version {loser}"
@@ -79,14 +79,14 @@ def test_response_includes_the_restore_command(call: Browser) -> None:
 
 def test_editing_one_side_of_a_conflict_discards_nothing(call: Browser) -> None:
     keep_no_versions(call.repository)
-    conflict(call)
+    create_conflict(call)
     for text in (b"once", b"twice"):
         edit_the_winner(call, text).raise_for_status()
     assert (len(show(call)["versions"]), kept(call)) == (2, {})
 
 
 def test_restore_is_idempotent_and_works_with_snapshots_disabled(call: Browser) -> None:
-    conflict(call)
+    create_conflict(call)
     [told] = settle(call).json()["kept"]
     call.json("PUT", "/system/lifecycle", json={"snapshot_writes_enabled": False})
     assert [restore(call, told["version"]).json()["changed"] for _ in range(2)] == [1, 0]
@@ -94,7 +94,7 @@ def test_restore_is_idempotent_and_works_with_snapshots_disabled(call: Browser) 
 
 
 def test_restoring_a_discarded_version_needs_write_permission(call: Browser) -> None:
-    conflict(call)
+    create_conflict(call)
     [told] = settle(call).json()["kept"]
     for rule, status, text in (
         (("/other/**", "crudl---"), 403, b"winner"),
@@ -108,7 +108,7 @@ def test_restoring_a_discarded_version_needs_write_permission(call: Browser) -> 
 def test_receiver_keeps_versions_discarded_by_an_older_node(
     call: Browser,
 ) -> None:
-    conflict(call)
+    create_conflict(call)
     with closing(memory_repository(2)) as older:
         pull(older, call.repository)
         put(older, "/a", b"merged")

@@ -10,7 +10,7 @@ import pytest
 from aeorsync.api.files import listing
 from aeorsync.core.auth.api_keys import read_rules
 from tests.api.asking import listed_paths, pages, snapshot
-from tests.api.conflicted import conflict
+from tests.api.conflicted import create_conflict
 from tests.api.conftest import Browser
 from tests.support.repositories import put_many
 
@@ -123,7 +123,7 @@ def test_trash_is_paginated(call: Browser) -> None:
 
 def test_conflicts_are_paginated(call: Browser) -> None:
     torn = [f"/d/{at}" for at in range(7)]
-    conflict(call, *torn)
+    create_conflict(call, *torn)
 
     def settle(page: int) -> None:
         call("POST", f"/sync/conflicts{torn[page]}")

@@ -1,12 +1,12 @@
 """Both sides of a conflict are in the history, and come back with a restore to their time."""
 
 from tests.api.asking import advance_clock
-from tests.api.conflicted import conflict, conflicts, settle
+from tests.api.conflicted import create_conflict, conflicts, settle
 from tests.api.conftest import Browser
 
 
 def test_history_lists_the_other_side_of_a_conflict_and_it_can_be_restored(call: Browser) -> None:
-    conflict(call)
+    create_conflict(call)
     [other] = call.json("GET", "/versions/history/a")["kept"]
     assert other["end"] == "in conflict"
     assert call.read(f"/a?version={other['version']}") == b"loser"
@@ -15,7 +15,7 @@ def test_history_lists_the_other_side_of_a_conflict_and_it_can_be_restored(call:
 
 
 def test_restore_to_the_time_of_a_conflict_brings_back_both_sides(call: Browser) -> None:
-    conflict(call)
+    create_conflict(call)
     then = advance_clock(call, 60)
     advance_clock(call, 60)
     settle(call, pick="winner").raise_for_status()

@@ -9,7 +9,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import SYSTEM
 from aeorsync.storage.snapshots.revisions import PastRevision
 from tests.api.asking import advance_clock, put_symlink, put, snapshot
-from tests.api.conflicted import conflict, show
+from tests.api.conflicted import create_conflict, show
 from tests.api.conftest import EACH_STORE, Browser
 from tests.storage.stores import lose
 from tests.support import repositories
@@ -271,7 +271,7 @@ def test_restore_recreates_parents_and_replaces_a_folder_but_no_parent_file(call
 
 
 def test_restore_brings_back_a_conflict(call: Browser) -> None:
-    conflict(call)
+    create_conflict(call)
     snapshot(call, "torn")
     call("POST", "/sync/dismiss/a")
     put(call, "/a", b"later")

@@ -14,7 +14,7 @@ from aeorsync.core.stored_responses import RETENTION_MS
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.wire.headers import RETRY_HEADER
 from tests.api.asking import status_and_code, put
-from tests.api.conflicted import conflict, conflicts
+from tests.api.conflicted import create_conflict, conflicts
 from tests.api.conftest import EACH_STORE, Browser
 from tests.support.repositories import files
 
@@ -256,11 +256,11 @@ def test_retried_copy_makes_only_the_remaining_copies(call: Browser, query: str)
 def test_retried_resolution_does_not_resolve_newer_conflicts(
     call: Browser, which: dict[str, object]
 ) -> None:
-    conflict(call, "/c/a", "/c/b")
+    create_conflict(call, "/c/a", "/c/b")
     body = {"pick": "loser", **which}
     first = again(call, "POST", "/sync/conflicts", json=body)
     assert [item["resolved"] for item in first.json()["items"]] == [True, True]
-    conflict(call, "/c/a", "/c/new")
+    create_conflict(call, "/c/a", "/c/new")
     assert again(call, "POST", "/sync/conflicts", json=body).content == first.content
     assert conflicts(call) == ["/c/a", "/c/new"]
     undo = {"undo": {"/c/b": first.json()["items"][1]["version"]}}
