@@ -16,7 +16,7 @@ def create_conflict(call: Browser, *paths: str, texts: Sequence[bytes] = (b"lose
             put(call.repository, path, text, base=())
 
 
-def conflicts(call: Browser) -> list[str]:
+def conflict_paths(call: Browser) -> list[str]:
     return [one["path"] for one in call.json("GET", "/sync/conflicts")["items"]]
 
 

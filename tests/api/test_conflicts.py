@@ -15,7 +15,7 @@ from aeorsync.storage.changes import operations
 from aeorsync.storage.commit.replaced_versions import MAX_BASE_SIZE
 from aeorsync.storage.repository import Repository
 from tests.api.blob_calls import commit, commit_framed, commit_files, file_entry, hex_ids, upload
-from tests.api.conflicted import create_conflict, conflicts, settle, show
+from tests.api.conflicted import create_conflict, conflict_paths, settle, show
 from tests.api.conftest import Browser
 from tests.support.clock import FakeClock
 from tests.support.no_history import keep_no_versions
@@ -148,7 +148,7 @@ def test_resolution_replicates_to_all_nodes(call: Browser, other: Repository, ro
         told = call.json("POST", f"/sync/{route}{path}", json={"pick": word})
         assert (told["resolved"], told["path"], told["pick"]) == (True, path, word)
     exchange(call.repository, other)
-    assert conflicts(call) == list(other.conflicts()) == []
+    assert conflict_paths(call) == list(other.conflicts()) == []
     assert files(call.repository) == files(other) == wanted
     assert call.repository.head.root == other.head.root
 
@@ -178,7 +178,7 @@ def test_a_deletion_is_a_side_that_may_be_picked(
     assert (meta["loser"]["hash"], meta["loser"]["size"]) == ("", 0)
     assert (meta["versions"][1]["deleted"], meta["versions"][1]["href"]) == (True, None)
     call.json("POST", "/sync/resolve/a", json={"pick": pick})
-    assert (call.read("/a"), conflicts(call)) == (left, [])
+    assert (call.read("/a"), conflict_paths(call)) == (left, [])
 
 
 def test_resolution_with_a_stale_if_match_returns_412(call: Browser) -> None:
@@ -187,7 +187,7 @@ def test_resolution_with_a_stale_if_match_returns_412(call: Browser) -> None:
     put(call.repository, "/a", b"third", base=())
     for tag, status, left in ((before, 412, ["/a"]), (show(call)["etag"], 200, [])):
         reply = call("POST", "/sync/resolve/a", json={"pick": "winner"}, headers={"If-Match": tag})
-        assert (reply.status_code, conflicts(call)) == (status, left)
+        assert (reply.status_code, conflict_paths(call)) == (status, left)
 
 
 def test_invalid_resolution_request_changes_nothing(call: Browser) -> None:
@@ -241,7 +241,7 @@ def test_keep_both_saves_the_other_version_beside_the_path_idempotently(
     told, again = (call.json("POST", "/sync/conflicts/d/a", **asked) for _ in range(2))
     [copy] = told["copies"]
     assert (told["resolved"], told["pick"], copy["path"]) == (True, pick, "/d/b")
-    assert (again, conflicts(call)) == (told, [])
+    assert (again, conflict_paths(call)) == (told, [])
     assert files(call.repository) == dict(zip(("/d/a", "/d/b"), texts, strict=True))
     assert call.status("HEAD", f"/files/d/b?version={copy['version']}") == 200
 
@@ -253,7 +253,7 @@ def test_empty_give_up_field_sent_to_guard_older_servers_is_ignored(
     settled = settle(call, keep_both="b", give_up="").json()
     assert settled["resolved"]
     assert settle(call, undo=settled["version"], give_up="").status_code == 200
-    assert conflicts(call) == ["/a"]
+    assert conflict_paths(call) == ["/a"]
 
 
 def test_keep_both_needs_permission_to_read_and_to_create_the_copy(
@@ -264,7 +264,7 @@ def test_keep_both_needs_permission_to_read_and_to_create_the_copy(
     narrow = call.here.key(("/d/a", "-ru-----"))
     for token in (blind, narrow):
         reply = settle(call, "/d/a", token, keep_both="b")
-        assert (reply.status_code, conflicts(call)) == (404, ["/d/a"])
+        assert (reply.status_code, conflict_paths(call)) == (404, ["/d/a"])
     assert "/d/b cannot be created with this API key" in reply.json()["error"]
     assert settle(call, "/d/a", narrow).status_code == 200
 
@@ -278,7 +278,7 @@ def test_versions_are_discarded_one_by_one_until_the_conflict_is_resolved(call: 
         if not told["resolved"]:
             left = [one["content_hash"] for one in show(call)["versions"]]
             assert left == [one["content_hash"] for one in versions]
-    assert conflicts(call) == []
+    assert conflict_paths(call) == []
     upload(call, b"next")
     assert not commit_files(call, file_entry("/a", b"next", base=told["etag"]))[0]["conflict"]
 
@@ -303,7 +303,7 @@ def test_batch_resolves_each_conflict_independently_by_path_or_prefix(call: Brow
     assert {call.read(path) for path in copies} == {b"loser"}
 
     items = settle(call, "", prefix="/", pick="winner").json()["items"]
-    assert ([one["path"] for one in items], conflicts(call)) == (["/dd", "/e"], [])
+    assert ([one["path"] for one in items], conflict_paths(call)) == (["/dd", "/e"], [])
 
 
 def test_resolving_needs_update_permission_and_reveals_no_hidden_conflict(call: Browser) -> None:
@@ -355,7 +355,7 @@ def test_undo_needs_the_same_permission_as_resolving(call: Browser) -> None:
     assert (denied.status_code, missing.status_code) == (404, 404)
     assert denied.json()["error"] == missing.json()["error"].replace("/d/b", "/d/a")
     settle(call, "/d/a", call.here.key(("/d/a", "-ru-----")), undo=settled).raise_for_status()
-    assert conflicts(call) == ["/d/a"]
+    assert conflict_paths(call) == ["/d/a"]
 
 
 def test_undo_invalidates_the_last_modified_date_of_the_resolution(
@@ -380,7 +380,7 @@ def test_batch_undo_is_per_path_and_never_overwrites_a_later_write(
     codes = {one["path"]: one["code"] for one in settle(call, "", undo=settled).json()["items"]}
     assert codes == {"/a": None, "/b": "ALREADY_EXISTS", "/c": None, "/none": "NOT_FOUND"}
     assert settle(call, "/b", undo=settled["/b"]).status_code == 409
-    assert (conflicts(call), call.read("/b")) == (["/a", "/c"], b"since")
+    assert (conflict_paths(call), call.read("/b")) == (["/a", "/c"], b"since")
 
 
 # Conflicts in a diff, for clients that keep conflict copies
@@ -487,7 +487,7 @@ def losers(call: Browser) -> list[int]:
 def test_conflicts_are_hidden_while_the_newest_policy_applies(call: Browser) -> None:
     say(call, "newest")
     create_conflict(call, "/auto/a", "/b")
-    assert (conflicts(call), losers(call)) == (["/b"], [0, 1])
+    assert (conflict_paths(call), losers(call)) == (["/b"], [0, 1])
     assert call.status("GET", "/sync/conflicts/auto/a") == 404
     assert settle(call, "/auto/a", pick="loser").status_code == 404
     reply = call("GET", "/files/auto/a")
@@ -496,10 +496,10 @@ def test_conflicts_are_hidden_while_the_newest_policy_applies(call: Browser) -> 
     assert call.json("GET", "/system/stats")["counts"]["conflicts"] == 1
     before = diff(call)["policies"]
     say(call, "keep")
-    assert (conflicts(call), losers(call)) == (["/auto/a", "/b"], [1, 1])
+    assert (conflict_paths(call), losers(call)) == (["/auto/a", "/b"], [1, 1])
     assert diff(call)["policies"] != before
     say(call, "newest")
-    assert conflicts(call) == ["/b"]
+    assert conflict_paths(call) == ["/b"]
 
 
 def test_version_that_lost_under_the_newest_policy_can_be_restored(call: Browser) -> None:
@@ -522,7 +522,7 @@ def test_nodes_agree_on_the_newest_but_a_file_and_a_folder_stay_a_conflict(
     put_many(other, ["/auto/both/inside", "/auto/c"], b"theirs")
     exchange(call.repository, other)
     assert call.repository.head.root == other.head.root
-    assert conflicts(call) == [one.path for one in other.conflicts()] == ["/auto/both"]
+    assert conflict_paths(call) == [one.path for one in other.conflicts()] == ["/auto/both"]
 
 
 def test_key_cannot_resolve_a_conflict_with_a_folder_of_hidden_files(

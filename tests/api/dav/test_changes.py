@@ -6,7 +6,7 @@ import pytest
 
 from aeorsync.core.versions import Kind
 from tests.api.asking import put_files, put_symlink, listed_paths, put
-from tests.api.conflicted import conflicts
+from tests.api.conflicted import conflict_paths
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import LOCK_BODY, Dav, create_as_other_node, properties_by_path
 
@@ -14,7 +14,7 @@ from tests.api.dav.conftest import LOCK_BODY, Dav, create_as_other_node, propert
 def test_put_creates_or_replaces_a_file_without_a_prior_read(call: Browser, dav: Dav) -> None:
     assert dav("PUT", "/a", b"1", agent="Ada").status_code == 201
     reply = dav("PUT", "/a", b"2", agent="Bob")
-    assert (reply.status_code, call.read("/a"), conflicts(call)) == (204, b"2", [])
+    assert (reply.status_code, call.read("/a"), conflict_paths(call)) == (204, b"2", [])
     assert reply.headers["etag"] == dav("GET", "/a").headers["etag"]
 
 
@@ -77,10 +77,10 @@ def test_concurrent_write_by_another_client_is_kept_as_a_conflict(call: Browser,
     dav("PUT", "/a", b"Ada's", agent="Ada")
     dav("PROPFIND", "/a", agent="Bob")
     assert dav("PUT", "/a", b"Bob's", agent="Bob").status_code == 204
-    assert conflicts(call) == ["/a"]
+    assert conflict_paths(call) == ["/a"]
     assert dav("PUT", "/a", b"Bob's next", agent="Bob").status_code == 204
     told = call.json("GET", "/sync/conflicts/a")
-    assert (call.read("/a"), conflicts(call)) == (b"Bob's next", ["/a"])
+    assert (call.read("/a"), conflict_paths(call)) == (b"Bob's next", ["/a"])
     assert {told["winner"]["size"], told["loser"]["size"]} == {10, 5}
 
 
@@ -96,7 +96,7 @@ def test_a_file_moved_over_an_unseen_edit_leaves_a_conflict(call: Browser, dav: 
     put(call, "/doc", b"Ada's")
     dav("PUT", "/doc.tmp", b"KeePass'", agent="KeePass")
     assert dav("MOVE", "/doc.tmp", destination="/doc", agent="KeePass").status_code == 204
-    assert (call.read("/doc"), conflicts(call)) == (b"KeePass'", ["/doc"])
+    assert (call.read("/doc"), conflict_paths(call)) == (b"KeePass'", ["/doc"])
     assert call.read("/doc.tmp") is None
 
 
@@ -196,7 +196,7 @@ def test_put_and_lock_on_a_symlink_apply_to_its_target(call: Browser, dav: Dav) 
     assert dav("PUT", "/a", b"2").status_code == 423
     assert dav("PUT", "/l", b"2", holds=token).status_code == 204
     assert dav("UNLOCK", "/l", lock_token=token).status_code == 204
-    assert (call.read("/a"), conflicts(call)) == (b"2", [])
+    assert (call.read("/a"), conflict_paths(call)) == (b"2", [])
     assert call.json("GET", "/links/l")["target"] == "a"
 
 
@@ -210,7 +210,7 @@ def test_matching_etag_counts_as_a_read_but_a_wildcard_does_not(
     put(call, "/a", b"Ada's")
     named = text.format(dav("HEAD", "/a").headers["etag"])
     assert dav("PUT", "/a", b"2", **{field: named}).status_code == 204
-    assert conflicts(call) == (["/a"] if text == "*" else [])
+    assert conflict_paths(call) == (["/a"] if text == "*" else [])
 
 
 def test_invalid_file_name_is_forbidden(dav: Dav) -> None:
@@ -260,11 +260,11 @@ def test_a_copy_over_a_file_is_no_conflict_with_the_next_save(call: Browser, dav
     dav("PUT", "/doc", b"2")
     assert dav("COPY", "/doc.bak", destination="/doc").status_code == 204
     dav("PUT", "/doc", b"3")
-    assert conflicts(call) == []
+    assert conflict_paths(call) == []
     dav("COPY", "/doc.bak", destination="/doc")
     put(call, "/doc", b"Ada's")
     dav("PUT", "/doc", b"4")
-    assert conflicts(call) == ["/doc"]
+    assert conflict_paths(call) == ["/doc"]
 
 
 def test_editing_the_copy_of_a_symlink_leaves_the_original(call: Browser, dav: Dav) -> None:

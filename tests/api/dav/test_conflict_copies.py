@@ -5,7 +5,7 @@ from urllib.parse import quote
 import pytest
 
 from tests.api.asking import listed_paths, put
-from tests.api.conflicted import conflicts
+from tests.api.conflicted import conflict_paths
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import LOCK_BODY, Dav, properties_by_path
 
@@ -41,7 +41,7 @@ def test_a_copy_is_listed_and_read_under_the_name_that_synced_folders_use(
 def test_deleting_a_copy_resolves_the_conflict(call: Browser, dav: Dav, copy: str) -> None:
     assert dav("DELETE", copy, if_match='"other"').status_code == 412
     assert dav("DELETE", copy).status_code == 204
-    assert (call.read("/safe.kdbx"), conflicts(call)) == (b"bob", [])
+    assert (call.read("/safe.kdbx"), conflict_paths(call)) == (b"bob", [])
     assert dav("GET", copy).status_code == 404
     assert dav("DELETE", "/safe.kdbx").status_code == 204
 
@@ -63,13 +63,13 @@ def test_renaming_a_copy_resolves_the_conflict(
     call: Browser, dav: Dav, copy: str, to: str, kept: bytes
 ) -> None:
     assert dav("MOVE", copy, destination=to).is_success
-    assert (call.read(to), call.read("/safe.kdbx"), conflicts(call)) == (b"ada", kept, [])
+    assert (call.read(to), call.read("/safe.kdbx"), conflict_paths(call)) == (b"ada", kept, [])
     assert set(listed_paths(call)) == {"/safe.kdbx", to}
 
 
 def test_copying_a_copy_leaves_the_conflict(call: Browser, dav: Dav, copy: str) -> None:
     assert dav("COPY", copy, destination="/hers").status_code == 201
-    assert (call.read("/hers"), conflicts(call)) == (b"ada", ["/safe.kdbx"])
+    assert (call.read("/hers"), conflict_paths(call)) == (b"ada", ["/safe.kdbx"])
     assert dav("COPY", "/hers", destination=quote(copy), overwrite="F").status_code == 412
 
 
@@ -77,7 +77,7 @@ def test_editing_a_copy_makes_it_a_file(call: Browser, dav: Dav, copy: str) -> N
     reply = dav("LOCK", copy, LOCK_BODY)
     assert (reply.status_code, dav("GET", copy).content) == (200, b"ada")
     assert dav("PUT", copy, b"ada 2", holds=reply.headers["lock-token"]).status_code == 204
-    assert (call.read(copy), call.read("/safe.kdbx"), conflicts(call)) == (b"ada 2", b"bob", [])
+    assert (call.read(copy), call.read("/safe.kdbx"), conflict_paths(call)) == (b"ada 2", b"bob", [])
 
 
 @pytest.mark.parametrize("flags", ["--------", "----l---", "-r-dl---"])
@@ -91,4 +91,4 @@ def test_a_copy_gives_no_right_that_its_file_does_not(
     assert dav("COPY", copy, destination="/out", token=key).is_success == may_read
     assert dav("MOVE", copy, destination="/moved", token=key).is_client_error
     assert dav("DELETE", copy, token=key).is_client_error
-    assert conflicts(call) == ["/safe.kdbx"]
+    assert conflict_paths(call) == ["/safe.kdbx"]

@@ -11,7 +11,7 @@ import httpx
 import pytest
 
 from tests.api.asking import listed_paths, put
-from tests.api.conflicted import conflicts
+from tests.api.conflicted import conflict_paths
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
 
@@ -62,7 +62,7 @@ def test_explorer_copies_makes_renames_and_deletes(call: Browser, dav: Dav) -> N
     copy_like_explorer(explorer, "/Photos/a.jpg", b"a")
     reply = explorer(200, "GET", "/Photos/a.jpg")
     assert reply.headers["last-modified"] == "Tue, 14 Nov 2023 22:13:20 GMT"
-    assert (reply.content, conflicts(call)) == (b"a", [])
+    assert (reply.content, conflict_paths(call)) == (b"a", [])
     explorer(412, "MOVE", "/Photos/a.jpg", destination="/Photos", overwrite="F")
     explorer(204, "DELETE", "/Photos")
     assert listed_paths(call) == []
@@ -82,7 +82,7 @@ def test_word_saves_a_document_on_a_drive(call: Browser, dav: Dav, *, has_collea
     word(204, "DELETE", "/4D5E6F.tmp")
     word(204, "DELETE", "/~$doc.docx")
     assert call.read("/doc.docx") == b"second"
-    assert (listed_paths(call), conflicts(call)) == (["/doc.docx"], ["/doc.docx"] * has_colleague)
+    assert (listed_paths(call), conflict_paths(call)) == (["/doc.docx"], ["/doc.docx"] * has_colleague)
 
 
 def test_office_opens_and_saves_a_url(call: Browser, dav: Dav) -> None:
@@ -99,7 +99,7 @@ def test_office_opens_and_saves_a_url(call: Browser, dav: Dav) -> None:
     office(200, "LOCK", "/doc.docx", timeout="Second-3600", holds=token)
     office(204, "PUT", "/doc.docx", b"second", holds=token)
     office(204, "UNLOCK", "/doc.docx", lock_token=token)
-    assert (call.read("/doc.docx"), conflicts(call)) == (b"second", [])
+    assert (call.read("/doc.docx"), conflict_paths(call)) == (b"second", [])
 
 
 def test_finder_copies_and_saves(call: Browser, dav: Dav) -> None:
@@ -124,7 +124,7 @@ def test_finder_copies_and_saves(call: Browser, dav: Dav) -> None:
     finder(201, "MKCOL", "/untitled folder/")
     finder(201, "MOVE", "/untitled folder/", destination="/Letters")
     finder(201, "MOVE", "/note.txt", destination="/Letters/note.txt")
-    assert (call.read("/Letters/note.txt"), conflicts(call)) == (b"text", [])
+    assert (call.read("/Letters/note.txt"), conflict_paths(call)) == (b"text", [])
 
 
 async def _chunked_body(text: bytes) -> AsyncIterator[bytes]:
@@ -169,4 +169,4 @@ def test_davfs2_creates_a_file_by_locking_and_writes_with_if_match(
     assert call("HEAD", "/files/a").headers["x-aeorsync-mode"] == "755"
     davfs(204, "PUT", "/a", b"2", if_match=reply.headers["etag"], holds=token)
     davfs(204, "UNLOCK", "/a", lock_token=token)
-    assert conflicts(call) == []
+    assert conflict_paths(call) == []

@@ -8,7 +8,7 @@ import pytest
 from aeorsync.api.dav import changes, dead_properties
 from aeorsync.core.versions import Kind
 from tests.api.asking import put
-from tests.api.conflicted import conflicts
+from tests.api.conflicted import conflict_paths
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import DAV, Dav, create_as_other_node, properties_by_path
 
@@ -169,12 +169,12 @@ def test_mkcol_says_that_the_folder_exists_when_its_properties_do_not_fit(dav: D
 def test_a_new_date_of_a_folder_resolves_no_conflict(call: Browser, dav: Dav) -> None:
     put(call, "/x", b"Ada's")
     create_as_other_node(call, "/x", Kind.DIRECTORY)
-    assert conflicts(call) == ["/x"]
+    assert conflict_paths(call) == ["/x"]
     assert (
         dav("PROPPATCH", "/x/", proppatch_body("<lastmodified>1</lastmodified>")).status_code
         == 207
     )
-    assert conflicts(call) == ["/x"]
+    assert conflict_paths(call) == ["/x"]
 
 
 def test_the_first_second_of_1970_is_a_date(dav: Dav) -> None:

@@ -12,7 +12,7 @@ from aeorsync.core.versions import decode_entry
 from aeorsync.storage.records.dav_reads import digest, parse_slot
 from aeorsync.storage.tree.snapshot_records import DAV_READS
 from tests.api.asking import listed_paths, put
-from tests.api.conflicted import conflicts
+from tests.api.conflicted import conflict_paths
 from tests.api.conftest import Browser, client_of
 from tests.api.dav.conftest import LOCK_BODY, Dav
 
@@ -115,7 +115,7 @@ def test_saves_of_what_was_read_cause_no_conflict_and_keep_the_mode(
     dav("GET", "/doc")
     for _ in range(2):
         send_save_steps(dav, steps)
-    assert (conflict_contents(call), listed_paths(call), conflicts(call)) == ([b"bob"], ["/doc"], [])
+    assert (conflict_contents(call), listed_paths(call), conflict_paths(call)) == ([b"bob"], ["/doc"], [])
     assert call("HEAD", "/files/doc").headers["x-aeorsync-mode"] == "700"
 
 
@@ -140,7 +140,7 @@ def test_a_file_created_by_someone_else_in_the_middle_of_a_save_stays(
 def test_deleting_an_unread_edit_is_refused_once_for_each_edit(call: Browser, dav: Dav) -> None:
     reply = dav("DELETE", "/doc")
     assert (reply.status_code, "nothing was deleted" in reply.text) == (403, True)
-    assert (conflict_contents(call), conflicts(call)) == ([b"ada"], [])
+    assert (conflict_contents(call), conflict_paths(call)) == ([b"ada"], [])
     put(call, "/doc", b"ada again")
     assert [dav("DELETE", "/doc").status_code for _ in range(2)] == [403, 204]
     assert listed_paths(call) == []
@@ -182,7 +182,7 @@ def test_a_new_date_or_a_resolution_for_the_clients_text_is_no_unread_edit(
     dav("PUT", "/doc", b"first")
     put(call, "/doc", b"first", mtime="1700000000000")
     dav("PUT", "/doc", b"second")
-    assert conflicts(call) == []
+    assert conflict_paths(call) == []
     put(call, "/doc", b"ada")
     dav("PUT", "/doc", b"third")
     call.json("POST", "/sync/conflicts/doc", json={"pick": "winner"})

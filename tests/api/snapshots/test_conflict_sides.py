@@ -1,7 +1,7 @@
 """Both sides of a conflict are in the history, and come back with a restore to their time."""
 
 from tests.api.asking import advance_clock
-from tests.api.conflicted import create_conflict, conflicts, settle
+from tests.api.conflicted import create_conflict, conflict_paths, settle
 from tests.api.conftest import Browser
 
 
@@ -11,7 +11,7 @@ def test_history_lists_the_other_side_of_a_conflict_and_it_can_be_restored(call:
     assert other["end"] == "in conflict"
     assert call.read(f"/a?version={other['version']}") == b"loser"
     call("POST", "/versions/restore/a", json={"version": other["version"]}).raise_for_status()
-    assert (call.read("/a"), conflicts(call)) == (b"loser", [])
+    assert (call.read("/a"), conflict_paths(call)) == (b"loser", [])
 
 
 def test_restore_to_the_time_of_a_conflict_brings_back_both_sides(call: Browser) -> None:

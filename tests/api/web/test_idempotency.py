@@ -14,7 +14,7 @@ from aeorsync.core.stored_responses import RETENTION_MS
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.wire.headers import RETRY_HEADER
 from tests.api.asking import status_and_code, put
-from tests.api.conflicted import create_conflict, conflicts
+from tests.api.conflicted import create_conflict, conflict_paths
 from tests.api.conftest import EACH_STORE, Browser
 from tests.support.repositories import files
 
@@ -262,7 +262,7 @@ def test_retried_resolution_does_not_resolve_newer_conflicts(
     assert [item["resolved"] for item in first.json()["items"]] == [True, True]
     create_conflict(call, "/c/a", "/c/new")
     assert again(call, "POST", "/sync/conflicts", json=body).content == first.content
-    assert conflicts(call) == ["/c/a", "/c/new"]
+    assert conflict_paths(call) == ["/c/a", "/c/new"]
     undo = {"undo": {"/c/b": first.json()["items"][1]["version"]}}
     assert same(call, "POST", "/sync/conflicts", name="u", json=undo).json()["items"][0]["version"]
 
