@@ -20,7 +20,7 @@ def conflict_paths(call: Browser) -> list[str]:
     return [one["path"] for one in call.json("GET", "/sync/conflicts")["items"]]
 
 
-def show(call: Browser, path: str = "/a") -> dict[str, Any]:
+def get_conflict(call: Browser, path: str = "/a") -> dict[str, Any]:
     return call.json("GET", f"/sync/conflicts{path}")
 
 

@@ -15,7 +15,7 @@ from aeorsync.storage.changes import operations
 from aeorsync.storage.commit.replaced_versions import MAX_BASE_SIZE
 from aeorsync.storage.repository import Repository
 from tests.api.blob_calls import commit, commit_framed, commit_files, file_entry, hex_ids, upload
-from tests.api.conflicted import create_conflict, conflict_paths, settle, show
+from tests.api.conflicted import create_conflict, conflict_paths, settle, get_conflict
 from tests.api.conftest import Browser
 from tests.support.clock import FakeClock
 from tests.support.no_history import keep_no_versions
@@ -47,7 +47,7 @@ def test_conflict_has_the_aeordb_fields_and_a_list_of_versions(
 ) -> None:
     disagree(call, other, path)
     [meta] = call.json("GET", "/sync/conflicts")["items"]
-    alone = show(call, url)
+    alone = get_conflict(call, url)
     assert call("GET", alone["base"].pop("href")).content == b"base"
     assert meta["base"].pop("href") is None
     assert (alone, meta["base"]) == (meta, {"content_hash": content_hash(b"base").hex()})
@@ -80,7 +80,7 @@ def test_a_large_common_base_is_readable_only_where_a_snapshot_has_it(
         call.json("POST", "/versions/snapshots", json={"name": "kept"})
     for text in (b"theirs", b"mine"):
         commit_framed(call, [file_entry("/a", text, base=tag)], [text])
-    told = show(call)["base"]
+    told = get_conflict(call)["base"]
     assert told["content_hash"] == content_hash(base).hex()
     assert call("GET", told["href"]).content == base if has_snapshot else told["href"] is None
 
@@ -105,20 +105,20 @@ def test_truncated_conflict_list_sets_more(call: Browser) -> None:
     with patch("aeorsync.wire.limits.MAX_PAGE", 2):
         told = call.json("GET", "/sync/conflicts")
     assert ([meta["path"] for meta in told["items"]], told["more"]) == (["/a", "/b"], True)
-    assert show(call)["base"] is None, "files made by two have no common base"
+    assert get_conflict(call)["base"] is None, "files made by two have no common base"
 
 
 def test_a_file_and_a_folder_of_one_name_are_both_kept(call: Browser, other: Repository) -> None:
     put(other, "/x/y", b"inside")
     put(call.repository, "/x", b"file")
     exchange(call.repository, other)
-    meta = show(call, "/x")
+    meta = get_conflict(call, "/x")
     assert meta["conflict_type"] == "FileDirectory"
     assert (meta["winner"]["size"], meta["loser"]["hash"], meta["loser"]["size"]) == (4, "", 0)
     assert [version["kind"] for version in meta["versions"]] == ["file", "directory"]
     assert meta["versions"][1]["href"] is None
     assert settle(call, "/x", pick="winner").status_code == 200
-    meta = show(call, "/x")
+    meta = get_conflict(call, "/x")
     assert meta["conflict_type"] == "FileDirectory"
     assert [version["kind"] for version in meta["versions"]] == ["file"]
     assert settle(call, "/x", pick="winner").status_code == 409
@@ -129,7 +129,7 @@ def test_a_file_that_lost_to_a_folder_can_be_read(call: Browser, other: Reposito
     put(other, "/x", b"file")
     put(call.repository, "/x/y", b"inside")
     exchange(call.repository, other)
-    meta = show(call, "/x")
+    meta = get_conflict(call, "/x")
     assert meta["conflict_type"] == "ConcurrentCreate"
     assert [version["kind"] for version in meta["versions"]] == ["directory", "file"]
     assert call("GET", meta["versions"][1]["href"]).content == b"file"
@@ -142,7 +142,7 @@ def test_resolution_replicates_to_all_nodes(call: Browser, other: Repository, ro
     disagree(call, other, *picks)
     wanted = {}
     for path, at in picks.items():
-        chosen = show(call, path)["versions"][at]
+        chosen = get_conflict(call, path)["versions"][at]
         wanted[path] = call("GET", chosen["href"]).content
         word = chosen["id"] if path.endswith("id") else path[1:]
         told = call.json("POST", f"/sync/{route}{path}", json={"pick": word})
@@ -173,7 +173,7 @@ def test_a_deletion_is_a_side_that_may_be_picked(
     other.commit(lambda draft: operations.delete(draft, parse("/a"))).result()
     put(call.repository, "/a", b"edited")
     exchange(call.repository, other)
-    meta = show(call)
+    meta = get_conflict(call)
     assert meta["conflict_type"] == "ModifyDelete"
     assert (meta["loser"]["hash"], meta["loser"]["size"]) == ("", 0)
     assert (meta["versions"][1]["deleted"], meta["versions"][1]["href"]) == (True, None)
@@ -183,9 +183,9 @@ def test_a_deletion_is_a_side_that_may_be_picked(
 
 def test_resolution_with_a_stale_if_match_returns_412(call: Browser) -> None:
     create_conflict(call)
-    before = show(call)["etag"]
+    before = get_conflict(call)["etag"]
     put(call.repository, "/a", b"third", base=())
-    for tag, status, left in ((before, 412, ["/a"]), (show(call)["etag"], 200, [])):
+    for tag, status, left in ((before, 412, ["/a"]), (get_conflict(call)["etag"], 200, [])):
         reply = call("POST", "/sync/resolve/a", json={"pick": "winner"}, headers={"If-Match": tag})
         assert (reply.status_code, conflict_paths(call)) == (status, left)
 
@@ -193,7 +193,7 @@ def test_resolution_with_a_stale_if_match_returns_412(call: Browser) -> None:
 def test_invalid_resolution_request_changes_nothing(call: Browser) -> None:
     put(call.repository, "/taken", b"taken")
     create_conflict(call)
-    root, winner = call.repository.head.root, show(call)["versions"][0]["id"]
+    root, winner = call.repository.head.root, get_conflict(call)["versions"][0]["id"]
     for url, body, status in (
         ("conflicts/a", {"pick": "both"}, 400),
         ("conflicts/a", {"pick": "1-1; rm"}, 400),
@@ -272,11 +272,11 @@ def test_keep_both_needs_permission_to_read_and_to_create_the_copy(
 def test_versions_are_discarded_one_by_one_until_the_conflict_is_resolved(call: Browser) -> None:
     create_conflict(call, texts=[b"%d" % number for number in range(6)])
     for given in (2, 1, 3, 1, 1):
-        versions = show(call)["versions"]
+        versions = get_conflict(call)["versions"]
         told = settle(call, give_up=versions.pop(given)["id"]).json()
         assert (told["resolved"], call.read("/a")) == (len(versions) == 1, b"5")
         if not told["resolved"]:
-            left = [one["content_hash"] for one in show(call)["versions"]]
+            left = [one["content_hash"] for one in get_conflict(call)["versions"]]
             assert left == [one["content_hash"] for one in versions]
     assert conflict_paths(call) == []
     upload(call, b"next")
@@ -314,7 +314,7 @@ def test_resolving_needs_update_permission_and_reveals_no_hidden_conflict(call: 
     paths = ["/hidden/c", "/hidden/none"]
     items = settle(call, "", token, paths=paths, pick="winner").json()["items"]
     assert [one["error"] for one in items] == [f"no conflict at {path}" for path in paths]
-    reply = settle(call, "/hidden/c", token, give_up=show(call, "/hidden/c")["versions"][1]["id"])
+    reply = settle(call, "/hidden/c", token, give_up=get_conflict(call, "/hidden/c")["versions"][1]["id"])
     assert (reply.status_code, reply.json()["error"]) == (404, "no conflict at /hidden/c")
 
 
@@ -324,10 +324,10 @@ def test_resolution_is_undone_with_the_version_in_its_response(
     call: Browser, asked: dict[str, str]
 ) -> None:
     create_conflict(call)
-    before = show(call)
+    before = get_conflict(call)
     told = settle(call, undo=settle(call, **asked).json()["version"]).json()
     assert (told["resolved"], told["copies"], told["kept"]) == (False, [], [])
-    after = show(call)
+    after = get_conflict(call)
     assert told["version"] == after["versions"][0]["id"]
     for field in ("conflict_type", "created_at", "winner", "loser", "base"):
         assert after[field] == before[field], field
@@ -410,7 +410,7 @@ def test_diff_lists_losing_versions_with_their_chunks_and_etags(call: Browser) -
         assert told["chunk_hashes"] == hex_ids(text)
     assert (second["kind"], second["size"], second["node_id"]) == ("file", 6, 7)
     assert diff(call)["chunk_hashes_needed"] == hex_ids(b"third")
-    by_id = {version["id"]: version["etag"] for version in show(call)["versions"]}
+    by_id = {version["id"]: version["etag"] for version in get_conflict(call)["versions"]}
     assert by_id[second["version"]] == second["etag"]
     assert by_id[winner["version"]] == winner["base"] != winner["etag"]
     packed = only(call, packed=True)

@@ -7,7 +7,7 @@ import httpx
 import pytest
 
 from tests.api.blob_calls import commit, commit_framed, file_entry
-from tests.api.conflicted import create_conflict, settle, show
+from tests.api.conflicted import create_conflict, settle, get_conflict
 from tests.api.conftest import Browser
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import entry_at, memory_repository, pull, put
@@ -25,7 +25,7 @@ def restore(call: Browser, version: str, token: str | None = None) -> httpx.Resp
 
 
 def side(call: Browser, at: int, field: str) -> str:
-    return show(call)["versions"][at][field]
+    return get_conflict(call)["versions"][at][field]
 
 
 def base_of_both(call: Browser) -> dict[str, str]:
@@ -71,7 +71,7 @@ def test_discarded_version_is_in_the_history_and_can_be_restored(call: Browser, 
 
 def test_response_includes_the_restore_command(call: Browser) -> None:
     create_conflict(call, "/with a blank")
-    loser = show(call, "/with a blank")["versions"][1]["id"]
+    loser = get_conflict(call, "/with a blank")["versions"][1]["id"]
     [told] = settle(call, "/with a blank").json()["kept"]
     command = f"aeorsync restore '/with a blank' --version {loser}"
     assert (told["version"], told["restore"]) == (loser, command)
@@ -82,7 +82,7 @@ def test_editing_one_side_of_a_conflict_discards_nothing(call: Browser) -> None:
     create_conflict(call)
     for text in (b"once", b"twice"):
         edit_the_winner(call, text).raise_for_status()
-    assert (len(show(call)["versions"]), kept(call)) == (2, {})
+    assert (len(get_conflict(call)["versions"]), kept(call)) == (2, {})
 
 
 def test_restore_is_idempotent_and_works_with_snapshots_disabled(call: Browser) -> None:

@@ -9,7 +9,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import SYSTEM
 from aeorsync.storage.snapshots.revisions import PastRevision
 from tests.api.asking import advance_clock, put_symlink, put, snapshot
-from tests.api.conflicted import create_conflict, show
+from tests.api.conflicted import create_conflict, get_conflict
 from tests.api.conftest import EACH_STORE, Browser
 from tests.storage.stores import lose
 from tests.support import repositories
@@ -276,7 +276,7 @@ def test_restore_brings_back_a_conflict(call: Browser) -> None:
     call("POST", "/sync/dismiss/a")
     put(call, "/a", b"later")
     call("POST", "/versions/restore", json={"name": "torn"})
-    found = [call("GET", one["href"]).text for one in show(call)["versions"]]
+    found = [call("GET", one["href"]).text for one in get_conflict(call)["versions"]]
     assert sorted(found) == ["loser", "winner"]
 
 
