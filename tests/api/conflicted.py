@@ -24,7 +24,7 @@ def get_conflict(call: Browser, path: str = "/a") -> dict[str, Any]:
     return call.json("GET", f"/sync/conflicts{path}")
 
 
-def settle(
+def resolve_conflict(
     call: Browser, path: str = "/a", token: str | None = None, **asked: Any
 ) -> httpx.Response:
     """Resolve the conflict at a path, or many conflicts if the path is empty."""

@@ -15,7 +15,7 @@ from aeorsync.storage.changes import operations
 from aeorsync.storage.commit.replaced_versions import MAX_BASE_SIZE
 from aeorsync.storage.repository import Repository
 from tests.api.blob_calls import commit, commit_framed, commit_files, file_entry, hex_ids, upload
-from tests.api.conflicted import create_conflict, conflict_paths, settle, get_conflict
+from tests.api.conflicted import create_conflict, conflict_paths, resolve_conflict, get_conflict
 from tests.api.conftest import Browser
 from tests.support.clock import FakeClock
 from tests.support.no_history import keep_no_versions
@@ -117,11 +117,11 @@ def test_a_file_and_a_folder_of_one_name_are_both_kept(call: Browser, other: Rep
     assert (meta["winner"]["size"], meta["loser"]["hash"], meta["loser"]["size"]) == (4, "", 0)
     assert [version["kind"] for version in meta["versions"]] == ["file", "directory"]
     assert meta["versions"][1]["href"] is None
-    assert settle(call, "/x", pick="winner").status_code == 200
+    assert resolve_conflict(call, "/x", pick="winner").status_code == 200
     meta = get_conflict(call, "/x")
     assert meta["conflict_type"] == "FileDirectory"
     assert [version["kind"] for version in meta["versions"]] == ["file"]
-    assert settle(call, "/x", pick="winner").status_code == 409
+    assert resolve_conflict(call, "/x", pick="winner").status_code == 409
     assert files(call.repository) == {"/x": b"file", "/x/y": b"inside"}
 
 
@@ -250,9 +250,9 @@ def test_empty_give_up_field_sent_to_guard_older_servers_is_ignored(
     call: Browser,
 ) -> None:
     create_conflict(call)
-    settled = settle(call, keep_both="b", give_up="").json()
+    settled = resolve_conflict(call, keep_both="b", give_up="").json()
     assert settled["resolved"]
-    assert settle(call, undo=settled["version"], give_up="").status_code == 200
+    assert resolve_conflict(call, undo=settled["version"], give_up="").status_code == 200
     assert conflict_paths(call) == ["/a"]
 
 
@@ -263,17 +263,17 @@ def test_keep_both_needs_permission_to_read_and_to_create_the_copy(
     blind = call.here.key(("/d/a", "c-u-----"), ("/d/**", "crudl---"))
     narrow = call.here.key(("/d/a", "-ru-----"))
     for token in (blind, narrow):
-        reply = settle(call, "/d/a", token, keep_both="b")
+        reply = resolve_conflict(call, "/d/a", token, keep_both="b")
         assert (reply.status_code, conflict_paths(call)) == (404, ["/d/a"])
     assert "/d/b cannot be created with this API key" in reply.json()["error"]
-    assert settle(call, "/d/a", narrow).status_code == 200
+    assert resolve_conflict(call, "/d/a", narrow).status_code == 200
 
 
 def test_versions_are_discarded_one_by_one_until_the_conflict_is_resolved(call: Browser) -> None:
     create_conflict(call, texts=[b"%d" % number for number in range(6)])
     for given in (2, 1, 3, 1, 1):
         versions = get_conflict(call)["versions"]
-        told = settle(call, give_up=versions.pop(given)["id"]).json()
+        told = resolve_conflict(call, give_up=versions.pop(given)["id"]).json()
         assert (told["resolved"], call.read("/a")) == (len(versions) == 1, b"5")
         if not told["resolved"]:
             left = [one["content_hash"] for one in get_conflict(call)["versions"]]
@@ -291,30 +291,30 @@ def resolved(items: list[dict[str, Any]]) -> list[tuple[str, bool]]:
 def test_batch_resolves_each_conflict_independently_by_path_or_prefix(call: Browser) -> None:
     create_conflict(call, "/a", "/b", "/d/a.txt", "/d/e/b.txt", "/dd", "/e")
     put(call.repository, "/fine", b"1")
-    items = settle(call, "", paths=["/a", "/b", "/fine", "/none"], pick="loser").json()["items"]
+    items = resolve_conflict(call, "", paths=["/a", "/b", "/fine", "/none"], pick="loser").json()["items"]
     assert resolved(items) == [("/a", True), ("/b", True), ("/fine", False), ("/none", False)]
     assert (items[2]["code"], items[2]["error"]) == ("NOT_FOUND", "no conflict at /fine")
     assert call.read("/a") == call.read("/b") == b"loser"
 
-    items = settle(call, "", prefix="/d", pick="both").json()["items"]
+    items = resolve_conflict(call, "", prefix="/d", pick="both").json()["items"]
     assert resolved(items) == [("/d/a.txt", True), ("/d/e/b.txt", True)]
     copies = [copy["path"] for one in items for copy in one["copies"]]
     assert [path.partition(" (conflict ")[0] for path in copies] == ["/d/a", "/d/e/b"]
     assert {call.read(path) for path in copies} == {b"loser"}
 
-    items = settle(call, "", prefix="/", pick="winner").json()["items"]
+    items = resolve_conflict(call, "", prefix="/", pick="winner").json()["items"]
     assert ([one["path"] for one in items], conflict_paths(call)) == (["/dd", "/e"], [])
 
 
 def test_resolving_needs_update_permission_and_reveals_no_hidden_conflict(call: Browser) -> None:
     create_conflict(call, "/open/a", "/readonly/b", "/hidden/c")
     token = call.here.key(("/open/**", "crudl---"), ("/readonly/**", "-r--l---"))
-    items = settle(call, "", token, prefix="/", pick="winner").json()["items"]
+    items = resolve_conflict(call, "", token, prefix="/", pick="winner").json()["items"]
     assert resolved(items) == [("/open/a", True), ("/readonly/b", False)]
     paths = ["/hidden/c", "/hidden/none"]
-    items = settle(call, "", token, paths=paths, pick="winner").json()["items"]
+    items = resolve_conflict(call, "", token, paths=paths, pick="winner").json()["items"]
     assert [one["error"] for one in items] == [f"no conflict at {path}" for path in paths]
-    reply = settle(call, "/hidden/c", token, give_up=get_conflict(call, "/hidden/c")["versions"][1]["id"])
+    reply = resolve_conflict(call, "/hidden/c", token, give_up=get_conflict(call, "/hidden/c")["versions"][1]["id"])
     assert (reply.status_code, reply.json()["error"]) == (404, "no conflict at /hidden/c")
 
 
@@ -325,7 +325,7 @@ def test_resolution_is_undone_with_the_version_in_its_response(
 ) -> None:
     create_conflict(call)
     before = get_conflict(call)
-    told = settle(call, undo=settle(call, **asked).json()["version"]).json()
+    told = resolve_conflict(call, undo=resolve_conflict(call, **asked).json()["version"]).json()
     assert (told["resolved"], told["copies"], told["kept"]) == (False, [], [])
     after = get_conflict(call)
     assert told["version"] == after["versions"][0]["id"]
@@ -343,18 +343,18 @@ def test_undoing_a_manual_merge_keeps_the_merged_version_in_history(call: Browse
     create_conflict(call)
     call("PUT", "/files/a", content=b"combined")
     settled = call.json("GET", "/versions/history/a")["history"][0]["version"]
-    [kept] = settle(call, undo=settled).json()["kept"]
+    [kept] = resolve_conflict(call, undo=settled).json()["kept"]
     assert (kept["size"], call.read(f"/a?version={kept['version']}")) == (8, b"combined")
 
 
 def test_undo_needs_the_same_permission_as_resolving(call: Browser) -> None:
     create_conflict(call, "/d/a")
-    settled = settle(call, "/d/a").json()["version"]
-    denied = settle(call, "/d/a", call.here.key(("/d/**", "cr-dl---")), undo=settled)
-    missing = settle(call, "/d/b", undo=settled)
+    settled = resolve_conflict(call, "/d/a").json()["version"]
+    denied = resolve_conflict(call, "/d/a", call.here.key(("/d/**", "cr-dl---")), undo=settled)
+    missing = resolve_conflict(call, "/d/b", undo=settled)
     assert (denied.status_code, missing.status_code) == (404, 404)
     assert denied.json()["error"] == missing.json()["error"].replace("/d/b", "/d/a")
-    settle(call, "/d/a", call.here.key(("/d/a", "-ru-----")), undo=settled).raise_for_status()
+    resolve_conflict(call, "/d/a", call.here.key(("/d/a", "-ru-----")), undo=settled).raise_for_status()
     assert conflict_paths(call) == ["/d/a"]
 
 
@@ -363,9 +363,9 @@ def test_undo_invalidates_the_last_modified_date_of_the_resolution(
 ) -> None:
     create_conflict(call)
     call.here.wait(60_000)
-    settled = settle(call, pick="loser").json()["version"]
+    settled = resolve_conflict(call, pick="loser").json()["version"]
     seen = call("HEAD", "/files/a").headers["last-modified"]
-    settle(call, undo=settled)
+    resolve_conflict(call, undo=settled)
     assert call.read("/a", headers={"If-Modified-Since": seen}) == b"winner"
     assert call.status("PUT", "/files/a", headers={"If-Unmodified-Since": seen}) == 412
 
@@ -374,12 +374,12 @@ def test_batch_undo_is_per_path_and_never_overwrites_a_later_write(
     call: Browser,
 ) -> None:
     create_conflict(call, "/a", "/b", "/c")
-    told = settle(call, "", pick="both", prefix="/").json()["items"]
+    told = resolve_conflict(call, "", pick="both", prefix="/").json()["items"]
     settled = {one["path"]: one["version"] for one in told} | {"/none": "1-1"}
     call("PUT", "/files/b", content=b"since")
-    codes = {one["path"]: one["code"] for one in settle(call, "", undo=settled).json()["items"]}
+    codes = {one["path"]: one["code"] for one in resolve_conflict(call, "", undo=settled).json()["items"]}
     assert codes == {"/a": None, "/b": "ALREADY_EXISTS", "/c": None, "/none": "NOT_FOUND"}
-    assert settle(call, "/b", undo=settled["/b"]).status_code == 409
+    assert resolve_conflict(call, "/b", undo=settled["/b"]).status_code == 409
     assert (conflict_paths(call), call.read("/b")) == (["/a", "/c"], b"since")
 
 
@@ -436,7 +436,7 @@ def test_a_base_from_a_diff_edits_just_that_version(call: Browser) -> None:
 def test_diff_reports_a_change_to_losing_versions_only(call: Browser) -> None:
     create_conflict(call, texts=[b"first", b"second", b"third"])
     told, since = only(call), diff(call)["root_hash"]
-    given = settle(call, give_up=told["losers"][1]["version"]).json()
+    given = resolve_conflict(call, give_up=told["losers"][1]["version"]).json()
     news = diff(call, since_root_hash=since)
     [modified] = news["changes"]["files_modified"]
     assert (modified["content_hash"], modified["base"]) == (told["content_hash"], given["etag"])
@@ -444,7 +444,7 @@ def test_diff_reports_a_change_to_losing_versions_only(call: Browser) -> None:
 
     upload(call, b"edited")
     commit_files(call, file_entry("/a", b"edited", base=modified["losers"][0]["etag"]))
-    settle(call, pick=modified["version"]).raise_for_status()
+    resolve_conflict(call, pick=modified["version"]).raise_for_status()
     changes = diff(call, since_root_hash=news["root_hash"])["changes"]
     [modified] = changes["files_modified"]
     assert ("losers" in modified, changes["files_added"]) == (False, [])
@@ -489,7 +489,7 @@ def test_conflicts_are_hidden_while_the_newest_policy_applies(call: Browser) -> 
     create_conflict(call, "/auto/a", "/b")
     assert (conflict_paths(call), losers(call)) == (["/b"], [0, 1])
     assert call.status("GET", "/sync/conflicts/auto/a") == 404
-    assert settle(call, "/auto/a", pick="loser").status_code == 404
+    assert resolve_conflict(call, "/auto/a", pick="loser").status_code == 404
     reply = call("GET", "/files/auto/a")
     assert (reply.content, "x-aeorsync-conflict" in reply.headers) == (b"winner", False)
     assert [row["conflict"] for row in call.json("GET", "/files/auto/")["items"]] == [False]
@@ -534,4 +534,4 @@ def test_key_cannot_resolve_a_conflict_with_a_folder_of_hidden_files(
     exchange(call.repository, other)
     token = call.here.key(("/auto/both/hidden", "--------"), ("/auto/**", "crudl---"))
     for path in ("/auto/alone", "/auto/both"):
-        assert settle(call, path, token, pick="winner").status_code == 404, path
+        assert resolve_conflict(call, path, token, pick="winner").status_code == 404, path

@@ -7,7 +7,7 @@ import httpx
 import pytest
 
 from tests.api.blob_calls import commit, commit_framed, file_entry
-from tests.api.conflicted import create_conflict, settle, get_conflict
+from tests.api.conflicted import create_conflict, resolve_conflict, get_conflict
 from tests.api.conftest import Browser
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import entry_at, memory_repository, pull, put
@@ -38,9 +38,9 @@ def edit_the_winner(call: Browser, text: bytes) -> httpx.Response:
 
 
 WAYS: dict[str, tuple[Callable[[Browser], httpx.Response], list[int] | None]] = {
-    "pick": (lambda call: settle(call, pick="winner"), [5]),
-    "give up": (lambda call: settle(call, give_up=side(call, 1, "id")), [5]),
-    "settle many": (lambda call: settle(call, "", pick="winner", prefix="/"), [5]),
+    "pick": (lambda call: resolve_conflict(call, pick="winner"), [5]),
+    "give up": (lambda call: resolve_conflict(call, give_up=side(call, 1, "id")), [5]),
+    "settle many": (lambda call: resolve_conflict(call, "", pick="winner", prefix="/"), [5]),
     "dismiss": (lambda call: call("POST", "/sync/dismiss/a"), [5]),
     "write over both": (lambda call: call("PUT", "/files/a", content=b"merged"), [6, 5]),
     "write from both": (lambda call: call("PUT", "/files/a", headers=base_of_both(call)), None),
@@ -72,7 +72,7 @@ def test_discarded_version_is_in_the_history_and_can_be_restored(call: Browser, 
 def test_response_includes_the_restore_command(call: Browser) -> None:
     create_conflict(call, "/with a blank")
     loser = get_conflict(call, "/with a blank")["versions"][1]["id"]
-    [told] = settle(call, "/with a blank").json()["kept"]
+    [told] = resolve_conflict(call, "/with a blank").json()["kept"]
     command = f"aeorsync restore '/with a blank' --version {loser}"
     assert (told["version"], told["restore"]) == (loser, command)
 
@@ -87,7 +87,7 @@ def test_editing_one_side_of_a_conflict_discards_nothing(call: Browser) -> None:
 
 def test_restore_is_idempotent_and_works_with_snapshots_disabled(call: Browser) -> None:
     create_conflict(call)
-    [told] = settle(call).json()["kept"]
+    [told] = resolve_conflict(call).json()["kept"]
     call.json("PUT", "/system/lifecycle", json={"snapshot_writes_enabled": False})
     assert [restore(call, told["version"]).json()["changed"] for _ in range(2)] == [1, 0]
     assert (call.read("/a"), sorted(kept(call))) == (b"loser", [b"loser", b"winner"])
@@ -95,7 +95,7 @@ def test_restore_is_idempotent_and_works_with_snapshots_disabled(call: Browser) 
 
 def test_restoring_a_discarded_version_needs_write_permission(call: Browser) -> None:
     create_conflict(call)
-    [told] = settle(call).json()["kept"]
+    [told] = resolve_conflict(call).json()["kept"]
     for rule, status, text in (
         (("/other/**", "crudl---"), 403, b"winner"),
         (("/a", "-r--l---"), 404, b"winner"),

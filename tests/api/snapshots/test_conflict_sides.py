@@ -1,7 +1,7 @@
 """Both sides of a conflict are in the history, and come back with a restore to their time."""
 
 from tests.api.asking import advance_clock
-from tests.api.conflicted import create_conflict, conflict_paths, settle
+from tests.api.conflicted import create_conflict, conflict_paths, resolve_conflict
 from tests.api.conftest import Browser
 
 
@@ -18,7 +18,7 @@ def test_restore_to_the_time_of_a_conflict_brings_back_both_sides(call: Browser)
     create_conflict(call)
     then = advance_clock(call, 60)
     advance_clock(call, 60)
-    settle(call, pick="winner").raise_for_status()
+    resolve_conflict(call, pick="winner").raise_for_status()
     done = call.json("POST", "/versions/restore/a", json={"at": then})
     [other] = [
         one
