@@ -114,7 +114,7 @@ def _no_file(draft: Draft, path: TreePath) -> None:
         operations.delete(draft, path, recursive=True)
 
 
-class Desk:
+class AccessHarness:
     """A node, all of its callers, and a client that disconnects from streams."""
 
     def __init__(self, runner: asyncio.Runner, here: Running) -> None:

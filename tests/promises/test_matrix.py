@@ -28,7 +28,7 @@ from aeorsync.core.paths import parse, to_key
 from aeorsync.core.versions import Kind
 from aeorsync.server.endpoints import ENDPOINTS
 from tests.api.conftest import browsing
-from tests.api.desk import STRANGERS, Caller, Desk
+from tests.api.desk import STRANGERS, Caller, AccessHarness
 from tests.support.ports import REFUSING_URL
 from tests.tools.crashes.stories import scratch
 
@@ -421,9 +421,9 @@ def expected(caller: Caller, row: Row, top: str, *, in_sync: bool) -> int:
 
 
 @pytest.fixture(scope="module")
-def desk(one_thread: None) -> Iterator[Desk]:  # noqa: ARG001
+def desk(one_thread: None) -> Iterator[AccessHarness]:  # noqa: ARG001
     with scratch() as folder, asyncio.Runner() as runner, browsing(runner, folder) as node:
-        made = Desk(runner, node.here)
+        made = AccessHarness(runner, node.here)
         made.run = node.run  # which does not set up signals for each request
         yield made
 
@@ -447,7 +447,7 @@ def fill(value: Any, top: str) -> Any:
 
 @pytest.mark.parametrize(("method", "path", "row", "top"), CASES)
 def test_every_caller_gets_the_status_that_its_permissions_imply(
-    desk: Desk, method: str, path: str, row: Row, top: str
+    desk: AccessHarness, method: str, path: str, row: Row, top: str
 ) -> None:
     wrong, before = [], None
     for caller in desk.callers:
@@ -476,7 +476,7 @@ def test_every_caller_gets_the_status_that_its_permissions_imply(
 
 @pytest.mark.parametrize(("method", "row"), PATH_CASES)
 def test_denied_path_is_indistinguishable_from_a_missing_path(
-    desk: Desk, method: str, row: Row
+    desk: AccessHarness, method: str, row: Row
 ) -> None:
     """The responses for a denied path that exists and one that does not are identical."""
     denied = [caller for caller in desk.callers if caller.flags is not None]
@@ -495,7 +495,7 @@ def test_denied_path_is_indistinguishable_from_a_missing_path(
         assert there.headers == nowhere.headers
 
 
-def test_copy_into_or_out_of_a_denied_path_copies_nothing(desk: Desk) -> None:
+def test_copy_into_or_out_of_a_denied_path_copies_nothing(desk: AccessHarness) -> None:
     for caller in desk.callers:
         if caller.flags is None:
             continue
@@ -508,7 +508,7 @@ def test_copy_into_or_out_of_a_denied_path_copies_nothing(desk: Desk) -> None:
             assert desk.state() == before
 
 
-def test_batch_changes_nothing_in_denied_paths(desk: Desk) -> None:
+def test_batch_changes_nothing_in_denied_paths(desk: AccessHarness) -> None:
     changes = [
         {"op": "delete", "path": "/secret/a.txt"},
         {"op": "delete", "path": "/secret", "recursive": True},
@@ -524,7 +524,7 @@ def test_batch_changes_nothing_in_denied_paths(desk: Desk) -> None:
         assert desk.state() == before
 
 
-def test_move_into_or_out_of_a_denied_path_is_rejected(desk: Desk) -> None:
+def test_move_into_or_out_of_a_denied_path_is_rejected(desk: AccessHarness) -> None:
     for caller in desk.callers:
         if caller.flags is None:
             continue
@@ -537,7 +537,7 @@ def test_move_into_or_out_of_a_denied_path_is_rejected(desk: Desk) -> None:
             assert desk.state() == before
 
 
-def test_tree_has_the_expected_conflict_deletion_and_symlink(desk: Desk) -> None:
+def test_tree_has_the_expected_conflict_deletion_and_symlink(desk: AccessHarness) -> None:
     desk.reset()
     with desk.here.node.repository.view() as view:
         clash, gone = (

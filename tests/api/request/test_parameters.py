@@ -16,7 +16,7 @@ from aeorsync.errors import BadRequestError
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.wire.headers import FROM_HEADER
 from tests.api.conftest import Browser, browsing
-from tests.api.desk import Desk
+from tests.api.desk import AccessHarness
 from tests.promises.test_matrix import ROWS, fill
 
 
@@ -89,7 +89,7 @@ def usual(method: str, path: str) -> tuple[str, Any]:
     return fill(row.url, "open"), fill(row.body, "open")
 
 
-def refused(desk: Desk, method: str, url: str, body: Any) -> tuple[int, str]:
+def refused(desk: AccessHarness, method: str, url: str, body: Any) -> tuple[int, str]:
     """Send a request as root, check that it changed nothing, and return its status and text."""
     desk.reset()
     before = desk.state()
@@ -99,12 +99,12 @@ def refused(desk: Desk, method: str, url: str, body: Any) -> tuple[int, str]:
 
 
 @pytest.fixture(scope="module")
-def desk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Desk]:
+def desk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AccessHarness]:
     with asyncio.Runner() as runner, browsing(runner, tmp_path_factory.mktemp("said")) as call:
-        yield Desk(runner, call.here)
+        yield AccessHarness(runner, call.here)
 
 
-def test_unknown_body_field_is_rejected_on_every_route(desk: Desk) -> None:
+def test_unknown_body_field_is_rejected_on_every_route(desk: AccessHarness) -> None:
     for method, path in SPEAKING:
         url, body = usual(method, path)
         status, text = refused(desk, method, url, {**(body or {}), "no_such_field": [1]})
@@ -112,14 +112,14 @@ def test_unknown_body_field_is_rejected_on_every_route(desk: Desk) -> None:
         assert "there is no field 'no_such_field'; " in text, (method, path)
 
 
-def test_body_is_rejected_on_routes_that_take_none(desk: Desk) -> None:
+def test_body_is_rejected_on_routes_that_take_none(desk: AccessHarness) -> None:
     for row in DEAF:
         status, text = refused(desk, row.method, usual(row.method, row.path)[0], {"dry_run": True})
         assert (status, "INVALID_FIELD" in text) == (422, True), (row.method, row.path)
         assert "takes no body" in text, (row.method, row.path)
 
 
-def test_unknown_query_parameter_is_rejected(desk: Desk) -> None:
+def test_unknown_query_parameter_is_rejected(desk: AccessHarness) -> None:
     for row in STRICT:
         url, body = usual(row.method, row.path)
         url += "&no_such=1" if "?" in url else "?no_such=1"
@@ -147,7 +147,7 @@ def test_unknown_query_parameter_is_rejected(desk: Desk) -> None:
     ],
 )
 def test_misspelled_name_gets_a_suggestion(
-    desk: Desk, method: str, url: str, body: Any, meant: str
+    desk: AccessHarness, method: str, url: str, body: Any, meant: str
 ) -> None:
     status, text = refused(desk, method, url, body)
     assert (status in {400, 422}, "did you mean '" in text, f"{meant}'?" in text) == (True,) * 3

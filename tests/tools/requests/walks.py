@@ -30,7 +30,7 @@ from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.tree.views import PinnedViews
 from tests.api.conftest import Running, running
-from tests.api.desk import STRANGERS, Caller, Desk, callers
+from tests.api.desk import STRANGERS, Caller, AccessHarness, callers
 from tests.promises.test_matrix import DAV, ROWS, fill
 from tests.support.versionless import versionless_peers
 from tests.tools.requests.strangers import Judge, Maker, Request, may_succeed
@@ -111,7 +111,7 @@ class Walk:
         self._runner = asyncio.Runner()
         self._context = _node(folder)
         here: Running = self._runner.run(self._context.__aenter__())
-        self._desk = Desk(self._runner, here)
+        self._desk = AccessHarness(self._runner, here)
         for name in ("/secret/" + HUSH.decode(), "/secret/d/" + HUSH.decode()):
             assert self._root("PUT", f"/files{name}", HUSH * 9).status_code == 201
         self._renew()
