@@ -76,7 +76,7 @@ def callers(here: Running) -> Iterator[Caller]:
         yield Caller(f"bounded key {name}", bound, flags)
 
 
-def build(draft: Draft) -> None:
+def build_initial_tree(draft: Draft) -> None:
     """Build the tree that every request starts from."""
     for top in ("open", "secret"):
         for name in ("a.txt", "b", "d/x", "d/y/z"):
@@ -131,7 +131,7 @@ class AccessHarness:
     def reset(self) -> None:
         """Restore the initial tree."""
         if self.state() != self._built:
-            self.here.node.repository.commit(build).result(30)
+            self.here.node.repository.commit(build_initial_tree).result(30)
             self._built = self.state()
 
     def reset_versions(self) -> None:
