@@ -80,16 +80,16 @@ def build_initial_tree(draft: Draft) -> None:
     """Build the tree that every request starts from."""
     for top in ("open", "secret"):
         for name in ("a.txt", "b", "d/x", "d/y/z"):
-            _file(draft, parse(f"/{top}/{name}"), name.encode())
+            _ensure_file(draft, parse(f"/{top}/{name}"), name.encode())
         for name in ("new", "far/below", "far", "moved", "made", "another"):
             _no_file(draft, parse(f"/{top}/{name}"))
         link = SymlinkState("a.txt", _content(b"a.txt"))
         operations.put_symlink(draft, parse(f"/{top}/link"), link)
         gone = parse(f"/{top}/gone")
-        _file(draft, gone, b"gone")
+        _ensure_file(draft, gone, b"gone")
         _no_file(draft, gone)
         clash = parse(f"/{top}/clash")
-        _file(draft, clash, b"one")
+        _ensure_file(draft, clash, b"one")
         sight = draft.live(clash)
         if sight is not None and not sight.losers:
             shown = sight.winner.content == _content(b"one")
@@ -104,7 +104,7 @@ def _content(data: bytes) -> Any:
     return CONTENTS[data]
 
 
-def _file(draft: Draft, path: TreePath, data: bytes) -> None:
+def _ensure_file(draft: Draft, path: TreePath, data: bytes) -> None:
     if draft.live(path) is None:
         operations.put_file(draft, path, FileState(_content(data), "text/plain"))
 
