@@ -82,12 +82,12 @@ def build_initial_tree(draft: Draft) -> None:
         for name in ("a.txt", "b", "d/x", "d/y/z"):
             _ensure_file(draft, parse(f"/{top}/{name}"), name.encode())
         for name in ("new", "far/below", "far", "moved", "made", "another"):
-            _no_file(draft, parse(f"/{top}/{name}"))
+            _ensure_absent(draft, parse(f"/{top}/{name}"))
         link = SymlinkState("a.txt", _content(b"a.txt"))
         operations.put_symlink(draft, parse(f"/{top}/link"), link)
         gone = parse(f"/{top}/gone")
         _ensure_file(draft, gone, b"gone")
-        _no_file(draft, gone)
+        _ensure_absent(draft, gone)
         clash = parse(f"/{top}/clash")
         _ensure_file(draft, clash, b"one")
         sight = draft.live(clash)
@@ -109,7 +109,7 @@ def _ensure_file(draft: Draft, path: TreePath, data: bytes) -> None:
         operations.put_file(draft, path, FileState(_content(data), "text/plain"))
 
 
-def _no_file(draft: Draft, path: TreePath) -> None:
+def _ensure_absent(draft: Draft, path: TreePath) -> None:
     if draft.live(path) is not None:
         operations.delete(draft, path, recursive=True)
 
