@@ -18,7 +18,7 @@ def fetch(call: Browser, *items: dict[str, Any], **fields: Any) -> Response:
     return call("POST", "/files/fetch", json={"items": list(items), **fields})
 
 
-def one(call: Browser, item: dict[str, Any]) -> dict[str, Any]:
+def fetch_one(call: Browser, item: dict[str, Any]) -> dict[str, Any]:
     reply = fetch(call, item)
     assert (reply.status_code, reply.json()["has_errors"]) == (200, False), reply.text
     return reply.json()["items"][0]
@@ -38,11 +38,11 @@ def test_paths_give_an_object_of_files_by_their_paths(call: Browser) -> None:
 
 def test_items_report_their_id_range_and_truncation(call: Browser) -> None:
     stored = put(call, "/a", TEXT.encode()).json()
-    found = one(call, {"path": "/a", "id": 7, "content_hash": stored["content_hash"]})
+    found = fetch_one(call, {"path": "/a", "id": 7, "content_hash": stored["content_hash"]})
     assert (found["id"], found["content"], found["truncated"]) == (7, TEXT, False)
     assert found["range"] == {"mode": "full", "start": 0, "end": 18, "pointer": None}
     assert (found["size"], found["source_size"], found["status"]) == (18, 18, 200)
-    cut = one(call, {"path": "/a", "max_bytes": 5})
+    cut = fetch_one(call, {"path": "/a", "max_bytes": 5})
     assert (cut["id"], cut["content"]) == ("/a", "one\nt")
     assert (cut["truncated"], cut["status"]) == (True, 206)
     for span, content, at in (
@@ -55,7 +55,7 @@ def test_items_report_their_id_range_and_truncation(call: Browser) -> None:
         ({"mode": "lines", "start": 0, "end": 0}, "", (0, 0)),
         ({"mode": "lines", "start": 9}, "", (9, None)),
     ):
-        part = one(call, {"path": "/a", "range": span})
+        part = fetch_one(call, {"path": "/a", "range": span})
         assert (part["content"], part["range"]["start"], part["range"]["end"]) == (content, *at)
         assert (part["status"], part["source_size"]) == (206, 18), span
         assert part["size"] == len(content.encode()), span
@@ -65,7 +65,7 @@ def test_a_pointer_gives_one_value_of_a_document(call: Browser) -> None:
     put(call, "/d/a", b'{"x": [1.50, {"y": 2}]}')
     put(call, "/d/b", b"no")
     span = {"mode": "json_pointer", "pointer": "/x/1"}
-    found = one(call, {"path": "/d/a", "range": span})
+    found = fetch_one(call, {"path": "/d/a", "range": span})
     assert (found["content"], found["size"]) == ('{"y": 2}', 8)
     assert found["range"]["pointer"] == "/x/1"
     for path, pointer, status in (("/d/a", "/z", 404), ("/d/a", "z", 400), ("/d/b", "", 400)):
@@ -82,7 +82,7 @@ def test_large_text_and_binary_files_are_encoded_intact_across_chunks(call: Brow
         ({"path": "/data"}, data.decode("utf-8", "replace"), True),
         ({"path": "/data", "encoding": "base64"}, base64.b64encode(data).decode(), False),
     ):
-        found = one(call, item)
+        found = fetch_one(call, item)
         assert (found["content"] == content, found["lossy"]) == (True, lossy), item
 
 
