@@ -124,7 +124,7 @@ def test_invalid_listing_options_are_rejected(still: Browser, query: str) -> Non
 # Finding by name
 
 
-def named(call: Browser, folder: str, name: str, limit: int, **fields: Any) -> list[str]:
+def find_by_name(call: Browser, folder: str, name: str, limit: int, **fields: Any) -> list[str]:
     """Return all matching paths, reading page by page."""
     url = f"/files{folder}?{urlencode({'name': name, 'limit': limit})}&"
     told = [*pages(lambda after: call("GET", url + urlencode({"after": after}), **fields))]
@@ -136,9 +136,9 @@ def test_files_and_folders_are_found_at_any_depth(call: Browser) -> None:
     put_files(call, "/Photos/2024/beach.jpg", "/Photos/photo.txt", "/a/b/c/My PHOTOS.zip", "/other/x")
     found = ["/Photos", "/Photos/photo.txt", "/a/b/c/My PHOTOS.zip"]
     for limit in (1, 2, 3, 100):
-        assert named(call, "", "photo", limit) == found
-    assert named(call, "/a", "photo", 2) == found[2:]
-    assert named(call, "/Photos/", "photo", 2) == found[1:2]
+        assert find_by_name(call, "", "photo", limit) == found
+    assert find_by_name(call, "/a", "photo", 2) == found[2:]
+    assert find_by_name(call, "/Photos/", "photo", 2) == found[1:2]
     assert listed_paths(call, name="photo", sort="size", order="desc") == [found[0], *found[:0:-1]]
 
 
@@ -147,9 +147,9 @@ def test_name_search_ignores_case_and_unicode_normalization(call: Browser) -> No
     paths = [f"/d/{name}" for name in names]
     put_many(call.repository, paths)
     for text, at in (("STRASSE", 0), ("заметки", 3), ("B&C=D%", 4), ("[X]*", 5)):
-        assert named(call, "", text, 9) == [paths[at]]
+        assert find_by_name(call, "", text, 9) == [paths[at]]
     for text in ("CAFE\u0301", "caf\u00c9"):
-        assert set(named(call, "", text, 9)) == set(paths[1:3])
+        assert set(find_by_name(call, "", text, 9)) == set(paths[1:3])
 
 
 def test_words_match_in_any_order_and_support_wildcards(call: Browser) -> None:
@@ -180,7 +180,7 @@ def test_name_search_omits_hidden_paths(call: Browser) -> None:
     user = call.here.make_user(rules=rules)
     text, _ = call.here.make_key(user_id=user.user_id)
     for limit in (1, 100):
-        found = named(call, "", "secret", limit, token=text)
+        found = find_by_name(call, "", "secret", limit, token=text)
         assert found == ["/open/secret plan", "/secret"]
 
 
