@@ -28,7 +28,7 @@ def files(call: Browser) -> dict[str, str]:
     return {**MODES, "/m/shut": "700", "/m/open": "755"}
 
 
-def told(items: list[dict[str, str]]) -> dict[str, str]:
+def modes_by_path(items: list[dict[str, str]]) -> dict[str, str]:
     return {item["path"]: item["mode"] for item in items if "mode" in item}
 
 
@@ -38,19 +38,19 @@ def test_listings_queries_diffs_and_archives_report_the_same_mode_as_head(
     heads = {path: call("HEAD", f"/files{path}").headers["x-aeorsync-mode"] for path in files}
     assert heads == files
     listed = call.json("GET", "/files/m/")["items"]
-    assert told(listed) == files
+    assert modes_by_path(listed) == files
     assert "mode" not in next(item for item in listed if item["path"] == "/m/link")
-    assert told(call.json("GET", "/files/m/?after=")["items"]) == files
-    assert told(call.json("GET", "/files/?depth=-1")["items"]) == MODES
-    assert told(call.json("GET", "/files/m/?name=s")["items"]) == {
+    assert modes_by_path(call.json("GET", "/files/m/?after=")["items"]) == files
+    assert modes_by_path(call.json("GET", "/files/?depth=-1")["items"]) == MODES
+    assert modes_by_path(call.json("GET", "/files/m/?name=s")["items"]) == {
         path: mode for path, mode in files.items() if "s" in path.removeprefix("/m/")
     }
-    assert told(call.json("POST", "/query", json={"path": "/m"})["items"]) == files
+    assert modes_by_path(call.json("POST", "/query", json={"path": "/m"})["items"]) == files
 
     changes = call.json("POST", "/sync/diff", json={})["changes"]
     usual = [{"mode": "644", **file} for file in changes["files_added"]]
     usual += [{"mode": "755", **folder} for folder in changes["directories_added"]]
-    assert told(usual) == {**files, "/m": "755"}
+    assert modes_by_path(usual) == {**files, "/m": "755"}
 
     reply = call("POST", "/files/download", json={"paths": ["/m"]})
     archive = zipfile.ZipFile(io.BytesIO(reply.content))
@@ -67,5 +67,5 @@ def test_copy_move_and_restore_preserve_the_mode(call: Browser, files: dict[str,
     call("DELETE", "/files/named/tool")
     call("POST", "/files/restore", json={"path": "/named/tool"})
     for folder in ("/copies/m", "/named"):
-        found = told(call.json("GET", f"/files{folder}/")["items"])
+        found = modes_by_path(call.json("GET", f"/files{folder}/")["items"])
         assert found == {path.replace("/m", folder, 1): mode for path, mode in files.items()}
