@@ -39,7 +39,7 @@ async def in_pieces(data: bytes, size: int = 40_000) -> AsyncIterator[bytes]:
         yield data[at : at + size]
 
 
-async def unread() -> AsyncIterator[bytes]:
+async def unread_body() -> AsyncIterator[bytes]:
     raise AssertionError("the body must not be asked for")
     yield b""
 
@@ -173,7 +173,7 @@ def test_a_path_that_names_a_folder_cannot_be_stored_at(still: Browser, path: st
 
 def test_a_file_that_is_too_large_is_refused_before_it_is_read(still: Browser) -> None:
     fields = {"Content-Length": str(limits.MAX_BODY + 1)}
-    reply = still("PUT", "/files/new", content=unread(), headers=fields)
+    reply = still("PUT", "/files/new", content=unread_body(), headers=fields)
     assert (status_and_code(reply), reply.headers["connection"]) == ((413, "PAYLOAD_TOO_LARGE"), "close")
 
 
@@ -187,7 +187,7 @@ def test_doomed_upload_is_rejected_before_a_large_body_is_read(
         ("/files/d", {}, 409),
         ("/files/a/b", {}, 409),
     ):
-        reply = still("PUT", path, content=unread(), headers=fields | condition)
+        reply = still("PUT", path, content=unread_body(), headers=fields | condition)
         assert reply.status_code == status, (path, condition)
 
 
