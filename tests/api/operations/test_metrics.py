@@ -46,7 +46,7 @@ Samples = dict[tuple[str, frozenset[tuple[str, str]]], float]
 
 
 @dataclass
-class Links:
+class FakePeerMember:
     """A fake member that provides only the state of its peer connections."""
 
     node_id: int = 7
@@ -64,12 +64,12 @@ class Links:
 
 
 @pytest.fixture
-def links() -> Links:
-    return Links()
+def links() -> FakePeerMember:
+    return FakePeerMember()
 
 
 @pytest.fixture
-def call(start: Start, links: Links) -> Browser:
+def call(start: Start, links: FakePeerMember) -> Browser:
     call = start(member=links, sync_stats=SyncStats(SyncHistory(None), FakeClock()))
     guarantees = call.here.node.member.guarantees
     guarantees.writers, guarantees.peer_lag = SimpleNamespace(waiting=["a client"]), links.progress
@@ -96,7 +96,7 @@ def value(samples: Samples, name: str, /, **labels: str) -> float | None:
     return samples.get((f"aeorsync_{name}", frozenset(labels.items())))
 
 
-def test_scrape_parses_and_has_the_expected_metrics(call: Browser, links: Links) -> None:
+def test_scrape_parses_and_has_the_expected_metrics(call: Browser, links: FakePeerMember) -> None:
     links.states = [PEER, replace(PEER, node_id=3, behind_since=NOW - 90_000, state="honeymoon")]
     for peer in (2, 4):
         call.here.node.sync_stats.sums[peer, "pull"] = CycleTotals(
@@ -141,7 +141,7 @@ def test_scrape_parses_and_has_the_expected_metrics(call: Browser, links: Links)
 def test_requests_are_counted_by_method_class_of_status_and_node(
     call: Browser, start: Start, tmp_path: Path
 ) -> None:
-    other = start(tmp_path / "other", member=Links(8))
+    other = start(tmp_path / "other", member=FakePeerMember(8))
     for method in ("PUT", "GET", "BREW", "DANCE"):
         call(method, "/files/a")
     for url, token in (("/files/nothing", None), ("/no/such/endpoint", None), ("/files/a", "")):
@@ -188,7 +188,7 @@ def test_store_sizes_are_cached_longer_if_they_are_slow_to_compute(
 
 
 def test_health_lists_disconnected_and_lagging_peers_but_not_paused_ones(
-    call: Browser, links: Links
+    call: Browser, links: FakePeerMember
 ) -> None:
     links.states = [replace(PEER, enabled=False, state="disconnected", behind_since=NOW - 10**7)]
     well = {"healthy": True, "unhealthyNodes": [], "laggyNodes": [], "avgLagMs": 0}
@@ -280,7 +280,7 @@ def queries() -> dict[str, str]:
 
 
 def test_dashboard_and_alerts_use_only_exported_metrics_and_labels(
-    call: Browser, links: Links
+    call: Browser, links: FakePeerMember
 ) -> None:
     links.states = [PEER]
     call("GET", "/files/nothing")
