@@ -47,7 +47,7 @@ def wait_for_task(call: Browser, task_id: str) -> dict[str, Any]:
     return call.json("GET", f"/system/tasks/{task_id}")
 
 
-def begin(call: Browser, kind: str, **args: object) -> str:
+def start_task(call: Browser, kind: str, **args: object) -> str:
     told = call.json("POST", f"/system/tasks/{kind}", json=args or None)
     assert (told["task_type"], told["status"]) == (kind, "pending")
     return told["id"]
@@ -58,9 +58,9 @@ def test_garbage_is_collected_in_the_background(call: Browser) -> None:
     for body in (b"old " * 100, b"new " * 100):
         call("PUT", "/files/a.txt", content=body)
     call.here.wait(2 * GRACE_MS)
-    told = wait_for_task(call, begin(call, "gc", dry_run=True))
+    told = wait_for_task(call, start_task(call, "gc", dry_run=True))
     assert (told["status"], told["result"]["chunks"]) == ("completed", 1)
-    done = wait_for_task(call, begin(call, "gc"))
+    done = wait_for_task(call, start_task(call, "gc"))
     assert (done["status"], done["error"], done["result"]["chunks"]) == ("completed", None, 1)
     assert done["created_at"] <= done["started_at"] <= done["completed_at"]
     listed = call.json("GET", "/system/tasks")["items"]
@@ -68,18 +68,18 @@ def test_garbage_is_collected_in_the_background(call: Browser) -> None:
 
 
 def test_verify_and_reindex_run_as_tasks(call: Browser) -> None:
-    task = wait_for_task(call, begin(call, "verify"))
+    task = wait_for_task(call, start_task(call, "verify"))
     assert (task["status"], task["result"]["damaged_chunks"]) == ("completed", 0)
-    task = wait_for_task(call, begin(call, "reindex", path="/", force=True))
+    task = wait_for_task(call, start_task(call, "reindex", path="/", force=True))
     assert (task["status"], task["result"]["indexes"]) == ("completed", 0)
 
 
 def test_failed_task_reports_an_error_and_the_next_task_runs(call: Browser) -> None:
     failing = AsyncMock(side_effect=ZeroDivisionError)
     with patch.dict(jobs.JOBS, reindex=(jobs.ReindexArgs, failing)):
-        task = wait_for_task(call, begin(call, "reindex"))
+        task = wait_for_task(call, start_task(call, "reindex"))
     assert (task["status"], "log" in task["error"]) == ("failed", True)
-    assert wait_for_task(call, begin(call, "gc"))["status"] == "completed"
+    assert wait_for_task(call, start_task(call, "gc"))["status"] == "completed"
 
 
 def test_task_result_is_saved_again_after_a_full_disk(call: Browser) -> None:
@@ -92,7 +92,7 @@ def test_task_result_is_saved_again_after_a_full_disk(call: Browser) -> None:
         save(book, task)
 
     with patch.object(TaskStore, "save", refusing):
-        task = wait_for_task(call, begin(call, "reindex"))
+        task = wait_for_task(call, start_task(call, "reindex"))
     assert (task["status"], task["result"]["indexes"]) == ("completed", 0)
 
 
@@ -110,7 +110,7 @@ def test_running_task_reports_progress_and_can_be_cancelled(
 
     reached = asyncio.Event()
     monkeypatch.setitem(jobs.JOBS, "reindex", (jobs.ReindexArgs, slow))
-    url, waiting = f"/system/tasks/{begin(call, 'reindex')}", begin(call, "gc")
+    url, waiting = f"/system/tasks/{start_task(call, 'reindex')}", start_task(call, "gc")
     call.run(reached.wait())
     task = call.json("GET", url)
     assert (task["status"], task["checkpoint"], task["progress"]) == ("running", "counting", 0.2)
@@ -118,7 +118,7 @@ def test_running_task_reports_progress_and_can_be_cancelled(
     told = call.json("DELETE", f"/system/tasks/{waiting}")
     assert told == {"id": waiting, "status": "cancelled"}
     assert (call.json("DELETE", url)["status"], call.status("DELETE", url)) == ("cancelled", 409)
-    assert wait_for_task(call, begin(call, "gc"))["status"] == "completed"
+    assert wait_for_task(call, start_task(call, "gc"))["status"] == "completed"
     assert wait_for_task(call, waiting)["started_at"] is None
 
 
