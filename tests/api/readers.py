@@ -168,7 +168,7 @@ def read_frames(body: bytes) -> tuple[DiffHeader, list[KeyedEntry], DiffEnd]:
     )
 
 
-def everything(repository: Repository) -> dict[bytes, Entry]:
+def all_entries(repository: Repository) -> dict[bytes, Entry]:
     """All entries, live and deleted, the system's included."""
     with repository.view() as view:
         pairs = [*view.walk(system=True), *view.tombstones(system=True)]

@@ -19,7 +19,7 @@ from tests.api.readers import (
     JsonReader,
     Operation,
     Tree,
-    everything,
+    all_entries,
     operations,
     perform,
 )
@@ -77,7 +77,7 @@ def test_frames_deliver_every_key_despite_concurrent_writes(
         patch.multiple(feed, PAGE_ITEMS=page, MAX_ROWS_PER_PAGE=scan),
     ):
         for reader in read_during_writes(history, repository, lambda: FrameReader(repository)):
-            assert reader.entries == everything(repository)
+            assert reader.entries == all_entries(repository)
             told = len(reader.told)
             reader.catch_up()
             assert len(reader.told) == told
@@ -95,12 +95,12 @@ def test_entries_from_a_node_are_not_echoed_back_to_it(history: list[Operation],
     before = len(reader.told)
     for operation in history[at:]:
         perform(source, operation)
-    ours = everything(target)
-    target.merge_peer_entries(list(everything(source).items()), via=5).result(timeout=30)
+    ours = all_entries(target)
+    target.merge_peer_entries(list(all_entries(source).items()), via=5).result(timeout=30)
     reader.catch_up()
     for key in reader.told[before:]:
         # The source receives only entries that differ from its own.
-        assert everything(target)[key] != everything(source).get(key)
+        assert all_entries(target)[key] != all_entries(source).get(key)
         # Overwritten local versions are kept in the history, which is new to the source.
         assert key in ours or is_history_key(key)
     source.close()
@@ -142,5 +142,5 @@ def test_a_commit_in_the_middle_of_a_page_is_left_for_the_next() -> None:
         reader.turn()
     assert set(reader.entries) == {b"a"}
     reader.catch_up()
-    assert reader.entries == everything(repository)
+    assert reader.entries == all_entries(repository)
     repository.close()
