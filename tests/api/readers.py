@@ -175,7 +175,7 @@ def all_entries(repository: Repository) -> dict[bytes, Entry]:
     return {key: decode_entry(data) for key, data in pairs}
 
 
-def told(answer: dict[str, Any]) -> dict[str, list[str]]:
+def paths_by_change(answer: dict[str, Any]) -> dict[str, list[str]]:
     """Return the paths in a diff, grouped by kind of change."""
     changes = answer["changes"].items()
     return {kind: [one["path"] for one in found] for kind, found in changes if found}

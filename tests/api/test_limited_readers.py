@@ -13,7 +13,7 @@ from aeorsync.cluster import feed
 from aeorsync.core.auth.api_keys import KeyRule
 from tests.api.blob_calls import hex_ids
 from tests.api.conftest import Browser
-from tests.api.readers import told
+from tests.api.readers import paths_by_change
 from tests.api.streams import Served, Stream
 from tests.support.repositories import put, put_many
 
@@ -37,9 +37,9 @@ def test_diff_lists_only_readable_paths_whatever_the_request_selects(
 ) -> None:
     for asked in ({}, {"paths": ["**"]}, {"paths": ["/other/**", "/open/*"]}):
         reply = diff(call, key, **asked)
-        assert told(reply) == {"files_added": ["/open/a"]}, asked
+        assert paths_by_change(reply) == {"files_added": ["/open/a"]}, asked
         assert reply["chunk_hashes_needed"] == hex_ids(b"/open/a")
-    assert told(diff(call, key, paths=["/other/**"])) == {}
+    assert paths_by_change(diff(call, key, paths=["/other/**"])) == {}
 
 
 def test_diff_omits_changes_and_deletions_of_hidden_paths(call: Browser, key: str) -> None:
@@ -48,11 +48,11 @@ def test_diff_omits_changes_and_deletions_of_hidden_paths(call: Browser, key: st
     call("DELETE", "/files/other/c")
     put(call.repository, "/other/d", b"d")
     second = diff(call, key, first)
-    assert (told(second), second["full"]) == ({}, False)
+    assert (paths_by_change(second), second["full"]) == ({}, False)
     assert second["root_hash"] != first["root_hash"]
     call("DELETE", "/files/open/a")
     third = diff(call, key, second)
-    assert told(third) == {"files_deleted": ["/open/a"]}
+    assert paths_by_change(third) == {"files_deleted": ["/open/a"]}
     assert diff(call, key, third)["root_hash"] == third["root_hash"]
 
 
@@ -65,11 +65,11 @@ def test_cursor_is_opaque_and_valid_only_while_the_rules_are_unchanged(
     assert root not in first["root_hash"]
     assert b"aeorsync page" not in bytes.fromhex(first["root_hash"])
     reply = diff(call, key, since_root_hash=root)
-    assert (reply["full"], told(reply)) == (True, {"files_added": ["/open/a"]})
+    assert (reply["full"], paths_by_change(reply)) == (True, {"files_added": ["/open/a"]})
     wider = (*RULES, KeyRule("/other/**", "-r--l---"))
     call.here.make_key(key_id=record.key_id, key_hash=record.key_hash, rules=wider)
     reply = diff(call, key, first)
-    assert (reply["full"], told(reply)) == (True, {"files_added": ["/open/a", "/other/c"]})
+    assert (reply["full"], paths_by_change(reply)) == (True, {"files_added": ["/open/a", "/other/c"]})
 
 
 def test_hidden_paths_do_not_cause_empty_pages(call: Browser, key: str) -> None:
@@ -78,7 +78,7 @@ def test_hidden_paths_do_not_cause_empty_pages(call: Browser, key: str) -> None:
         put_many(call.repository, [*(f"/{new}{number}" for number in range(30)), f"/open/{new}"])
         with patch.object(feed, "MAX_ROWS_PER_PAGE", 5):
             reply = diff(call, key, reply)
-        assert (told(reply), reply["more"]) == ({"files_added": wanted}, False)
+        assert (paths_by_change(reply), reply["more"]) == ({"files_added": wanted}, False)
 
 
 @pytest.mark.usefixtures("key")

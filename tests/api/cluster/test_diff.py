@@ -20,7 +20,7 @@ from aeorsync.wire.framing import Frame, Kind
 from aeorsync.wire.sync import FRAMES_TYPE, NODE_HEADER, DiffEnd, DiffHeader, KeyedEntry
 from tests.api.blob_calls import commit_framed, file_entry, frames_of, hex_ids
 from tests.api.conftest import Browser
-from tests.api.readers import read_frames, told
+from tests.api.readers import read_frames, paths_by_change
 from tests.support.repositories import memory_repository, pull, put, put_many
 
 KINDS = {
@@ -57,7 +57,7 @@ def test_an_empty_request_lists_everything_in_the_shape_of_aeordb(call: Browser)
     call("PUT", "/links/l", json={"target": "/b/a.txt"})
     reply, name = diff(call), chunk_id(b"hello")
     assert reply["root_hash"] == call.repository.head.root.hex()
-    assert told(reply) == {
+    assert paths_by_change(reply) == {
         "files_added": ["/b/a.txt"],
         "symlinks_added": ["/l"],
         "directories_added": ["/b"],
@@ -80,7 +80,7 @@ def test_diff_from_a_known_root_lists_only_changes(call: Browser) -> None:
     root = diff(call)["root_hash"]
     with patch.object(type(call.repository), "view", side_effect=AssertionError("a read")):
         same = diff(call, since_root_hash=root)
-    assert (same["root_hash"], told(same), same["chunk_hashes_needed"]) == (root, {}, [])
+    assert (same["root_hash"], paths_by_change(same), same["chunk_hashes_needed"]) == (root, {}, [])
     for path in ("/changed", "/new", "/passing"):
         put(call.repository, path, path.encode())
     for path in ("/gone", "/passing", "/turned", "/old", "/l"):
@@ -88,7 +88,7 @@ def test_diff_from_a_known_root_lists_only_changes(call: Browser) -> None:
     call("PUT", "/links/turned", json={"target": "kept"})
     call("POST", "/files/mkdir", json={"path": "/d"})
     reply = diff(call, since_root_hash=root)
-    assert told(reply) == {
+    assert paths_by_change(reply) == {
         "files_added": ["/new"],
         "files_modified": ["/changed"],
         "files_deleted": ["/gone", "/turned"],
@@ -160,7 +160,7 @@ def test_system_namespace_is_sent_to_peers_and_to_root_on_request(call: Browser)
         token = call.here.mint(scope=scope)
         assert (b".aeordb-system\0k" in keys(call, token, **body)) is sees, (scope, body)
         answer = diff(call, token, **body)
-        assert ("/.aeordb-system/k" in told(answer).get("files_added", ())) is sees, (scope, body)
+        assert ("/.aeordb-system/k" in paths_by_change(answer).get("files_added", ())) is sees, (scope, body)
         assert (chunk_id(b"secret").hex() in answer["chunk_hashes_needed"]) is sees, (scope, body)
 
 
@@ -172,7 +172,7 @@ def test_aeordb_peer_receives_no_system_config_permission_or_log_paths(
     put(call.repository, "/.aeordb-logs/old/x", b"x")
     as_aeordb = {"current_root_hash": "ab" * 32, "node_id": 2**64 - 1, "virtual_time": 5}
     answer = diff(call, call.here.mint(scope=SYNC_SCOPE), **as_aeordb)
-    assert (told(answer), answer["chunk_hashes_needed"]) == ({"files_added": ["/a"]}, hex_ids(b"1"))
+    assert (paths_by_change(answer), answer["chunk_hashes_needed"]) == ({"files_added": ["/a"]}, hex_ids(b"1"))
 
 
 def test_pages_follow_the_cursor_and_fit_the_chunk_limit_of_a_peer(call: Browser) -> None:
@@ -183,11 +183,11 @@ def test_pages_follow_the_cursor_and_fit_the_chunk_limit_of_a_peer(call: Browser
         with patch.object(limits, "MAX_PAGE", 2):
             reply = diff(call, since_root_hash=token)
         token = reply["root_hash"]
-        assert (told(reply)["files_added"], len(token) > 64) == (wanted, reply["more"])
+        assert (paths_by_change(reply)["files_added"], len(token) > 64) == (wanted, reply["more"])
     assert token == call.repository.head.root.hex()
     with patch("aeorsync.api.cluster.diff.MAX_CHUNKS_JSON_BYTES", 3000):
         reply = diff(call, call.here.mint(scope=SYNC_SCOPE))
-        assert (told(reply)["files_added"], reply["more"]) == (["/0", "/1"], True)
+        assert (paths_by_change(reply)["files_added"], reply["more"]) == (["/0", "/1"], True)
         assert not diff(call)["more"]
 
 
@@ -209,7 +209,7 @@ def test_unknown_forged_foreign_or_future_cursor_causes_a_full_listing(
         *map(format_hex, places),
     ):
         answer = diff(call, since_root_hash=since)
-        assert (told(answer), answer["full"]) == ({"files_added": ["/a"]}, True), since
+        assert (paths_by_change(answer), answer["full"]) == ({"files_added": ["/a"]}, True), since
     for cursor in ("", "garbage", "k" * 10_000, "\u0000", "kwABAMQA", *map(format_cursor, places)):
         assert keys(call, cursor=cursor) == [b"a"], cursor
 
@@ -222,7 +222,7 @@ def test_truncated_feed_is_never_read_with_a_gap(call: Browser) -> None:
         put(repository, path, b"1")
     with patch.object(repository._store, "first_seq", return_value=repository.head.seq + 1):
         answer = diff(call, since_root_hash=root)
-    assert (told(answer), answer["full"]) == ({"files_added": ["/a", "/b", "/c"]}, True)
+    assert (paths_by_change(answer), answer["full"]) == ({"files_added": ["/a", "/b", "/c"]}, True)
     # The feed is truncated while it is being read.
     with patch.object(repository, "changes", return_value=repository.changes(0, 10)[2:]):
         reply = call("POST", "/sync/diff", json={"since_root_hash": root})
