@@ -30,7 +30,7 @@ def call(call: Browser) -> Browser:
     return call
 
 
-def tell(call: Browser) -> None:
+def acknowledge_all(call: Browser) -> None:
     """Acknowledge everything on this node on behalf of node 2."""
     cursor = format_cursor(Cursor(call.repository.epoch, call.repository.head.seq))
     taken = SyncAcknowledgement(cursor, standing=VotingStatus(members=[2, 3, 7]))
@@ -43,7 +43,7 @@ def stream(call: Browser) -> Iterator[ExitStack]:
     Members(call.repository).add_missing((2, 3, 7))
     with ExitStack() as stack:
         stack.enter_context(call.here.node.member.guarantees.positions.track_listener(2))
-        tell(call)
+        acknowledge_all(call)
         yield stack
 
 
@@ -83,7 +83,7 @@ def test_retry_after_504_writes_no_second_version_and_waits_for_a_quorum(
     stream.close()  # node 2 is gone, but the retry is still accepted
     with assert_no_commits(call):
         assert write().status_code == 504
-        tell(call)
+        acknowledge_all(call)
         reply = write()
     assert (reply.status_code, reply.headers["x-acknowledged-by"]) == (201, "2, 7")
 
@@ -108,7 +108,7 @@ def test_quorum_read_shows_no_write_that_a_quorum_has_not_acknowledged(
     # A local write arrives after the catch-up with all peers and before the read.
     monkeypatch.setattr(call.here.node.member.guarantees, "pull_from_majority", write_meanwhile)
     assert status_and_code(call("GET", "/files/a", headers=READ)) == TOO_FEW
-    tell(call)
+    acknowledge_all(call)
     assert call("GET", "/files/a", headers=READ).text == "1"
 
 
