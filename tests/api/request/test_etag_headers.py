@@ -6,30 +6,30 @@ from tests.api.conftest import Browser
 OLD = "Sun, 06 Nov 1994 08:49:37 GMT"
 
 
-def dated(call: Browser, path: str = "/files/a") -> str:
+def last_modified(call: Browser, path: str = "/files/a") -> str:
     return call("HEAD", path).headers["last-modified"]
 
 
 def test_if_modified_since_detects_changes_within_the_same_second(call: Browser) -> None:
     put(call, "/a", b"one")
-    first = dated(call)
+    first = last_modified(call)
     since = {"If-Modified-Since": first}
     assert call.status("GET", "/files/a", headers=since) == 304
     # Within the same second.
     put(call, "/a", b"two")
     assert call("GET", "/files/a", headers=since).content == b"two"
-    early = dated(call)
+    early = last_modified(call)
     put(call, "/a", b"three")
     assert call("GET", "/files/a", headers={"If-Modified-Since": early}).content == b"three"
     advance_clock(call, 5)
-    last = dated(call)
+    last = last_modified(call)
     assert call.status("HEAD", "/files/a", headers={"If-Modified-Since": last}) == 304
     assert call.status("GET", "/files/a", headers={"If-Modified-Since": OLD}) == 200
 
 
 def test_etag_conditions_take_precedence_over_date_conditions(call: Browser) -> None:
     put(call, "/a", b"one")
-    both = {"If-None-Match": '"x"', "If-Modified-Since": dated(call)}
+    both = {"If-None-Match": '"x"', "If-Modified-Since": last_modified(call)}
     assert call.status("GET", "/files/a", headers=both) == 200
     both = {"If-Match": "*", "If-Unmodified-Since": OLD}
     assert call.status("GET", "/files/a", headers=both) == 200
@@ -39,7 +39,7 @@ def test_etag_conditions_take_precedence_over_date_conditions(call: Browser) -> 
 def test_if_unmodified_since_rejects_requests_after_a_change(call: Browser) -> None:
     seen = {"If-Unmodified-Since": OLD}
     assert call.status("PUT", "/files/a", content=b"one", headers=seen) == 201
-    seen = {"If-Unmodified-Since": dated(call)}
+    seen = {"If-Unmodified-Since": last_modified(call)}
     assert call.status("PUT", "/files/a", content=b"two", headers=seen) == 201
     for method, fields in (
         ("PUT", {"content": b"three"}),
@@ -53,7 +53,7 @@ def test_if_unmodified_since_rejects_requests_after_a_change(call: Browser) -> N
 
 def test_if_range_with_a_date_needs_an_exact_match(call: Browser) -> None:
     put(call, "/a", b"hello")
-    part = {"Range": "bytes=0-1", "If-Range": dated(call)}
+    part = {"Range": "bytes=0-1", "If-Range": last_modified(call)}
     assert call("GET", "/files/a", headers=part).content == b"he"
     put(call, "/a", b"world")
     assert call("GET", "/files/a", headers=part).content == b"world"
