@@ -82,7 +82,7 @@ DEAF = [
 STRICT = [row for row in ENDPOINTS if not row.ignores_unknown_parameters]
 
 
-def usual(method: str, path: str) -> tuple[str, Any]:
+def valid_request(method: str, path: str) -> tuple[str, Any]:
     """A URL and a body that the route takes."""
     rows = ROWS.get((method, path)) or ROWS[method, path.replace("{path}", "{path:path}")]
     row = next((one for one in rows if not one.fields), rows[0])
@@ -106,7 +106,7 @@ def desk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AccessHarness]:
 
 def test_unknown_body_field_is_rejected_on_every_route(desk: AccessHarness) -> None:
     for method, path in SPEAKING:
-        url, body = usual(method, path)
+        url, body = valid_request(method, path)
         status, text = refused(desk, method, url, {**(body or {}), "no_such_field": [1]})
         assert (status, "INVALID_FIELD" in text) == (422, True), (method, path)
         assert "there is no field 'no_such_field'; " in text, (method, path)
@@ -114,14 +114,14 @@ def test_unknown_body_field_is_rejected_on_every_route(desk: AccessHarness) -> N
 
 def test_body_is_rejected_on_routes_that_take_none(desk: AccessHarness) -> None:
     for row in DEAF:
-        status, text = refused(desk, row.method, usual(row.method, row.path)[0], {"dry_run": True})
+        status, text = refused(desk, row.method, valid_request(row.method, row.path)[0], {"dry_run": True})
         assert (status, "INVALID_FIELD" in text) == (422, True), (row.method, row.path)
         assert "takes no body" in text, (row.method, row.path)
 
 
 def test_unknown_query_parameter_is_rejected(desk: AccessHarness) -> None:
     for row in STRICT:
-        url, body = usual(row.method, row.path)
+        url, body = valid_request(row.method, row.path)
         url += "&no_such=1" if "?" in url else "?no_such=1"
         status, text = refused(desk, row.method, url, body)
         assert status == 400, (row.method, url)
