@@ -89,7 +89,7 @@ def valid_request(method: str, path: str) -> tuple[str, Any]:
     return fill(row.url, "open"), fill(row.body, "open")
 
 
-def refused(desk: AccessHarness, method: str, url: str, body: Any) -> tuple[int, str]:
+def send_rejected(desk: AccessHarness, method: str, url: str, body: Any) -> tuple[int, str]:
     """Send a request as root, check that it changed nothing, and return its status and text."""
     desk.reset()
     before = desk.state()
@@ -107,14 +107,14 @@ def desk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AccessHarness]:
 def test_unknown_body_field_is_rejected_on_every_route(desk: AccessHarness) -> None:
     for method, path in SPEAKING:
         url, body = valid_request(method, path)
-        status, text = refused(desk, method, url, {**(body or {}), "no_such_field": [1]})
+        status, text = send_rejected(desk, method, url, {**(body or {}), "no_such_field": [1]})
         assert (status, "INVALID_FIELD" in text) == (422, True), (method, path)
         assert "there is no field 'no_such_field'; " in text, (method, path)
 
 
 def test_body_is_rejected_on_routes_that_take_none(desk: AccessHarness) -> None:
     for row in DEAF:
-        status, text = refused(desk, row.method, valid_request(row.method, row.path)[0], {"dry_run": True})
+        status, text = send_rejected(desk, row.method, valid_request(row.method, row.path)[0], {"dry_run": True})
         assert (status, "INVALID_FIELD" in text) == (422, True), (row.method, row.path)
         assert "takes no body" in text, (row.method, row.path)
 
@@ -123,7 +123,7 @@ def test_unknown_query_parameter_is_rejected(desk: AccessHarness) -> None:
     for row in STRICT:
         url, body = valid_request(row.method, row.path)
         url += "&no_such=1" if "?" in url else "?no_such=1"
-        status, text = refused(desk, row.method, url, body)
+        status, text = send_rejected(desk, row.method, url, body)
         assert status == 400, (row.method, url)
         assert row.method == "HEAD" or "there is no parameter 'no_such'; " in text, url
 
@@ -149,7 +149,7 @@ def test_unknown_query_parameter_is_rejected(desk: AccessHarness) -> None:
 def test_misspelled_name_gets_a_suggestion(
     desk: AccessHarness, method: str, url: str, body: Any, meant: str
 ) -> None:
-    status, text = refused(desk, method, url, body)
+    status, text = send_rejected(desk, method, url, body)
     assert (status in {400, 422}, "did you mean '" in text, f"{meant}'?" in text) == (True,) * 3
 
 
