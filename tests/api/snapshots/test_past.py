@@ -15,7 +15,7 @@ from tests.support.repositories import files
 HOUR = 3600
 
 
-def kept(call: Browser, path: str) -> list[dict[str, Any]]:
+def retained_versions(call: Browser, path: str) -> list[dict[str, Any]]:
     return call.json("GET", f"/versions/history/{path}")["kept"]
 
 
@@ -40,7 +40,7 @@ def days(call: Browser) -> list[int]:
 
 @pytest.mark.usefixtures("days")
 def test_each_replaced_version_can_be_listed_read_and_restored(call: Browser) -> None:
-    tuesday, monday = kept(call, "d/a.txt")
+    tuesday, monday = retained_versions(call, "d/a.txt")
     assert [one["end"] for one in (tuesday, monday)] == ["replaced", "replaced"]
     assert monday["written_at"] < monday["given_up_at"] <= tuesday["written_at"]
     assert monday["restore"] == f"aeorsync restore /d/a.txt --version {monday['version']}"
@@ -48,7 +48,7 @@ def test_each_replaced_version_can_be_listed_read_and_restored(call: Browser) ->
     body = {"version": monday["version"]}
     done = call.json("POST", "/versions/restore/d/a.txt", json=body)
     assert (done["changed"], call.read("/d/a.txt")) == (1, b"monday")
-    assert [one["end"] for one in kept(call, "d/a.txt")] == ["replaced", "replaced", "replaced"]
+    assert [one["end"] for one in retained_versions(call, "d/a.txt")] == ["replaced", "replaced", "replaced"]
     call("POST", "/versions/restore/d/a.txt", json={"version": done["kept"][0]["version"]})
     assert call.read("/d/a.txt") == b"wednesday"
 
@@ -77,7 +77,7 @@ def test_deleted_version_is_listed_and_can_be_restored_repeatedly(
     call: Browser,
 ) -> None:
     for _ in range(2):
-        [gone] = kept(call, "d/c.txt")
+        [gone] = retained_versions(call, "d/c.txt")
         assert (gone["end"], gone["written_at"] < gone["given_up_at"]) == ("deleted", True)
         assert call.read(f"/d/c.txt?version={gone['version']}") == b"deleted on tuesday"
         call("POST", "/versions/restore/d/c.txt", json={"version": gone["version"]})
@@ -156,7 +156,7 @@ def test_restore_honors_if_match(call: Browser, days: list[int], way: str) -> No
     snapshot(call, "s")
     seen = call("HEAD", "/files/d/a.txt").headers["etag"]
     put(call, "/d/a.txt", b"thursday")
-    monday = kept(call, "d/a.txt")[-1]["version"]
+    monday = retained_versions(call, "d/a.txt")[-1]["version"]
     body = {way: {"at": days[0], "version": monday, "snapshot": "s"}[way]}
     url = "/versions/restore/d/a.txt"
     assert call.status("POST", url, json=body, headers={"If-Match": seen}) == 412
@@ -170,7 +170,7 @@ def test_restore_honors_if_match(call: Browser, days: list[int], way: str) -> No
 def test_an_evicted_version_is_not_found_and_a_damaged_current_one_is_corrupt(
     call: Browser,
 ) -> None:
-    _, monday = kept(call, "d/a.txt")
+    _, monday = retained_versions(call, "d/a.txt")
     current = call("HEAD", "/files/d/a.txt").headers["x-aeorsync-version"]
     lose(call.repository.store, [chunk_id(b"monday"), chunk_id(b"wednesday")])
     reply = call("GET", f"/files/d/a.txt?version={monday['version']}")
@@ -180,7 +180,7 @@ def test_an_evicted_version_is_not_found_and_a_damaged_current_one_is_corrupt(
 
 @pytest.mark.usefixtures("days")
 def test_head_of_an_evicted_version_is_not_found(call: Browser) -> None:
-    tuesday, monday = (f"/files/d/a.txt?version={one['version']}" for one in kept(call, "d/a.txt"))
+    tuesday, monday = (f"/files/d/a.txt?version={one['version']}" for one in retained_versions(call, "d/a.txt"))
     lose(call.repository.store, [chunk_id(b"monday")])
     assert (call.status("HEAD", monday), call.status("HEAD", tuesday)) == (404, 200)
     assert call.status("HEAD", f"{monday}&nofollow=true") == 200
@@ -198,7 +198,7 @@ def test_the_history_marks_an_evicted_version(call: Browser) -> None:
 
 @pytest.mark.usefixtures("days")
 def test_restoring_an_evicted_version_says_that_it_may_be_gone(call: Browser) -> None:
-    _, monday = kept(call, "d/a.txt")
+    _, monday = retained_versions(call, "d/a.txt")
     lose(call.repository.store, [chunk_id(b"monday")])
     reply = call("POST", "/versions/restore/d/a.txt", json={"version": monday["version"]})
     assert reply.status_code == 503
