@@ -5,7 +5,7 @@ from typing import Any
 from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.maintenance.purging import PurgeWorker
 from tests.api.conftest import Browser
-from tests.api.snapshots.test_renamed import move, older, write
+from tests.api.snapshots.test_renamed import move, read_earlier_versions, write
 
 
 def purge(call: Browser, path: str, *, dry_run: bool = True) -> Any:
@@ -41,13 +41,13 @@ def test_a_purge_of_a_directory_lists_where_it_and_its_files_came_from(call: Bro
 def test_a_purged_earlier_path_is_neither_listed_nor_readable(call: Browser) -> None:
     write(call, "/a", b"hunter2", b"1")
     move(call, "/a", "/b")
-    assert older(call, "/b") == [b"hunter2"]
+    assert read_earlier_versions(call, "/b") == [b"hunter2"]
     version = call.json("GET", "/versions/history/b")["kept"][0]["version"]
     purge(call, "/a", dry_run=False)
     repository, wall = call.repository, call.here.node.wall
     purging = PurgeWorker(repository, GarbageCollector(repository, wall), wall, lambda: None)
     assert any(purging.process_purges() for _ in range(4))
-    assert older(call, "/b") == []
+    assert read_earlier_versions(call, "/b") == []
     assert call.status("GET", f"/files/b?version={version}") == 404
     assert call.status("POST", "/versions/restore/b", json={"version": version}) == 404
     assert earlier(call, "/b") == {}

@@ -22,7 +22,7 @@ def write(call: Browser, path: str, *texts: bytes) -> None:
         put(call, path, text)
 
 
-def older(call: Browser, path: str, token: str | None = None) -> list[bytes]:
+def read_earlier_versions(call: Browser, path: str, token: str | None = None) -> list[bytes]:
     """Read all earlier versions of a file under its present name, the latest first."""
     kept = call.json("GET", f"/versions/history{path}", token=token)["kept"]
     urls = (f"/files{path}?version={one['version']}" for one in kept)
@@ -41,7 +41,7 @@ def test_history_continues_under_earlier_names_of_a_file_and_its_directory(call:
     move(call, "/d", "/e")
     write(call, "/e/plan", b"4")
     write(call, "/d/untitled", b"another file", b"edited")
-    assert older(call, "/e/plan") == [b"3", b"2", b"1"]
+    assert read_earlier_versions(call, "/e/plan") == [b"3", b"2", b"1"]
     history = call.json("GET", "/versions/history/e/plan")
     assert [one["path"] for one in history["earlier_paths"]] == ["/d/plan", "/d/untitled"]
     first = {"version": history["kept"][-1]["version"]}
@@ -54,7 +54,7 @@ def test_a_new_file_under_an_old_name_inherits_no_earlier_names(call: Browser) -
     move(call, "/a", "/b")
     call("DELETE", "/files/b")
     write(call, "/b", b"new")
-    assert b"1" not in older(call, "/b")
+    assert b"1" not in read_earlier_versions(call, "/b")
 
 
 def test_history_stops_at_an_earlier_name_that_the_key_may_not_read(call: Browser) -> None:
@@ -63,7 +63,7 @@ def test_history_stops_at_an_earlier_name_that_the_key_may_not_read(call: Browse
     version = call.json("GET", "/versions/history/open/report")["kept"][0]["version"]
     key = call.here.key(("/open/**", "crudl---"))
     assert "secret" not in call("GET", "/versions/history/open/report", token=key).text
-    assert older(call, "/open/report", key) == []
+    assert read_earlier_versions(call, "/open/report", key) == []
     assert call.status("GET", f"/files/open/report?version={version}", token=key) == 404
     restoring = {"json": {"version": version}, "token": key}
     assert call.status("POST", "/versions/restore/open/report", **restoring) in {403, 404}
