@@ -14,7 +14,7 @@ def names(call: Browser) -> list[str]:
     return [item["name"] for item in call.json("GET", "/versions/snapshots")["items"]]
 
 
-def rules(call: Browser, **changes: object) -> None:
+def set_lifecycle(call: Browser, **changes: object) -> None:
     assert call.status("PUT", "/system/lifecycle", json=changes) == 200
 
 
@@ -25,9 +25,9 @@ def test_retention_is_unlimited_by_default_and_updates_are_partial(
     for_ever = {"snapshot_retention": {"auto_months": 0, "manual_months": 0}}
     assert call.json("GET", "/system/lifecycle") == usual | for_ever
     before = call.repository.head.root
-    rules(call, snapshot_retention={"auto_months": 3})
-    rules(call, snapshot_retention={"manual_months": 12})
-    rules(call, snapshot_writes_enabled=False)
+    set_lifecycle(call, snapshot_retention={"auto_months": 3})
+    set_lifecycle(call, snapshot_retention={"manual_months": 12})
+    set_lifecycle(call, snapshot_writes_enabled=False)
     told = call.json("GET", "/system/lifecycle")
     assert told["snapshot_retention"] == {"auto_months": 3, "manual_months": 12}
     assert told["snapshot_writes_enabled"] is False
@@ -63,7 +63,7 @@ def test_disabled_snapshots_forbid_new_snapshots_and_tree_restores(call: Browser
     snapshot(call, "s")
     put(call, "/a", b"new")
     put(call, "/d/a", b"new")
-    rules(call, snapshot_writes_enabled=False, snapshot_before_delete=True)
+    set_lifecycle(call, snapshot_writes_enabled=False, snapshot_before_delete=True)
     for method, url, body in (
         ("POST", "/versions/snapshots", {"name": "t"}),
         ("POST", "/versions/restore", {"name": "s"}),
@@ -75,7 +75,7 @@ def test_disabled_snapshots_forbid_new_snapshots_and_tree_restores(call: Browser
     assert call.read("/a") == b"new"
     assert call.status("DELETE", "/files/a") == 200
     assert names(call) == ["s"]
-    rules(call, snapshot_writes_enabled=True)
+    set_lifecycle(call, snapshot_writes_enabled=True)
     assert call.status("POST", "/versions/restore", json={"name": "s"}) == 200
     assert call.read("/a") == b"old"
 
@@ -88,7 +88,7 @@ def test_single_file_restore_works_with_snapshots_disabled_and_is_undoable(
     version = call("HEAD", "/files/a").headers["X-AeorSync-Version"]
     snapshot(call, "s")
     put(call, "/a", b"new")
-    rules(call, snapshot_writes_enabled=False)
+    set_lifecycle(call, snapshot_writes_enabled=False)
     body = {source: "s" if source == "snapshot" else version}
     reply = call("POST", "/versions/restore/a", json=body)
     assert (reply.status_code, reply.json()["auto_snapshot"]) == (200, None)
@@ -117,7 +117,7 @@ def test_cleanup_prunes_only_expired_snapshots(call: Browser) -> None:
     clean = "/system/tasks/cleanup"
     kept = {"tokens_cleaned": 0, "links_cleaned": 0, "snapshots_pruned": 0, "keys_cleaned": 0}
     assert call.json("POST", clean) == kept
-    rules(call, snapshot_retention={"auto_months": 1, "manual_months": 2})
+    set_lifecycle(call, snapshot_retention={"auto_months": 1, "manual_months": 2})
     assert call.json("POST", clean)["snapshots_pruned"] == 1
     assert (automatic in names(call), len(names(call))) == (False, 2)
     advance_clock(call, 40 * 86_400)
@@ -130,7 +130,7 @@ def test_snapshot_before_delete_is_made_at_most_once_a_minute(call: Browser) -> 
         put(call, f"/{name}", name.encode())
     assert call.status("DELETE", "/files/a") == 200
     assert names(call) == []
-    rules(call, snapshot_before_delete=True)
+    set_lifecycle(call, snapshot_before_delete=True)
     assert call.status("DELETE", "/files/gone") == 404
     assert names(call) == []
     call("DELETE", "/files/b")
