@@ -25,7 +25,7 @@ from aeorsync.errors import OverloadedError, RateLimitedError
 from aeorsync.runtime.blocking import raise_if_cancelled
 
 
-def endless(begun: threading.Event) -> None:
+def endless_walk(begun: threading.Event) -> None:
     begun.set()
     while True:
         raise_if_cancelled()
@@ -49,7 +49,7 @@ async def test_a_walk_ends_when_its_client_leaves() -> None:
 
     for _ in range(MAX_CONCURRENT_WALKS + 1):
         begun = threading.Event()
-        walk = asyncio.create_task(limit.run(lambda begun=begun: endless(begun), b"", receive))
+        walk = asyncio.create_task(limit.run(lambda begun=begun: endless_walk(begun), b"", receive))
         await asyncio.to_thread(begun.wait)
         leaves.set()
         with pytest.raises(ClientDisconnect):
