@@ -31,7 +31,7 @@ def endless_walk(begun: threading.Event) -> None:
         raise_if_cancelled()
 
 
-async def begun(
+async def start_task(
     limit: WalkLimit, owner: bytes, walk: Callable[[], object]
 ) -> asyncio.Task[object]:
     task = asyncio.create_task(limit.run(walk, owner))
@@ -60,9 +60,9 @@ async def test_a_walk_ends_when_its_client_leaves() -> None:
 
 async def test_cancelled_waiter_passes_its_slot_to_the_next() -> None:
     limit, gate = WalkLimit(), threading.Event()
-    first = [await begun(limit, b"a", gate.wait) for _ in range(MAX_CONCURRENT_WALKS)]
-    gone = await begun(limit, b"b", lambda: "gone")
-    last = await begun(limit, b"b", lambda: "last")
+    first = [await start_task(limit, b"a", gate.wait) for _ in range(MAX_CONCURRENT_WALKS)]
+    gone = await start_task(limit, b"b", lambda: "gone")
+    last = await start_task(limit, b"b", lambda: "last")
     gone.cancel()
     gate.set()
     assert await last == "last"
@@ -71,10 +71,10 @@ async def test_cancelled_waiter_passes_its_slot_to_the_next() -> None:
 
 async def test_walk_queue_is_limited_per_caller() -> None:
     limit, gate = WalkLimit(), threading.Event()
-    many = [await begun(limit, b"a", gate.wait) for _ in range(MAX_WALKS_PER_CALLER)]
+    many = [await start_task(limit, b"a", gate.wait) for _ in range(MAX_WALKS_PER_CALLER)]
     with pytest.raises(OverloadedError):
         await limit.run(gate.wait, b"a")
-    other = await begun(limit, b"b", lambda: "other")
+    other = await start_task(limit, b"b", lambda: "other")
     gate.set()
     assert await other == "other"
     await asyncio.gather(*many)
@@ -82,7 +82,7 @@ async def test_walk_queue_is_limited_per_caller() -> None:
 
 async def test_walks_of_one_caller_do_not_block_another_caller() -> None:
     limit, gate = WalkLimit(), threading.Event()
-    much = [await begun(limit, b"much", gate.wait) for _ in range(3 * MAX_CONCURRENT_WALKS)]
+    much = [await start_task(limit, b"much", gate.wait) for _ in range(3 * MAX_CONCURRENT_WALKS)]
     try:
         assert await asyncio.wait_for(limit.run(lambda: "done", b"other"), 30) == "done"
     finally:
@@ -93,9 +93,9 @@ async def test_walks_of_one_caller_do_not_block_another_caller() -> None:
 async def test_number_of_concurrently_walking_callers_is_limited() -> None:
     limit, gate = WalkLimit(), threading.Event()
     first = [
-        await begun(limit, b"%d" % number, gate.wait) for number in range(MAX_WALKING_CALLERS)
+        await start_task(limit, b"%d" % number, gate.wait) for number in range(MAX_WALKING_CALLERS)
     ]
-    last = await begun(limit, b"last", gate.is_set)
+    last = await start_task(limit, b"last", gate.is_set)
     await asyncio.to_thread(gate.set)
     assert await last
     await asyncio.gather(*first)
