@@ -62,7 +62,7 @@ from aeorsync.storage.records.roles import Roles
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.holdings import HoldingReply
 from tests.api.asking import put_files, put_symlink, snapshot, assert_no_commits
-from tests.api.streams import Served, served
+from tests.api.streams import ServedNode, served
 from tests.support import repositories
 from tests.support.clock import FakeClock
 from tests.support.guarantees import standalone_guarantees
@@ -461,7 +461,7 @@ def common(request: pytest.FixtureRequest, kept_in: str) -> Browser:
 
 
 @pytest.fixture
-def there(call: Browser) -> Iterator[Served]:
+def there(call: Browser) -> Iterator[ServedNode]:
     """The node of `call` behind a socket, for async tests."""
     context = served(call.here)
     yield call.run(context.__aenter__())

@@ -84,7 +84,7 @@ async def _blocks(response: httpx.Response) -> AsyncIterator[str]:
 
 
 @dataclass
-class Served:
+class ServedNode:
     """A node that listens on a socket."""
 
     here: "Running"
@@ -121,7 +121,7 @@ class Served:
 
 
 @asynccontextmanager
-async def served(here: "Running", **settings: Any) -> AsyncIterator[Served]:
+async def served(here: "Running", **settings: Any) -> AsyncIterator[ServedNode]:
     """Serve a node on the loopback; ``settings`` are uvicorn's."""
     config = uvicorn.Config(
         here.app, lifespan="off", log_config=None, proxy_headers=False, **settings
@@ -134,7 +134,7 @@ async def served(here: "Running", **settings: Any) -> AsyncIterator[Served]:
         task = asyncio.create_task(server.serve(sockets=[door]))
         await until(lambda: server.started)
         try:
-            yield Served(here, f"http://127.0.0.1:{port}", server)
+            yield ServedNode(here, f"http://127.0.0.1:{port}", server)
         finally:
             here.node.bus.close()
             server.should_exit = True

@@ -31,7 +31,7 @@ from aeorsync.storage.changes import operations
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.wire.headers import HEARTBEAT_HEADER
 from tests.api.conftest import Browser, Running, Start, browsing
-from tests.api.streams import Event, Served, Stream, served
+from tests.api.streams import Event, ServedNode, Stream, served
 from tests.support.clock import FakeClock
 from tests.support.loops import until
 from tests.support.repositories import memory_repository, pull, put, put_many
@@ -40,23 +40,23 @@ EVENTS = "/system/events"
 CREATED, DELETED = "entries_created", "entries_deleted"
 
 
-def write(there: Served, *paths: str, data: bytes = b"1") -> None:
+def write(there: ServedNode, *paths: str, data: bytes = b"1") -> None:
     for path in paths:
         put(there.repository, path, data)
 
 
-def delete(there: Served, path: str) -> None:
+def delete(there: ServedNode, path: str) -> None:
     there.repository.commit(
         lambda draft: operations.delete(draft, parse(path), recursive=True)
     ).result(30)
 
 
-def mark(there: Served, seq: int | None = None) -> str:
+def mark(there: ServedNode, seq: int | None = None) -> str:
     """Return the event id of a feed position, by default the end of the feed."""
     return f"{there.repository.head.seq if seq is None else seq}-{there.repository.epoch:x}"
 
 
-def key_of_a_user(there: Served, glob: str) -> str:
+def key_of_a_user(there: ServedNode, glob: str) -> str:
     user = there.here.make_user(rules=(KeyRule(glob, "-r--l---"),))
     return there.here.make_key(user_id=user.user_id)[0]
 
@@ -76,7 +76,7 @@ async def told(stream: Stream, count: int) -> list[tuple[str | None, list[str]]]
 
 
 # Event contents
-async def test_write_event_has_the_aeordb_format(there: Served) -> None:
+async def test_write_event_has_the_aeordb_format(there: ServedNode) -> None:
     async with there.listen(EVENTS) as stream:
         assert stream.response.headers["content-type"].startswith("text/event-stream")
         ready = await stream.event()
@@ -101,7 +101,7 @@ async def test_write_event_has_the_aeordb_format(there: Served) -> None:
 
 
 async def test_overwrites_deletions_folders_symlinks_and_conflicts_emit_events(
-    there: Served,
+    there: ServedNode,
 ) -> None:
     def types() -> list[str]:
         return [entry["entry_type"] for entry in stream.seen[-1].data["payload"]["entries"]]
@@ -126,7 +126,7 @@ async def test_overwrites_deletions_folders_symlinks_and_conflicts_emit_events(
         assert [event.id for event in stream.seen[-2:]] == [before, before + 1]
 
 
-async def test_event_root_hash_matches_the_root_hash_of_a_diff(there: Served) -> None:
+async def test_event_root_hash_matches_the_root_hash_of_a_diff(there: ServedNode) -> None:
     for token in (there.here.token, key_of_a_user(there, "**")):
         async with there.listen(f"{EVENTS}?path_prefix=/d", token) as stream:
             for text in (b"1", b"2"):
@@ -137,7 +137,7 @@ async def test_event_root_hash_matches_the_root_hash_of_a_diff(there: Served) ->
 
 
 async def test_snapshots_and_forks_emit_events_but_writes_inside_a_fork_do_not(
-    there: Served,
+    there: ServedNode,
 ) -> None:
     async def after(method: str, url: str, **body: str) -> tuple[str | None, str, str]:
         await there.call(method, f"/versions/{url}", json=body)
@@ -169,7 +169,7 @@ async def test_snapshots_and_forks_emit_events_but_writes_inside_a_fork_do_not(
         assert await after("DELETE", "snapshots/s") == ("versions_deleted", "s", "snapshot")
 
 
-async def test_system_namespace_emits_no_events(there: Served) -> None:
+async def test_system_namespace_emits_no_events(there: ServedNode) -> None:
     path = parse("/.aeordb-system/k", allow_system=True)
     state = operations.FileState(there.repository.store_bytes(b"1"), "text/plain")
     async with there.listen(EVENTS) as stream:
@@ -181,7 +181,7 @@ async def test_system_namespace_emits_no_events(there: Served) -> None:
         assert await told(stream, 1) == [(CREATED, ["/a"])]
 
 
-async def test_large_event_is_split_into_resumable_lines_under_64_kb(there: Served) -> None:
+async def test_large_event_is_split_into_resumable_lines_under_64_kb(there: ServedNode) -> None:
     wanted, found = [f"/{number:03}{'ä' * 100}" for number in range(400)], []
     async with there.listen(EVENTS) as stream:
         await stream.event()
@@ -198,7 +198,7 @@ async def test_large_event_is_split_into_resumable_lines_under_64_kb(there: Serv
 
 
 async def test_heartbeats_carry_the_node_id_and_advance_the_event_id(
-    there: Served, monkeypatch: pytest.MonkeyPatch
+    there: ServedNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sse, "HEARTBEAT_INTERVAL_S", 0.05)
     async with there.listen(EVENTS) as stream:
@@ -215,7 +215,7 @@ async def test_heartbeats_carry_the_node_id_and_advance_the_event_id(
 
 
 # Filters
-async def test_a_prefix_hides_the_siblings_of_one_commit(there: Served) -> None:
+async def test_a_prefix_hides_the_siblings_of_one_commit(there: ServedNode) -> None:
     write(there, "/3*3/d/old")  # a star is literal if such a folder exists
     for top, prefix, wanted in (
         ("/1", "/1/d", ["/1/d", "/1/d/a"]),
@@ -230,7 +230,7 @@ async def test_a_prefix_hides_the_siblings_of_one_commit(there: Served) -> None:
             assert "server_ready" not in {event.kind for event in stream.seen}
 
 
-async def test_events_parameter_filters_by_event_type(there: Served) -> None:
+async def test_events_parameter_filters_by_event_type(there: ServedNode) -> None:
     async with there.listen(f"{EVENTS}?events=entries_deleted,%20entries_updated") as stream:
         assert (await stream.event()).kind is None
         write(there, "/a")
@@ -238,7 +238,7 @@ async def test_events_parameter_filters_by_event_type(there: Served) -> None:
         assert await told(stream, 1) == [(DELETED, ["/a"])]
 
 
-async def test_filter_that_can_never_match_is_rejected_with_a_reason(there: Served) -> None:
+async def test_filter_that_can_never_match_is_rejected_with_a_reason(there: ServedNode) -> None:
     for query, status, text in (
         ("events=entries_creatd", 400, CREATED),
         ("events=entries_created,x", 400, CREATED),
@@ -253,7 +253,7 @@ async def test_filter_that_can_never_match_is_rejected_with_a_reason(there: Serv
 
 
 # Missed events
-async def test_reconnecting_client_receives_missed_events(there: Served) -> None:
+async def test_reconnecting_client_receives_missed_events(there: ServedNode) -> None:
     async with there.listen(EVENTS) as stream:
         write(there, "/a")
         last = (await stream.next_of_kind(CREATED)).mark
@@ -275,7 +275,7 @@ async def test_reconnecting_client_receives_missed_events(there: Served) -> None
 
 
 async def test_reconnecting_or_slow_client_catches_up_in_pages(
-    there: Served, monkeypatch: pytest.MonkeyPatch
+    there: ServedNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(file_events, "PAGE_ROWS", 2)
     write(there, "/1", "/2", "/3")
@@ -288,7 +288,7 @@ async def test_reconnecting_or_slow_client_catches_up_in_pages(
         assert found == [f"/{number}" for number in range(4, 10)]
 
 
-async def test_unknown_last_event_id_causes_a_reset(there: Served) -> None:
+async def test_unknown_last_event_id_causes_a_reset(there: ServedNode) -> None:
     write(there, "/q/a")
     epoch = f"{there.repository.epoch:x}"
     ours = [f"{row}-{epoch}" for row in (99999, "9" * 30, "٣")]
@@ -303,7 +303,7 @@ async def test_unknown_last_event_id_causes_a_reset(there: Served) -> None:
 
 @pytest.mark.parametrize("has_rules", [False, True])
 async def test_client_that_disconnects_before_its_reset_still_receives_one(
-    there: Served, *, has_rules: bool
+    there: ServedNode, *, has_rules: bool
 ) -> None:
     key = await asyncio.to_thread(key_of_a_user, there, "/**") if has_rules else None
     async with there.listen(f"{EVENTS}?last_event_id=1-123", key) as stream:
@@ -314,7 +314,7 @@ async def test_client_that_disconnects_before_its_reset_still_receives_one(
         assert (await stream.event()).kind == "reset"
 
 
-async def test_gap_in_the_feed_causes_a_reset(there: Served) -> None:
+async def test_gap_in_the_feed_causes_a_reset(there: ServedNode) -> None:
     write(there, "/a", "/b")
     assert file_events.read_page(there.repository, 0, 1) is not None
     with patch.object(there.repository, "changes", return_value=there.repository.changes(1, 9)):
@@ -348,7 +348,7 @@ def test_last_parameter_replays_recent_events_with_their_timestamps(
     loop.run(listen(start().here))
 
 
-async def test_replayed_events_are_filtered_like_live_events(there: Served) -> None:
+async def test_replayed_events_are_filtered_like_live_events(there: ServedNode) -> None:
     write(there, "/d/a", "/e/a", "/d/b", "/e/b")
     delete(there, "/d/a")
     async with there.listen(f"{EVENTS}?last=9&path_prefix=/d") as stream:
@@ -360,7 +360,7 @@ async def test_replayed_events_are_filtered_like_live_events(there: Served) -> N
         assert await told(stream, 2) == [(CREATED, ["/e/a"]), (CREATED, ["/e/b"])]
 
 
-async def test_replay_searches_only_the_end_of_the_feed(there: Served) -> None:
+async def test_replay_searches_only_the_end_of_the_feed(there: ServedNode) -> None:
     write(there, "/a", "/b", "/c", "/d", "/e", "/f")
     with patch.multiple(file_events, PAGE_ROWS=2, MAX_PAST_ROWS=4):
         async with there.listen(f"{EVENTS}?last=9") as stream:
@@ -370,7 +370,7 @@ async def test_replay_searches_only_the_end_of_the_feed(there: Served) -> None:
 
 
 # The cost of many streams
-async def test_streams_share_one_feed_read_and_one_stats_computation(there: Served) -> None:
+async def test_streams_share_one_feed_read_and_one_stats_computation(there: ServedNode) -> None:
     async def hear() -> None:
         async with there.listen(EVENTS) as stream:
             await told(stream, 1)
@@ -398,7 +398,7 @@ async def test_shared_page_cache_is_bounded(rows: int, held: int) -> None:
 
 
 # The end of a stream
-async def test_stream_ends_when_the_client_disconnects_or_the_node_stops(there: Served) -> None:
+async def test_stream_ends_when_the_client_disconnects_or_the_node_stops(there: ServedNode) -> None:
     bus = there.here.node.bus
     async with there.listen(EVENTS) as stream:
         await stream.event()
@@ -415,7 +415,7 @@ async def test_stream_ends_when_the_client_disconnects_or_the_node_stops(there: 
 
 
 async def test_a_stream_ends_when_its_user_is_deactivated(
-    there: Served, monkeypatch: pytest.MonkeyPatch
+    there: ServedNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sse, "ACCESS_CHECK_INTERVAL_S", 0.02)
     node, user = there.here.node, there.here.make_user(rules=(KeyRule("**", "-r--l---"),))
@@ -430,7 +430,7 @@ async def test_a_stream_ends_when_its_user_is_deactivated(
 
 @pytest.mark.parametrize("meanwhile", ["silence", "news without end", "a feed that outgrows it"])
 async def test_stream_ends_when_its_token_expires_even_while_busy(
-    there: Served, monkeypatch: pytest.MonkeyPatch, meanwhile: str
+    there: ServedNode, monkeypatch: pytest.MonkeyPatch, meanwhile: str
 ) -> None:
     async def make_noise() -> None:
         while meanwhile == "news without end":
@@ -489,7 +489,7 @@ def opened(
 @pytest.mark.usefixtures("pulse")
 @pytest.mark.parametrize("path", [EVENTS, "/query"])
 async def test_slow_client_receives_no_event_from_after_its_key_was_revoked(
-    there: Served, path: str
+    there: ServedNode, path: str
 ) -> None:
     bodies: list[bytes] = []
     reads = asyncio.Event()
@@ -519,7 +519,7 @@ async def test_slow_client_receives_no_event_from_after_its_key_was_revoked(
     ],
 )
 async def test_key_revoked_during_stream_setup_or_a_read_gets_no_later_event(
-    there: Served, path: str, step: str
+    there: ServedNode, path: str, step: str
 ) -> None:
     key, record = await asyncio.to_thread(there.here.make_key)
     real, send = resolve_name(f"aeorsync.api.{step}"), AsyncMock()
@@ -576,7 +576,7 @@ async def test_stream_sends_heartbeats_during_startup_until_the_gate_closes() ->
 
 
 async def test_sync_cycle_events_are_transient_and_do_not_advance_the_event_id(
-    there: Served,
+    there: ServedNode,
 ) -> None:
     repository, node = there.repository, there.here.node
     node.sync_stats.listen(lambda: node.bus.publish(Committed(repository.head, ())))

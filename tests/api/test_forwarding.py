@@ -17,7 +17,7 @@ from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.remote.invitations import redeem_invitation
 from aeorsync.wire.invitations import Invitee
 from tests.api.conftest import Start, client_of
-from tests.api.streams import NO_TRUST, Served, served
+from tests.api.streams import NO_TRUST, ServedNode, served
 from tests.storage.stores import lose
 from tests.support.loops import until
 
@@ -30,13 +30,13 @@ LINKED = {"X-Read": "local"}
 class Pair:
     """Both processes, each on a socket, and a root client of the non-leader."""
 
-    caretaker: Served
-    other: Served
+    caretaker: ServedNode
+    other: ServedNode
     client: httpx.AsyncClient
 
 
 @pytest.fixture
-def both(there: Served, start: Start) -> Iterator[Pair]:
+def both(there: ServedNode, start: Start) -> Iterator[Pair]:
     second, stack = start(), AsyncExitStack()
     second.here.node.leader.address = there.url
     second.here.app._cors = there.here.app._cors = Cors(frozenset({"https://page.example"}))

@@ -14,7 +14,7 @@ from aeorsync.core.auth.api_keys import KeyRule
 from tests.api.blob_calls import hex_ids
 from tests.api.conftest import Browser
 from tests.api.readers import paths_by_change
-from tests.api.streams import Served, Stream
+from tests.api.streams import ServedNode, Stream
 from tests.support.repositories import put, put_many
 
 RULES = (KeyRule("/open/secret{,/**}", "--------"), KeyRule("/open/**", "-r--l---"))
@@ -101,7 +101,7 @@ async def next_paths(stream: Stream) -> list[str]:
     return [entry["path"] for entry in event.data["payload"]["entries"]]
 
 
-async def test_an_event_has_no_hidden_sibling(there: Served, key: str) -> None:
+async def test_an_event_has_no_hidden_sibling(there: ServedNode, key: str) -> None:
     async with there.listen("/system/events", key) as stream:
         assert (await stream.event()).kind == "server_ready"
         put_many(there.repository, ["/open/secret/x", "/other/y", "/open/z", "/open/secret/w"])
@@ -112,7 +112,7 @@ async def test_an_event_has_no_hidden_sibling(there: Served, key: str) -> None:
         assert await next_paths(stream) == ["/open/z2"]
 
 
-async def test_event_ids_are_opaque_and_resumable(there: Served, key: str) -> None:
+async def test_event_ids_are_opaque_and_resumable(there: ServedNode, key: str) -> None:
     async with there.listen("/system/events", key) as stream:
         mark = (await stream.event()).mark
     assert "-" not in mark
@@ -125,7 +125,7 @@ async def test_event_ids_are_opaque_and_resumable(there: Served, key: str) -> No
             await stream.next_of_kind("reset")
 
 
-async def test_only_root_receives_events_without_a_path(there: Served) -> None:
+async def test_only_root_receives_events_without_a_path(there: ServedNode) -> None:
     async with there.listen("/system/events", there.here.key(("**", "crudlify"))) as stream:
         await stream.event()
         await there.call("POST", "/versions/snapshots", json={"name": "one"})
@@ -134,7 +134,7 @@ async def test_only_root_receives_events_without_a_path(there: Served) -> None:
 
 
 async def test_stream_ends_as_soon_as_its_key_is_revoked_expires_or_changes_rules(
-    there: Served, monkeypatch: pytest.MonkeyPatch
+    there: ServedNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(
         sse, "ACCESS_CHECK_INTERVAL_S", 60.0

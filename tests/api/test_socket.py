@@ -15,22 +15,22 @@ from aeorsync.server import http1
 from aeorsync.server.http1 import BoundedProtocol
 from aeorsync.wire.limits import MIB
 from tests.api.conftest import Browser
-from tests.api.streams import NO_TRUST, Served, served
+from tests.api.streams import NO_TRUST, ServedNode, served
 
 
 @pytest.fixture
-def there(call: Browser) -> Iterator[Served]:
+def there(call: Browser) -> Iterator[ServedNode]:
     """A node that speaks HTTP as the real one does."""
     context = served(call.here, http=BoundedProtocol, ws="none")
     yield call.run(context.__aenter__())
     call.run(context.__aexit__(None, None, None))
 
 
-async def connect(there: Served) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+async def connect(there: ServedNode) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     return await asyncio.open_connection("127.0.0.1", httpx.URL(there.url).port)
 
 
-def head(there: Served, request: str, *fields: str) -> bytes:
+def head(there: ServedNode, request: str, *fields: str) -> bytes:
     lines = [f"{request} HTTP/1.1", "Host: node", f"Authorization: Bearer {there.here.token}"]
     return "\r\n".join([*lines, *fields, "", ""]).encode()
 
@@ -43,7 +43,7 @@ async def read_answer(reader: asyncio.StreamReader) -> tuple[int, bytes]:
 
 
 @pytest.mark.usefixtures("in_folder")
-async def test_a_large_file_streams_in_and_out_in_bounded_memory(there: Served) -> None:
+async def test_a_large_file_streams_in_and_out_in_bounded_memory(there: ServedNode) -> None:
     block, count, whole, back = os.urandom(MIB), 160, blake3(), blake3()
 
     async def blocks() -> AsyncIterator[bytes]:
@@ -69,7 +69,7 @@ async def test_a_large_file_streams_in_and_out_in_bounded_memory(there: Served) 
     assert resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before < 80 * 1024  # KiB
 
 
-async def test_connection_is_reusable_after_an_error_and_after_head(there: Served) -> None:
+async def test_connection_is_reusable_after_an_error_and_after_head(there: ServedNode) -> None:
     reader, writer = await connect(there)
     for path, expected in (("/files/a", 201), ("/files/x/../a", 400), ("/files/b", 201)):
         writer.write(head(there, f"PUT {path}", "Content-Length: 3") + b"abc")
@@ -83,7 +83,7 @@ async def test_connection_is_reusable_after_an_error_and_after_head(there: Serve
 
 
 @pytest.mark.usefixtures("in_folder")
-async def test_damaged_file_aborts_the_connection(there: Served, tmp_path: Path) -> None:
+async def test_damaged_file_aborts_the_connection(there: ServedNode, tmp_path: Path) -> None:
     data = os.urandom(6 * MIB)
     await there.call("PUT", "/files/a", content=data)
     with next((tmp_path / "packs").glob("*.pack")).open("r+b") as file:
@@ -98,7 +98,7 @@ async def test_damaged_file_aborts_the_connection(there: Served, tmp_path: Path)
     writer.close()
 
 
-async def test_stalled_request_body_gets_a_408_timeout(there: Served) -> None:
+async def test_stalled_request_body_gets_a_408_timeout(there: ServedNode) -> None:
     for request in ("PUT /files/a", "POST /files/mkdir"):
         with patch.object(http1, "BODY_SECONDS", 0.05):
             reader, writer = await connect(there)

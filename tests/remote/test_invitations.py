@@ -12,12 +12,12 @@ from aeorsync.errors import UnauthorizedError, UnavailableError
 from aeorsync.remote import invitations
 from aeorsync.wire.invitations import Invitee
 from tests.api.conftest import Running, running
-from tests.api.streams import Served, served
+from tests.api.streams import ServedNode, served
 
 LAPTOP = Invitee("laptop")
 
 
-def run_against_node(folder: Path, conversation: Callable[[Served, str], Awaitable[None]]) -> None:
+def run_against_node(folder: Path, conversation: Callable[[ServedNode, str], Awaitable[None]]) -> None:
     async def whole() -> None:
         async with running(folder) as here, served(here) as node, here.client() as client:
             made = await client.post("/invitations", json={"path": "/notes"})
@@ -42,7 +42,7 @@ def test_a_lost_response_does_not_use_up_the_code(
             raise UnavailableError("the connection broke")
         return told
 
-    async def conversation(node: Served, text: str) -> None:
+    async def conversation(node: ServedNode, text: str) -> None:
         got = await invitations.redeem_invitation(node.url, InvitationCode.parse(text), LAPTOP)
         assert (got.path, got.label, len(lost)) == ("/notes", "laptop", 2)
         assert labels(node.here) == ["laptop"]
@@ -53,12 +53,12 @@ def test_a_lost_response_does_not_use_up_the_code(
 
 
 def test_failures_have_user_readable_messages(tmp_path: Path) -> None:
-    async def refusal(node: Served, text: str) -> str:
+    async def refusal(node: ServedNode, text: str) -> str:
         with pytest.raises(UnauthorizedError) as caught:
             await invitations.redeem_invitation(node.url, InvitationCode.parse(text), LAPTOP)
         return caught.value.message
 
-    async def conversation(node: Served, text: str) -> None:
+    async def conversation(node: ServedNode, text: str) -> None:
         other = f"{text.partition('-')[0]}-zoo-zoo"
         told = [await refusal(node, one) for one in (other, other, other, text, "9-zoo-zoo")]
         wrong = "The code is wrong, or someone is intercepting the connection to 127.0.0.1."

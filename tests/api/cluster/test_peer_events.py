@@ -12,7 +12,7 @@ from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.store.base import Change, Head
 from aeorsync.wire.peers import SyncAcknowledgement
 from tests.api.conftest import Browser
-from tests.api.streams import Served
+from tests.api.streams import ServedNode
 from tests.support.repositories import memory_repository, pull, put
 
 HEAD = Head(b"", b"", 2, 0, 1, 0, 7)
@@ -43,7 +43,7 @@ def test_changes_from_the_requesting_node_are_not_relevant_to_it(
 
 
 async def test_peer_receives_the_root_and_its_changes_but_no_echo(
-    there: Served,
+    there: ServedNode,
 ) -> None:
     repository, token = there.repository, there.here.mint(scope=SYNC_SCOPE)
     async with (
@@ -65,7 +65,7 @@ async def test_peer_receives_the_root_and_its_changes_but_no_echo(
 
 
 async def test_changes_a_peer_pulls_itself_are_reported_with_the_next_heartbeat(
-    there: Served,
+    there: ServedNode,
 ) -> None:
     node = there.here.node
     token = there.here.mint(scope=SYNC_SCOPE)
@@ -96,7 +96,7 @@ async def test_changes_a_peer_pulls_itself_are_reported_with_the_next_heartbeat(
     source.close()
 
 
-async def test_many_commits_are_one_event_and_a_stream_ends_with_its_node(there: Served) -> None:
+async def test_many_commits_are_one_event_and_a_stream_ends_with_its_node(there: ServedNode) -> None:
     async with there.listen("/sync/events") as stream:
         await stream.event()
         for _ in range(2000):
@@ -109,7 +109,7 @@ async def test_many_commits_are_one_event_and_a_stream_ends_with_its_node(there:
 
 
 async def test_stream_sends_heartbeats_with_the_node_clock(
-    there: Served, monkeypatch: pytest.MonkeyPatch
+    there: ServedNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sse, "HEARTBEAT_INTERVAL_S", 0.05)
 

@@ -22,7 +22,7 @@ from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.storage.records.sync_history import SyncHistory
 from aeorsync.storage.store.base import StoreSizes
 from tests.api.conftest import Browser, Start
-from tests.api.streams import Served
+from tests.api.streams import ServedNode
 from tests.support.clock import FakeClock
 from tests.support.repositories import put
 
@@ -157,7 +157,7 @@ def test_requests_are_counted_by_method_class_of_status_and_node(
     assert value(scrape(other), "http_requests_total", method="GET", status="4xx") == 0
 
 
-async def test_streams_that_are_open_are_counted(there: Served) -> None:
+async def test_streams_that_are_open_are_counted(there: ServedNode) -> None:
     async with there.listen("/system/events") as stream:
         await stream.event()
         assert "aeorsync_event_streams 1.0\n" in (await there.call("GET", "/metrics")).text

@@ -21,7 +21,7 @@ from aeorsync.core.paths import TreePath, parse
 from aeorsync.errors import AeorError
 from aeorsync.storage.changes import operations
 from tests.api.conftest import Browser, Running, running
-from tests.api.streams import Event, Served, Stream, served
+from tests.api.streams import Event, ServedNode, Stream, served
 from tests.support.repositories import memory_repository, pull, put, put_many
 
 EventSummaries = list[tuple[str | None, str | None]]
@@ -32,11 +32,11 @@ def _at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(live, "MIN_STEP_INTERVAL_S", 0.0)
 
 
-async def write(server: Served, path: str, size: int = 1) -> None:
+async def write(server: ServedNode, path: str, size: int = 1) -> None:
     await asyncio.to_thread(put, server.here.node.repository, path, b"x" * size)
 
 
-async def request_json(server: Served, method: str, path: str, **fields: Any) -> Any:
+async def request_json(server: ServedNode, method: str, path: str, **fields: Any) -> Any:
     return (await server.call(method, path, **fields)).raise_for_status().json()
 
 
@@ -55,7 +55,7 @@ async def read_events(stream: Stream, count: int) -> EventSummaries:
 
 @asynccontextmanager
 async def open_query_stream(
-    server: Served, token: str | None = None, last: str | None = None, **query_fields: object
+    server: ServedNode, token: str | None = None, last: str | None = None, **query_fields: object
 ) -> AsyncIterator[Stream]:
     """Open a live query without reading its initial matches."""
     headers = {} if last is None else {"Last-Event-ID": last}
@@ -64,7 +64,7 @@ async def open_query_stream(
         yield stream
 
 
-async def test_initial_matches_enter_and_each_change_is_reported_once(there: Served) -> None:
+async def test_initial_matches_enter_and_each_change_is_reported_once(there: ServedNode) -> None:
     await write(there, "/in/old", 10)
     await write(there, "/in/small", 1)
     await write(there, "/out/big", 10)
@@ -90,7 +90,7 @@ async def test_initial_matches_enter_and_each_change_is_reported_once(there: Ser
         assert await read_events(stream, 1) == [("enter", "/in/last")]
 
 
-async def test_event_payload_is_the_listing_row(there: Served) -> None:
+async def test_event_payload_is_the_listing_row(there: ServedNode) -> None:
     async with open_query_stream(there, type="file") as stream:
         await read_events(stream, 1)
         await write(there, "/a", 3)
@@ -107,7 +107,7 @@ async def test_event_payload_is_the_listing_row(there: Served) -> None:
         assert (await stream.event()).data["payload"] == {"path": "/a", "entry_type": 2}
 
 
-async def test_stream_can_be_resumed_from_any_event(there: Served) -> None:
+async def test_stream_can_be_resumed_from_any_event(there: ServedNode) -> None:
     for at in range(4):
         await write(there, f"/{at}")
     async with open_query_stream(there) as stream:
@@ -129,7 +129,7 @@ async def test_stream_can_be_resumed_from_any_event(there: Served) -> None:
 
 
 async def test_another_node_with_the_same_tree_can_resume_a_stream(
-    there: Served, tmp_path: Path
+    there: ServedNode, tmp_path: Path
 ) -> None:
     await write(there, "/a")
     async with open_query_stream(there) as stream:
@@ -144,7 +144,7 @@ async def test_another_node_with_the_same_tree_can_resume_a_stream(
 
 
 async def test_unknown_event_id_or_one_of_another_query_causes_a_reset(
-    there: Served,
+    there: ServedNode,
 ) -> None:
     await write(there, "/a")
     for last in ("x", "0", "f" * 32 + "-1", "\u0661" * 32 + "-1"):
@@ -158,7 +158,7 @@ async def test_unknown_event_id_or_one_of_another_query_causes_a_reset(
 
 
 async def test_trees_are_kept_for_resuming_but_never_block_garbage_collection(
-    there: Served,
+    there: ServedNode,
 ) -> None:
     node = there.here.node
     put_many(node.repository, [f"/{at}" for at in range(100)])
@@ -177,7 +177,7 @@ async def test_trees_are_kept_for_resuming_but_never_block_garbage_collection(
 
 
 async def test_stream_resets_if_its_trees_are_released_midway(
-    there: Served, monkeypatch: pytest.MonkeyPatch
+    there: ServedNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(live, "CHANGES_PER_READ", 5)
 
@@ -196,7 +196,7 @@ async def test_stream_resets_if_its_trees_are_released_midway(
     assert len([event for event in events if event[0] == "enter"]) == 21
 
 
-async def test_lagging_stream_resets_instead_of_using_a_released_tree(there: Served) -> None:
+async def test_lagging_stream_resets_instead_of_using_a_released_tree(there: ServedNode) -> None:
     node = there.here.node
     first, second = clients = [live._LiveQueryStream(node, build_query()) for _ in range(2)]
     for client in clients:
@@ -212,7 +212,7 @@ async def test_lagging_stream_resets_instead_of_using_a_released_tree(there: Ser
 
 
 async def test_large_change_is_reported_in_batches(
-    there: Served, monkeypatch: pytest.MonkeyPatch
+    there: ServedNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(live, "CHANGES_PER_READ", 3)
 
@@ -224,7 +224,7 @@ async def test_large_change_is_reported_in_batches(
 
 
 async def test_many_streams_share_one_tree_comparison(
-    there: Served, monkeypatch: pytest.MonkeyPatch
+    there: ServedNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node = there.here.node
     clients = [live._LiveQueryStream(node, build_query(glob=f"{at % 10}")) for at in range(50)]
@@ -249,7 +249,7 @@ async def test_many_streams_share_one_tree_comparison(
 RULES = (KeyRule("/open/secret{,/**}", "--------"), KeyRule("/open/**", "-r--l---"))
 
 
-async def test_key_receives_no_events_for_hidden_paths(there: Served) -> None:
+async def test_key_receives_no_events_for_hidden_paths(there: ServedNode) -> None:
     await write(there, "/open/a")
     await write(there, "/open/secret/b")
     key, _ = await asyncio.to_thread(there.here.make_key, rules=RULES)
@@ -264,7 +264,7 @@ async def test_key_receives_no_events_for_hidden_paths(there: Served) -> None:
         assert all(event.mark[:16] not in root for event in stream.seen)
 
 
-async def test_what_becomes_hidden_leaves_and_what_becomes_visible_enters(there: Served) -> None:
+async def test_what_becomes_hidden_leaves_and_what_becomes_visible_enters(there: ServedNode) -> None:
     here = there.here
     for path in ("/a/1", "/b/2", "/c/3"):
         await write(there, path)
@@ -284,7 +284,7 @@ async def test_what_becomes_hidden_leaves_and_what_becomes_visible_enters(there:
 
 
 async def test_stream_ends_when_its_key_is_revoked_or_the_node_stops(
-    there: Served, monkeypatch: pytest.MonkeyPatch
+    there: ServedNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sse, "ACCESS_CHECK_INTERVAL_S", 0.05)
 
@@ -319,7 +319,7 @@ def test_options_unsupported_by_streams_are_rejected(
     assert still.run(asyncio.wait_for(sent, 30)).status_code == status
 
 
-async def test_stream_can_be_resumed_after_its_folder_was_deleted(there: Served) -> None:
+async def test_stream_can_be_resumed_after_its_folder_was_deleted(there: ServedNode) -> None:
     await write(there, "/d/a")
     async with open_query_stream(there, path="/d") as stream:
         await read_events(stream, 2)

@@ -5,7 +5,7 @@ from typing import Any
 from aeorsync.storage.changes import moves
 from tests.api.asking import advance_clock, put
 from tests.api.conftest import Browser
-from tests.api.streams import Served
+from tests.api.streams import ServedNode
 from tests.support.repositories import put_many
 
 EVENTS = "/system/events"
@@ -90,7 +90,7 @@ def test_a_move_to_a_hidden_path_looks_like_a_deletion(call: Browser) -> None:
     assert "secret" not in call("GET", "/versions/history/open/a", token=key).text
 
 
-async def test_move_event_includes_the_new_path_only_if_it_is_readable(there: Served) -> None:
+async def test_move_event_includes_the_new_path_only_if_it_is_readable(there: ServedNode) -> None:
     repository, links = there.repository, there.here.node.accounts.public_links
     put_many(repository, ["/open/a"])
     repository.commit(lambda draft: moves.move(draft, links, "/open/a", "/secret/a")).result(30)

@@ -3,7 +3,7 @@
 import pytest
 
 from aeorsync.api.web import sse
-from tests.api.streams import Served
+from tests.api.streams import ServedNode
 
 
 @pytest.fixture
@@ -12,7 +12,7 @@ def fast_beat(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sse, "HEARTBEAT_INTERVAL_S", 0.05)
 
 
-async def test_root_receives_gc_started_and_completed_events(there: Served) -> None:
+async def test_root_receives_gc_started_and_completed_events(there: ServedNode) -> None:
     async with there.listen("/system/events?events=gc_started,gc_completed") as stream:
         await stream.event()
         await there.call("POST", "/system/gc?dry_run=true")
@@ -25,7 +25,7 @@ async def test_root_receives_gc_started_and_completed_events(there: Served) -> N
         assert (payload["dry_run"], "duration_ms" in payload) == (False, True)
 
 
-async def test_root_receives_import_events(there: Served) -> None:
+async def test_root_receives_import_events(there: ServedNode) -> None:
     await there.call("PUT", "/files/a", content=b"1")
     sent = (await there.call("POST", "/versions/export")).content
     async with there.listen("/system/events?events=imports_completed") as stream:
@@ -35,7 +35,7 @@ async def test_root_receives_import_events(there: Served) -> None:
 
 
 @pytest.mark.usefixtures("fast_beat")
-async def test_root_receives_metrics_with_each_heartbeat(there: Served) -> None:
+async def test_root_receives_metrics_with_each_heartbeat(there: ServedNode) -> None:
 
     async with there.listen("/system/events") as stream:
         told = await stream.next_of_kind("metrics")
@@ -44,7 +44,7 @@ async def test_root_receives_metrics_with_each_heartbeat(there: Served) -> None:
 
 
 @pytest.mark.usefixtures("fast_beat")
-async def test_restricted_key_receives_no_transient_events(there: Served) -> None:
+async def test_restricted_key_receives_no_transient_events(there: ServedNode) -> None:
 
     key = there.here.key(("/**", "crudlify"), ("/", "crudlify"))
     async with there.listen("/system/events", token=key) as stream, there.here.client() as client:
@@ -57,7 +57,7 @@ async def test_restricted_key_receives_no_transient_events(there: Served) -> Non
 
 
 @pytest.mark.usefixtures("fast_beat")
-async def test_personal_event_stream_sends_only_pings(there: Served) -> None:
+async def test_personal_event_stream_sends_only_pings(there: ServedNode) -> None:
 
     async with there.listen("/events/me") as stream, there.here.client() as client:
         await client.put("/files/a", content=b"1")
