@@ -62,7 +62,7 @@ from aeorsync.storage.records.roles import Roles
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.holdings import HoldingReply
 from tests.api.asking import put_files, put_symlink, snapshot, assert_no_commits
-from tests.api.streams import ServedNode, served
+from tests.api.streams import ServedNode, serve_node
 from tests.support import repositories
 from tests.support.clock import FakeClock
 from tests.support.guarantees import standalone_guarantees
@@ -463,7 +463,7 @@ def common(request: pytest.FixtureRequest, kept_in: str) -> Browser:
 @pytest.fixture
 def there(call: Browser) -> Iterator[ServedNode]:
     """The node of `call` behind a socket, for async tests."""
-    context = served(call.here)
+    context = serve_node(call.here)
     yield call.run(context.__aenter__())
     call.run(context.__aexit__(None, None, None))
 

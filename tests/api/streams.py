@@ -121,7 +121,7 @@ class ServedNode:
 
 
 @asynccontextmanager
-async def served(here: "Running", **settings: Any) -> AsyncIterator[ServedNode]:
+async def serve_node(here: "Running", **settings: Any) -> AsyncIterator[ServedNode]:
     """Serve a node on the loopback; ``settings`` are uvicorn's."""
     config = uvicorn.Config(
         here.app, lifespan="off", log_config=None, proxy_headers=False, **settings

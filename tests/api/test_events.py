@@ -31,7 +31,7 @@ from aeorsync.storage.changes import operations
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.wire.headers import HEARTBEAT_HEADER
 from tests.api.conftest import Browser, Running, Start, browsing
-from tests.api.streams import Event, ServedNode, Stream, served
+from tests.api.streams import Event, ServedNode, Stream, serve_node
 from tests.support.clock import FakeClock
 from tests.support.loops import until
 from tests.support.repositories import memory_repository, pull, put, put_many
@@ -334,7 +334,7 @@ def test_last_parameter_replays_recent_events_with_their_timestamps(
         before("DELETE", "/files/a")
 
     async def listen(here: Running) -> None:
-        async with served(here) as there, there.listen(f"{EVENTS}?last=2") as stream:
+        async with serve_node(here) as there, there.listen(f"{EVENTS}?last=2") as stream:
             assert (await stream.event()).kind == "server_ready"
             assert await told(stream, 2) == [(CREATED, ["/b"]), (DELETED, ["/a"])]
             changed, gone = stream.seen[-2:]

@@ -17,7 +17,7 @@ from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.remote.invitations import redeem_invitation
 from aeorsync.wire.invitations import Invitee
 from tests.api.conftest import Start, client_of
-from tests.api.streams import NO_TRUST, ServedNode, served
+from tests.api.streams import NO_TRUST, ServedNode, serve_node
 from tests.storage.stores import lose
 from tests.support.loops import until
 
@@ -41,7 +41,7 @@ def both(there: ServedNode, start: Start) -> Iterator[Pair]:
     second.here.node.leader.address = there.url
     second.here.app._cors = there.here.app._cors = Cors(frozenset({"https://page.example"}))
     stack.push_async_callback(second.here.node.forwarder.close)
-    other = second.run(stack.enter_async_context(served(second.here)))
+    other = second.run(stack.enter_async_context(serve_node(second.here)))
     bearer = {"Authorization": f"Bearer {second.here.token}"}
     client = httpx.AsyncClient(base_url=other.url, headers=bearer, timeout=60, verify=NO_TRUST)
     stack.push_async_callback(client.aclose)

@@ -15,13 +15,13 @@ from aeorsync.server import http1
 from aeorsync.server.http1 import BoundedProtocol
 from aeorsync.wire.limits import MIB
 from tests.api.conftest import Browser
-from tests.api.streams import NO_TRUST, ServedNode, served
+from tests.api.streams import NO_TRUST, ServedNode, serve_node
 
 
 @pytest.fixture
 def there(call: Browser) -> Iterator[ServedNode]:
     """A node that speaks HTTP as the real one does."""
-    context = served(call.here, http=BoundedProtocol, ws="none")
+    context = serve_node(call.here, http=BoundedProtocol, ws="none")
     yield call.run(context.__aenter__())
     call.run(context.__aexit__(None, None, None))
 

@@ -12,14 +12,14 @@ from aeorsync.errors import UnauthorizedError, UnavailableError
 from aeorsync.remote import invitations
 from aeorsync.wire.invitations import Invitee
 from tests.api.conftest import Running, running
-from tests.api.streams import ServedNode, served
+from tests.api.streams import ServedNode, serve_node
 
 LAPTOP = Invitee("laptop")
 
 
 def run_against_node(folder: Path, conversation: Callable[[ServedNode, str], Awaitable[None]]) -> None:
     async def whole() -> None:
-        async with running(folder) as here, served(here) as node, here.client() as client:
+        async with running(folder) as here, serve_node(here) as node, here.client() as client:
             made = await client.post("/invitations", json={"path": "/notes"})
             await conversation(node, made.json()["code"])
 

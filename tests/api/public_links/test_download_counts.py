@@ -21,7 +21,7 @@ from tests.api.public_links.conftest import (
     newest_link,
     request_as_visitor,
 )
-from tests.api.streams import NO_TRUST, served
+from tests.api.streams import NO_TRUST, serve_node
 from tests.support.loops import run
 
 
@@ -96,7 +96,7 @@ def test_link_downloads_and_uploads_emit_events(call: Browser, share: CreateLink
     async def heard() -> list[tuple[str, str]]:
         kind = "public_links_used"
         async with (
-            served(call.here) as there,
+            serve_node(call.here) as there,
             there.listen(f"/system/events?events={kind}") as everybodys,
             there.listen(f"/system/events?events={kind}", token=key) as limited,
             AsyncClient(base_url=there.url, verify=NO_TRUST) as client,

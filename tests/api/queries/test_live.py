@@ -21,7 +21,7 @@ from aeorsync.core.paths import TreePath, parse
 from aeorsync.errors import AeorError
 from aeorsync.storage.changes import operations
 from tests.api.conftest import Browser, Running, running
-from tests.api.streams import Event, ServedNode, Stream, served
+from tests.api.streams import Event, ServedNode, Stream, serve_node
 from tests.support.repositories import memory_repository, pull, put, put_many
 
 EventSummaries = list[tuple[str | None, str | None]]
@@ -136,7 +136,7 @@ async def test_another_node_with_the_same_tree_can_resume_a_stream(
         await read_events(stream, 2)
         last = stream.seen[-1].mark
     (tmp_path / "twin").mkdir()
-    async with running(tmp_path / "twin") as here, served(here) as twin:
+    async with running(tmp_path / "twin") as here, serve_node(here) as twin:
         await asyncio.to_thread(pull, here.node.repository, there.here.node.repository)
         assert here.node.repository.head.root == there.here.node.repository.head.root
         async with open_query_stream(twin, last=last) as stream:
