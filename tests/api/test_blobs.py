@@ -260,7 +260,7 @@ def parts(call: Browser, *plain: bytes, **fields: object) -> dict[bytes, bytes]:
     return dict(parse_parts(one.payload) for one in frames if one.kind is Kind.PARTS)
 
 
-def make(call: Browser, *recipes: Delta, **fields: object) -> httpx.Response:
+def post_recipes(call: Browser, *recipes: Delta, **fields: object) -> httpx.Response:
     body = b"".join((HEADER, *map(encode_recipe, recipes), END))
     return call("POST", "/blobs/recipes", content=body, headers=FRAMES, **fields)
 
@@ -276,7 +276,7 @@ def test_recipe_builds_an_edited_chunk_that_its_sender_may_commit(
 ) -> None:
     token = held.here.key(("/open/**", "crudl---")) if has_rules else None
     assert parts(held, OLD, b"unknown", token=token) == {chunk_id(OLD): chunk_signature(OLD)}
-    assert make(held, recipe(NEW, OLD), token=token).json() == {"made": 1, "refused": []}
+    assert post_recipes(held, recipe(NEW, OLD), token=token).json() == {"made": 1, "refused": []}
     commit_files(held, file_entry("/open/new", NEW), token=token)
     assert held.read("/open/new", token=token) == NEW
 
@@ -286,9 +286,9 @@ def test_recipes_hide_unreadable_chunks_and_need_write_permission(held: Browser)
     assert parts(held, OLD, SECRET, token=token) == {chunk_id(OLD): chunk_signature(OLD)}
     unknown = recipe(NEW, OLD)._replace(bases=(b"?" * 32,))
     tries = recipe(SECRET + b"!", SECRET), recipe(OLD + SECRET, OLD, SECRET), unknown
-    told = make(held, *tries, token=token).json()
+    told = post_recipes(held, *tries, token=token).json()
     assert told == {"made": 0, "refused": [one.id.hex() for one in tries]}
-    assert make(held, recipe(NEW, OLD), token=held.here.key(("**", "-r--l---"))).status_code == 403
+    assert post_recipes(held, recipe(NEW, OLD), token=held.here.key(("**", "-r--l---"))).status_code == 403
 
 
 def test_invalid_recipe_is_rejected_and_stores_nothing(held: Browser) -> None:
@@ -303,9 +303,9 @@ def test_invalid_recipe_is_rejected_and_stores_nothing(held: Browser) -> None:
         good._replace(stored=b""),
         good._replace(stored=good.stored[:-1] + b"\0"),
     ]
-    assert make(held, *hostile).json() == {"made": 0, "refused": [one.id.hex() for one in hostile]}
+    assert post_recipes(held, *hostile).json() == {"made": 0, "refused": [one.id.hex() for one in hostile]}
     assert held.repository.missing_chunks([good.id])
-    assert make(held, good).json() == {"made": 1, "refused": []}
+    assert post_recipes(held, good).json() == {"made": 1, "refused": []}
 
 
 def test_malformed_recipe_list_or_id_list_is_rejected(held: Browser) -> None:
