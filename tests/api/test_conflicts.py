@@ -29,7 +29,7 @@ def other() -> Iterator[Repository]:
         yield repository
 
 
-def disagree(call: Browser, other: Repository, *paths: str) -> None:
+def write_concurrently(call: Browser, other: Repository, *paths: str) -> None:
     """Change the same files concurrently on both nodes."""
     put_many(call.repository, list(paths), b"base")
     exchange(call.repository, other)
@@ -45,7 +45,7 @@ def disagree(call: Browser, other: Repository, *paths: str) -> None:
 def test_conflict_has_the_aeordb_fields_and_a_list_of_versions(
     call: Browser, other: Repository, path: str, url: str
 ) -> None:
-    disagree(call, other, path)
+    write_concurrently(call, other, path)
     [meta] = call.json("GET", "/sync/conflicts")["items"]
     alone = get_conflict(call, url)
     assert call("GET", alone["base"].pop("href")).content == b"base"
@@ -139,7 +139,7 @@ def test_a_file_that_lost_to_a_folder_can_be_read(call: Browser, other: Reposito
 @pytest.mark.parametrize("route", ["conflicts", "resolve"])
 def test_resolution_replicates_to_all_nodes(call: Browser, other: Repository, route: str) -> None:
     picks = {"/winner": 0, "/loser": 1, "/first id": 0, "/second id": 1}
-    disagree(call, other, *picks)
+    write_concurrently(call, other, *picks)
     wanted = {}
     for path, at in picks.items():
         chosen = get_conflict(call, path)["versions"][at]
