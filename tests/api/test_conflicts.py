@@ -388,7 +388,7 @@ def diff(call: Browser, **asked: object) -> Any:
     return call.json("POST", "/sync/diff", json=asked)
 
 
-def only(call: Browser, **asked: object) -> Any:
+def only_file(call: Browser, **asked: object) -> Any:
     """Return the only file in the diff."""
     [told] = diff(call, **asked)["changes"]["files_added"]
     return told
@@ -396,14 +396,14 @@ def only(call: Browser, **asked: object) -> Any:
 
 def test_diff_has_exact_mtimes_and_no_base_without_a_conflict(call: Browser) -> None:
     commit_files(call, file_entry("/d/a", mtime_ns=1_800_000_000_123_456_789))
-    assert only(call)["mtime_ns"] == 1_800_000_000_123_456_789
-    assert not {"base", "losers"} & set(only(call))
+    assert only_file(call)["mtime_ns"] == 1_800_000_000_123_456_789
+    assert not {"base", "losers"} & set(only_file(call))
     assert diff(call)["changes"]["directories_added"][0]["mtime_ns"] > 0
 
 
 def test_diff_lists_losing_versions_with_their_chunks_and_etags(call: Browser) -> None:
     create_conflict(call, texts=[b"first", b"second", b"third"])
-    winner = only(call)
+    winner = only_file(call)
     second, first = winner["losers"]
     for told, text in ((winner, b"third"), (second, b"second"), (first, b"first")):
         assert told["content_hash"] == content_hash(text).hex()
@@ -413,7 +413,7 @@ def test_diff_lists_losing_versions_with_their_chunks_and_etags(call: Browser) -
     by_id = {version["id"]: version["etag"] for version in get_conflict(call)["versions"]}
     assert by_id[second["version"]] == second["etag"]
     assert by_id[winner["version"]] == winner["base"] != winner["etag"]
-    packed = only(call, packed=True)
+    packed = only_file(call, packed=True)
     assert base64.b64decode(packed["chunk_ids"]) == chunk_id(b"third")
     assert base64.b64decode(packed["losers"][0]["chunk_ids"]) == chunk_id(b"second")
     assert "chunk_hashes" not in packed["losers"][0]
@@ -421,21 +421,21 @@ def test_diff_lists_losing_versions_with_their_chunks_and_etags(call: Browser) -
 
 def test_a_base_from_a_diff_edits_just_that_version(call: Browser) -> None:
     create_conflict(call)
-    told = only(call)
+    told = only_file(call)
     upload(call, b"edited", b"winner")
     edit, again = commit_files(
         call,
         file_entry("/a", b"edited", base=told["losers"][0]["etag"]),
         file_entry("/a", b"winner", base=told["base"]),
     )
-    told = only(call)
+    told = only_file(call)
     assert (edit["conflict"], told["base"], call.read("/a")) == (True, again["etag"], b"winner")
     assert [loser["etag"] for loser in told["losers"]] == [edit["etag"]]
 
 
 def test_diff_reports_a_change_to_losing_versions_only(call: Browser) -> None:
     create_conflict(call, texts=[b"first", b"second", b"third"])
-    told, since = only(call), diff(call)["root_hash"]
+    told, since = only_file(call), diff(call)["root_hash"]
     given = resolve_conflict(call, give_up=told["losers"][1]["version"]).json()
     news = diff(call, since_root_hash=since)
     [modified] = news["changes"]["files_modified"]
@@ -460,7 +460,7 @@ def test_edit_conflicts_with_a_deletion_and_fails_if_a_folder_replaced_it(
     commit_files(call, file_entry("/a", base=tags["/a"]))
     reply = commit(call, file_entry("/b", base=tags["/b"]))
     assert (reply.status_code, reply.json()["path"]) == (409, "/b")
-    [loser] = only(call)["losers"]
+    [loser] = only_file(call)["losers"]
     assert (loser["deleted"], "chunk_hashes" in loser) == (True, False)
     assert [one["path"] for one in diff(call)["changes"]["directories_added"]] == ["/b"]
 
@@ -470,9 +470,9 @@ def test_a_loser_of_the_same_bytes_and_another_mode_is_not_dropped_by_an_edit(
 ) -> None:
     for executable in (True, False):
         put(call.repository, "/a", b"same", base=(), executable=executable)
-    assert len(only(call)["losers"]) == 1
+    assert len(only_file(call)["losers"]) == 1
     upload(call, b"edited")
-    assert commit_files(call, file_entry("/a", b"edited", base=only(call)["base"]))[0]["conflict"]
+    assert commit_files(call, file_entry("/a", b"edited", base=only_file(call)["base"]))[0]["conflict"]
 
 
 # The "newest" policy: the newest version wins, and the others can be restored
