@@ -476,7 +476,7 @@ def test_a_loser_of_the_same_bytes_and_another_mode_is_not_dropped_by_an_edit(
 
 
 # The "newest" policy: the newest version wins, and the others can be restored
-def say(call: Browser, what: str) -> None:
+def set_conflict_policy(call: Browser, what: str) -> None:
     call.repository.policies.update(TreePath("/auto"), {"conflicts": what}).result()
 
 
@@ -485,7 +485,7 @@ def losers(call: Browser) -> list[int]:
 
 
 def test_conflicts_are_hidden_while_the_newest_policy_applies(call: Browser) -> None:
-    say(call, "newest")
+    set_conflict_policy(call, "newest")
     create_conflict(call, "/auto/a", "/b")
     assert (conflict_paths(call), losers(call)) == (["/b"], [0, 1])
     assert call.status("GET", "/sync/conflicts/auto/a") == 404
@@ -495,15 +495,15 @@ def test_conflicts_are_hidden_while_the_newest_policy_applies(call: Browser) -> 
     assert [row["conflict"] for row in call.json("GET", "/files/auto/")["items"]] == [False]
     assert call.json("GET", "/system/stats")["counts"]["conflicts"] == 1
     before = diff(call)["policies"]
-    say(call, "keep")
+    set_conflict_policy(call, "keep")
     assert (conflict_paths(call), losers(call)) == (["/auto/a", "/b"], [1, 1])
     assert diff(call)["policies"] != before
-    say(call, "newest")
+    set_conflict_policy(call, "newest")
     assert conflict_paths(call) == ["/b"]
 
 
 def test_version_that_lost_under_the_newest_policy_can_be_restored(call: Browser) -> None:
-    say(call, "newest")
+    set_conflict_policy(call, "newest")
     create_conflict(call, "/auto/a")
     [lost] = call.json("GET", "/versions/history/auto/a")["kept"]
     assert call.read(f"/auto/a?version={lost['version']}") == b"loser"
@@ -516,7 +516,7 @@ def test_version_that_lost_under_the_newest_policy_can_be_restored(call: Browser
 def test_nodes_agree_on_the_newest_but_a_file_and_a_folder_stay_a_conflict(
     call: Browser, other: Repository
 ) -> None:
-    say(call, "newest")
+    set_conflict_policy(call, "newest")
     exchange(call.repository, other)
     put_many(call.repository, ["/auto/both", "/auto/c"], b"ours")
     put_many(other, ["/auto/both/inside", "/auto/c"], b"theirs")
@@ -528,7 +528,7 @@ def test_nodes_agree_on_the_newest_but_a_file_and_a_folder_stay_a_conflict(
 def test_key_cannot_resolve_a_conflict_with_a_folder_of_hidden_files(
     call: Browser, other: Repository
 ) -> None:
-    say(call, "newest")
+    set_conflict_policy(call, "newest")
     put(other, "/auto/both/hidden", b"theirs")
     create_conflict(call, "/auto/both", "/auto/alone")
     exchange(call.repository, other)
