@@ -51,7 +51,7 @@ def delete(there: ServedNode, path: str) -> None:
     ).result(30)
 
 
-def mark(there: ServedNode, seq: int | None = None) -> str:
+def event_id_at(there: ServedNode, seq: int | None = None) -> str:
     """Return the event id of a feed position, by default the end of the feed."""
     return f"{there.repository.head.seq if seq is None else seq}-{there.repository.epoch:x}"
 
@@ -86,7 +86,7 @@ async def test_write_event_has_the_aeordb_format(there: ServedNode) -> None:
         write(there, "/a.txt", data=b"hello")
         event = await stream.event()
     assert event.kind == event.data["event_type"] == CREATED
-    assert event.data["event_id"] == event.mark == mark(there)
+    assert event.data["event_id"] == event.mark == event_id_at(there)
     assert {"timestamp", "user_id"} < set(event.data)
     [entry] = event.data["payload"]["entries"]
     assert entry.pop("created_at") <= entry.pop("updated_at")
@@ -177,7 +177,7 @@ async def test_system_namespace_emits_no_events(there: ServedNode) -> None:
         there.repository.commit(lambda draft: operations.delete(draft, path)).result()
         write(there, "/a")
         assert await told(stream, 1) == [(CREATED, ["/a"])]
-    async with there.listen(f"{EVENTS}?last_event_id={mark(there, 0)}") as stream:
+    async with there.listen(f"{EVENTS}?last_event_id={event_id_at(there, 0)}") as stream:
         assert await told(stream, 1) == [(CREATED, ["/a"])]
 
 
@@ -206,10 +206,10 @@ async def test_heartbeats_carry_the_node_id_and_advance_the_event_id(
         assert (clock["node_id"], clock["intent_time"] <= clock["construct_time"]) == (7, True)
         write(there, "/a")
         await told(stream, 1)
-        assert (await stream.next_of_kind("heartbeat")).mark == mark(there)
+        assert (await stream.next_of_kind("heartbeat")).mark == event_id_at(there)
     async with there.listen(f"{EVENTS}?path_prefix=/q") as stream:
         write(there, "/b")
-        while (await stream.event()).mark != mark(there):
+        while (await stream.event()).mark != event_id_at(there):
             pass
         assert {event.kind for event in stream.seen} == {None}
 
@@ -257,7 +257,7 @@ async def test_reconnecting_client_receives_missed_events(there: ServedNode) -> 
     async with there.listen(EVENTS) as stream:
         write(there, "/a")
         last = (await stream.next_of_kind(CREATED)).mark
-    assert last == mark(there)
+    assert last == event_id_at(there)
     write(there, "/b")
     delete(there, "/a")
     write(there, "/passing")
@@ -279,7 +279,7 @@ async def test_reconnecting_or_slow_client_catches_up_in_pages(
 ) -> None:
     monkeypatch.setattr(file_events, "PAGE_ROWS", 2)
     write(there, "/1", "/2", "/3")
-    async with there.listen(f"{EVENTS}?last_event_id={mark(there, 0)}") as stream:
+    async with there.listen(f"{EVENTS}?last_event_id={event_id_at(there, 0)}") as stream:
         assert await told(stream, 3) == [(CREATED, ["/1", "/2"]), (CREATED, ["/3"])]
         for listener in there.here.node.bus._listeners:
             listener._limit = 2
@@ -296,7 +296,7 @@ async def test_unknown_last_event_id_causes_a_reset(there: ServedNode) -> None:
     for at, place in enumerate(places):
         query = f"events={CREATED}&path_prefix=/q&last_event_id={place}"
         async with there.listen(f"{EVENTS}?{query}") as stream:
-            assert (await stream.next_of_kind("reset")).mark == mark(there), place
+            assert (await stream.next_of_kind("reset")).mark == event_id_at(there), place
             write(there, f"/q/{at}")
             assert await told(stream, 1) == [(CREATED, [f"/q/{at}"])], place
 
@@ -322,7 +322,7 @@ async def test_gap_in_the_feed_causes_a_reset(there: ServedNode) -> None:
     async with there.listen(EVENTS) as stream:
         with patch.object(there.repository, "changes", return_value=[]):
             write(there, "/c")
-            assert (await stream.next_of_kind("reset")).mark == mark(there)
+            assert (await stream.next_of_kind("reset")).mark == event_id_at(there)
 
 
 def test_last_parameter_replays_recent_events_with_their_timestamps(
@@ -445,7 +445,7 @@ async def test_stream_ends_when_its_token_expires_even_while_busy(
     monkeypatch.setattr(sse, "ACCESS_CHECK_INTERVAL_S", 0.05)
     noise = asyncio.create_task(make_noise())
     async with there.listen(
-        f"{EVENTS}?last_event_id={mark(there, 0)}", there.here.mint()
+        f"{EVENTS}?last_event_id={event_id_at(there, 0)}", there.here.mint()
     ) as stream:
         await stream.event()
         there.here.wait(10_000_000)
