@@ -65,7 +65,7 @@ def paths(event: Event) -> list[str]:
     return [entry["path"] for entry in event.data["payload"]["entries"]]
 
 
-async def told(stream: Stream, count: int) -> list[tuple[str | None, list[str]]]:
+async def read_reported_paths(stream: Stream, count: int) -> list[tuple[str | None, list[str]]]:
     """Read path events until ``count`` paths have been reported."""
     found: list[tuple[str | None, list[str]]] = []
     while sum(len(names) for _, names in found) < count:
@@ -108,21 +108,21 @@ async def test_overwrites_deletions_folders_symlinks_and_conflicts_emit_events(
 
     async with there.listen(EVENTS) as stream:
         write(there, "/d/a")
-        assert await told(stream, 2) == [(CREATED, ["/d", "/d/a"])]
+        assert await read_reported_paths(stream, 2) == [(CREATED, ["/d", "/d/a"])]
         assert types() == ["directory", "file"]
         write(there, "/d/a", data=b"22")
-        assert await told(stream, 1) == [(CREATED, ["/d/a"])]
+        assert await read_reported_paths(stream, 1) == [(CREATED, ["/d/a"])]
         await there.call("PUT", "/links/l", json={"target": "d/a"})
-        assert (await told(stream, 1), types()) == ([(CREATED, ["/l"])], ["symlink"])
+        assert (await read_reported_paths(stream, 1), types()) == ([(CREATED, ["/l"])], ["symlink"])
         delete(there, "/d")
-        assert await told(stream, 2) == [(DELETED, ["/d/a", "/d"])]
+        assert await read_reported_paths(stream, 2) == [(DELETED, ["/d/a", "/d"])]
         write(there, "/x")
-        await told(stream, 1)
+        await read_reported_paths(stream, 1)
         before = stream.seen[-1].id
         with closing(memory_repository(9)) as other:
             put(other, "/x", b"theirs")
             pull(there.repository, other)
-        assert await told(stream, 2) == [("conflicts_created", ["/x"]), (CREATED, ["/x"])]
+        assert await read_reported_paths(stream, 2) == [("conflicts_created", ["/x"]), (CREATED, ["/x"])]
         assert [event.id for event in stream.seen[-2:]] == [before, before + 1]
 
 
@@ -153,7 +153,7 @@ async def test_snapshots_and_forks_emit_events_but_writes_inside_a_fork_do_not(
         [shown] = stream.seen[-1].data["payload"]["versions"]
         assert all(made[name] == shown[name] for name in ("name", "root_hash", "created_at", "id"))
         write(there, "/x", data=b"2")
-        await told(stream, 1)
+        await read_reported_paths(stream, 1)
         await there.call("POST", "/versions/restore", json={"name": "s"})
         heard = {event.kind: event for event in [await stream.event() for _ in range(3)]}
         assert set(heard) == {"versions_created", "versions_restored", CREATED}
@@ -176,9 +176,9 @@ async def test_system_namespace_emits_no_events(there: ServedNode) -> None:
         there.repository.commit(lambda draft: operations.put_file(draft, path, state)).result()
         there.repository.commit(lambda draft: operations.delete(draft, path)).result()
         write(there, "/a")
-        assert await told(stream, 1) == [(CREATED, ["/a"])]
+        assert await read_reported_paths(stream, 1) == [(CREATED, ["/a"])]
     async with there.listen(f"{EVENTS}?last_event_id={event_id_at(there, 0)}") as stream:
-        assert await told(stream, 1) == [(CREATED, ["/a"])]
+        assert await read_reported_paths(stream, 1) == [(CREATED, ["/a"])]
 
 
 async def test_large_event_is_split_into_resumable_lines_under_64_kb(there: ServedNode) -> None:
@@ -205,7 +205,7 @@ async def test_heartbeats_carry_the_node_id_and_advance_the_event_id(
         clock = (await stream.next_of_kind("heartbeat")).data["payload"]["clock"]
         assert (clock["node_id"], clock["intent_time"] <= clock["construct_time"]) == (7, True)
         write(there, "/a")
-        await told(stream, 1)
+        await read_reported_paths(stream, 1)
         assert (await stream.next_of_kind("heartbeat")).mark == event_id_at(there)
     async with there.listen(f"{EVENTS}?path_prefix=/q") as stream:
         write(there, "/b")
@@ -226,7 +226,7 @@ async def test_a_prefix_hides_the_siblings_of_one_commit(there: ServedNode) -> N
     ):
         async with there.listen(f"{EVENTS}?path_prefix={prefix}") as stream:
             put_many(there.repository, [top + path for path in ("/d/a", "/da", "/e")])
-            assert await told(stream, 1) == [(CREATED, wanted)]
+            assert await read_reported_paths(stream, 1) == [(CREATED, wanted)]
             assert "server_ready" not in {event.kind for event in stream.seen}
 
 
@@ -235,7 +235,7 @@ async def test_events_parameter_filters_by_event_type(there: ServedNode) -> None
         assert (await stream.event()).kind is None
         write(there, "/a")
         delete(there, "/a")
-        assert await told(stream, 1) == [(DELETED, ["/a"])]
+        assert await read_reported_paths(stream, 1) == [(DELETED, ["/a"])]
 
 
 async def test_filter_that_can_never_match_is_rejected_with_a_reason(there: ServedNode) -> None:
@@ -264,14 +264,14 @@ async def test_reconnecting_client_receives_missed_events(there: ServedNode) -> 
     delete(there, "/passing")
     missed = [(CREATED, ["/b"]), (DELETED, ["/a", "/passing"])]
     async with there.listen(EVENTS, **{"Last-Event-ID": last}) as stream:
-        assert await told(stream, 3) == missed
+        assert await read_reported_paths(stream, 3) == missed
         # Only the last of many changes names the root.
         roots = [event.data["payload"].get("root_hash") for event in stream.seen[-2:]]
         assert roots == [None, there.repository.head.root.hex()]
     async with there.listen(f"{EVENTS}?last_event_id={last}") as stream:
-        assert await told(stream, 3) == missed
+        assert await read_reported_paths(stream, 3) == missed
         write(there, "/c")
-        assert await told(stream, 1) == [(CREATED, ["/c"])]
+        assert await read_reported_paths(stream, 1) == [(CREATED, ["/c"])]
 
 
 async def test_reconnecting_or_slow_client_catches_up_in_pages(
@@ -280,11 +280,11 @@ async def test_reconnecting_or_slow_client_catches_up_in_pages(
     monkeypatch.setattr(file_events, "PAGE_ROWS", 2)
     write(there, "/1", "/2", "/3")
     async with there.listen(f"{EVENTS}?last_event_id={event_id_at(there, 0)}") as stream:
-        assert await told(stream, 3) == [(CREATED, ["/1", "/2"]), (CREATED, ["/3"])]
+        assert await read_reported_paths(stream, 3) == [(CREATED, ["/1", "/2"]), (CREATED, ["/3"])]
         for listener in there.here.node.bus._listeners:
             listener._limit = 2
         write(there, *(f"/{number}" for number in range(4, 10)))
-        found = [name for _, names in await told(stream, 6) for name in names]
+        found = [name for _, names in await read_reported_paths(stream, 6) for name in names]
         assert found == [f"/{number}" for number in range(4, 10)]
 
 
@@ -298,7 +298,7 @@ async def test_unknown_last_event_id_causes_a_reset(there: ServedNode) -> None:
         async with there.listen(f"{EVENTS}?{query}") as stream:
             assert (await stream.next_of_kind("reset")).mark == event_id_at(there), place
             write(there, f"/q/{at}")
-            assert await told(stream, 1) == [(CREATED, [f"/q/{at}"])], place
+            assert await read_reported_paths(stream, 1) == [(CREATED, [f"/q/{at}"])], place
 
 
 @pytest.mark.parametrize("has_rules", [False, True])
@@ -336,14 +336,14 @@ def test_last_parameter_replays_recent_events_with_their_timestamps(
     async def listen(here: Running) -> None:
         async with serve_node(here) as there, there.listen(f"{EVENTS}?last=2") as stream:
             assert (await stream.event()).kind == "server_ready"
-            assert await told(stream, 2) == [(CREATED, ["/b"]), (DELETED, ["/a"])]
+            assert await read_reported_paths(stream, 2) == [(CREATED, ["/b"]), (DELETED, ["/a"])]
             changed, gone = stream.seen[-2:]
             [entry] = changed.data["payload"]["entries"]
             assert changed.data["timestamp"] == entry["updated_at"] <= gone.data["timestamp"]
             assert changed.id + 1 == gone.id == there.repository.head.seq
             async with there.listen(f"{EVENTS}?last=2", **{"Last-Event-ID": gone.mark}) as again:
                 write(there, "/d")
-                assert await told(stream, 1) == await told(again, 1) == [(CREATED, ["/d"])]
+                assert await read_reported_paths(stream, 1) == await read_reported_paths(again, 1) == [(CREATED, ["/d"])]
 
     loop.run(listen(start().here))
 
@@ -353,27 +353,27 @@ async def test_replayed_events_are_filtered_like_live_events(there: ServedNode) 
     delete(there, "/d/a")
     async with there.listen(f"{EVENTS}?last=9&path_prefix=/d") as stream:
         past = [(CREATED, ["/d"]), (CREATED, ["/d/b"]), (DELETED, ["/d/a"])]
-        assert await told(stream, 3) == past
+        assert await read_reported_paths(stream, 3) == past
     async with there.listen(f"{EVENTS}?last=1&events={CREATED}") as stream:
-        assert await told(stream, 1) == [(CREATED, ["/e/b"])]
+        assert await read_reported_paths(stream, 1) == [(CREATED, ["/e/b"])]
     async with there.listen(f"{EVENTS}?last=9", key_of_a_user(there, "/e/**")) as stream:
-        assert await told(stream, 2) == [(CREATED, ["/e/a"]), (CREATED, ["/e/b"])]
+        assert await read_reported_paths(stream, 2) == [(CREATED, ["/e/a"]), (CREATED, ["/e/b"])]
 
 
 async def test_replay_searches_only_the_end_of_the_feed(there: ServedNode) -> None:
     write(there, "/a", "/b", "/c", "/d", "/e", "/f")
     with patch.multiple(file_events, PAGE_ROWS=2, MAX_PAST_ROWS=4):
         async with there.listen(f"{EVENTS}?last=9") as stream:
-            assert [path for _, [path] in await told(stream, 4)] == ["/c", "/d", "/e", "/f"]
+            assert [path for _, [path] in await read_reported_paths(stream, 4)] == ["/c", "/d", "/e", "/f"]
             write(there, "/g")
-            assert await told(stream, 1) == [(CREATED, ["/g"])]
+            assert await read_reported_paths(stream, 1) == [(CREATED, ["/g"])]
 
 
 # The cost of many streams
 async def test_streams_share_one_feed_read_and_one_stats_computation(there: ServedNode) -> None:
     async def hear() -> None:
         async with there.listen(EVENTS) as stream:
-            await told(stream, 1)
+            await read_reported_paths(stream, 1)
 
     node = there.here.node
     with patch.object(file_events, "read_page", wraps=file_events.read_page) as read:
