@@ -471,7 +471,7 @@ def pulse(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(startup_gate, "KEEPALIVE_INTERVAL_S", 0.02)
 
 
-def opened(
+def open_stream(
     app: App, token: str, send: Send, path: str = "/events/me", *, asks: bool = True
 ) -> "asyncio.Task[None]":
     """Open a stream whose client never disconnects."""
@@ -501,7 +501,7 @@ async def test_slow_client_receives_no_event_from_after_its_key_was_revoked(
             await reads.wait()
 
     key, record = await asyncio.to_thread(there.here.make_key)
-    stream = opened(there.here.app, key, take, path)
+    stream = open_stream(there.here.app, key, take, path)
     await until(lambda: b"stuck" in bodies)
     await asyncio.wrap_future(there.here.node.accounts.save(replace(record, is_revoked=True)))
     await asyncio.to_thread(write, there, "/later")
@@ -532,7 +532,7 @@ async def test_key_revoked_during_stream_setup_or_a_read_gets_no_later_event(
         return await real(*values)
 
     with patch(f"aeorsync.api.{step}", late):
-        stream = opened(there.here.app, key, send, path)
+        stream = open_stream(there.here.app, key, send, path)
         await until(lambda: "ready" in repr(send.mock_calls))
         await asyncio.to_thread(write, there, "/later-too")
         await stream
@@ -548,7 +548,7 @@ async def test_keep_alive_heartbeats_are_sent_only_on_request(call: Browser, pat
 
     stuck, well, other = AsyncMock(side_effect=take_none), AsyncMock(), AsyncMock()
     streams = [
-        opened(call.here.app, call.here.token, send, path, asks=send is not other)
+        open_stream(call.here.app, call.here.token, send, path, asks=send is not other)
         for send in (stuck, other, well)
     ]
     # A blocked stream does not delay the heartbeats of other streams.
@@ -567,7 +567,7 @@ async def test_keep_alive_heartbeats_are_sent_only_on_request(call: Browser, pat
 @pytest.mark.usefixtures("pulse")
 async def test_stream_sends_heartbeats_during_startup_until_the_gate_closes() -> None:
     starting, send = StartupGate(SystemClock()), AsyncMock()
-    stream = opened(App(starting, ENDPOINTS), "", send)
+    stream = open_stream(App(starting, ENDPOINTS), "", send)
     await until(lambda: send.call_count > 3)
     starting.close()
     await stream
