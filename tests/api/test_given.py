@@ -35,7 +35,7 @@ from tests.support.versionless import versionless_peers
 EDGE, OTHER = 42, 43
 
 
-class Linked(NoMember):
+class MemberWithPeer(NoMember):
     """A member with one peer connection, to the edge node."""
 
     def __init__(self, repository: Repository) -> None:
@@ -80,8 +80,8 @@ class Asker:
 def call(start: Start, loop: asyncio.Runner, tmp_path: Path) -> Browser:
     """A node that shares only /public with the edge node."""
 
-    async def link() -> Linked:
-        return Linked(repository)
+    async def link() -> MemberWithPeer:
+        return MemberWithPeer(repository)
 
     repository = open_repository(tmp_path)
     member = loop.run(link())
