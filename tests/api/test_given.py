@@ -54,7 +54,7 @@ class MemberWithPeer(NoMember):
         self.link.record = msgspec.structs.replace(self.link.record, sync_paths=sync_paths or None)
 
 
-class Asker:
+class PeerClient:
     """A peer that sends requests to the node."""
 
     def __init__(self, call: Browser, node_id: int) -> None:
@@ -90,7 +90,7 @@ def call(start: Start, loop: asyncio.Runner, tmp_path: Path) -> Browser:
 
 
 def test_restricted_peer_receives_only_its_sync_paths(call: Browser) -> None:
-    edge, other = Asker(call, EDGE), Asker(call, OTHER)
+    edge, other = PeerClient(call, EDGE), PeerClient(call, OTHER)
     put_many(call.repository, ["/public/a", "/private/a", "/private/gone"])
     call.json("DELETE", "/files/private/gone")
     assert edge.changed_keys() == {b"public\0a"}
@@ -102,7 +102,7 @@ def test_restricted_peer_receives_only_its_sync_paths(call: Browser) -> None:
 
 
 def test_widening_sync_paths_sends_the_newly_included_files(call: Browser) -> None:
-    edge, member = Asker(call, EDGE), call.here.node.member
+    edge, member = PeerClient(call, EDGE), call.here.node.member
     member.change()
     put_many(call.repository, ["/a/1", "/b/1"])
     assert edge.changed_keys() == {b"a\x001", b"b\x001"}
@@ -118,7 +118,7 @@ def test_widening_sync_paths_sends_the_newly_included_files(call: Browser) -> No
 
 
 def test_restricted_peer_cannot_fetch_chunks_outside_its_sync_paths(call: Browser) -> None:
-    edge, other = Asker(call, EDGE), Asker(call, OTHER)
+    edge, other = PeerClient(call, EDGE), PeerClient(call, OTHER)
     put(call.repository, "/public/a", b"public")
     put(call.repository, "/private/a", b"private")
     public, private = chunk_id(b"public"), chunk_id(b"private")
@@ -147,7 +147,7 @@ def test_restricted_peer_can_fetch_chunk_lists_and_system_records(call: Browser)
         for one in (large, *contents_of(system))
         for name in file_chunk_ids(call.repository, one)
     }
-    assert Asker(call, EDGE).chunks(*wanted) == wanted
+    assert PeerClient(call, EDGE).chunks(*wanted) == wanted
 
 
 def test_restricted_peer_gets_no_tree_nodes_snapshots_or_forks(call: Browser) -> None:
@@ -156,7 +156,7 @@ def test_restricted_peer_gets_no_tree_nodes_snapshots_or_forks(call: Browser) ->
         call.json("POST", f"/versions/{kind}", json={"name": kind})
     call("PUT", "/files/public/a?fork=forks", content=b"2")
     kept = {b".aeordb-system\0snapshots", b".aeordb-system\0forks"}
-    for asker, status, sees in ((Asker(call, EDGE), 404, False), (Asker(call, OTHER), 200, True)):
+    for asker, status, sees in ((PeerClient(call, EDGE), 404, False), (PeerClient(call, OTHER), 200, True)):
         assert asker.post_ids("/sync/nodes", content=b"").status_code == status
         asker.changed_keys()
         assert bool(kept & {key.rpartition(b"\0")[0] for key in asker.keys}) is sees

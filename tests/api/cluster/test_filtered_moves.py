@@ -4,7 +4,7 @@ import pytest
 
 from tests.api.conftest import Browser
 from tests.api.readers import read_frames
-from tests.api.test_given import EDGE, OTHER, Asker
+from tests.api.test_given import EDGE, OTHER, PeerClient
 from tests.api.test_given import call as call  # noqa: PLC0414  # a node with a filtered link
 from tests.support.repositories import put_many
 
@@ -16,7 +16,7 @@ def test_a_move_record_passes_a_filter_only_if_both_paths_do(
 ) -> None:
     def pull(cursor: str | None) -> tuple[bytes, str]:
         body = {"cursor": cursor, "paths": paths, "knowledge": True}
-        _, items, end = read_frames(Asker(call, node_id).post("/sync/diff", json=body).content)
+        _, items, end = read_frames(PeerClient(call, node_id).post("/sync/diff", json=body).content)
         return b"".join(key + data for key, data in items), end.cursor
 
     put_many(call.repository, ["/public/a", "/public/old", "/private/layoffs"])
