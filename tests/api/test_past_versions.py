@@ -13,7 +13,7 @@ from tests.support.no_history import keep_no_versions
 from tests.support.repositories import entry_at, memory_repository, pull, put
 
 
-def kept(call: Browser) -> dict[bytes, str]:
+def discarded_versions(call: Browser) -> dict[bytes, str]:
     """Map the contents of each discarded version in the history to its version id."""
     rows = call.json("GET", "/versions/history/a")["kept"]
     ids = [row["version"] for row in rows if row["end"] != "in conflict"]
@@ -62,7 +62,7 @@ def test_discarded_version_is_in_the_history_and_can_be_restored(call: Browser, 
     told = act(call).raise_for_status().json()
     assert sizes is None or [one["size"] for one in told.get("items", [told])[0]["kept"]] == sizes
     before, given = call.read("/a"), b"winner" if way == "copy over the file" else b"loser"
-    told = restore(call, kept(call)[given]).json()
+    told = restore(call, discarded_versions(call)[given]).json()
     assert (told["changed"], call.read("/a")) == (1, given)
     # The restore also keeps the version that it replaces.
     replaced = {call.read(f"/a?version={one['version']}") for one in told["kept"]}
@@ -82,7 +82,7 @@ def test_editing_one_side_of_a_conflict_discards_nothing(call: Browser) -> None:
     create_conflict(call)
     for text in (b"once", b"twice"):
         edit_the_winner(call, text).raise_for_status()
-    assert (len(get_conflict(call)["versions"]), kept(call)) == (2, {})
+    assert (len(get_conflict(call)["versions"]), discarded_versions(call)) == (2, {})
 
 
 def test_restore_is_idempotent_and_works_with_snapshots_disabled(call: Browser) -> None:
@@ -90,7 +90,7 @@ def test_restore_is_idempotent_and_works_with_snapshots_disabled(call: Browser) 
     [told] = resolve_conflict(call).json()["kept"]
     call.json("PUT", "/system/lifecycle", json={"snapshot_writes_enabled": False})
     assert [restore(call, told["version"]).json()["changed"] for _ in range(2)] == [1, 0]
-    assert (call.read("/a"), sorted(kept(call))) == (b"loser", [b"loser", b"winner"])
+    assert (call.read("/a"), sorted(discarded_versions(call))) == (b"loser", [b"loser", b"winner"])
 
 
 def test_restoring_a_discarded_version_needs_write_permission(call: Browser) -> None:
@@ -115,7 +115,7 @@ def test_receiver_keeps_versions_discarded_by_an_older_node(
         entry = entry_at(older, "/a")
         call.repository.receive_chunks(older.stored_chunks([entry.versions[0].content.refs[:32]]))
     call.repository.merge_peer_entries([(b"a", entry)], 2).result(timeout=30)
-    assert sorted(kept(call)) == [b"loser", b"winner"]
+    assert sorted(discarded_versions(call)) == [b"loser", b"winner"]
 
 
 def test_write_in_a_fork_reports_no_kept_versions(call: Browser) -> None:
