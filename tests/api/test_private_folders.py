@@ -24,7 +24,7 @@ def put(call: Browser, path: str, data: bytes, kind: str = layout.SEALED_TYPE) -
     return reply.raise_for_status()
 
 
-def make(call: Browser) -> None:
+def create_private_folder(call: Browser) -> None:
     """Lay out a private folder; a node cannot tell ciphertext from other bytes."""
     put(call, ROOT, layout.MARKER_CONTENT, layout.MARKER_TYPE)
     put(call, f"{STORE}/{layout.KDF_FILE}", b'{"format": 1, "salt": "pepper"}', "application/json")
@@ -73,7 +73,7 @@ WAYS = pytest.mark.parametrize("way", ["snapshot", "root", "folder", "moment"])
 
 @WAYS
 def test_restore_skips_a_private_folder_and_reports_it(call: Browser, way: str) -> None:
-    make(call)
+    create_private_folder(call)
     url, body = mark(call)[way]
     change(call)
     before = state(call)
@@ -103,7 +103,7 @@ def test_restore_keeps_a_newer_private_folder_and_its_parent(
     url, body = mark(call)[way]
     advance_clock(call, 3600)
     call("DELETE", f"/files/{was.split('/')[1]}?recursive=true").raise_for_status()
-    make(call)
+    create_private_folder(call)
     advance_clock(call, 3600)
     before = state(call)
     assert post(call, url, **body)["private"] == [ROOT]
@@ -114,7 +114,7 @@ def test_restore_keeps_a_newer_private_folder_and_its_parent(
 
 @WAYS
 def test_fully_deleted_private_folder_is_restored_completely(call: Browser, way: str) -> None:
-    make(call)
+    create_private_folder(call)
     url, body = mark(call)[way]
     before = state(call)
     advance_clock(call, 3600)
@@ -127,7 +127,7 @@ def test_fully_deleted_private_folder_is_restored_completely(call: Browser, way:
 def test_parts_of_a_private_folder_cannot_be_restored_separately(
     call: Browser,
 ) -> None:
-    make(call)
+    create_private_folder(call)
     at = mark(call)["moment"][1]["at"]
     asked = []
     for path in (ROOT, STORE, f"{STORE}/pepperAAA"):
@@ -146,7 +146,7 @@ def test_parts_of_a_private_folder_cannot_be_restored_separately(
 
 
 def test_dry_run_reports_skipped_private_folders_and_changes_in_a_store(call: Browser) -> None:
-    make(call)
+    create_private_folder(call)
     url, body = mark(call)["moment"]
     change(call)
     above = post(call, url, **body, dry_run=True)
@@ -156,7 +156,7 @@ def test_dry_run_reports_skipped_private_folders_and_changes_in_a_store(call: Br
 
 
 def test_deleted_marker_file_and_store_can_be_restored_in_any_order(call: Browser) -> None:
-    make(call)
+    create_private_folder(call)
     before = state(call)
     for first, second in (ROOT, STORE), (STORE, ROOT):
         for path in ROOT, STORE:
@@ -167,7 +167,7 @@ def test_deleted_marker_file_and_store_can_be_restored_in_any_order(call: Browse
 
 
 def test_deleted_store_is_not_restored_into_a_new_private_folder(call: Browser) -> None:
-    make(call)
+    create_private_folder(call)
     call("DELETE", "/files/home?recursive=true").raise_for_status()
     advance_clock(call, 3600)
     put(call, f"{STORE}/{layout.KDF_FILE}", b"{}", "application/json")
@@ -177,7 +177,7 @@ def test_deleted_store_is_not_restored_into_a_new_private_folder(call: Browser) 
 
 
 def test_promoting_a_fork_does_not_change_a_private_folder(call: Browser) -> None:
-    make(call)
+    create_private_folder(call)
     before = state(call)
     post(call, "/versions/forks", name="trial")
     call("DELETE", "/files/home?recursive=true&fork=trial").raise_for_status()
@@ -196,7 +196,7 @@ def test_promoting_a_fork_does_not_change_a_private_folder(call: Browser) -> Non
 def test_webdav_can_read_a_private_folder_and_move_its_parent_but_not_write(
     call: Browser, dav: Dav
 ) -> None:
-    make(call)
+    create_private_folder(call)
     call.json("PUT", "/links/door", json={"target": STORE})
     before = state(call)
     for method, path, body, to in (
@@ -229,7 +229,7 @@ def test_a_name_alone_makes_no_folder_private(dav: Dav) -> None:
 def test_upload_link_cannot_write_into_a_private_folder(call: Browser, share: CreateLink) -> None:
     post(call, "/files/mkdir", path=STORE)
     url = share(STORE, hand_in=True)["url"]  # no link can be created once the folder is private
-    make(call)
+    create_private_folder(call)
     before = state(call)
     reply = request_as_visitor(call, f"{url}/a.txt", method="PUT", content=b"x")
     assert (reply.status_code, "private folder" in reply.text) == (403, True)
@@ -245,7 +245,7 @@ def test_upload_link_cannot_write_into_a_private_folder(call: Browser, share: Cr
 
 
 def test_zip_contains_the_marker_file_or_the_ciphertext(call: Browser) -> None:
-    make(call)
+    create_private_folder(call)
     held = {}
     for path in ROOT, STORE:
         reply = call("POST", "/files/download", json={"paths": [path]}).raise_for_status()
@@ -259,7 +259,7 @@ def test_zip_contains_the_marker_file_or_the_ciphertext(call: Browser) -> None:
 
 
 def test_search_finds_the_marker_file_and_refuses_to_search_the_store(node: Searcher) -> None:
-    make(node)
+    create_private_folder(node)
     assert node.paths("pepper") == ["/home/plain.txt"]
     assert node.paths("diary") == [ROOT]
     for query, found in {"words=pepper": [], "name=diary": [ROOT], "words=kdf": []}.items():

@@ -7,19 +7,19 @@ from tests.api.asking import listed_paths
 from tests.api.blob_calls import commit, commit_files, file_entry, upload
 from tests.api.conftest import Browser
 from tests.api.test_limited_writers import key
-from tests.api.test_private_folders import ROOT, STORE, make, put
+from tests.api.test_private_folders import ROOT, STORE, create_private_folder, put
 from tests.api.test_private_protection import DENY, SEALED, WRITE, inside
 
 
 def test_a_moved_marker_file_takes_the_store_along(call: Browser) -> None:
-    make(call)
+    create_private_folder(call)
     call.json("PATCH", f"/files{ROOT}", json={"to": "/work/journal"})
     assert call.read("/work/journal.private/BBB/CCC") == b"sealed too"
     assert listed_paths(call, "/home") == ["/home/plain.txt"]
 
 
 def test_a_marker_file_stays_if_its_store_cannot_follow(call: Browser) -> None:
-    make(call)
+    create_private_folder(call)
     put(call, "/taken.private/a", b"ordinary")
     token = key(call, *inside(f"{STORE}/BBB", DENY), ("**", WRITE))
     assert call.status("PATCH", f"/files{ROOT}", json={"to": "/taken"}) == 409
@@ -39,7 +39,7 @@ def rename_parent(call: Browser, *markers: str, token: str | None = None) -> Res
 def test_each_store_follows_its_marker_file_when_a_client_renames_the_parent(
     call: Browser,
 ) -> None:
-    make(call)
+    create_private_folder(call)
     put(call, "/home/a/diary", layout.MARKER_CONTENT, layout.MARKER_TYPE)
     put(call, f"/home/a/diary.private/{layout.KDF_FILE}", b"another")
     rename_parent(call, ROOT, "/home/a/diary").raise_for_status()
@@ -66,7 +66,7 @@ def test_private_folders_of_one_name_keep_their_stores_when_both_parents_are_ren
 
 
 def test_a_commit_may_delete_the_directories_that_the_store_leaves(call: Browser) -> None:
-    make(call)
+    create_private_folder(call)
     upload(call, layout.MARKER_CONTENT)
     deletes = [{"path": path} for path in (STORE, ROOT, "/home/plain.txt", "/home")]
     reply = commit(
@@ -77,7 +77,7 @@ def test_a_commit_may_delete_the_directories_that_the_store_leaves(call: Browser
 
 
 def test_a_commit_that_would_split_a_private_folder_changes_nothing(call: Browser) -> None:
-    make(call)
+    create_private_folder(call)
     token = key(call, *inside(f"{STORE}/BBB", DENY), ("**", WRITE))
     assert rename_parent(call, ROOT, token=token).status_code == 409
     assert (call.read(ROOT), listed_paths(call)) == (layout.MARKER_CONTENT, ["/home"])

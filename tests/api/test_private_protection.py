@@ -11,7 +11,7 @@ from tests.api.asking import put_symlink
 from tests.api.conftest import Browser
 from tests.api.public_links.conftest import JSON, CreateLink, request_as_visitor, share
 from tests.api.test_limited_writers import key
-from tests.api.test_private_folders import ROOT, STORE, make, put
+from tests.api.test_private_folders import ROOT, STORE, create_private_folder, put
 
 __all__ = ["share"]
 
@@ -29,7 +29,7 @@ def inside(path: str, flags: str) -> list[tuple[str, str]]:
 
 @pytest.mark.parametrize("denied", [inside(ROOT, DENY), inside("**/diary", DENY), [(ROOT, DENY)]])
 def test_a_denial_hides_the_store(call: Browser, denied: list[tuple[str, str]]) -> None:
-    make(call)
+    create_private_folder(call)
     token = key(call, *denied, ("**", WRITE))
     names = [one["name"] for one in call.json("GET", "/files/home/", token=token)["items"]]
     assert names == ["plain.txt"]
@@ -42,7 +42,7 @@ def test_a_denial_hides_the_store(call: Browser, denied: list[tuple[str, str]]) 
 
 
 def test_a_read_only_rule_protects_the_store(call: Browser) -> None:
-    make(call)
+    create_private_folder(call)
     token = key(call, *inside(ROOT, READ), ("**", WRITE))
     assert call.read(SEALED, token=token) == b"sealed too"
     assert call.status("DELETE", f"/files{SEALED}", token=token) == 404
@@ -54,7 +54,7 @@ def test_a_grant_opens_a_folder_made_private_later(
 ) -> None:
     token = key(call, *granted)
     assert call.read(SEALED, token=token) is None
-    make(call)
+    create_private_folder(call)
     assert call.read(ROOT, token=token) == layout.MARKER_CONTENT
     assert call.read(SEALED, token=token) == b"sealed too"
     assert call.status("GET", f"/files{STORE}/", token=token) == 200
@@ -71,7 +71,7 @@ def test_a_grant_does_not_open_an_ordinary_directory_with_the_suffix(call: Brows
 
 
 def test_rules_that_name_the_store_keep_their_meaning(call: Browser) -> None:
-    make(call)
+    create_private_folder(call)
     invited = key(call, (ROOT, READ), *inside(STORE, WRITE))
     assert call.status("PUT", f"/files{STORE}/new", content=b"x", token=invited) == 201
     part = key(call, (ROOT, READ), *inside(f"{STORE}/BBB", READ))
@@ -90,7 +90,7 @@ def test_a_policy_applies_to_the_store_from_the_moment_it_exists(call: Browser) 
     for folder in (ROOT, "/notes"):
         policies.update(parse(folder), {**said, "conflicts": "newest"}).result(30)
     put(call, "/notes.private/a", b"an ordinary file")
-    make(call)
+    create_private_folder(call)
     applied = policies.at(parse(SEALED))
     assert (applied.consistency, applied.keep_versions) == ("strong", 99)
     assert applied.conflicts == "keep"  # clients would report a dropped side as forged
@@ -106,7 +106,7 @@ def test_a_policy_applies_to_the_store_from_the_moment_it_exists(call: Browser) 
 def test_public_link_to_the_parent_shows_nothing_of_a_private_folder(
     call: Browser, share: CreateLink
 ) -> None:
-    make(call)
+    create_private_folder(call)
     put(call, "/home/notes.private/a", b"ordinary")
     put_symlink(call, "/home/shortcut", "diary.private")
     url = share("/home")["url"]
@@ -128,5 +128,5 @@ def test_public_link_to_the_parent_shows_nothing_of_a_private_folder(
 
 @pytest.mark.parametrize("path", [ROOT, STORE, SEALED])
 def test_no_link_is_made_to_a_part_of_a_private_folder(call: Browser, path: str) -> None:
-    make(call)
+    create_private_folder(call)
     assert call.status("POST", "/auth/keys", json={"public_link": {"path": path}}) == 400
