@@ -54,7 +54,7 @@ def post(call: Browser, url: str, **body: Any) -> Any:
     return call.json("POST", url, json=body)
 
 
-def mark(call: Browser) -> dict[str, tuple[str, dict[str, Any]]]:
+def record_restore_points(call: Browser) -> dict[str, tuple[str, dict[str, Any]]]:
     """Record the current state and return the requests that restore it."""
     root = post(call, "/versions/snapshots", name="monday")["root_hash"]
     at = call.here.node.wall.now_ms() + 1000
@@ -74,7 +74,7 @@ WAYS = pytest.mark.parametrize("way", ["snapshot", "root", "folder", "moment"])
 @WAYS
 def test_restore_skips_a_private_folder_and_reports_it(call: Browser, way: str) -> None:
     create_private_folder(call)
-    url, body = mark(call)[way]
+    url, body = record_restore_points(call)[way]
     change(call)
     before = state(call)
     done = post(call, url, **body)
@@ -100,7 +100,7 @@ def test_restore_keeps_a_newer_private_folder_and_its_parent(
     call: Browser, way: str, was: str
 ) -> None:
     put(call, was, b"plain", "text/plain")
-    url, body = mark(call)[way]
+    url, body = record_restore_points(call)[way]
     advance_clock(call, 3600)
     call("DELETE", f"/files/{was.split('/')[1]}?recursive=true").raise_for_status()
     create_private_folder(call)
@@ -115,7 +115,7 @@ def test_restore_keeps_a_newer_private_folder_and_its_parent(
 @WAYS
 def test_fully_deleted_private_folder_is_restored_completely(call: Browser, way: str) -> None:
     create_private_folder(call)
-    url, body = mark(call)[way]
+    url, body = record_restore_points(call)[way]
     before = state(call)
     advance_clock(call, 3600)
     call("DELETE", "/files/home?recursive=true").raise_for_status()
@@ -128,7 +128,7 @@ def test_parts_of_a_private_folder_cannot_be_restored_separately(
     call: Browser,
 ) -> None:
     create_private_folder(call)
-    at = mark(call)["moment"][1]["at"]
+    at = record_restore_points(call)["moment"][1]["at"]
     asked = []
     for path in (ROOT, STORE, f"{STORE}/pepperAAA"):
         version = call("HEAD", f"/files{path}").headers.get("X-AeorSync-Version")
@@ -147,7 +147,7 @@ def test_parts_of_a_private_folder_cannot_be_restored_separately(
 
 def test_dry_run_reports_skipped_private_folders_and_changes_in_a_store(call: Browser) -> None:
     create_private_folder(call)
-    url, body = mark(call)["moment"]
+    url, body = record_restore_points(call)["moment"]
     change(call)
     above = post(call, url, **body, dry_run=True)
     assert [one["path"] for one in above["changes"]] == ["/home/plain.txt"]
