@@ -8,7 +8,7 @@ from tests.api.blob_calls import commit, commit_files, file_entry, upload
 from tests.api.conftest import Browser
 from tests.api.test_limited_writers import key
 from tests.api.test_private_folders import ROOT, STORE, create_private_folder, put
-from tests.api.test_private_protection import DENY, SEALED, WRITE, inside
+from tests.api.test_private_protection import DENY, SEALED, WRITE, subtree_key_rules
 
 
 def test_a_moved_marker_file_takes_the_store_along(call: Browser) -> None:
@@ -21,7 +21,7 @@ def test_a_moved_marker_file_takes_the_store_along(call: Browser) -> None:
 def test_a_marker_file_stays_if_its_store_cannot_follow(call: Browser) -> None:
     create_private_folder(call)
     put(call, "/taken.private/a", b"ordinary")
-    token = key(call, *inside(f"{STORE}/BBB", DENY), ("**", WRITE))
+    token = key(call, *subtree_key_rules(f"{STORE}/BBB", DENY), ("**", WRITE))
     assert call.status("PATCH", f"/files{ROOT}", json={"to": "/taken"}) == 409
     assert call.status("PATCH", f"/files{ROOT}", json={"to": "/free"}, token=token) == 409
     assert (call.read(ROOT), call.read(SEALED)) == (layout.MARKER_CONTENT, b"sealed too")
@@ -78,6 +78,6 @@ def test_a_commit_may_delete_the_directories_that_the_store_leaves(call: Browser
 
 def test_a_commit_that_would_split_a_private_folder_changes_nothing(call: Browser) -> None:
     create_private_folder(call)
-    token = key(call, *inside(f"{STORE}/BBB", DENY), ("**", WRITE))
+    token = key(call, *subtree_key_rules(f"{STORE}/BBB", DENY), ("**", WRITE))
     assert rename_parent(call, ROOT, token=token).status_code == 409
     assert (call.read(ROOT), listed_paths(call)) == (layout.MARKER_CONTENT, ["/home"])

@@ -19,7 +19,7 @@ READ, WRITE, DENY = "-r--l---", "crudl---", "--------"
 SEALED = f"{STORE}/BBB/CCC"
 
 
-def inside(path: str, flags: str) -> list[tuple[str, str]]:
+def subtree_key_rules(path: str, flags: str) -> list[tuple[str, str]]:
     """The rules that --read, --write and --deny make."""
     return [(path, flags), (f"{path}/**", flags)]
 
@@ -27,7 +27,7 @@ def inside(path: str, flags: str) -> list[tuple[str, str]]:
 # Key rules
 
 
-@pytest.mark.parametrize("denied", [inside(ROOT, DENY), inside("**/diary", DENY), [(ROOT, DENY)]])
+@pytest.mark.parametrize("denied", [subtree_key_rules(ROOT, DENY), subtree_key_rules("**/diary", DENY), [(ROOT, DENY)]])
 def test_a_denial_hides_the_store(call: Browser, denied: list[tuple[str, str]]) -> None:
     create_private_folder(call)
     token = key(call, *denied, ("**", WRITE))
@@ -43,12 +43,12 @@ def test_a_denial_hides_the_store(call: Browser, denied: list[tuple[str, str]]) 
 
 def test_a_read_only_rule_protects_the_store(call: Browser) -> None:
     create_private_folder(call)
-    token = key(call, *inside(ROOT, READ), ("**", WRITE))
+    token = key(call, *subtree_key_rules(ROOT, READ), ("**", WRITE))
     assert call.read(SEALED, token=token) == b"sealed too"
     assert call.status("DELETE", f"/files{SEALED}", token=token) == 404
 
 
-@pytest.mark.parametrize("granted", [inside(ROOT, WRITE), [(f"{ROOT}/**", WRITE)]])
+@pytest.mark.parametrize("granted", [subtree_key_rules(ROOT, WRITE), [(f"{ROOT}/**", WRITE)]])
 def test_a_grant_opens_a_folder_made_private_later(
     call: Browser, granted: list[tuple[str, str]]
 ) -> None:
@@ -65,19 +65,19 @@ def test_a_grant_opens_a_folder_made_private_later(
 def test_a_grant_does_not_open_an_ordinary_directory_with_the_suffix(call: Browser) -> None:
     put(call, "/notes/a", b"a")
     put(call, "/notes.private/a", b"secret")
-    token = key(call, *inside("/notes", WRITE))
+    token = key(call, *subtree_key_rules("/notes", WRITE))
     assert call.read("/notes.private/a", token=token) is None
     assert call.status("PUT", f"/files/notes.private/{layout.KDF_FILE}", token=token) == 404
 
 
 def test_rules_that_name_the_store_keep_their_meaning(call: Browser) -> None:
     create_private_folder(call)
-    invited = key(call, (ROOT, READ), *inside(STORE, WRITE))
+    invited = key(call, (ROOT, READ), *subtree_key_rules(STORE, WRITE))
     assert call.status("PUT", f"/files{STORE}/new", content=b"x", token=invited) == 201
-    part = key(call, (ROOT, READ), *inside(f"{STORE}/BBB", READ))
+    part = key(call, (ROOT, READ), *subtree_key_rules(f"{STORE}/BBB", READ))
     assert call.read(SEALED, token=part) == b"sealed too"
     assert call.read(f"{STORE}/pepperAAA", token=part) is None
-    without = key(call, *inside(ROOT, READ), *inside(f"{STORE}/BBB", DENY))
+    without = key(call, *subtree_key_rules(ROOT, READ), *subtree_key_rules(f"{STORE}/BBB", DENY))
     assert call.read(SEALED, token=without) is None
     assert call.read(f"{STORE}/pepperAAA", token=without) == b"pepper, sealed"
 
