@@ -35,7 +35,7 @@ def head(there: ServedNode, request: str, *fields: str) -> bytes:
     return "\r\n".join([*lines, *fields, "", ""]).encode()
 
 
-async def read_answer(reader: asyncio.StreamReader) -> tuple[int, bytes]:
+async def read_response(reader: asyncio.StreamReader) -> tuple[int, bytes]:
     head = await reader.readuntil(b"\r\n\r\n")
     lines = head.lower().split(b"\r\n")
     length = next(int(line[15:]) for line in lines if line.startswith(b"content-length:"))
@@ -73,12 +73,12 @@ async def test_connection_is_reusable_after_an_error_and_after_head(there: Serve
     reader, writer = await connect(there)
     for path, expected in (("/files/a", 201), ("/files/x/../a", 400), ("/files/b", 201)):
         writer.write(head(there, f"PUT {path}", "Content-Length: 3") + b"abc")
-        assert (await read_answer(reader))[0] == expected
+        assert (await read_response(reader))[0] == expected
     for path in ("/files/a", "/files/no", "/nothing", "/files"):
         writer.write(head(there, f"HEAD {path}"))
         assert (await reader.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 "), path
     writer.write(head(there, "GET //files//b"))
-    assert await read_answer(reader) == (200, b"abc")
+    assert await read_response(reader) == (200, b"abc")
     writer.close()
 
 
@@ -103,6 +103,6 @@ async def test_stalled_request_body_gets_a_408_timeout(there: ServedNode) -> Non
         with patch.object(http1, "BODY_SECONDS", 0.05):
             reader, writer = await connect(there)
             writer.write(head(there, request, "Content-Length: 100") + b"{")
-            status, body = await read_answer(reader)
+            status, body = await read_response(reader)
         assert (status, b"REQUEST_TIMEOUT" in body) == (408, True), request
         writer.close()
