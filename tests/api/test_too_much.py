@@ -25,7 +25,7 @@ READS = {"**": "-r--l---"}
 FILES = [{"path": f"/d/{at}", "chunks": []} for at in range(2 * MIN_INLINE_ROWS)]
 
 
-def starred(letter: str) -> list[dict[str, str]]:
+def wildcard_rules(letter: str) -> list[dict[str, str]]:
     return [*({f"/d/{'*a' * 19}*{letter}{at}*": "--------"} for at in range(99)), READS]
 
 
@@ -57,7 +57,7 @@ def test_listing_with_slow_rules_is_subject_to_the_concurrency_limit(
     call: Browser, turns: list[bytes]
 ) -> None:
     call.json("POST", "/blobs/commit", json={"files": FILES})
-    plain, slow = (key_with(call, rules).json()["key"] for rules in ([READS], starred("b")))
+    plain, slow = (key_with(call, rules).json()["key"] for rules in ([READS], wildcard_rules("b")))
     for before, url in enumerate(("/files/d/", "/files/d/?after=")):
         told = call.json("GET", url, token=plain)
         assert (len(told["items"]), len(turns)) == (2 * MIN_INLINE_ROWS, before)
@@ -76,8 +76,8 @@ def test_derived_keys_share_the_concurrency_limit_of_their_parent(
 
 
 def test_slow_rules_cannot_be_accumulated_through_derived_keys(call: Browser) -> None:
-    first = key_with(call, starred("b")).json()["key"]
-    refused = key_with(call, starred("c"), first)
+    first = key_with(call, wildcard_rules("b")).json()["key"]
+    refused = key_with(call, wildcard_rules("c"), first)
     assert refused.status_code == 400
     assert "inherited from parent keys" in refused.json()["error"]
     assert key_with(call, [{"/d/**": "-r--l---"}], first).status_code == 201
@@ -86,7 +86,7 @@ def test_slow_rules_cannot_be_accumulated_through_derived_keys(call: Browser) ->
 def test_slow_rules_are_not_matched_on_the_writer_thread(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    key = key_with(call, [*starred("b")[:20], {"**": "crudl---"}]).json()["key"]
+    key = key_with(call, [*wildcard_rules("b")[:20], {"**": "crudl---"}]).json()["key"]
     threads, matches = set[str](), Glob.matches
 
     def noted(glob: Glob, path: str) -> bool:
