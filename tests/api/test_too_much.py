@@ -49,7 +49,7 @@ def turns(monkeypatch: pytest.MonkeyPatch) -> list[bytes]:
     return taken
 
 
-def never(*_: object) -> None:
+def fail_if_called(*_: object) -> None:
     pytest.fail("that is the work which is to be spared")
 
 
@@ -125,8 +125,8 @@ def test_commit_that_can_never_fit_into_memory_gets_413_not_429(
 def test_commit_size_is_checked_before_its_changes_are_decoded(
     common: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(commits, "_file_plan", never)
-    monkeypatch.setattr(commits, "_decode", never)
+    monkeypatch.setattr(commits, "_file_plan", fail_if_called)
+    monkeypatch.setattr(commits, "_decode", fail_if_called)
     for count in (limits.MAX_COMMIT + 1, 70_000):
         body = {"files": [{"path": "/a"}] * count}
         assert common("POST", "/blobs/commit", json=body).status_code == 413
@@ -141,7 +141,7 @@ def test_a_fetch_that_would_search_too_much_is_refused_before_a_byte_is_read(
 ) -> None:
     common("PUT", "/files/a", content=b"[\n]" + b" " * limits.MIB)
     common("GET", "/files/a")
-    monkeypatch.setattr(Repository, "read", never)
+    monkeypatch.setattr(Repository, "read", fail_if_called)
     body = {"items": [{"path": "/a", "range": span, "max_bytes": 9}] * 256}
     refused = common("POST", "/files/fetch", json=body)
     assert (refused.status_code, "to be scanned" in refused.text) == (413, True)
