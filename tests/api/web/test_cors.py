@@ -26,7 +26,7 @@ def open_call(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
         yield Browser(loop, call.here)
 
 
-def ask(call: Browser, origin: str = APP, method: str = "PUT", names: str = "") -> httpx.Response:
+def send_preflight(call: Browser, origin: str = APP, method: str = "PUT", names: str = "") -> httpx.Response:
     headers = {"origin": origin, "access-control-request-method": method}
     if names:
         headers["access-control-request-headers"] = names
@@ -34,7 +34,7 @@ def ask(call: Browser, origin: str = APP, method: str = "PUT", names: str = "") 
 
 
 def test_preflight_from_an_allowed_origin_lists_methods_and_headers(open_call: Browser) -> None:
-    reply = ask(open_call, names="authorization,x-aeorsync-base")
+    reply = send_preflight(open_call, names="authorization,x-aeorsync-base")
     assert (reply.status_code, reply.content) == (204, b"")
     assert reply.headers["access-control-allow-origin"] == APP
     assert "PATCH" in reply.headers["access-control-allow-methods"]
@@ -45,19 +45,19 @@ def test_preflight_from_an_allowed_origin_lists_methods_and_headers(open_call: B
 
 
 def test_preflight_allows_headers_that_libraries_add(open_call: Browser) -> None:
-    reply = ask(open_call, names="cache-control, traceparent,x-requested-with,authorization")
+    reply = send_preflight(open_call, names="cache-control, traceparent,x-requested-with,authorization")
     allowed = reply.headers["access-control-allow-headers"].lower().split(", ")
     assert {"cache-control", "traceparent", "x-requested-with", "authorization"} <= set(allowed)
 
 
 def test_other_pages_methods_and_headers_are_refused(open_call: Browser) -> None:
     for reply in (
-        ask(open_call, origin="https://evil.example"),
-        ask(open_call, method="TRACE"),
-        ask(open_call, names="X-Ot her"),
+        send_preflight(open_call, origin="https://evil.example"),
+        send_preflight(open_call, method="TRACE"),
+        send_preflight(open_call, names="X-Ot her"),
     ):
         assert status_and_code(reply) == (403, "FORBIDDEN")
-    assert "access-control-allow-origin" not in ask(open_call, origin="null").headers
+    assert "access-control-allow-origin" not in send_preflight(open_call, origin="null").headers
 
 
 def test_allowed_origin_may_read_responses_including_errors(open_call: Browser) -> None:
@@ -74,7 +74,7 @@ def test_allowed_origin_may_read_responses_including_errors(open_call: Browser) 
 
 
 def test_no_cors_headers_are_sent_without_configured_origins(still: Browser) -> None:
-    assert ask(still).status_code == 405
+    assert send_preflight(still).status_code == 405
     reply = still("GET", "/files/a", headers={"origin": APP})
     assert not {"vary", "access-control-allow-origin"} & set(reply.headers)
 
@@ -87,7 +87,7 @@ def test_wildcard_allows_every_origin() -> None:
 
 def test_an_allowed_page_may_use_webdav_with_a_password(open_call: Browser) -> None:
     """KeeWeb is such a page."""
-    reply = ask(open_call, method="PROPFIND", names="authorization,depth")
+    reply = send_preflight(open_call, method="PROPFIND", names="authorization,depth")
     assert "PROPFIND" in reply.headers["access-control-allow-methods"]
     page = {"origin": APP, "sec-fetch-site": "cross-site", "sec-fetch-dest": "empty"}
     page |= basic_auth_header(open_call.here.make_key()[0])
