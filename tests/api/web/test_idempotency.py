@@ -21,16 +21,16 @@ from tests.support.repositories import files
 ID = "8e03978e-40d5-43e8-bc93-6894a57f9324"
 
 
-def again(call: Browser, method: str, url: str, name: str = ID, **said: Any) -> httpx.Response:
+def send_idempotent(call: Browser, method: str, url: str, name: str = ID, **said: Any) -> httpx.Response:
     headers = {"Idempotency-Key": f'"{name}"', **said.pop("headers", {})}
     return call(method, url, headers=headers, **said)
 
 
 def same(call: Browser, method: str, url: str, **said: Any) -> httpx.Response:
     """Send a request twice and check that both responses are the same."""
-    first = again(call, method, url, **said)
+    first = send_idempotent(call, method, url, **said)
     assert first.is_success, first.text
-    second = again(call, method, url, **said)
+    second = send_idempotent(call, method, url, **said)
     told = [
         (one.status_code, one.content, one.headers.get("etag"), one.headers["content-type"])
         for one in (first, second)
@@ -44,15 +44,15 @@ def test_retried_lock_file_creation_succeeds_and_errors_are_not_stored(
 ) -> None:
     lock = {"content": b"me", "headers": {"If-None-Match": "*"}}
     same(call, "PUT", "/files/lock", **lock)
-    assert again(call, "PUT", "/files/lock", "other", **lock).status_code == 412
+    assert send_idempotent(call, "PUT", "/files/lock", "other", **lock).status_code == 412
     call("DELETE", "/files/lock")
-    assert again(call, "PUT", "/files/lock", "other", **lock).status_code == 201
+    assert send_idempotent(call, "PUT", "/files/lock", "other", **lock).status_code == 201
 
 
 def test_retry_does_not_overwrite_a_later_write(call: Browser) -> None:
-    again(call, "PUT", "/files/a", content=b"mine")
+    send_idempotent(call, "PUT", "/files/a", content=b"mine")
     put(call, "/a", b"theirs")
-    assert again(call, "PUT", "/files/a", content=b"mine").status_code == 201
+    assert send_idempotent(call, "PUT", "/files/a", content=b"mine").status_code == 201
     assert call.read("/a") == b"theirs"
 
 
@@ -124,21 +124,21 @@ def test_new_key_is_replayed_but_not_stored_in_plain_text(call: Browser) -> None
 
 @EACH_STORE
 def test_idempotency_key_reused_for_another_request_is_rejected(call: Browser) -> None:
-    again(call, "PUT", "/files/a", content=b"one")
+    send_idempotent(call, "PUT", "/files/a", content=b"one")
     for other, (url, said) in {
         "body": ("/files/a", {"content": b"other"}),
         "path": ("/files/b", {"content": b"one"}),
         "condition": ("/files/a", {"content": b"one", "headers": {"If-Match": "*"}}),
         "length": ("/files/a", {"content": b"one" * 100_000}),
     }.items():
-        assert status_and_code(again(call, "PUT", url, **said)) == (422, "ID_REUSED"), other
+        assert status_and_code(send_idempotent(call, "PUT", url, **said)) == (422, "ID_REUSED"), other
     assert files(call.repository) == {"/a": b"one"}
 
 
 def test_idempotency_key_is_scoped_to_its_api_key(call: Browser) -> None:
-    again(call, "PUT", "/files/a", content=b"one")
+    send_idempotent(call, "PUT", "/files/a", content=b"one")
     text, _ = call.here.make_key()
-    mine = again(call, "PUT", "/files/a", content=b"two", token=text)
+    mine = send_idempotent(call, "PUT", "/files/a", content=b"two", token=text)
     assert mine.status_code == 201
     assert call.read("/a") == b"two"
 
@@ -152,9 +152,9 @@ def test_invalid_idempotency_key_or_commit_op_is_rejected(still: Browser) -> Non
 
 @EACH_STORE
 def test_idempotency_key_expires_after_a_day(call: Browser) -> None:
-    again(call, "PUT", "/files/a", content=b"one")
+    send_idempotent(call, "PUT", "/files/a", content=b"one")
     call.here.wait(RETENTION_MS + 60_000)
-    assert again(call, "PUT", "/files/a", content=b"two").status_code == 201
+    assert send_idempotent(call, "PUT", "/files/a", content=b"two").status_code == 201
     assert call.read("/a") == b"two"
 
 
@@ -165,11 +165,11 @@ def test_oldest_stored_responses_are_evicted(
     for module in ("store.tables", "shared.records"):
         monkeypatch.setattr(f"aeorsync.storage.{module}.MAX_RESPONSE_BYTES", 2_500)
     for number in range(10):
-        assert again(call, "PUT", f"/files/{number}", f"{number}", content=b"").is_success
+        assert send_idempotent(call, "PUT", f"/files/{number}", f"{number}", content=b"").is_success
     call("DELETE", "/files/0")
     call("DELETE", "/files/9")
-    again(call, "PUT", "/files/0", "0", content=b"")
-    again(call, "PUT", "/files/9", "9", content=b"")
+    send_idempotent(call, "PUT", "/files/0", "0", content=b"")
+    send_idempotent(call, "PUT", "/files/9", "9", content=b"")
     assert call.status("GET", "/files/0") == 200
     assert call.read("/9") is None
 
@@ -230,9 +230,9 @@ def test_forks_and_users_are_made_once_wherever_the_node_is_killed(call: Browser
     assert same(call, "POST", "/versions/forks", name="a", json={"name": "f"}).json()["available"]
     made = same(call, "POST", "/system/users", name="b", json={"username": "ann"})
     url = f"/system/users/{made.json()['user_id']}"
-    again(call, "PATCH", url, "c", json={"is_active": True})
+    send_idempotent(call, "PATCH", url, "c", json={"is_active": True})
     call("PATCH", url, json={"is_active": False})
-    assert again(call, "PATCH", url, "c", json={"is_active": True}).is_success
+    assert send_idempotent(call, "PATCH", url, "c", json={"is_active": True}).is_success
     assert not call.json("GET", url)["is_active"]
     same(call, "DELETE", url, name="d")
 
@@ -243,10 +243,10 @@ def test_retried_copy_makes_only_the_remaining_copies(call: Browser, query: str)
     call("POST", "/versions/forks", json={"name": "f"})
     put(call, f"/a{query}", b"a")
     body = {"paths": ["/a", "/b"], "destination": "/to"}
-    assert again(call, "POST", f"/files/copy{query}", json=body).json()["copied"] == ["/to/a"]
+    assert send_idempotent(call, "POST", f"/files/copy{query}", json=body).json()["copied"] == ["/to/a"]
     call("DELETE", f"/files/to/a{query}")
     put(call, f"/b{query}", b"b")
-    told = again(call, "POST", f"/files/copy{query}", json=body).json()
+    told = send_idempotent(call, "POST", f"/files/copy{query}", json=body).json()
     assert told == {"copied": ["/to/a", "/to/b"]}
     assert [one["name"] for one in call.json("GET", f"/files/to{query}")["items"]] == ["b"]
 
@@ -258,10 +258,10 @@ def test_retried_resolution_does_not_resolve_newer_conflicts(
 ) -> None:
     create_conflict(call, "/c/a", "/c/b")
     body = {"pick": "loser", **which}
-    first = again(call, "POST", "/sync/conflicts", json=body)
+    first = send_idempotent(call, "POST", "/sync/conflicts", json=body)
     assert [item["resolved"] for item in first.json()["items"]] == [True, True]
     create_conflict(call, "/c/a", "/c/new")
-    assert again(call, "POST", "/sync/conflicts", json=body).content == first.content
+    assert send_idempotent(call, "POST", "/sync/conflicts", json=body).content == first.content
     assert conflict_paths(call) == ["/c/a", "/c/new"]
     undo = {"undo": {"/c/b": first.json()["items"][1]["version"]}}
     assert same(call, "POST", "/sync/conflicts", name="u", json=undo).json()["items"][0]["version"]
@@ -272,14 +272,14 @@ def test_stored_upload_is_replayed_on_a_full_or_read_only_node(
     call: Browser, monkeypatch: pytest.MonkeyPatch, trouble: str
 ) -> None:
     body = random.Random(1).randbytes(3_000_000)
-    first = again(call, "PUT", "/files/a", content=body)
+    first = send_idempotent(call, "PUT", "/files/a", content=body)
     if trouble == "full":
         room = call.repository.store.disk_space
         monkeypatch.setattr(room, "_compute_available", lambda _: 0)
         monkeypatch.setattr(room, "_credit", 0)
     else:
         call.here.node.member.write_rejection_reason = AsyncMock(return_value="it takes nothing")
-    assert again(call, "PUT", "/files/a", content=body).content == first.content
+    assert send_idempotent(call, "PUT", "/files/a", content=body).content == first.content
     for headers in ({}, {RETRY_HEADER: "true"}):
-        other = again(call, "PUT", "/files/b", "other", content=body[::-1], headers=headers)
+        other = send_idempotent(call, "PUT", "/files/b", "other", content=body[::-1], headers=headers)
         assert other.status_code == (507 if trouble == "full" else 403)
