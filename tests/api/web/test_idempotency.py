@@ -26,7 +26,7 @@ def send_idempotent(call: Browser, method: str, url: str, name: str = ID, **said
     return call(method, url, headers=headers, **said)
 
 
-def same(call: Browser, method: str, url: str, **said: Any) -> httpx.Response:
+def assert_same_on_retry(call: Browser, method: str, url: str, **said: Any) -> httpx.Response:
     """Send a request twice and check that both responses are the same."""
     first = send_idempotent(call, method, url, **said)
     assert first.is_success, first.text
@@ -43,7 +43,7 @@ def test_retried_lock_file_creation_succeeds_and_errors_are_not_stored(
     call: Browser,
 ) -> None:
     lock = {"content": b"me", "headers": {"If-None-Match": "*"}}
-    same(call, "PUT", "/files/lock", **lock)
+    assert_same_on_retry(call, "PUT", "/files/lock", **lock)
     assert send_idempotent(call, "PUT", "/files/lock", "other", **lock).status_code == 412
     call("DELETE", "/files/lock")
     assert send_idempotent(call, "PUT", "/files/lock", "other", **lock).status_code == 201
@@ -82,7 +82,7 @@ def test_every_change_can_be_retried(call: Browser) -> None:
         ("POST", "/system/users", {"json": {"username": "ann"}}),
     ]
     for number, (method, url, said) in enumerate(steps):
-        same(call, method, url, name=f"{number}", **said)
+        assert_same_on_retry(call, method, url, name=f"{number}", **said)
 
 
 def test_routes_without_an_idempotency_key_are_read_only_or_safe_to_repeat() -> None:
@@ -114,7 +114,7 @@ def test_routes_without_an_idempotency_key_are_read_only_or_safe_to_repeat() -> 
 
 @EACH_STORE
 def test_new_key_is_replayed_but_not_stored_in_plain_text(call: Browser) -> None:
-    told = same(call, "POST", "/auth/keys", json={"rules": [{"**": "-r--l---"}]}).json()
+    told = assert_same_on_retry(call, "POST", "/auth/keys", json={"rules": [{"**": "-r--l---"}]}).json()
     assert call.status("GET", "/files", token=told["key"]) == 200
     here = call.here.node.folder
     assert here is not None
@@ -227,14 +227,14 @@ def killed(monkeypatch: pytest.MonkeyPatch) -> None:
 @EACH_STORE
 @pytest.mark.usefixtures("killed")
 def test_forks_and_users_are_made_once_wherever_the_node_is_killed(call: Browser) -> None:
-    assert same(call, "POST", "/versions/forks", name="a", json={"name": "f"}).json()["available"]
-    made = same(call, "POST", "/system/users", name="b", json={"username": "ann"})
+    assert assert_same_on_retry(call, "POST", "/versions/forks", name="a", json={"name": "f"}).json()["available"]
+    made = assert_same_on_retry(call, "POST", "/system/users", name="b", json={"username": "ann"})
     url = f"/system/users/{made.json()['user_id']}"
     send_idempotent(call, "PATCH", url, "c", json={"is_active": True})
     call("PATCH", url, json={"is_active": False})
     assert send_idempotent(call, "PATCH", url, "c", json={"is_active": True}).is_success
     assert not call.json("GET", url)["is_active"]
-    same(call, "DELETE", url, name="d")
+    assert_same_on_retry(call, "DELETE", url, name="d")
 
 
 @pytest.mark.usefixtures("killed")
@@ -264,7 +264,7 @@ def test_retried_resolution_does_not_resolve_newer_conflicts(
     assert send_idempotent(call, "POST", "/sync/conflicts", json=body).content == first.content
     assert conflict_paths(call) == ["/c/a", "/c/new"]
     undo = {"undo": {"/c/b": first.json()["items"][1]["version"]}}
-    assert same(call, "POST", "/sync/conflicts", name="u", json=undo).json()["items"][0]["version"]
+    assert assert_same_on_retry(call, "POST", "/sync/conflicts", name="u", json=undo).json()["items"][0]["version"]
 
 
 @pytest.mark.parametrize("trouble", ["full", "read-only"])
