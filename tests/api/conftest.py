@@ -88,7 +88,7 @@ if "sniffio" not in sys.modules and find_spec("sniffio") is None:
     sys.modules["sniffio"] = None  # or httpx searches the disk for it with each request
 
 
-class NoPast:
+class FakeSnapshotTrees:
     """A fake that fetches no past versions from peers."""
 
     async def fetch_contents(self, contents: Sequence[Content]) -> None:
@@ -133,7 +133,7 @@ class NoMember:
     """A fake cluster member for tests that need no cluster."""
 
     node_id = 7
-    snapshot_trees = NoPast()
+    snapshot_trees = FakeSnapshotTrees()
     confirmations = NoHoldings()
     rebalancer = SimpleNamespace(moves=NO_MOVES)
     links = NoLinks()
