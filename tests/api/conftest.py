@@ -95,7 +95,7 @@ class FakeSnapshotTrees:
         pass
 
 
-class NoHoldings:
+class FakeConfirmations:
     """Fake holdings: no peer stores files for this node, and it stores none for peers."""
 
     has_surplus = False
@@ -134,7 +134,7 @@ class NoMember:
 
     node_id = 7
     snapshot_trees = FakeSnapshotTrees()
-    confirmations = NoHoldings()
+    confirmations = FakeConfirmations()
     rebalancer = SimpleNamespace(moves=NO_MOVES)
     links = NoLinks()
     rights = UNRESTRICTED_WRITE_RIGHTS
