@@ -112,7 +112,7 @@ class FakeConfirmations:
         return HoldingReply([])
 
 
-class NoLinks:
+class FakePeerConnections:
     """Fake peer connections for a node that has no peers."""
 
     all: Mapping[int, PeerConnection] = {}
@@ -136,7 +136,7 @@ class NoMember:
     snapshot_trees = FakeSnapshotTrees()
     confirmations = FakeConfirmations()
     rebalancer = SimpleNamespace(moves=NO_MOVES)
-    links = NoLinks()
+    links = FakePeerConnections()
     rights = UNRESTRICTED_WRITE_RIGHTS
     versionless: VersionlessPeers
     policies: Policies
