@@ -129,7 +129,7 @@ class FakePeerConnections:
         """Do nothing, since there are no peers."""
 
 
-class NoMember:
+class StandaloneMember:
     """A fake cluster member for tests that need no cluster."""
 
     node_id = 7
@@ -164,7 +164,7 @@ class NoMember:
         return []
 
     @property
-    def content_fetcher(self) -> "NoMember":
+    def content_fetcher(self) -> "StandaloneMember":
         return self
 
     async def fetch_chunks(self, chunks: Collection[bytes], *_: object) -> bool:
@@ -257,11 +257,11 @@ async def running(
     bus: Bus[Committed] = Bus()
     repository.add_commit_listener(bus.publish_threadsafe)
     if member is None:
-        member = NoMember()
+        member = StandaloneMember()
         member.roles = Roles(repository)
         member.roster = Roster(repository)
         member.versionless = versionless_peers(repository, clock)
-    usual = NoMember()
+    usual = StandaloneMember()
     usual.guarantees = standalone_guarantees(repository, clock)
     for name in ("guarantees", "write_rejection_reason", "write_rejection_reason_at"):
         if not hasattr(member, name):

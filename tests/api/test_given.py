@@ -26,7 +26,7 @@ from aeorsync.wire.framing import Kind
 from aeorsync.wire.headers import FROM_HEADER
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from tests.api.blob_calls import commit_framed, file_entry, frames_of
-from tests.api.conftest import Browser, NoMember, Start
+from tests.api.conftest import Browser, StandaloneMember, Start
 from tests.api.readers import read_frames
 from tests.support.clock import FakeClock
 from tests.support.repositories import entry_at, open_repository, put, put_many
@@ -35,7 +35,7 @@ from tests.support.versionless import versionless_peers
 EDGE, OTHER = 42, 43
 
 
-class MemberWithPeer(NoMember):
+class MemberWithPeer(StandaloneMember):
     """A member with one peer connection, to the edge node."""
 
     def __init__(self, repository: Repository) -> None:

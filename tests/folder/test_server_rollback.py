@@ -20,7 +20,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.folder.plan import holds
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
-from tests.api.conftest import NoMember
+from tests.api.conftest import StandaloneMember
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
     PULL,
@@ -269,7 +269,7 @@ def test_edits_through_a_lagging_node_cause_no_conflict_with_own_versions(
     assert are_equal(a, b)
 
 
-class LaggingMember(NoMember):
+class LaggingMember(StandaloneMember):
     """A member with a peer that has newer changes and is currently unreachable."""
 
     def peers(self) -> list[object]:

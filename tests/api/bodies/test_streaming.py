@@ -20,7 +20,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.wire.framing import Decoder, Kind, parse_chunk
 from aeorsync.wire.sync import CHUNKS_HEADER, FRAMES_TYPE, IDS_TYPE
 from tests.api.asking import status_and_code
-from tests.api.conftest import Browser, NoMember, Start
+from tests.api.conftest import Browser, StandaloneMember, Start
 from tests.support.repositories import put
 
 pytestmark = pytest.mark.usefixtures("in_folder")
@@ -29,7 +29,7 @@ NAME = chunk_id(b"precious")
 
 
 @dataclass
-class FakeChunkFetcher(NoMember):
+class FakeChunkFetcher(StandaloneMember):
     """A fake cluster that can supply the chunk while ``holds`` is true."""
 
     repository: Repository | None = None

@@ -9,7 +9,7 @@ from aeorsync.core.auth.serials import Serial, format_serial, parse_serial
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.wire.headers import CERTIFICATE_HEADER, FROM_HEADER, RUN_HEADER
 from aeorsync.wire.sync import FRAMES_TYPE
-from tests.api.conftest import Browser, NoMember
+from tests.api.conftest import Browser, StandaloneMember
 from tests.api.readers import read_frames
 
 
@@ -17,7 +17,7 @@ from tests.api.readers import read_frames
 def call(call: Browser) -> Browser:
     """A node whose fake member provides little more than the roster."""
     member = SimpleNamespace(
-        roster=call.here.node.member.roster, absence=NoMember.absence, links=NoMember.links
+        roster=call.here.node.member.roster, absence=StandaloneMember.absence, links=StandaloneMember.links
     )
     object.__setattr__(call.here.node, "member", member)
     return call

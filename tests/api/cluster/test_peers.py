@@ -26,7 +26,7 @@ from aeorsync.wire.brief import BriefClock
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.headers import CALLER_URL_HEADER
 from aeorsync.wire.peers import PeerSettings
-from tests.api.conftest import KEY, Browser, NoMember, Start, client_of
+from tests.api.conftest import KEY, Browser, StandaloneMember, Start, client_of
 from tests.support.repositories import put
 
 
@@ -50,8 +50,8 @@ class FakeMember:
     node_id: int = 7
     links: dict[int, PeerState] = field(default_factory=dict)
     asked: list[Any] = field(default_factory=list)
-    absence: MissedDeletionGuard = NoMember.absence
-    rejection = NoMember.rejection
+    absence: MissedDeletionGuard = StandaloneMember.absence
+    rejection = StandaloneMember.rejection
     addresses: list[str | None] = field(default_factory=list)
 
     def node_names(self) -> dict[int, str]:

@@ -19,7 +19,7 @@ from aeorsync.wire.push import OfferHeader
 from aeorsync.wire.sync import KeyedEntry, pack
 from tests.api.asking import status_and_code
 from tests.api.blob_calls import hex_ids
-from tests.api.conftest import Browser, NoMember
+from tests.api.conftest import Browser, StandaloneMember
 from tests.support.repositories import files
 
 SENDER = 77
@@ -30,7 +30,7 @@ END = encode(Frame.END, pack({}))
 @pytest.fixture
 def node(call: Browser) -> Browser:
     """A node whose push policy the test controls."""
-    member = Mock(node_id=7, absence=NoMember.absence, guarantees=call.here.node.member.guarantees)
+    member = Mock(node_id=7, absence=StandaloneMember.absence, guarantees=call.here.node.member.guarantees)
     member.links.record_peer_filters, member.push_policy.return_value = AsyncMock(), PushPolicy()
     object.__setattr__(call.here.node, "member", member)
     return call

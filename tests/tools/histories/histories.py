@@ -51,7 +51,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.commit.replaced_versions import MIN_LIFETIME_MS, past_versions
 from aeorsync.storage.commit.resolved_conflicts import PastVersion
 from aeorsync.storage.maintenance.thinning import remove_surplus_versions
-from tests.api.conftest import NoMember
+from tests.api.conftest import StandaloneMember
 from tests.support.hosts import HookedTransport, Host, KilledError, pull
 from tests.tools.folders.trees import Seen, digest, exchange, leaf_at, look, move_new, original_of
 from tests.tools.histories.steps import FOLDERS, SERVERS, Step
@@ -303,7 +303,7 @@ def _end_with(task: asyncio.Task[Any], act: Callable[[], None]) -> None:
         raise
 
 
-class Link(NoMember):
+class Link(StandaloneMember):
     """What a server knows of the other one: whether that has more to tell, and how to hear it."""
 
     def __init__(self, world: "World", number: int) -> None:
