@@ -177,7 +177,7 @@ class StandaloneMember:
 
 
 @dataclass
-class Running:
+class RunningNode:
     """A running node, with helpers that create tokens, keys, users and clients."""
 
     node: Node
@@ -239,7 +239,7 @@ class Running:
         return self.client(self.mint(scope=SYNC_SCOPE))
 
 
-MakeNode = Callable[..., AbstractAsyncContextManager[Running]]
+MakeNode = Callable[..., AbstractAsyncContextManager[RunningNode]]
 
 
 @asynccontextmanager
@@ -250,7 +250,7 @@ async def running(
     wall: WallClock | None = None,
     repository: Repository | None = None,
     **changes: Any,
-) -> AsyncIterator[Running]:
+) -> AsyncIterator[RunningNode]:
     """A node in a folder, or of a repository; ``changes`` are fields of `Node`."""
     clock = wall or FakeClock(1_800_000_000_000)
     repository = repository or open_repository(folder, wall=clock)
@@ -289,7 +289,7 @@ async def running(
     with patch("aeorsync.api.app.Router", ROUTER):
         app = App(gate, ENDPOINTS, pages=PAGES)
     try:
-        yield Running(node, app)
+        yield RunningNode(node, app)
     finally:
         bus.close()
         repository.close()
@@ -337,7 +337,7 @@ def loop() -> Iterator[asyncio.Runner]:
 class Browser:
     """Calls a node from a test that is not async."""
 
-    def __init__(self, runner: asyncio.Runner, here: Running) -> None:
+    def __init__(self, runner: asyncio.Runner, here: RunningNode) -> None:
         self._runner = runner
         self.here = here
         self.client = here.client()

@@ -26,7 +26,7 @@ from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import FileState, SymlinkState
 from aeorsync.storage.commit.draft import Draft
-from tests.api.conftest import Running
+from tests.api.conftest import RunningNode
 
 SCOPED = {
     "reads": "-r------",
@@ -55,7 +55,7 @@ class Caller:
     has_grant: bool = True
 
 
-def callers(here: Running) -> Iterator[Caller]:
+def callers(here: RunningNode) -> Iterator[Caller]:
     now = here.node.wall.now_ms() // 1000
     foreign = tokens.mint(SigningKey(b"f" * 32), ROOT_USER, issued=now, expires=now + 600)
     yield Caller("says nothing", "")
@@ -117,7 +117,7 @@ def _ensure_absent(draft: Draft, path: TreePath) -> None:
 class AccessHarness:
     """A node, all of its callers, and a client that disconnects from streams."""
 
-    def __init__(self, runner: asyncio.Runner, here: Running) -> None:
+    def __init__(self, runner: asyncio.Runner, here: RunningNode) -> None:
         self.here = here
         self.run = runner.run
         repository = here.node.repository

@@ -16,7 +16,7 @@ from aeorsync.storage.repository import Repository
 from tests.support.loops import until
 
 if TYPE_CHECKING:
-    from tests.api.conftest import Running
+    from tests.api.conftest import RunningNode
 
 PATIENCE_S = 20.0
 NO_TRUST = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -87,7 +87,7 @@ async def _blocks(response: httpx.Response) -> AsyncIterator[str]:
 class ServedNode:
     """A node that listens on a socket."""
 
-    here: "Running"
+    here: "RunningNode"
     url: str
     server: uvicorn.Server
 
@@ -121,7 +121,7 @@ class ServedNode:
 
 
 @asynccontextmanager
-async def serve_node(here: "Running", **settings: Any) -> AsyncIterator[ServedNode]:
+async def serve_node(here: "RunningNode", **settings: Any) -> AsyncIterator[ServedNode]:
     """Serve a node on the loopback; ``settings`` are uvicorn's."""
     config = uvicorn.Config(
         here.app, lifespan="off", log_config=None, proxy_headers=False, **settings

@@ -30,7 +30,7 @@ from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.changes import operations
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.wire.headers import HEARTBEAT_HEADER
-from tests.api.conftest import Browser, Running, Start, browsing
+from tests.api.conftest import Browser, RunningNode, Start, browsing
 from tests.api.streams import Event, ServedNode, Stream, serve_node
 from tests.support.clock import FakeClock
 from tests.support.loops import until
@@ -333,7 +333,7 @@ def test_last_parameter_replays_recent_events_with_their_timestamps(
             put(before.repository, path, b"%d" % number)
         before("DELETE", "/files/a")
 
-    async def listen(here: Running) -> None:
+    async def listen(here: RunningNode) -> None:
         async with serve_node(here) as there, there.listen(f"{EVENTS}?last=2") as stream:
             assert (await stream.event()).kind == "server_ready"
             assert await read_reported_paths(stream, 2) == [(CREATED, ["/b"]), (DELETED, ["/a"])]

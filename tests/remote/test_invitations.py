@@ -11,7 +11,7 @@ from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.errors import UnauthorizedError, UnavailableError
 from aeorsync.remote import invitations
 from aeorsync.wire.invitations import Invitee
-from tests.api.conftest import Running, running
+from tests.api.conftest import RunningNode, running
 from tests.api.streams import ServedNode, serve_node
 
 LAPTOP = Invitee("laptop")
@@ -26,7 +26,7 @@ def run_against_node(folder: Path, conversation: Callable[[ServedNode, str], Awa
     asyncio.run(whole())
 
 
-def labels(here: Running) -> list[str | None]:
+def labels(here: RunningNode) -> list[str | None]:
     return [record.label for record in here.node.accounts.all()]
 
 

@@ -20,7 +20,7 @@ from aeorsync.remote.connection import Connection
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.storage.repository import Repository
-from tests.api.conftest import Running, running
+from tests.api.conftest import RunningNode, running
 from tests.support.repositories import open_repository
 from tests.tools.simulation import cluster
 
@@ -73,7 +73,7 @@ class Host:
 
     async def start(self) -> None:
         """Start the node."""
-        self.here: Running = await self._stack.enter_async_context(
+        self.here: RunningNode = await self._stack.enter_async_context(
             running(self.folder, wall=self.wall, **self.changes)
         )
 

@@ -20,7 +20,7 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.paths import TreePath, parse
 from aeorsync.errors import AeorError
 from aeorsync.storage.changes import operations
-from tests.api.conftest import Browser, Running, running
+from tests.api.conftest import Browser, RunningNode, running
 from tests.api.streams import Event, ServedNode, Stream, serve_node
 from tests.support.repositories import memory_repository, pull, put, put_many
 
@@ -353,7 +353,7 @@ def split_events(events: list[bytes]) -> list[tuple[str, str, Any]]:
 class Replica:
     """A client that applies the events it receives and is disconnected at random."""
 
-    def __init__(self, here: Running, rng: random.Random) -> None:
+    def __init__(self, here: RunningNode, rng: random.Random) -> None:
         self.here, self.chance = here, rng
         self.query = build_query(path="/in", type="file", size={"min": 3})
         self.items: dict[str, Any] = {}
@@ -389,7 +389,7 @@ class Replica:
                 self.items[payload["path"]] = payload
 
 
-async def make_random_change(here: Running, rng: random.Random) -> None:
+async def make_random_change(here: RunningNode, rng: random.Random) -> None:
     """Make a random change, or none if the chosen change is impossible."""
     path, other = (parse(path) for path in rng.sample(PATHS, 2))
     repository = here.node.repository

@@ -29,7 +29,7 @@ from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.tree.views import PinnedViews
-from tests.api.conftest import Running, running
+from tests.api.conftest import RunningNode, running
 from tests.api.desk import STRANGERS, Caller, AccessHarness, callers
 from tests.promises.test_matrix import DAV, ROWS, fill
 from tests.support.versionless import versionless_peers
@@ -110,7 +110,7 @@ class Walk:
         self._masters = masters
         self._runner = asyncio.Runner()
         self._context = _node(folder)
-        here: Running = self._runner.run(self._context.__aenter__())
+        here: RunningNode = self._runner.run(self._context.__aenter__())
         self._desk = AccessHarness(self._runner, here)
         for name in ("/secret/" + HUSH.decode(), "/secret/d/" + HUSH.decode()):
             assert self._root("PUT", f"/files{name}", HUSH * 9).status_code == 201
@@ -241,7 +241,7 @@ class Walk:
             return list(view.walk(TreePath("/secret")))
 
 
-def _more_strangers(here: Running) -> Iterator[Caller]:
+def _more_strangers(here: RunningNode) -> Iterator[Caller]:
     rules = (KeyRule("/open/**", "crudl---"),)
     yield Caller("expired", here.make_key(rules=rules, expires_at=1)[0])
     yield Caller("expired", here.make_key(is_revoked=True)[0])
