@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Any
 from httpx import Response
 
 if TYPE_CHECKING:
-    from tests.api.conftest import Browser
+    from tests.api.conftest import NodeClient
 
 _OURS = {"base": "x-aeorsync-base", "mode": "x-aeorsync-mode", "mtime": "x-aeorsync-mtime"}
 
 
-def put(call: Browser, path: str, data: bytes = b"x", **fields: str) -> Response:
+def put(call: NodeClient, path: str, data: bytes = b"x", **fields: str) -> Response:
     """Store a file; ``fields`` are headers, as ``if_match``, ``base``, ``mode`` or ``mtime``."""
     headers = {_OURS.get(name, name.replace("_", "-")): text for name, text in fields.items()}
     reply = call("PUT", f"/files{path}", content=data, headers=headers)
@@ -24,23 +24,23 @@ def put(call: Browser, path: str, data: bytes = b"x", **fields: str) -> Response
     return reply
 
 
-def put_files(call: Browser, *paths: str) -> None:
+def put_files(call: NodeClient, *paths: str) -> None:
     """Store files that hold their own paths."""
     for path in paths:
         put(call, path, path.encode())
 
 
-def put_symlink(call: Browser, path: str, target: str) -> None:
+def put_symlink(call: NodeClient, path: str, target: str) -> None:
     assert call("PUT", f"/links{path}", json={"target": target}).status_code == 201
 
 
-def snapshot(call: Browser, name: str) -> dict[str, Any]:
+def snapshot(call: NodeClient, name: str) -> dict[str, Any]:
     reply = call("POST", "/versions/snapshots", json={"name": name})
     assert reply.status_code == 201, reply.text
     return reply.json()
 
 
-def listed_paths(call: Browser, folder: str = "", **query: Any) -> list[str]:
+def listed_paths(call: NodeClient, folder: str = "", **query: Any) -> list[str]:
     """The paths in a listing."""
     return [item["path"] for item in call.json("GET", f"/files{folder}", params=query)["items"]]
 
@@ -62,7 +62,7 @@ def basic_auth_header(password: str, user: bytes = b"me") -> dict[str, str]:
     return {"authorization": f"Basic {b64encode(user + b':' + password.encode()).decode()}"}
 
 
-def advance_clock(call: Browser, seconds: int) -> int:
+def advance_clock(call: NodeClient, seconds: int) -> int:
     """Advance the node's clock and return the new time."""
     call.here.wait(seconds * 1000)
     return call.here.node.wall.now_ms()
@@ -77,7 +77,7 @@ def corrupt_pack(folder: Path, at: int) -> None:
 
 
 @contextmanager
-def assert_no_commits(call: Browser) -> Iterator[None]:
+def assert_no_commits(call: NodeClient) -> Iterator[None]:
     """Fail if anything is committed inside the block."""
     before = call.here.node.repository.head
     yield

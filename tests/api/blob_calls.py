@@ -22,7 +22,7 @@ from aeorsync.wire.framing import (
     parse_missing,
 )
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 
 FRAMES = {"Content-Type": FRAMES_TYPE}
 
@@ -45,12 +45,12 @@ def framed_body(*chunks: bytes, header: object = None, squeezed: bool = False) -
     return b"".join((*frames, encode(Kind.END, msgspec.msgpack.encode({}))))
 
 
-def upload(call: Browser, *chunks: bytes, **fields: Any) -> dict[str, int]:
+def upload(call: NodeClient, *chunks: bytes, **fields: Any) -> dict[str, int]:
     """Send chunks in one batch."""
     return call.json("POST", "/blobs/chunks", content=framed_body(*chunks), headers=FRAMES, **fields)
 
 
-def check(call: Browser, *chunks: bytes, **fields: Any) -> tuple[list[str], list[str]]:
+def check(call: NodeClient, *chunks: bytes, **fields: Any) -> tuple[list[str], list[str]]:
     """Return the chunks that the node has and the chunks that it needs."""
     told = call.json("POST", "/blobs/check", json={"hashes": hex_ids(*chunks)}, **fields)
     return told["have"], told["needed"]
@@ -63,13 +63,13 @@ def file_entry(path: str, *chunks: bytes, **fields: object) -> dict[str, object]
     return {"path": path, "chunks": hex_ids(*chunks), **stated, **fields}
 
 
-def commit(call: Browser, *files: dict[str, object], **fields: Any) -> httpx.Response:
+def commit(call: NodeClient, *files: dict[str, object], **fields: Any) -> httpx.Response:
     """Send a JSON commit. ``fields`` are extra request fields, or ``token``."""
     token = fields.pop("token", None)
     return call("POST", "/blobs/commit", json={"files": list(files), **fields}, token=token)
 
 
-def commit_files(call: Browser, *files: dict[str, object], **fields: Any) -> list[dict[str, Any]]:
+def commit_files(call: NodeClient, *files: dict[str, object], **fields: Any) -> list[dict[str, Any]]:
     """Commit successfully and return the result for each file."""
     reply = commit(call, *files, **fields)
     assert reply.status_code == 200, reply.text
@@ -77,7 +77,7 @@ def commit_files(call: Browser, *files: dict[str, object], **fields: Any) -> lis
 
 
 def commit_framed(
-    call: Browser, files: Sequence[dict[str, object]], chunks: Sequence[bytes], **fields: object
+    call: NodeClient, files: Sequence[dict[str, object]], chunks: Sequence[bytes], **fields: object
 ) -> httpx.Response:
     """Commit with the chunks in the same body."""
     header = msgspec.convert({"files": list(files), **fields}, CommitRequest)
@@ -94,7 +94,7 @@ def frames_of(reply: httpx.Response) -> list[Frame]:
     return frames
 
 
-def fetch_chunks_json(call: Browser, hashes: list[str], **fields: object) -> list[tuple[str, bytes]]:
+def fetch_chunks_json(call: NodeClient, hashes: list[str], **fields: object) -> list[tuple[str, bytes]]:
     """Fetch chunks as AeorDB does."""
     chunks = call.json("POST", "/sync/chunks", json={"hashes": hashes}, **fields)["chunks"]
     assert all(set(chunk) == {"hash", "data", "size"} for chunk in chunks)
@@ -104,7 +104,7 @@ def fetch_chunks_json(call: Browser, hashes: list[str], **fields: object) -> lis
 
 
 def fetch_chunks_framed(
-    call: Browser, ids: list[bytes], **fields: object
+    call: NodeClient, ids: list[bytes], **fields: object
 ) -> tuple[list[tuple[bytes, bytes]], list[bytes]]:
     """Fetch chunks as nodes do. Return the chunks and the ids reported as missing."""
     headers = {"Accept": FRAMES_TYPE, "Content-Type": IDS_TYPE}

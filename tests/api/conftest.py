@@ -334,7 +334,7 @@ def loop() -> Iterator[asyncio.Runner]:
         yield runner
 
 
-class Browser:
+class NodeClient:
     """Calls a node from a test that is not async."""
 
     def __init__(self, runner: asyncio.Runner, here: RunningNode) -> None:
@@ -412,17 +412,17 @@ def client_of(app: App, address: str = "127.0.0.1") -> httpx.AsyncClient:
 
 
 @contextmanager
-def browsing(runner: asyncio.Runner, folder: Path, **changes: Any) -> Iterator[Browser]:
+def browsing(runner: asyncio.Runner, folder: Path, **changes: Any) -> Iterator[NodeClient]:
     """The synchronous version of `running`."""
     context = running(folder, **changes)
     here = runner.run(context.__aenter__())
     try:
-        yield Browser(runner, here)
+        yield NodeClient(runner, here)
     finally:
         runner.run(context.__aexit__(None, None, None))
 
 
-Start = Callable[..., Browser]
+Start = Callable[..., NodeClient]
 
 
 @pytest.fixture
@@ -433,14 +433,14 @@ def start(loop: asyncio.Runner, tmp_path: Path) -> Iterator[Start]:
 
 
 @pytest.fixture
-def call(loop: asyncio.Runner, tmp_path: Path) -> Iterator[Browser]:
+def call(loop: asyncio.Runner, tmp_path: Path) -> Iterator[NodeClient]:
     """A node of its own, called as root: ``call("GET", "/files/a.txt")``."""
     with browsing(loop, tmp_path) as browser:
         yield browser
 
 
 @pytest.fixture
-def few_tries(start: Start) -> Browser:
+def few_tries(start: Start) -> NodeClient:
     """A node that allows three logins or hellos per key and ten failures per address."""
     with patch.multiple(
         "aeorsync.wire.limits", MAX_LOGINS=3, MAX_INVITATION_ATTEMPTS=3, MAX_ADDRESS_LOGINS=10
@@ -449,26 +449,26 @@ def few_tries(start: Start) -> Browser:
 
 
 @pytest.fixture(scope="module")
-def _node_of_module(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
+def _node_of_module(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeClient]:
     with asyncio.Runner() as runner, browsing(runner, tmp_path_factory.mktemp("node")) as browser:
         yield browser
 
 
 @pytest.fixture
-def common(request: pytest.FixtureRequest, kept_in: str) -> Browser:
+def common(request: pytest.FixtureRequest, kept_in: str) -> NodeClient:
     """Like `call`, but one node per module, for tests that do not affect each other."""
     return request.getfixturevalue("_node_of_module" if kept_in == "embedded" else "call")
 
 
 @pytest.fixture
-def there(call: Browser) -> Iterator[ServedNode]:
+def there(call: NodeClient) -> Iterator[ServedNode]:
     """The node of `call` behind a socket, for async tests."""
     context = serve_node(call.here)
     yield call.run(context.__aenter__())
     call.run(context.__aexit__(None, None, None))
 
 
-def _furnish(call: Browser) -> Browser:
+def _furnish(call: NodeClient) -> NodeClient:
     put_files(call, "/a", "/d/e")
     put_symlink(call, "/l", "a")
     snapshot(call, "kept")
@@ -478,7 +478,7 @@ def _furnish(call: Browser) -> Browser:
 
 
 @pytest.fixture(scope="session")
-def furnished(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
+def furnished(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeClient]:
     folder = tmp_path_factory.mktemp("still")
     with (
         asyncio.Runner(loop_factory=asyncio.new_event_loop) as loop,
@@ -488,7 +488,7 @@ def furnished(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
 
 
 @pytest.fixture
-def still(request: pytest.FixtureRequest, kept_in: str) -> Iterator[Browser]:
+def still(request: pytest.FixtureRequest, kept_in: str) -> Iterator[NodeClient]:
     """A node that many tests share: a test that changes it fails.
 
     It has the files ``/a``, ``/b`` and ``/d/e``, a symlink ``/l`` to ``/a``, a snapshot ``kept``

@@ -16,12 +16,12 @@ from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.errors import AeorError, BadRequestError, CorruptError, UnavailableError
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.wire import limits
-from tests.api.conftest import Browser, client_of
+from tests.api.conftest import NodeClient, client_of
 from tests.support.clock import FakeClock
 
 
 # Request ids
-def test_every_response_has_a_request_id_and_a_supplied_id_is_echoed(common: Browser) -> None:
+def test_every_response_has_a_request_id_and_a_supplied_id_is_echoed(common: NodeClient) -> None:
     for url in ("/system/health", "/files/no", "/nothing"):
         assert UUID(common("GET", url).headers["x-request-id"]).version == 4, url
     for name in ("a-b/c:d", "x" * 128):
@@ -29,14 +29,14 @@ def test_every_response_has_a_request_id_and_a_supplied_id_is_echoed(common: Bro
 
 
 @pytest.mark.parametrize("name", ["", "x" * 129, "a b", "a\tb", b"\xff", b"a\x01"])
-def test_unsafe_request_id_is_replaced(common: Browser, name: str | bytes) -> None:
+def test_unsafe_request_id_is_replaced(common: NodeClient, name: str | bytes) -> None:
     reply = common("GET", "/system/health", headers={"X-Request-Id": name})
     assert UUID(reply.headers["x-request-id"]).version == 4
 
 
 # Routes
 @pytest.mark.parametrize("url", ["/filesx", "/files%2Fa", "/system/health/", "/%66iles/a"])
-def test_an_unknown_route_is_not_found_in_json(common: Browser, url: str) -> None:
+def test_an_unknown_route_is_not_found_in_json(common: NodeClient, url: str) -> None:
     reply = common.raw("GET", url.encode())
     assert (reply.status_code, reply.json()["code"]) == (404, "NOT_FOUND")
     assert reply.headers["content-type"] == "application/json"
@@ -51,21 +51,21 @@ def test_an_unknown_route_is_not_found_in_json(common: Browser, url: str) -> Non
     ],
 )
 def test_wrong_method_returns_405_with_an_allow_header(
-    common: Browser, method: str, url: str, allow: str
+    common: NodeClient, method: str, url: str, allow: str
 ) -> None:
     reply = common(method, url)
     assert (reply.status_code, reply.json()["code"]) == (405, "METHOD_NOT_ALLOWED")
     assert reply.headers["allow"] == allow
 
 
-def test_leading_slashes_collapse_and_a_file_may_be_named_like_an_endpoint(call: Browser) -> None:
+def test_leading_slashes_collapse_and_a_file_may_be_named_like_an_endpoint(call: NodeClient) -> None:
     assert call.status("PUT", "/files/copy", content=b"1") == 201
     for path in (b"//files/copy", b"///files///copy"):
         assert call.raw("GET", path).content == b"1"
     assert call.raw("GET", b"//system/health").status_code == 200
 
 
-def test_head_returns_the_content_type_of_get_and_no_body(common: Browser) -> None:
+def test_head_returns_the_content_type_of_get_and_no_body(common: NodeClient) -> None:
     for url in ("/auth/keys", "/sync/status", "/versions/snapshots", "/metrics"):
         reply = common("HEAD", url)
         assert (reply.status_code, reply.content) == (200, b"")
@@ -89,7 +89,7 @@ def test_routes_are_unique_declare_only_our_errors_and_few_are_public() -> None:
     }
 
 
-def test_responses_are_not_cacheable_by_shared_caches(call: Browser) -> None:
+def test_responses_are_not_cacheable_by_shared_caches(call: NodeClient) -> None:
     call("PUT", "/files/a", content=b"one")
     for url in ("/files", "/files/a", "/files/no", "/dav/", "/sync/status", "/nothing"):
         for reply in (call("GET", url), call("GET", url, token=""), call("HEAD", url)):
@@ -104,7 +104,7 @@ def test_responses_are_not_cacheable_by_shared_caches(call: Browser) -> None:
 
 
 # Errors
-def fail(call: Browser, error: Exception) -> httpx.Response:
+def fail(call: NodeClient, error: Exception) -> httpx.Response:
     """Return the response of a handler that raises ``error``."""
 
     async def handler(_call: Call) -> Response:
@@ -127,7 +127,7 @@ def fail(call: Browser, error: Exception) -> httpx.Response:
     ],
 )
 def test_error_becomes_json_without_leaking_internal_details(
-    common: Browser, error: Exception, status: int, code: str
+    common: NodeClient, error: Exception, status: int, code: str
 ) -> None:
     reply = fail(common, error)
     assert (reply.status_code, reply.json()["code"]) == (status, code)
@@ -136,7 +136,7 @@ def test_error_becomes_json_without_leaking_internal_details(
 
 
 def test_an_unexpected_error_is_logged(
-    common: Browser, caplog: pytest.LogCaptureFixture, capsys: pytest.CaptureFixture[str]
+    common: NodeClient, caplog: pytest.LogCaptureFixture, capsys: pytest.CaptureFixture[str]
 ) -> None:
     fail(common, ValueError("why"))
     logged = caplog.text + capsys.readouterr().out
@@ -144,7 +144,7 @@ def test_an_unexpected_error_is_logged(
 
 
 @pytest.mark.parametrize("url", ["/files/mkdir", "/files/copy", "/files/restore", "/auth/token"])
-def test_malformed_mistyped_or_oversized_json_is_rejected(common: Browser, url: str) -> None:
+def test_malformed_mistyped_or_oversized_json_is_rejected(common: NodeClient, url: str) -> None:
     deep = b"[" * (limits.MAX_LOGIN_JSON if url == "/auth/token" else 100_000)
     for refusal, bodies in {
         (400, "INVALID_INPUT"): (b"", b"nul", b"\xff\xfe", deep, b'{"path":"a"'),
@@ -185,7 +185,7 @@ async def test_only_the_health_endpoint_responds_during_startup() -> None:
 
 
 async def test_event_stream_lets_a_browser_reconnect_during_startup_and_shutdown(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     gate = StartupGate(FakeClock())
     client = client_of(App(gate, ENDPOINTS))

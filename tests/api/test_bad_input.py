@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 
 PATHS = {
     "dot dot": (b"a/../b", 400),
@@ -29,7 +29,7 @@ URLS = [
 
 
 @pytest.mark.parametrize("name", PATHS)
-def test_a_bad_path_in_the_url_is_refused_everywhere(common: Browser, name: str) -> None:
+def test_a_bad_path_in_the_url_is_refused_everywhere(common: NodeClient, name: str) -> None:
     path, status = PATHS[name]
     if status == 404:
         common.here.make_key()
@@ -41,6 +41,6 @@ def test_a_bad_path_in_the_url_is_refused_everywhere(common: Browser, name: str)
     assert common.repository.head == before
 
 
-def test_a_deep_path_is_stored_and_an_encoded_slash_is_a_slash(call: Browser) -> None:
+def test_a_deep_path_is_stored_and_an_encoded_slash_is_a_slash(call: NodeClient) -> None:
     assert call.status("PUT", "/files" + "/d" * 2000, content=b"deep") == 201
     assert call.raw("GET", b"/files/d%2Fd" + b"/d" * 1998).content == b"deep"

@@ -30,18 +30,18 @@ from tests.api.blob_calls import (
     hex_ids,
     upload,
 )
-from tests.api.conftest import KEY, Browser
+from tests.api.conftest import KEY, NodeClient
 from tests.support.repositories import put
 
 IDS = {"Content-Type": IDS_TYPE}
 HEADER, END = encode(Kind.HEADER, b"\x80"), encode(Kind.END, b"\x80")
 
 
-def test_the_configuration_names_the_cluster(common: Browser) -> None:
+def test_the_configuration_names_the_cluster(common: NodeClient) -> None:
     assert common.json("GET", "/blobs/config")["cluster"] == KEY.fingerprint
 
 
-def test_a_file_is_uploaded_as_aeordb_documents_it(call: Browser) -> None:
+def test_a_file_is_uploaded_as_aeordb_documents_it(call: NodeClient) -> None:
     one, two = b"a" * 262_144, b"the rest"
     first, second = hex_ids(one, two)
     assert check(call, one, two) == ([], [first, second])
@@ -57,7 +57,7 @@ def test_a_file_is_uploaded_as_aeordb_documents_it(call: Browser) -> None:
     assert (call.read("/a.txt"), call.read("/other name")) == (one + two, two)
 
 
-def test_chunk_with_a_wrong_hash_or_excessive_size_is_rejected(common: Browser) -> None:
+def test_chunk_with_a_wrong_hash_or_excessive_size_is_rejected(common: NodeClient) -> None:
     right, wrong = hex_ids(b"right", b"wrong")
     reply = common("PUT", f"/blobs/chunks/{right}", content=b"wrong")
     assert reply.status_code == 400
@@ -69,7 +69,7 @@ def test_chunk_with_a_wrong_hash_or_excessive_size_is_rejected(common: Browser) 
     assert (reply.json()["max"], reply.json()["got"]) == (limits.MAX_CHUNK, len(data))
 
 
-def test_an_empty_chunk_is_a_chunk_and_adds_nothing_to_a_file(call: Browser) -> None:
+def test_an_empty_chunk_is_a_chunk_and_adds_nothing_to_a_file(call: NodeClient) -> None:
     empty, one = hex_ids(b"", b"one")
     assert call.status("PUT", f"/blobs/chunks/{empty}", content=b"") == 201
     upload(call, b"one")
@@ -79,13 +79,13 @@ def test_an_empty_chunk_is_a_chunk_and_adds_nothing_to_a_file(call: Browser) -> 
 
 
 @pytest.mark.parametrize("name", ["zz", "a" * 63, "a" * 65, "g" * 64])
-def test_malformed_hash_is_rejected(common: Browser, name: str) -> None:
+def test_malformed_hash_is_rejected(common: NodeClient, name: str) -> None:
     assert common("PUT", f"/blobs/chunks/{name}", content=b"x").status_code == 400
     assert common("POST", "/blobs/check", json={"hashes": [name]}).status_code == 400
     assert commit(common, {"path": "/a", "chunks": [name]}).status_code == 400
 
 
-def test_raw_chunk_ids_are_accepted_unless_truncated_or_mixed_with_hashes(call: Browser) -> None:
+def test_raw_chunk_ids_are_accepted_unless_truncated_or_mixed_with_hashes(call: NodeClient) -> None:
     one, two = chunk_id(b"one"), chunk_id(b"two")
     upload(call, b"one")
     asked = call("POST", "/blobs/check", content=two + one + two, headers=IDS)
@@ -104,7 +104,7 @@ def test_raw_chunk_ids_are_accepted_unless_truncated_or_mixed_with_hashes(call: 
 
 
 # Batches
-def test_batch_upload_accepts_many_chunks_and_compressed_chunks(call: Browser) -> None:
+def test_batch_upload_accepts_many_chunks_and_compressed_chunks(call: NodeClient) -> None:
     chunks = [os.urandom(100) for _ in range(50)]
     assert upload(call, *chunks, chunks[0]) == {"created": 50, "exists": 1}
     assert upload(call, *chunks) == {"created": 0, "exists": 50}
@@ -117,14 +117,14 @@ def test_batch_upload_accepts_many_chunks_and_compressed_chunks(call: Browser) -
 
 
 @pytest.mark.parametrize("after", ["", chunk_id(b"before").hex(), "x"])
-def test_after_parameter_of_older_clients_is_accepted(common: Browser, after: str) -> None:
+def test_after_parameter_of_older_clients_is_accepted(common: NodeClient, after: str) -> None:
     data = f"after {after}".encode()
     assert upload(common, data, params={"after": after}) == {"created": 1, "exists": 0}
     commit_files(common, file_entry("/after", data))
     assert common.read("/after") == data
 
 
-def test_valid_chunks_of_a_corrupt_or_truncated_batch_are_stored(call: Browser) -> None:
+def test_valid_chunks_of_a_corrupt_or_truncated_batch_are_stored(call: NodeClient) -> None:
     wrong = encode_chunk(chunk_id(b"right"), Codec.RAW, 5, b"wrong")
     body = framed_body(b"one", b"two").removesuffix(END) + wrong + END
     reply = call("POST", "/blobs/chunks", content=body, headers=FRAMES)
@@ -148,13 +148,13 @@ NO_BATCHES = {
 
 
 @pytest.mark.parametrize("name", NO_BATCHES)
-def test_malformed_batch_body_is_rejected(common: Browser, name: str) -> None:
+def test_malformed_batch_body_is_rejected(common: NodeClient, name: str) -> None:
     for url in ("/blobs/chunks", "/blobs/commit"):
         reply = common("POST", url, content=NO_BATCHES[name], headers=FRAMES)
         assert (reply.status_code, {"error", "code"} - set(reply.json())) == (400, set()), url
 
 
-def test_upload_over_the_memory_budget_returns_429_with_retry_after(call: Browser) -> None:
+def test_upload_over_the_memory_budget_returns_429_with_retry_after(call: NodeClient) -> None:
     budget = call.here.node.limits.budget
     left, budget.available = budget.available, 1000
     body = framed_body(b"x" * 5000)
@@ -171,7 +171,7 @@ def test_upload_over_the_memory_budget_returns_429_with_retry_after(call: Browse
     assert budget.available == left
 
 
-def test_stream_that_repeats_one_small_chunk_is_stopped_by_the_budget(call: Browser) -> None:
+def test_stream_that_repeats_one_small_chunk_is_stopped_by_the_budget(call: NodeClient) -> None:
     async def body() -> AsyncIterator[bytes]:
         for piece in [HEADER, *[encode_chunk(chunk_id(b"x"), Codec.RAW, 1, b"x")] * 200]:
             yield piece
@@ -183,7 +183,7 @@ def test_stream_that_repeats_one_small_chunk_is_stopped_by_the_budget(call: Brow
     assert budget.available == 10_000
 
 
-def test_uncommitted_chunks_expire_after_a_day_and_are_requested_again(call: Browser) -> None:
+def test_uncommitted_chunks_expire_after_a_day_and_are_requested_again(call: NodeClient) -> None:
     def needed_after(ms: int, *chunks: bytes) -> list[str]:
         call.here.wait(ms)
         call.here.node.files.collector.run()
@@ -201,7 +201,7 @@ def test_uncommitted_chunks_expire_after_a_day_and_are_requested_again(call: Bro
     commit_files(call, file_entry("/a", b"left"))
 
 
-def test_blobs_are_read_by_chunk_hash_or_by_file_hash(call: Browser) -> None:
+def test_blobs_are_read_by_chunk_hash_or_by_file_hash(call: NodeClient) -> None:
     text = b"text " * 1000
     upload(call, b"one", text)
     name, unknown = hex_ids(text, b"x")
@@ -224,7 +224,7 @@ FILM = Random(1).randbytes(3_000_001)
 
 @pytest.mark.parametrize("most", [300_001, len(FILM)])
 def test_stretches_of_any_length_give_the_chunks_of_the_whole_file(
-    call: Browser, most: int
+    call: NodeClient, most: int
 ) -> None:
     key = call.here.key(("/mine/**", "crudl---"))
     chunks, start = list[str](), 0
@@ -248,19 +248,19 @@ SECRET = Random(2).randbytes(40_000)
 
 
 @pytest.fixture
-def held(call: Browser) -> Browser:
+def held(call: NodeClient) -> NodeClient:
     put(call.repository, "/open/old", OLD)
     put(call.repository, "/closed/secret", SECRET)
     return call
 
 
-def parts(call: Browser, *plain: bytes, **fields: object) -> dict[bytes, bytes]:
+def parts(call: NodeClient, *plain: bytes, **fields: object) -> dict[bytes, bytes]:
     body = b"".join(map(chunk_id, plain))
     frames = frames_of(call("POST", "/blobs/parts", content=body, headers=IDS, **fields))
     return dict(parse_parts(one.payload) for one in frames if one.kind is Kind.PARTS)
 
 
-def post_recipes(call: Browser, *recipes: Delta, **fields: object) -> httpx.Response:
+def post_recipes(call: NodeClient, *recipes: Delta, **fields: object) -> httpx.Response:
     body = b"".join((HEADER, *map(encode_recipe, recipes), END))
     return call("POST", "/blobs/recipes", content=body, headers=FRAMES, **fields)
 
@@ -272,7 +272,7 @@ def recipe(new: bytes, *old: bytes) -> Delta:
 
 @pytest.mark.parametrize("has_rules", [False, True])
 def test_recipe_builds_an_edited_chunk_that_its_sender_may_commit(
-    held: Browser, *, has_rules: bool
+    held: NodeClient, *, has_rules: bool
 ) -> None:
     token = held.here.key(("/open/**", "crudl---")) if has_rules else None
     assert parts(held, OLD, b"unknown", token=token) == {chunk_id(OLD): chunk_signature(OLD)}
@@ -281,7 +281,7 @@ def test_recipe_builds_an_edited_chunk_that_its_sender_may_commit(
     assert held.read("/open/new", token=token) == NEW
 
 
-def test_recipes_hide_unreadable_chunks_and_need_write_permission(held: Browser) -> None:
+def test_recipes_hide_unreadable_chunks_and_need_write_permission(held: NodeClient) -> None:
     token = held.here.key(("/open/**", "crudl---"))
     assert parts(held, OLD, SECRET, token=token) == {chunk_id(OLD): chunk_signature(OLD)}
     unknown = recipe(NEW, OLD)._replace(bases=(b"?" * 32,))
@@ -291,7 +291,7 @@ def test_recipes_hide_unreadable_chunks_and_need_write_permission(held: Browser)
     assert post_recipes(held, recipe(NEW, OLD), token=held.here.key(("**", "-r--l---"))).status_code == 403
 
 
-def test_invalid_recipe_is_rejected_and_stores_nothing(held: Browser) -> None:
+def test_invalid_recipe_is_rejected_and_stores_nothing(held: NodeClient) -> None:
     good = recipe(NEW, OLD)
     hostile = [
         good._replace(bases=(chunk_id(SECRET),)),
@@ -308,7 +308,7 @@ def test_invalid_recipe_is_rejected_and_stores_nothing(held: Browser) -> None:
     assert post_recipes(held, good).json() == {"made": 1, "refused": []}
 
 
-def test_malformed_recipe_list_or_id_list_is_rejected(held: Browser) -> None:
+def test_malformed_recipe_list_or_id_list_is_rejected(held: NodeClient) -> None:
     good = encode_recipe(recipe(NEW, OLD))
     for body in (b"", END, HEADER, good + END, framed_body(b"x"), HEADER + good, b"x" * 99):
         assert held.status("POST", "/blobs/recipes", content=body, headers=FRAMES) == 400, body

@@ -21,7 +21,7 @@ from tests.api.blob_calls import (
     hex_ids,
     upload,
 )
-from tests.api.conftest import Browser, browsing
+from tests.api.conftest import NodeClient, browsing
 from tests.support.clock import FakeClock
 from tests.support.repositories import put, put_many
 
@@ -30,13 +30,13 @@ WRITER = ("/open/**", "crudl---")
 
 
 @pytest.fixture
-def call(call: Browser) -> Browser:
+def call(call: NodeClient) -> NodeClient:
     put(call.repository, "/open/a", b"one")
     put(call.repository, "/hidden/b", b"hidden")
     return call
 
 
-def readable(call: Browser, token: str, *chunks: bytes) -> list[bytes]:
+def readable(call: NodeClient, token: str, *chunks: bytes) -> list[bytes]:
     """Return the chunks that the token can download. JSON and frames must agree."""
     sent = fetch_chunks_json(call, hex_ids(*chunks), token=token)
     framed_chunks, missing = fetch_chunks_framed(call, [chunk_id(data) for data in chunks], token=token)
@@ -45,7 +45,7 @@ def readable(call: Browser, token: str, *chunks: bytes) -> list[bytes]:
     return [data for _, data in sent]
 
 
-def test_a_key_gets_the_chunks_of_what_it_may_read_now_and_no_others(call: Browser) -> None:
+def test_a_key_gets_the_chunks_of_what_it_may_read_now_and_no_others(call: NodeClient) -> None:
     for path in ("/open/both", "/hidden/both"):
         put(call.repository, path, b"both")
     token = call.here.key(READER)
@@ -60,7 +60,7 @@ def test_a_key_gets_the_chunks_of_what_it_may_read_now_and_no_others(call: Brows
     assert readable(call, token, *asked) == [b"loser", b"winner"]
 
 
-def test_restricted_key_can_diff_and_fetch_a_file_with_many_chunks(call: Browser) -> None:
+def test_restricted_key_can_diff_and_fetch_a_file_with_many_chunks(call: NodeClient) -> None:
     parts = [b"%06d" % number * 500 for number in range(300)]
     upload(call, *parts)
     commit_files(call, file_entry("/open/a", *parts))
@@ -72,7 +72,7 @@ def test_restricted_key_can_diff_and_fetch_a_file_with_many_chunks(call: Browser
     assert [found[name] for name in diff["changes"]["files_added"][0]["chunk_hashes"]] == parts
 
 
-def test_chunks_listed_in_a_diff_can_be_fetched_after_the_file_is_replaced(call: Browser) -> None:
+def test_chunks_listed_in_a_diff_can_be_fetched_after_the_file_is_replaced(call: NodeClient) -> None:
     token = call.here.key(READER)
     call("POST", "/sync/diff", json={}, token=token)
     put(call.repository, "/open/a", b"two")
@@ -82,7 +82,7 @@ def test_chunks_listed_in_a_diff_can_be_fetched_after_the_file_is_replaced(call:
     assert readable(call, token, b"one", b"two") == [b"two"]
 
 
-def test_blobs_are_read_by_the_same_rules(call: Browser) -> None:
+def test_blobs_are_read_by_the_same_rules(call: NodeClient) -> None:
     token = call.here.key(READER)
     assert call("GET", f"/blobs/{hex_ids(b'one')[0]}", token=token).content == b"one"
     [item] = call.json("GET", "/files/hidden")["items"]
@@ -93,7 +93,7 @@ def test_blobs_are_read_by_the_same_rules(call: Browser) -> None:
 
 
 # Uploading
-def test_key_commits_readable_previously_uploaded_or_attached_chunks(call: Browser) -> None:
+def test_key_commits_readable_previously_uploaded_or_attached_chunks(call: NodeClient) -> None:
     token = call.here.key(WRITER)
     upload(call, b"two", token=token)
     asked = (b"one", b"two", b"three")
@@ -119,7 +119,7 @@ def test_chunk_uploads_of_a_key_are_remembered_across_a_restart_for_a_day(
         assert check(call, b"one", token=token) == ([], hex_ids(b"one"))
 
 
-def test_knowing_a_hash_gives_no_access_to_the_chunk(call: Browser) -> None:
+def test_knowing_a_hash_gives_no_access_to_the_chunk(call: NodeClient) -> None:
     token = call.here.key(WRITER)
     for data in (b"hidden", b"unknown"):
         [name] = hex_ids(data)
@@ -139,7 +139,7 @@ def test_knowing_a_hash_gives_no_access_to_the_chunk(call: Browser) -> None:
     assert call.read("/open/b") is None
 
 
-def test_uploader_may_commit_a_chunk_and_learns_nothing_of_other_uploaders(call: Browser) -> None:
+def test_uploader_may_commit_a_chunk_and_learns_nothing_of_other_uploaders(call: NodeClient) -> None:
     token, other = call.here.key(WRITER), call.here.key(WRITER)
     for status in (201, 200):
         url = f"/blobs/chunks/{hex_ids(b'hidden')[0]}"
@@ -174,7 +174,7 @@ def test_uploader_may_commit_a_chunk_and_learns_nothing_of_other_uploaders(call:
     ],
 )
 def test_commit_enforces_key_rules_without_revealing_hidden_paths(
-    common: Browser, flags: str, kind: str, path: str, status: int
+    common: NodeClient, flags: str, kind: str, path: str, status: int
 ) -> None:
     top = f"/{uuid4().hex}"
     put_many(common.repository, [f"{top}/open/old", f"{top}/hidden/b"])
@@ -188,7 +188,7 @@ def test_commit_enforces_key_rules_without_revealing_hidden_paths(
         assert common.repository.head == before
 
 
-def test_deleting_a_folder_preserves_files_hidden_from_the_caller(call: Browser) -> None:
+def test_deleting_a_folder_preserves_files_hidden_from_the_caller(call: NodeClient) -> None:
     put_many(call.repository, ["/open/f/secret/x", "/open/f/a"])
     token = call.here.key(("/open/f/secret{,/**}", "--------"), WRITER)
     reply = commit(call, deletes=[{"path": "/open/f"}], token=token)
@@ -197,7 +197,7 @@ def test_deleting_a_folder_preserves_files_hidden_from_the_caller(call: Browser)
     assert call.read("/open/f/secret/x") == b"x"
 
 
-def test_root_cannot_read_system_chunks_by_committing_them_as_a_file(call: Browser) -> None:
+def test_root_cannot_read_system_chunks_by_committing_them_as_a_file(call: NodeClient) -> None:
     call.here.make_key(label="a secret label")
     repository = call.repository
     hidden = sorted(call.run(call.here.node.files.chunk_access.system_only_chunks()))

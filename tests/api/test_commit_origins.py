@@ -5,17 +5,17 @@ from typing import Any
 import pytest
 
 from tests.api.asking import put
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 
 
-def commit(call: Browser, *origins: dict[str, str], token: str | None = None) -> Any:
+def commit(call: NodeClient, *origins: dict[str, str], token: str | None = None) -> Any:
     body = {"files": [{"path": "/open/new"}], "origins": origins}
     return call("POST", "/blobs/commit", json=body, token=token)
 
 
 @pytest.mark.parametrize("doubt", [None, "edited since", "no ETag", "read only"])
 def test_a_move_counts_only_if_the_client_saw_the_source_and_may_move_it(
-    call: Browser, doubt: str | None
+    call: NodeClient, doubt: str | None
 ) -> None:
     put(call, "/docs/old", b"1")
     base = "nonsense" if doubt == "no ETag" else call("HEAD", "/files/docs/old").headers["etag"]
@@ -28,7 +28,7 @@ def test_a_move_counts_only_if_the_client_saw_the_source_and_may_move_it(
     assert ("earlier_paths" in call.json("GET", "/versions/history/open/new")) == (doubt is None)
 
 
-def test_a_key_cannot_declare_a_directory_new_that_it_may_not_replace(call: Browser) -> None:
+def test_a_key_cannot_declare_a_directory_new_that_it_may_not_replace(call: NodeClient) -> None:
     put(call, "/docs/a")
     before = call.json("GET", "/versions/history/docs")["history"][0]["version"]
     key = call.here.key(("/docs/**", "cru-l---"), ("/open/**", "crudl---"))
@@ -46,6 +46,6 @@ def test_a_key_cannot_declare_a_directory_new_that_it_may_not_replace(call: Brow
         [{"path": "/open/new", "source": "/a"}, {"path": "/b", "source": "/a"}],
     ],
 )
-def test_a_commit_with_invalid_origins_changes_nothing(call: Browser, origins: Any) -> None:
+def test_a_commit_with_invalid_origins_changes_nothing(call: NodeClient, origins: Any) -> None:
     assert commit(call, *origins).status_code in {400, 404}
     assert call.status("GET", "/files/open/new") == 404

@@ -19,7 +19,7 @@ from aeorsync.storage.content.files import FileReader
 from aeorsync.wire import limits
 from aeorsync.wire.headers import format_etag
 from tests.api.blob_calls import check, commit, commit_framed, commit_files, file_entry, hex_ids, upload
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support.loops import until
 from tests.support.repositories import entry_at, put
 
@@ -27,7 +27,7 @@ PARTS = [b"%04d" % number * 1000 for number in range(40)]
 """More chunks than an entry stores inline."""
 
 
-def test_missing_chunks_are_named(common: Browser) -> None:
+def test_missing_chunks_are_named(common: NodeClient) -> None:
     upload(common, b"one")
     reply = commit(common, file_entry("/ok", b"one"), file_entry("/bad", b"one", b"lost", b"too"))
     assert (reply.status_code, reply.json()["path"], common.read("/ok")) == (400, "/bad", None)
@@ -39,7 +39,7 @@ def test_missing_chunks_are_named(common: Browser) -> None:
     "wrong", [{"size": 4}, {"size": 0}, {"content_hash": content_hash(b"twoone").hex()}]
 )
 def test_declared_size_and_content_hash_are_verified(
-    common: Browser, wrong: dict[str, object], chunks: list[bytes]
+    common: NodeClient, wrong: dict[str, object], chunks: list[bytes]
 ) -> None:
     files = [file_entry("/ok", b"one"), file_entry("/bad", *chunks, **wrong)]
     upload(common, *chunks)
@@ -47,7 +47,7 @@ def test_declared_size_and_content_hash_are_verified(
         assert (reply.status_code, reply.json()["path"], common.read("/ok")) == (400, "/bad", None)
 
 
-def test_file_split_into_too_many_small_chunks_is_rejected(call: Browser) -> None:
+def test_file_split_into_too_many_small_chunks_is_rejected(call: NodeClient) -> None:
     crumbs = [b"%d" % number for number in range(100)]
     upload(call, *crumbs, b"x" * 200_000)
     assert commit(call, file_entry("/crumbs", *crumbs)).status_code == 400
@@ -61,13 +61,13 @@ def test_file_split_into_too_many_small_chunks_is_rejected(call: Browser) -> Non
     [("/", 400), ("", 400), ("/a/", 400), ("/../b", 400), ("/.aeordb-system/x", 404)],
 )
 def test_bad_path_rejects_the_whole_commit_and_is_reported(
-    common: Browser, path: str, status: int
+    common: NodeClient, path: str, status: int
 ) -> None:
     reply = commit(common, file_entry("/ok"), file_entry(path))
     assert (reply.status_code, reply.json()["path"], common.read("/ok")) == (status, path, None)
 
 
-def test_empty_or_oversized_commit_or_a_duplicate_path_is_rejected(call: Browser) -> None:
+def test_empty_or_oversized_commit_or_a_duplicate_path_is_rejected(call: NodeClient) -> None:
     upload(call, b"one", b"two")
     twice = commit(call, file_entry("/a", b"one"), file_entry("/a", b"two"))
     assert (twice.status_code, twice.json()["path"]) == (400, "/a")
@@ -81,7 +81,7 @@ def test_empty_or_oversized_commit_or_a_duplicate_path_is_rejected(call: Browser
         commit_files(call, file_entry("/a"), file_entry("/b"))
 
 
-def test_one_commit_applies_files_deletes_folders_and_symlinks_together(call: Browser) -> None:
+def test_one_commit_applies_files_deletes_folders_and_symlinks_together(call: NodeClient) -> None:
     upload(call, b"one")
     commit_files(call, file_entry("/old/a", b"one"), file_entry("/kept", b"one"))
     before = call.repository.head.seq
@@ -101,7 +101,7 @@ def test_one_commit_applies_files_deletes_folders_and_symlinks_together(call: Br
     assert len(call.repository.changes(before, 100)) == call.repository.head.seq - before
 
 
-def test_out_of_range_mtime_is_clamped(common: Browser) -> None:
+def test_out_of_range_mtime_is_clamped(common: NodeClient) -> None:
     upload(common, b"one")
     far = {"mtime_ns": (1 << 63) - 1}
     links = [{"path": "/link", "target": "late", **far}]
@@ -109,7 +109,7 @@ def test_out_of_range_mtime_is_clamped(common: Browser) -> None:
     assert common("HEAD", "/files/late").headers["x-aeorsync-mtime"] == "4611686018427.387903"
 
 
-def test_deleting_a_version_that_has_not_replicated_yet_is_stale(common: Browser) -> None:
+def test_deleting_a_version_that_has_not_replicated_yet_is_stale(common: NodeClient) -> None:
     """The client has an ETag from another node, whose version has not replicated here yet."""
     assert common("PUT", "/files/stays", content=b"1").status_code == 201
     base = format_etag(make_etag(common.here.node.seal_secret, "/a", ((4711, 1),)))
@@ -119,7 +119,7 @@ def test_deleting_a_version_that_has_not_replicated_yet_is_stale(common: Browser
     assert common("GET", "/files/stays").status_code == 200
 
 
-def test_rejected_change_rolls_back_the_commit_and_is_reported(call: Browser) -> None:
+def test_rejected_change_rolls_back_the_commit_and_is_reported(call: NodeClient) -> None:
     commit_files(call, file_entry("/folder/a"), file_entry("/file"))
     for kind, change in (
         ("deletes", {"path": "/folder"}),
@@ -135,7 +135,7 @@ def test_rejected_change_rolls_back_the_commit_and_is_reported(call: Browser) ->
         assert (reply.json()["path"], call.read("/other")) == (change["path"], None)
 
 
-def test_content_type_is_guessed_if_none_is_given(call: Browser) -> None:
+def test_content_type_is_guessed_if_none_is_given(call: NodeClient) -> None:
     texts = {"/a.json": b"{}", "/b": b"words", "/c": b"\0\1", "/d.bin": b"words"}
     upload(call, *texts.values())
     files = [file_entry(path, data) for path, data in texts.items()]
@@ -150,7 +150,7 @@ def test_content_type_is_guessed_if_none_is_given(call: Browser) -> None:
 
 
 # Damage
-def damaged(call: Browser, name: bytes, **changes: object) -> Any:
+def damaged(call: NodeClient, name: bytes, **changes: object) -> Any:
     """Return a context manager in which the store returns wrong bytes for one chunk."""
     store, sound = call.repository.store, call.repository.store.peek
 
@@ -160,7 +160,7 @@ def damaged(call: Browser, name: bytes, **changes: object) -> Any:
     return patch.multiple(store, chunks=read, peek=read)
 
 
-def test_large_file_is_verified_by_content_hash_and_a_bad_chunk_is_found(call: Browser) -> None:
+def test_large_file_is_verified_by_content_hash_and_a_bad_chunk_is_found(call: NodeClient) -> None:
     upload(call, *PARTS)
     with patch.object(FileReader, "compute_hash", side_effect=AssertionError("chunk by chunk")):
         commit_files(call, file_entry("/right", *PARTS))
@@ -174,7 +174,7 @@ def test_large_file_is_verified_by_content_hash_and_a_bad_chunk_is_found(call: B
     assert (reply.status_code, reply.json()["missing"]) == (400, hex_ids(PARTS[33]))
 
 
-def test_damaged_chunk_list_is_detected_and_rebuilt(call: Browser) -> None:
+def test_damaged_chunk_list_is_detected_and_rebuilt(call: NodeClient) -> None:
     upload(call, *PARTS)
     commit_files(call, file_entry("/a", *PARTS))
     content = entry_at(call.repository, "/a").versions[0].content
@@ -185,7 +185,7 @@ def test_damaged_chunk_list_is_detected_and_rebuilt(call: Browser) -> None:
     assert call.read("/a") == call.read("/b") == b"".join(PARTS)
 
 
-def test_damaged_chunk_is_requested_again(call: Browser) -> None:
+def test_damaged_chunk_is_requested_again(call: NodeClient) -> None:
     upload(call, b"one", b"two")
     with damaged(call, chunk_id(b"one"), data=b"bad"):
         reply = commit(call, file_entry("/a", b"one", b"two"))
@@ -200,7 +200,7 @@ def test_damaged_chunk_is_requested_again(call: Browser) -> None:
 class Sender:
     """A client that follows the changes in /d and commits there."""
 
-    def __init__(self, call: Browser, token: str | None) -> None:
+    def __init__(self, call: NodeClient, token: str | None) -> None:
         self.call, self.token = call, token
 
     def diff(self, since: str | None = None) -> tuple[str, set[str]]:
@@ -221,7 +221,7 @@ class Sender:
 
 
 @pytest.fixture(params=["root", "a key with rules"])
-def sender(request: pytest.FixtureRequest, call: Browser) -> Sender:
+def sender(request: pytest.FixtureRequest, call: NodeClient) -> Sender:
     files = [file_entry("/d/one", b"one"), file_entry("/d/two", b"two"), file_entry("/hidden")]
     commit_framed(call, files, [b"one", b"two"]).raise_for_status()
     if request.param == "root":
@@ -275,7 +275,7 @@ def test_commit_returns_no_cursor_if_an_implicit_folder_replaces_a_file(sender: 
     assert reply["root_hash"] == sender.diff(begin)[0]
 
 
-def test_commit_returns_no_cursor_if_batched_with_other_writers(call: Browser) -> None:
+def test_commit_returns_no_cursor_if_batched_with_other_writers(call: NodeClient) -> None:
     upload(call, b"mine", b"theirs")
     begin = call("POST", "/sync/diff", json={}).json()["root_hash"]
     call("PUT", "/files/brief", content=b"brief")

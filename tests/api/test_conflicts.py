@@ -16,7 +16,7 @@ from aeorsync.storage.commit.replaced_versions import MAX_BASE_SIZE
 from aeorsync.storage.repository import Repository
 from tests.api.blob_calls import commit, commit_framed, commit_files, file_entry, hex_ids, upload
 from tests.api.conflicted import create_conflict, conflict_paths, resolve_conflict, get_conflict
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support.clock import FakeClock
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import exchange, files, get, memory_repository, put, put_many
@@ -29,7 +29,7 @@ def other() -> Iterator[Repository]:
         yield repository
 
 
-def write_concurrently(call: Browser, other: Repository, *paths: str) -> None:
+def write_concurrently(call: NodeClient, other: Repository, *paths: str) -> None:
     """Change the same files concurrently on both nodes."""
     put_many(call.repository, list(paths), b"base")
     exchange(call.repository, other)
@@ -43,7 +43,7 @@ def write_concurrently(call: Browser, other: Repository, *paths: str) -> None:
     ("path", "url"), [("/a.txt", "/a.txt"), ("/ä b%25#?.txt", "/%C3%A4%20b%2525%23%3F.txt")]
 )
 def test_conflict_has_the_aeordb_fields_and_a_list_of_versions(
-    call: Browser, other: Repository, path: str, url: str
+    call: NodeClient, other: Repository, path: str, url: str
 ) -> None:
     write_concurrently(call, other, path)
     [meta] = call.json("GET", "/sync/conflicts")["items"]
@@ -70,7 +70,7 @@ def test_conflict_has_the_aeordb_fields_and_a_list_of_versions(
 
 @pytest.mark.parametrize("has_snapshot", [True, False])
 def test_a_large_common_base_is_readable_only_where_a_snapshot_has_it(
-    call: Browser, *, has_snapshot: bool
+    call: NodeClient, *, has_snapshot: bool
 ) -> None:
     keep_no_versions(call.repository)
     base = bytes(MAX_BASE_SIZE + 1)
@@ -86,7 +86,7 @@ def test_a_large_common_base_is_readable_only_where_a_snapshot_has_it(
 
 
 def test_ordinary_and_system_paths_are_not_listed_as_conflicts(
-    call: Browser, other: Repository
+    call: NodeClient, other: Repository
 ) -> None:
     put(call.repository, "/kept.txt", b"1")
     path = parse("/.aeordb-system/k", allow_system=True)
@@ -100,7 +100,7 @@ def test_ordinary_and_system_paths_are_not_listed_as_conflicts(
         assert call.status("GET", f"/sync/conflicts{url}") == 404, url
 
 
-def test_truncated_conflict_list_sets_more(call: Browser) -> None:
+def test_truncated_conflict_list_sets_more(call: NodeClient) -> None:
     create_conflict(call, "/a", "/b", "/c")
     with patch("aeorsync.wire.limits.MAX_PAGE", 2):
         told = call.json("GET", "/sync/conflicts")
@@ -108,7 +108,7 @@ def test_truncated_conflict_list_sets_more(call: Browser) -> None:
     assert get_conflict(call)["base"] is None, "files made by two have no common base"
 
 
-def test_a_file_and_a_folder_of_one_name_are_both_kept(call: Browser, other: Repository) -> None:
+def test_a_file_and_a_folder_of_one_name_are_both_kept(call: NodeClient, other: Repository) -> None:
     put(other, "/x/y", b"inside")
     put(call.repository, "/x", b"file")
     exchange(call.repository, other)
@@ -125,7 +125,7 @@ def test_a_file_and_a_folder_of_one_name_are_both_kept(call: Browser, other: Rep
     assert files(call.repository) == {"/x": b"file", "/x/y": b"inside"}
 
 
-def test_a_file_that_lost_to_a_folder_can_be_read(call: Browser, other: Repository) -> None:
+def test_a_file_that_lost_to_a_folder_can_be_read(call: NodeClient, other: Repository) -> None:
     put(other, "/x", b"file")
     put(call.repository, "/x/y", b"inside")
     exchange(call.repository, other)
@@ -137,7 +137,7 @@ def test_a_file_that_lost_to_a_folder_can_be_read(call: Browser, other: Reposito
 
 # Picking
 @pytest.mark.parametrize("route", ["conflicts", "resolve"])
-def test_resolution_replicates_to_all_nodes(call: Browser, other: Repository, route: str) -> None:
+def test_resolution_replicates_to_all_nodes(call: NodeClient, other: Repository, route: str) -> None:
     picks = {"/winner": 0, "/loser": 1, "/first id": 0, "/second id": 1}
     write_concurrently(call, other, *picks)
     wanted = {}
@@ -153,7 +153,7 @@ def test_resolution_replicates_to_all_nodes(call: Browser, other: Repository, ro
     assert call.repository.head.root == other.head.root
 
 
-def test_empty_resolution_or_dismissal_keeps_the_winner(call: Browser) -> None:
+def test_empty_resolution_or_dismissal_keeps_the_winner(call: NodeClient) -> None:
     for body in (b"", b" ", b"{}", b'{"pick": null}'):
         create_conflict(call, path := f"/{len(body)}")
         told = call.json("POST", f"/sync/conflicts{path}", content=body)
@@ -166,7 +166,7 @@ def test_empty_resolution_or_dismissal_keeps_the_winner(call: Browser) -> None:
 
 @pytest.mark.parametrize(("pick", "left"), [("winner", b"edited"), ("loser", None)])
 def test_a_deletion_is_a_side_that_may_be_picked(
-    call: Browser, other: Repository, pick: str, left: bytes | None
+    call: NodeClient, other: Repository, pick: str, left: bytes | None
 ) -> None:
     put(call.repository, "/a", b"base")
     exchange(call.repository, other)
@@ -181,7 +181,7 @@ def test_a_deletion_is_a_side_that_may_be_picked(
     assert (call.read("/a"), conflict_paths(call)) == (left, [])
 
 
-def test_resolution_with_a_stale_if_match_returns_412(call: Browser) -> None:
+def test_resolution_with_a_stale_if_match_returns_412(call: NodeClient) -> None:
     create_conflict(call)
     before = get_conflict(call)["etag"]
     put(call.repository, "/a", b"third", base=())
@@ -190,7 +190,7 @@ def test_resolution_with_a_stale_if_match_returns_412(call: Browser) -> None:
         assert (reply.status_code, conflict_paths(call)) == (status, left)
 
 
-def test_invalid_resolution_request_changes_nothing(call: Browser) -> None:
+def test_invalid_resolution_request_changes_nothing(call: NodeClient) -> None:
     put(call.repository, "/taken", b"taken")
     create_conflict(call)
     root, winner = call.repository.head.root, get_conflict(call)["versions"][0]["id"]
@@ -234,7 +234,7 @@ def test_invalid_resolution_request_changes_nothing(call: Browser) -> None:
     ("pick", "texts"), [(None, (b"winner", b"loser")), ("loser", (b"loser", b"winner"))]
 )
 def test_keep_both_saves_the_other_version_beside_the_path_idempotently(
-    call: Browser, pick: str | None, texts: tuple[bytes, bytes]
+    call: NodeClient, pick: str | None, texts: tuple[bytes, bytes]
 ) -> None:
     create_conflict(call, "/d/a")
     asked = {"json": {"keep_both": "b", "pick": pick}, "headers": {"Idempotency-Key": "once"}}
@@ -247,7 +247,7 @@ def test_keep_both_saves_the_other_version_beside_the_path_idempotently(
 
 
 def test_empty_give_up_field_sent_to_guard_older_servers_is_ignored(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     create_conflict(call)
     settled = resolve_conflict(call, keep_both="b", give_up="").json()
@@ -257,7 +257,7 @@ def test_empty_give_up_field_sent_to_guard_older_servers_is_ignored(
 
 
 def test_keep_both_needs_permission_to_read_and_to_create_the_copy(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     create_conflict(call, "/d/a")
     blind = call.here.key(("/d/a", "c-u-----"), ("/d/**", "crudl---"))
@@ -269,7 +269,7 @@ def test_keep_both_needs_permission_to_read_and_to_create_the_copy(
     assert resolve_conflict(call, "/d/a", narrow).status_code == 200
 
 
-def test_versions_are_discarded_one_by_one_until_the_conflict_is_resolved(call: Browser) -> None:
+def test_versions_are_discarded_one_by_one_until_the_conflict_is_resolved(call: NodeClient) -> None:
     create_conflict(call, texts=[b"%d" % number for number in range(6)])
     for given in (2, 1, 3, 1, 1):
         versions = get_conflict(call)["versions"]
@@ -288,7 +288,7 @@ def resolved(items: list[dict[str, Any]]) -> list[tuple[str, bool]]:
     return [(one["path"], one["resolved"]) for one in items]
 
 
-def test_batch_resolves_each_conflict_independently_by_path_or_prefix(call: Browser) -> None:
+def test_batch_resolves_each_conflict_independently_by_path_or_prefix(call: NodeClient) -> None:
     create_conflict(call, "/a", "/b", "/d/a.txt", "/d/e/b.txt", "/dd", "/e")
     put(call.repository, "/fine", b"1")
     items = resolve_conflict(call, "", paths=["/a", "/b", "/fine", "/none"], pick="loser").json()["items"]
@@ -306,7 +306,7 @@ def test_batch_resolves_each_conflict_independently_by_path_or_prefix(call: Brow
     assert ([one["path"] for one in items], conflict_paths(call)) == (["/dd", "/e"], [])
 
 
-def test_resolving_needs_update_permission_and_reveals_no_hidden_conflict(call: Browser) -> None:
+def test_resolving_needs_update_permission_and_reveals_no_hidden_conflict(call: NodeClient) -> None:
     create_conflict(call, "/open/a", "/readonly/b", "/hidden/c")
     token = call.here.key(("/open/**", "crudl---"), ("/readonly/**", "-r--l---"))
     items = resolve_conflict(call, "", token, prefix="/", pick="winner").json()["items"]
@@ -321,7 +321,7 @@ def test_resolving_needs_update_permission_and_reveals_no_hidden_conflict(call: 
 # Undoing
 @pytest.mark.parametrize("asked", [{"pick": "winner"}, {"pick": "loser", "keep_both": "b"}])
 def test_resolution_is_undone_with_the_version_in_its_response(
-    call: Browser, asked: dict[str, str]
+    call: NodeClient, asked: dict[str, str]
 ) -> None:
     create_conflict(call)
     before = get_conflict(call)
@@ -339,7 +339,7 @@ def test_resolution_is_undone_with_the_version_in_its_response(
     assert list(files(call.repository)) == ["/a"]
 
 
-def test_undoing_a_manual_merge_keeps_the_merged_version_in_history(call: Browser) -> None:
+def test_undoing_a_manual_merge_keeps_the_merged_version_in_history(call: NodeClient) -> None:
     create_conflict(call)
     call("PUT", "/files/a", content=b"combined")
     settled = call.json("GET", "/versions/history/a")["history"][0]["version"]
@@ -347,7 +347,7 @@ def test_undoing_a_manual_merge_keeps_the_merged_version_in_history(call: Browse
     assert (kept["size"], call.read(f"/a?version={kept['version']}")) == (8, b"combined")
 
 
-def test_undo_needs_the_same_permission_as_resolving(call: Browser) -> None:
+def test_undo_needs_the_same_permission_as_resolving(call: NodeClient) -> None:
     create_conflict(call, "/d/a")
     settled = resolve_conflict(call, "/d/a").json()["version"]
     denied = resolve_conflict(call, "/d/a", call.here.key(("/d/**", "cr-dl---")), undo=settled)
@@ -359,7 +359,7 @@ def test_undo_needs_the_same_permission_as_resolving(call: Browser) -> None:
 
 
 def test_undo_invalidates_the_last_modified_date_of_the_resolution(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     create_conflict(call)
     call.here.wait(60_000)
@@ -371,7 +371,7 @@ def test_undo_invalidates_the_last_modified_date_of_the_resolution(
 
 
 def test_batch_undo_is_per_path_and_never_overwrites_a_later_write(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     create_conflict(call, "/a", "/b", "/c")
     told = resolve_conflict(call, "", pick="both", prefix="/").json()["items"]
@@ -384,24 +384,24 @@ def test_batch_undo_is_per_path_and_never_overwrites_a_later_write(
 
 
 # Conflicts in a diff, for clients that keep conflict copies
-def diff(call: Browser, **asked: object) -> Any:
+def diff(call: NodeClient, **asked: object) -> Any:
     return call.json("POST", "/sync/diff", json=asked)
 
 
-def only_file(call: Browser, **asked: object) -> Any:
+def only_file(call: NodeClient, **asked: object) -> Any:
     """Return the only file in the diff."""
     [told] = diff(call, **asked)["changes"]["files_added"]
     return told
 
 
-def test_diff_has_exact_mtimes_and_no_base_without_a_conflict(call: Browser) -> None:
+def test_diff_has_exact_mtimes_and_no_base_without_a_conflict(call: NodeClient) -> None:
     commit_files(call, file_entry("/d/a", mtime_ns=1_800_000_000_123_456_789))
     assert only_file(call)["mtime_ns"] == 1_800_000_000_123_456_789
     assert not {"base", "losers"} & set(only_file(call))
     assert diff(call)["changes"]["directories_added"][0]["mtime_ns"] > 0
 
 
-def test_diff_lists_losing_versions_with_their_chunks_and_etags(call: Browser) -> None:
+def test_diff_lists_losing_versions_with_their_chunks_and_etags(call: NodeClient) -> None:
     create_conflict(call, texts=[b"first", b"second", b"third"])
     winner = only_file(call)
     second, first = winner["losers"]
@@ -419,7 +419,7 @@ def test_diff_lists_losing_versions_with_their_chunks_and_etags(call: Browser) -
     assert "chunk_hashes" not in packed["losers"][0]
 
 
-def test_a_base_from_a_diff_edits_just_that_version(call: Browser) -> None:
+def test_a_base_from_a_diff_edits_just_that_version(call: NodeClient) -> None:
     create_conflict(call)
     told = only_file(call)
     upload(call, b"edited", b"winner")
@@ -433,7 +433,7 @@ def test_a_base_from_a_diff_edits_just_that_version(call: Browser) -> None:
     assert [loser["etag"] for loser in told["losers"]] == [edit["etag"]]
 
 
-def test_diff_reports_a_change_to_losing_versions_only(call: Browser) -> None:
+def test_diff_reports_a_change_to_losing_versions_only(call: NodeClient) -> None:
     create_conflict(call, texts=[b"first", b"second", b"third"])
     told, since = only_file(call), diff(call)["root_hash"]
     given = resolve_conflict(call, give_up=told["losers"][1]["version"]).json()
@@ -451,7 +451,7 @@ def test_diff_reports_a_change_to_losing_versions_only(call: Browser) -> None:
 
 
 def test_edit_conflicts_with_a_deletion_and_fails_if_a_folder_replaced_it(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     put_many(call.repository, ["/a", "/b"])
     tags = {path: call("HEAD", f"/files{path}").headers["etag"] for path in ("/a", "/b")}
@@ -466,7 +466,7 @@ def test_edit_conflicts_with_a_deletion_and_fails_if_a_folder_replaced_it(
 
 
 def test_a_loser_of_the_same_bytes_and_another_mode_is_not_dropped_by_an_edit(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     for executable in (True, False):
         put(call.repository, "/a", b"same", base=(), executable=executable)
@@ -476,15 +476,15 @@ def test_a_loser_of_the_same_bytes_and_another_mode_is_not_dropped_by_an_edit(
 
 
 # The "newest" policy: the newest version wins, and the others can be restored
-def set_conflict_policy(call: Browser, what: str) -> None:
+def set_conflict_policy(call: NodeClient, what: str) -> None:
     call.repository.policies.update(TreePath("/auto"), {"conflicts": what}).result()
 
 
-def losers(call: Browser) -> list[int]:
+def losers(call: NodeClient) -> list[int]:
     return [len(one.get("losers", ())) for one in diff(call)["changes"]["files_added"]]
 
 
-def test_conflicts_are_hidden_while_the_newest_policy_applies(call: Browser) -> None:
+def test_conflicts_are_hidden_while_the_newest_policy_applies(call: NodeClient) -> None:
     set_conflict_policy(call, "newest")
     create_conflict(call, "/auto/a", "/b")
     assert (conflict_paths(call), losers(call)) == (["/b"], [0, 1])
@@ -502,7 +502,7 @@ def test_conflicts_are_hidden_while_the_newest_policy_applies(call: Browser) -> 
     assert conflict_paths(call) == ["/b"]
 
 
-def test_version_that_lost_under_the_newest_policy_can_be_restored(call: Browser) -> None:
+def test_version_that_lost_under_the_newest_policy_can_be_restored(call: NodeClient) -> None:
     set_conflict_policy(call, "newest")
     create_conflict(call, "/auto/a")
     [lost] = call.json("GET", "/versions/history/auto/a")["kept"]
@@ -514,7 +514,7 @@ def test_version_that_lost_under_the_newest_policy_can_be_restored(call: Browser
 
 
 def test_nodes_agree_on_the_newest_but_a_file_and_a_folder_stay_a_conflict(
-    call: Browser, other: Repository
+    call: NodeClient, other: Repository
 ) -> None:
     set_conflict_policy(call, "newest")
     exchange(call.repository, other)
@@ -526,7 +526,7 @@ def test_nodes_agree_on_the_newest_but_a_file_and_a_folder_stay_a_conflict(
 
 
 def test_key_cannot_resolve_a_conflict_with_a_folder_of_hidden_files(
-    call: Browser, other: Repository
+    call: NodeClient, other: Repository
 ) -> None:
     set_conflict_policy(call, "newest")
     put(other, "/auto/both/hidden", b"theirs")

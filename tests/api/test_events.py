@@ -30,7 +30,7 @@ from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.changes import operations
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.wire.headers import HEARTBEAT_HEADER
-from tests.api.conftest import Browser, RunningNode, Start, browsing
+from tests.api.conftest import NodeClient, RunningNode, Start, browsing
 from tests.api.streams import Event, ServedNode, Stream, serve_node
 from tests.support.clock import FakeClock
 from tests.support.loops import until
@@ -541,7 +541,7 @@ async def test_key_revoked_during_stream_setup_or_a_read_gets_no_later_event(
 
 @pytest.mark.usefixtures("pulse")
 @pytest.mark.parametrize("path", [EVENTS, "/events/me"])
-async def test_keep_alive_heartbeats_are_sent_only_on_request(call: Browser, path: str) -> None:
+async def test_keep_alive_heartbeats_are_sent_only_on_request(call: NodeClient, path: str) -> None:
     async def take_none(message: Message) -> None:
         if message.get("body") == sse.KEEPALIVE_COMMENT:
             await asyncio.Event().wait()

@@ -26,7 +26,7 @@ from aeorsync.wire.framing import Kind
 from aeorsync.wire.headers import FROM_HEADER
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from tests.api.blob_calls import commit_framed, file_entry, frames_of
-from tests.api.conftest import Browser, StandaloneMember, Start
+from tests.api.conftest import NodeClient, StandaloneMember, Start
 from tests.api.readers import read_frames
 from tests.support.clock import FakeClock
 from tests.support.repositories import entry_at, open_repository, put, put_many
@@ -57,7 +57,7 @@ class MemberWithPeer(StandaloneMember):
 class PeerClient:
     """A peer that sends requests to the node."""
 
-    def __init__(self, call: Browser, node_id: int) -> None:
+    def __init__(self, call: NodeClient, node_id: int) -> None:
         fields = {FROM_HEADER: str(node_id), "Accept": FRAMES_TYPE}
         self.post = partial(call, "POST", token=call.here.mint(scope=SYNC_SCOPE), headers=fields)
         self.post_ids = partial(self.post, headers={**fields, "Content-Type": IDS_TYPE})
@@ -77,7 +77,7 @@ class PeerClient:
 
 
 @pytest.fixture
-def call(start: Start, loop: asyncio.Runner, tmp_path: Path) -> Browser:
+def call(start: Start, loop: asyncio.Runner, tmp_path: Path) -> NodeClient:
     """A node that shares only /public with the edge node."""
 
     async def link() -> MemberWithPeer:
@@ -89,7 +89,7 @@ def call(start: Start, loop: asyncio.Runner, tmp_path: Path) -> Browser:
     return start(member=member, repository=repository)
 
 
-def test_restricted_peer_receives_only_its_sync_paths(call: Browser) -> None:
+def test_restricted_peer_receives_only_its_sync_paths(call: NodeClient) -> None:
     edge, other = PeerClient(call, EDGE), PeerClient(call, OTHER)
     put_many(call.repository, ["/public/a", "/private/a", "/private/gone"])
     call.json("DELETE", "/files/private/gone")
@@ -101,7 +101,7 @@ def test_restricted_peer_receives_only_its_sync_paths(call: Browser) -> None:
     assert edge.changed_keys() == set()
 
 
-def test_widening_sync_paths_sends_the_newly_included_files(call: Browser) -> None:
+def test_widening_sync_paths_sends_the_newly_included_files(call: NodeClient) -> None:
     edge, member = PeerClient(call, EDGE), call.here.node.member
     member.change()
     put_many(call.repository, ["/a/1", "/b/1"])
@@ -117,7 +117,7 @@ def test_widening_sync_paths_sends_the_newly_included_files(call: Browser) -> No
     assert b"b\x002" in edge.changed_keys()
 
 
-def test_restricted_peer_cannot_fetch_chunks_outside_its_sync_paths(call: Browser) -> None:
+def test_restricted_peer_cannot_fetch_chunks_outside_its_sync_paths(call: NodeClient) -> None:
     edge, other = PeerClient(call, EDGE), PeerClient(call, OTHER)
     put(call.repository, "/public/a", b"public")
     put(call.repository, "/private/a", b"private")
@@ -131,7 +131,7 @@ def test_restricted_peer_cannot_fetch_chunks_outside_its_sync_paths(call: Browse
     assert edge.chunks(chunk_id(b"short-lived"))
 
 
-def test_restricted_peer_can_fetch_chunk_lists_and_system_records(call: Browser) -> None:
+def test_restricted_peer_can_fetch_chunk_lists_and_system_records(call: NodeClient) -> None:
     parts = [b"%04d" % number * 1000 for number in range(40)]
     commit_framed(call, [file_entry("/public/large", *parts)], parts).raise_for_status()
     large = entry_at(call.repository, "/public/large").versions[0].content
@@ -150,7 +150,7 @@ def test_restricted_peer_can_fetch_chunk_lists_and_system_records(call: Browser)
     assert PeerClient(call, EDGE).chunks(*wanted) == wanted
 
 
-def test_restricted_peer_gets_no_tree_nodes_snapshots_or_forks(call: Browser) -> None:
+def test_restricted_peer_gets_no_tree_nodes_snapshots_or_forks(call: NodeClient) -> None:
     put(call.repository, "/public/a", b"1")
     for kind in ("snapshots", "forks"):
         call.json("POST", f"/versions/{kind}", json={"name": kind})

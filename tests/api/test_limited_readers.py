@@ -12,7 +12,7 @@ from aeorsync.api.web import sse
 from aeorsync.cluster import feed
 from aeorsync.core.auth.api_keys import KeyRule
 from tests.api.blob_calls import hex_ids
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.readers import paths_by_change
 from tests.api.streams import ServedNode, Stream
 from tests.support.repositories import put, put_many
@@ -21,19 +21,19 @@ RULES = (KeyRule("/open/secret{,/**}", "--------"), KeyRule("/open/**", "-r--l--
 
 
 @pytest.fixture
-def key(call: Browser) -> str:
+def key(call: NodeClient) -> str:
     for path in ("/open/a", "/open/secret/b", "/other/c"):
         put(call.repository, path, path.encode())
     return call.here.make_key(rules=RULES)[0]
 
 
-def diff(call: Browser, key: str, since: Any = None, **body: object) -> Any:
+def diff(call: NodeClient, key: str, since: Any = None, **body: object) -> Any:
     body |= {"since_root_hash": since["root_hash"]} if since else {}
     return call.json("POST", "/sync/diff", json=body, token=key)
 
 
 def test_diff_lists_only_readable_paths_whatever_the_request_selects(
-    call: Browser, key: str
+    call: NodeClient, key: str
 ) -> None:
     for asked in ({}, {"paths": ["**"]}, {"paths": ["/other/**", "/open/*"]}):
         reply = diff(call, key, **asked)
@@ -42,7 +42,7 @@ def test_diff_lists_only_readable_paths_whatever_the_request_selects(
     assert paths_by_change(diff(call, key, paths=["/other/**"])) == {}
 
 
-def test_diff_omits_changes_and_deletions_of_hidden_paths(call: Browser, key: str) -> None:
+def test_diff_omits_changes_and_deletions_of_hidden_paths(call: NodeClient, key: str) -> None:
     first = diff(call, key)
     call("DELETE", "/files/open/secret?recursive=true")
     call("DELETE", "/files/other/c")
@@ -58,7 +58,7 @@ def test_diff_omits_changes_and_deletions_of_hidden_paths(call: Browser, key: st
 
 @pytest.mark.usefixtures("key")
 def test_cursor_is_opaque_and_valid_only_while_the_rules_are_unchanged(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     key, record = call.here.make_key(rules=RULES)
     first, root = diff(call, key), call.repository.head.root.hex()
@@ -72,7 +72,7 @@ def test_cursor_is_opaque_and_valid_only_while_the_rules_are_unchanged(
     assert (reply["full"], paths_by_change(reply)) == (True, {"files_added": ["/open/a", "/other/c"]})
 
 
-def test_hidden_paths_do_not_cause_empty_pages(call: Browser, key: str) -> None:
+def test_hidden_paths_do_not_cause_empty_pages(call: NodeClient, key: str) -> None:
     reply = None
     for new, wanted in (("b", ["/open/a", "/open/b"]), ("c", ["/open/c"])):
         put_many(call.repository, [*(f"/{new}{number}" for number in range(30)), f"/open/{new}"])
@@ -82,7 +82,7 @@ def test_hidden_paths_do_not_cause_empty_pages(call: Browser, key: str) -> None:
 
 
 @pytest.mark.usefixtures("key")
-def test_restricted_key_gets_usable_aliases_for_snapshot_roots(call: Browser) -> None:
+def test_restricted_key_gets_usable_aliases_for_snapshot_roots(call: NodeClient) -> None:
     own = call.json("POST", "/versions/snapshots", json={"name": "one"})["root_hash"]
     call("PUT", "/files/open/a", content=b"later")
     key, _ = call.here.make_key(rules=(*RULES, KeyRule("/", "----l---")))

@@ -8,33 +8,33 @@ import pytest
 from httpx import Response
 
 from aeorsync.core.auth.api_keys import KeyRule
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support.repositories import files, put_many
 
 OLD = b'{"a":1}'
 
 
 @pytest.fixture
-def call(call: Browser) -> Browser:
+def call(call: NodeClient) -> NodeClient:
     put_many(call.repository, ["/d/old", "/d/sub/x", "/secret"], OLD)
     return call
 
 
-def key(call: Browser, *rules: tuple[str, str]) -> str:
+def key(call: NodeClient, *rules: tuple[str, str]) -> str:
     """Create a key with (glob, flags) rules for a new user."""
     return call.here.make_key(user_id=uuid4(), rules=tuple(KeyRule(*rule) for rule in rules))[0]
 
 
-def move(call: Browser, token: str, path: str, to: str) -> int:
+def move(call: NodeClient, token: str, path: str, to: str) -> int:
     return call.status("PATCH", f"/files{path}", json={"to": to}, token=token)
 
 
-def mkdir(call: Browser, token: str | None, path: str) -> Response:
+def mkdir(call: NodeClient, token: str | None, path: str) -> Response:
     return call("POST", "/files/mkdir", json={"path": path}, token=token)
 
 
 @pytest.mark.parametrize("size", [1, 3_000_000])
-def test_create_only_key_cannot_overwrite(call: Browser, size: int) -> None:
+def test_create_only_key_cannot_overwrite(call: NodeClient, size: int) -> None:
     mine, data = key(call, ("/d/**", "c-------")), b"2" * size
     for path, status in (("new", 201), ("new", 404), ("old", 404)):
         assert call.status("PUT", f"/files/d/{path}", content=data, token=mine) == status
@@ -43,7 +43,7 @@ def test_create_only_key_cannot_overwrite(call: Browser, size: int) -> None:
     assert (call.read("/d/new"), call.read("/d/old")) == (data, OLD)
 
 
-def test_update_only_key_cannot_create(call: Browser) -> None:
+def test_update_only_key_cannot_create(call: NodeClient) -> None:
     mine = key(call, ("/d/**", "--u-----"))
     assert call.status("PUT", "/files/d/old", content=b"2", token=mine) == 201
     assert call.status("PUT", "/files/d/new", content=b"2", token=mine) == 404
@@ -52,7 +52,7 @@ def test_update_only_key_cannot_create(call: Browser) -> None:
     assert (call.read("/d/old"), call.read("/d/new")) == (b"2", None)
 
 
-def test_moving_a_file_does_not_grant_read_access(call: Browser) -> None:
+def test_moving_a_file_does_not_grant_read_access(call: NodeClient) -> None:
     mine = key(call, ("/d/**", "--ud----"), ("/mine/**", "crudl---"))
     for source in ("/d/old", "/d/sub/x"):
         assert (move(call, mine, source, "/mine/got"), call.read("/mine/got")) == (404, None)
@@ -60,7 +60,7 @@ def test_moving_a_file_does_not_grant_read_access(call: Browser) -> None:
     assert move(call, dark, "/d/old", "/drop/old") == 200
 
 
-def test_move_needs_permission_on_source_and_destination(call: Browser) -> None:
+def test_move_needs_permission_on_source_and_destination(call: NodeClient) -> None:
     for source, target, status in (
         ("cr-dl---", "crudl---", 404),
         ("-ru-l---", "-rudl---", 404),
@@ -70,7 +70,7 @@ def test_move_needs_permission_on_source_and_destination(call: Browser) -> None:
         assert move(call, mine, "/d/old", "/to/old") == status, (source, target)
 
 
-def test_error_does_not_name_a_hidden_file_that_blocks_a_write(call: Browser) -> None:
+def test_error_does_not_name_a_hidden_file_that_blocks_a_write(call: NodeClient) -> None:
     mine = key(call, ("/secret/**", "crudl---"))
     reply = call("PUT", "/files/secret/x", content=b"1", token=mine)
     assert (reply.status_code, reply.json()["error"]) == (404, "not found: /secret/x")
@@ -78,7 +78,7 @@ def test_error_does_not_name_a_hidden_file_that_blocks_a_write(call: Browser) ->
 
 
 def test_a_key_may_make_and_enter_the_folders_above_what_it_writes_and_no_others(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     mine = key(call, ("/far/away/**", "crudl---"), ("/d/sub/**", "crudl---"))
     assert call.status("PUT", "/files/far/away/x", content=b"1", token=mine) == 201
@@ -90,14 +90,14 @@ def test_a_key_may_make_and_enter_the_folders_above_what_it_writes_and_no_others
     assert [mkdir(call, mine, path).status_code for path in ("/e", "/far/other")] == [404, 404]
 
 
-def test_folder_move_leaves_hidden_files_behind(call: Browser) -> None:
+def test_folder_move_leaves_hidden_files_behind(call: NodeClient) -> None:
     mine = key(call, ("/d/sub/x", "--------"), ("/{d,e}{,/**}", "crudl---"))
     assert move(call, mine, "/d", "/e") == 200
     assert list(files(call.repository)) == ["/d/sub/x", "/e/old", "/secret"]
     assert (call.read("/e/old"), call.read("/d", token=mine)) == (OLD, None)
 
 
-def test_copy_includes_only_readable_files(call: Browser) -> None:
+def test_copy_includes_only_readable_files(call: NodeClient) -> None:
     mine = key(call, ("/d/sub/x", "--------"), ("/d{,/**}", "-r--l---"), ("/to/**", "crudl---"))
     body = {"paths": ["/d", "/secret"], "destination": "/to"}
     reply = call("POST", "/files/copy", json=body, token=mine).json()
@@ -108,7 +108,7 @@ def test_copy_includes_only_readable_files(call: Browser) -> None:
 # Paths in bodies
 
 
-def test_zip_archive_includes_only_readable_files(call: Browser) -> None:
+def test_zip_archive_includes_only_readable_files(call: NodeClient) -> None:
     put_many(call.repository, ["/desk/a", "/other/a"])
     hidden, shown = ("/d/sub{,/**}", "--------"), ("/d/**", "-r--l---")
     mine = call.here.key(hidden, shown, ("/desk/**", "cru-----"), ("/drop/**", "c-------"))
@@ -117,7 +117,7 @@ def test_zip_archive_includes_only_readable_files(call: Browser) -> None:
     assert sorted(archive.namelist()) == ["d/", "d/old", "desk/", "desk/a"]
 
 
-def test_merge_patch_of_an_existing_file_needs_read_and_update_permission(call: Browser) -> None:
+def test_merge_patch_of_an_existing_file_needs_read_and_update_permission(call: NodeClient) -> None:
     def merge(path: str) -> Response:
         fields = {"content-type": "application/merge-patch+json"}
         return call("PATCH", f"/files{path}", content=b'{"b":2}', headers=fields, token=mine)

@@ -5,10 +5,10 @@ from unittest.mock import patch
 from aeorsync.api.files import change_groups
 from aeorsync.api.state import caller_limits
 from tests.api.asking import put_files, advance_clock
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 
 
-def test_restore_preview_is_subject_to_the_concurrency_limit(call: Browser) -> None:
+def test_restore_preview_is_subject_to_the_concurrency_limit(call: NodeClient) -> None:
     put_files(call, "/d/a")
     body = {"at": call.here.node.wall.now_ms() + 1000, "dry_run": True}
     advance_clock(call, 5)
@@ -17,7 +17,7 @@ def test_restore_preview_is_subject_to_the_concurrency_limit(call: Browser) -> N
     assert call.status("POST", "/versions/restore/d", json=body) == 200
 
 
-def test_only_the_copy_of_a_large_folder_waits_for_a_concurrency_slot(call: Browser) -> None:
+def test_only_the_copy_of_a_large_folder_waits_for_a_concurrency_slot(call: NodeClient) -> None:
     put_files(call, "/small/a", "/large/a", "/large/b", "/large/c")
     walks = call.here.node.limits.walks
     with (

@@ -8,36 +8,36 @@ import pytest
 
 from tests.api.blob_calls import commit, commit_framed, file_entry
 from tests.api.conflicted import create_conflict, resolve_conflict, get_conflict
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import entry_at, memory_repository, pull, put
 
 
-def discarded_versions(call: Browser) -> dict[bytes, str]:
+def discarded_versions(call: NodeClient) -> dict[bytes, str]:
     """Map the contents of each discarded version in the history to its version id."""
     rows = call.json("GET", "/versions/history/a")["kept"]
     ids = [row["version"] for row in rows if row["end"] != "in conflict"]
     return {call.read(f"/a?version={one}"): one for one in ids}
 
 
-def restore(call: Browser, version: str, token: str | None = None) -> httpx.Response:
+def restore(call: NodeClient, version: str, token: str | None = None) -> httpx.Response:
     return call("POST", "/versions/restore/a", json={"version": version}, token=token)
 
 
-def side(call: Browser, at: int, field: str) -> str:
+def side(call: NodeClient, at: int, field: str) -> str:
     return get_conflict(call)["versions"][at][field]
 
 
-def base_of_both(call: Browser) -> dict[str, str]:
+def base_of_both(call: NodeClient) -> dict[str, str]:
     return {"X-AeorSync-Base": call("HEAD", "/files/a").headers["etag"]}
 
 
-def edit_the_winner(call: Browser, text: bytes) -> httpx.Response:
+def edit_the_winner(call: NodeClient, text: bytes) -> httpx.Response:
     edit = file_entry("/a", text, base=side(call, 0, "etag"), content_type="text/plain")
     return commit_framed(call, [edit], [text])
 
 
-WAYS: dict[str, tuple[Callable[[Browser], httpx.Response], list[int] | None]] = {
+WAYS: dict[str, tuple[Callable[[NodeClient], httpx.Response], list[int] | None]] = {
     "pick": (lambda call: resolve_conflict(call, pick="winner"), [5]),
     "give up": (lambda call: resolve_conflict(call, give_up=side(call, 1, "id")), [5]),
     "settle many": (lambda call: resolve_conflict(call, "", pick="winner", prefix="/"), [5]),
@@ -56,7 +56,7 @@ WAYS: dict[str, tuple[Callable[[Browser], httpx.Response], list[int] | None]] = 
 
 
 @pytest.mark.parametrize("way", WAYS)
-def test_discarded_version_is_in_the_history_and_can_be_restored(call: Browser, way: str) -> None:
+def test_discarded_version_is_in_the_history_and_can_be_restored(call: NodeClient, way: str) -> None:
     create_conflict(call)
     act, sizes = WAYS[way]
     told = act(call).raise_for_status().json()
@@ -69,7 +69,7 @@ def test_discarded_version_is_in_the_history_and_can_be_restored(call: Browser, 
     assert way == "delete" or before in replaced
 
 
-def test_response_includes_the_restore_command(call: Browser) -> None:
+def test_response_includes_the_restore_command(call: NodeClient) -> None:
     create_conflict(call, "/with a blank")
     loser = get_conflict(call, "/with a blank")["versions"][1]["id"]
     [told] = resolve_conflict(call, "/with a blank").json()["kept"]
@@ -77,7 +77,7 @@ def test_response_includes_the_restore_command(call: Browser) -> None:
     assert (told["version"], told["restore"]) == (loser, command)
 
 
-def test_editing_one_side_of_a_conflict_discards_nothing(call: Browser) -> None:
+def test_editing_one_side_of_a_conflict_discards_nothing(call: NodeClient) -> None:
     keep_no_versions(call.repository)
     create_conflict(call)
     for text in (b"once", b"twice"):
@@ -85,7 +85,7 @@ def test_editing_one_side_of_a_conflict_discards_nothing(call: Browser) -> None:
     assert (len(get_conflict(call)["versions"]), discarded_versions(call)) == (2, {})
 
 
-def test_restore_is_idempotent_and_works_with_snapshots_disabled(call: Browser) -> None:
+def test_restore_is_idempotent_and_works_with_snapshots_disabled(call: NodeClient) -> None:
     create_conflict(call)
     [told] = resolve_conflict(call).json()["kept"]
     call.json("PUT", "/system/lifecycle", json={"snapshot_writes_enabled": False})
@@ -93,7 +93,7 @@ def test_restore_is_idempotent_and_works_with_snapshots_disabled(call: Browser) 
     assert (call.read("/a"), sorted(discarded_versions(call))) == (b"loser", [b"loser", b"winner"])
 
 
-def test_restoring_a_discarded_version_needs_write_permission(call: Browser) -> None:
+def test_restoring_a_discarded_version_needs_write_permission(call: NodeClient) -> None:
     create_conflict(call)
     [told] = resolve_conflict(call).json()["kept"]
     for rule, status, text in (
@@ -106,7 +106,7 @@ def test_restoring_a_discarded_version_needs_write_permission(call: Browser) -> 
 
 
 def test_receiver_keeps_versions_discarded_by_an_older_node(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     create_conflict(call)
     with closing(memory_repository(2)) as older:
@@ -118,7 +118,7 @@ def test_receiver_keeps_versions_discarded_by_an_older_node(
     assert sorted(discarded_versions(call)) == [b"loser", b"winner"]
 
 
-def test_write_in_a_fork_reports_no_kept_versions(call: Browser) -> None:
+def test_write_in_a_fork_reports_no_kept_versions(call: NodeClient) -> None:
     call("POST", "/versions/forks", json={"name": "f"})
     for text in (b"one", b"two"):
         call("PUT", "/files/a?fork=f", content=text, headers={"X-AeorSync-Base": '""'})

@@ -9,7 +9,7 @@ import pytest
 from aeorsync.core.private import layout
 from aeorsync.search.formats import extractor_for
 from tests.api.asking import advance_clock
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.dav.conftest import LOCK_BODY, Dav, dav
 from tests.api.files.test_search import Searcher, _in_this_process, node
 from tests.api.public_links.conftest import CreateLink, request_as_visitor, share
@@ -19,12 +19,12 @@ __all__ = ["_in_this_process", "dav", "node", "share"]
 ROOT, STORE = "/home/diary", "/home/diary.private"
 
 
-def put(call: Browser, path: str, data: bytes, kind: str = layout.SEALED_TYPE) -> Any:
+def put(call: NodeClient, path: str, data: bytes, kind: str = layout.SEALED_TYPE) -> Any:
     reply = call("PUT", f"/files{path}", content=data, headers={"content-type": kind})
     return reply.raise_for_status()
 
 
-def create_private_folder(call: Browser) -> None:
+def create_private_folder(call: NodeClient) -> None:
     """Lay out a private folder; a node cannot tell ciphertext from other bytes."""
     put(call, ROOT, layout.MARKER_CONTENT, layout.MARKER_TYPE)
     put(call, f"{STORE}/{layout.KDF_FILE}", b'{"format": 1, "salt": "pepper"}', "application/json")
@@ -33,7 +33,7 @@ def create_private_folder(call: Browser) -> None:
     put(call, "/home/plain.txt", b"pepper of monday", "text/plain")
 
 
-def change(call: Browser) -> None:
+def change(call: NodeClient) -> None:
     """Change each kind of entry in the private folder, and the plain file beside it."""
     advance_clock(call, 3600)
     put(call, ROOT, layout.MARKER_CONTENT + b"\n", layout.MARKER_TYPE)
@@ -44,17 +44,17 @@ def change(call: Browser) -> None:
     advance_clock(call, 3600)
 
 
-def state(call: Browser) -> dict[str, str]:
+def state(call: NodeClient) -> dict[str, str]:
     """Return the hashes of the marker file and the files of the store."""
     items = call("GET", "/files/?depth=-1").json()["items"]
     return {one["path"]: one["content_hash"] for one in items if one["path"].startswith(ROOT)}
 
 
-def post(call: Browser, url: str, **body: Any) -> Any:
+def post(call: NodeClient, url: str, **body: Any) -> Any:
     return call.json("POST", url, json=body)
 
 
-def record_restore_points(call: Browser) -> dict[str, tuple[str, dict[str, Any]]]:
+def record_restore_points(call: NodeClient) -> dict[str, tuple[str, dict[str, Any]]]:
     """Record the current state and return the requests that restore it."""
     root = post(call, "/versions/snapshots", name="monday")["root_hash"]
     at = call.here.node.wall.now_ms() + 1000
@@ -72,7 +72,7 @@ WAYS = pytest.mark.parametrize("way", ["snapshot", "root", "folder", "moment"])
 
 
 @WAYS
-def test_restore_skips_a_private_folder_and_reports_it(call: Browser, way: str) -> None:
+def test_restore_skips_a_private_folder_and_reports_it(call: NodeClient, way: str) -> None:
     create_private_folder(call)
     url, body = record_restore_points(call)[way]
     change(call)
@@ -97,7 +97,7 @@ def test_restore_skips_a_private_folder_and_reports_it(call: Browser, way: str) 
     ],
 )
 def test_restore_keeps_a_newer_private_folder_and_its_parent(
-    call: Browser, way: str, was: str
+    call: NodeClient, way: str, was: str
 ) -> None:
     put(call, was, b"plain", "text/plain")
     url, body = record_restore_points(call)[way]
@@ -113,7 +113,7 @@ def test_restore_keeps_a_newer_private_folder_and_its_parent(
 
 
 @WAYS
-def test_fully_deleted_private_folder_is_restored_completely(call: Browser, way: str) -> None:
+def test_fully_deleted_private_folder_is_restored_completely(call: NodeClient, way: str) -> None:
     create_private_folder(call)
     url, body = record_restore_points(call)[way]
     before = state(call)
@@ -125,7 +125,7 @@ def test_fully_deleted_private_folder_is_restored_completely(call: Browser, way:
 
 
 def test_parts_of_a_private_folder_cannot_be_restored_separately(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     create_private_folder(call)
     at = record_restore_points(call)["moment"][1]["at"]
@@ -145,7 +145,7 @@ def test_parts_of_a_private_folder_cannot_be_restored_separately(
     assert state(call) == before
 
 
-def test_dry_run_reports_skipped_private_folders_and_changes_in_a_store(call: Browser) -> None:
+def test_dry_run_reports_skipped_private_folders_and_changes_in_a_store(call: NodeClient) -> None:
     create_private_folder(call)
     url, body = record_restore_points(call)["moment"]
     change(call)
@@ -155,7 +155,7 @@ def test_dry_run_reports_skipped_private_folders_and_changes_in_a_store(call: Br
     assert (above["private"], inside["private"], inside["changed"]) == ([ROOT], [ROOT], 4)
 
 
-def test_deleted_marker_file_and_store_can_be_restored_in_any_order(call: Browser) -> None:
+def test_deleted_marker_file_and_store_can_be_restored_in_any_order(call: NodeClient) -> None:
     create_private_folder(call)
     before = state(call)
     for first, second in (ROOT, STORE), (STORE, ROOT):
@@ -166,7 +166,7 @@ def test_deleted_marker_file_and_store_can_be_restored_in_any_order(call: Browse
         assert state(call) == before
 
 
-def test_deleted_store_is_not_restored_into_a_new_private_folder(call: Browser) -> None:
+def test_deleted_store_is_not_restored_into_a_new_private_folder(call: NodeClient) -> None:
     create_private_folder(call)
     call("DELETE", "/files/home?recursive=true").raise_for_status()
     advance_clock(call, 3600)
@@ -176,7 +176,7 @@ def test_deleted_store_is_not_restored_into_a_new_private_folder(call: Browser) 
     assert list(state(call)) == [f"{STORE}/{layout.KDF_FILE}"]
 
 
-def test_promoting_a_fork_does_not_change_a_private_folder(call: Browser) -> None:
+def test_promoting_a_fork_does_not_change_a_private_folder(call: NodeClient) -> None:
     create_private_folder(call)
     before = state(call)
     post(call, "/versions/forks", name="trial")
@@ -194,7 +194,7 @@ def test_promoting_a_fork_does_not_change_a_private_folder(call: Browser) -> Non
 
 
 def test_webdav_can_read_a_private_folder_and_move_its_parent_but_not_write(
-    call: Browser, dav: Dav
+    call: NodeClient, dav: Dav
 ) -> None:
     create_private_folder(call)
     call.json("PUT", "/links/door", json={"target": STORE})
@@ -226,7 +226,7 @@ def test_a_name_alone_makes_no_folder_private(dav: Dav) -> None:
     assert dav("PUT", "/notes", "plain").status_code == 201
 
 
-def test_upload_link_cannot_write_into_a_private_folder(call: Browser, share: CreateLink) -> None:
+def test_upload_link_cannot_write_into_a_private_folder(call: NodeClient, share: CreateLink) -> None:
     post(call, "/files/mkdir", path=STORE)
     url = share(STORE, hand_in=True)["url"]  # no link can be created once the folder is private
     create_private_folder(call)
@@ -244,7 +244,7 @@ def test_upload_link_cannot_write_into_a_private_folder(call: Browser, share: Cr
     assert {path: one for path, one in state(call).items() if path not in new} == before
 
 
-def test_zip_contains_the_marker_file_or_the_ciphertext(call: Browser) -> None:
+def test_zip_contains_the_marker_file_or_the_ciphertext(call: NodeClient) -> None:
     create_private_folder(call)
     held = {}
     for path in ROOT, STORE:

@@ -5,20 +5,20 @@ from httpx import Response
 from aeorsync.core.private import layout
 from tests.api.asking import listed_paths
 from tests.api.blob_calls import commit, commit_files, file_entry, upload
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.test_limited_writers import key
 from tests.api.test_private_folders import ROOT, STORE, create_private_folder, put
 from tests.api.test_private_protection import DENY, SEALED, WRITE, subtree_key_rules
 
 
-def test_a_moved_marker_file_takes_the_store_along(call: Browser) -> None:
+def test_a_moved_marker_file_takes_the_store_along(call: NodeClient) -> None:
     create_private_folder(call)
     call.json("PATCH", f"/files{ROOT}", json={"to": "/work/journal"})
     assert call.read("/work/journal.private/BBB/CCC") == b"sealed too"
     assert listed_paths(call, "/home") == ["/home/plain.txt"]
 
 
-def test_a_marker_file_stays_if_its_store_cannot_follow(call: Browser) -> None:
+def test_a_marker_file_stays_if_its_store_cannot_follow(call: NodeClient) -> None:
     create_private_folder(call)
     put(call, "/taken.private/a", b"ordinary")
     token = key(call, *subtree_key_rules(f"{STORE}/BBB", DENY), ("**", WRITE))
@@ -27,7 +27,7 @@ def test_a_marker_file_stays_if_its_store_cannot_follow(call: Browser) -> None:
     assert (call.read(ROOT), call.read(SEALED)) == (layout.MARKER_CONTENT, b"sealed too")
 
 
-def rename_parent(call: Browser, *markers: str, token: str | None = None) -> Response:
+def rename_parent(call: NodeClient, *markers: str, token: str | None = None) -> Response:
     """Commit what a synced folder sends after ``mv home work``."""
     upload(call, layout.MARKER_CONTENT, token=token)
     moved = [file_entry(path.replace("/home", "/work"), layout.MARKER_CONTENT) for path in markers]
@@ -37,7 +37,7 @@ def rename_parent(call: Browser, *markers: str, token: str | None = None) -> Res
 
 
 def test_each_store_follows_its_marker_file_when_a_client_renames_the_parent(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     create_private_folder(call)
     put(call, "/home/a/diary", layout.MARKER_CONTENT, layout.MARKER_TYPE)
@@ -50,7 +50,7 @@ def test_each_store_follows_its_marker_file_when_a_client_renames_the_parent(
 
 
 def test_private_folders_of_one_name_keep_their_stores_when_both_parents_are_renamed(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     upload(call, layout.MARKER_CONTENT)
     moves = [("/a/diary", "/z/diary", 1), ("/b/diary", "/y/diary", 2)]
@@ -65,7 +65,7 @@ def test_private_folders_of_one_name_keep_their_stores_when_both_parents_are_ren
         assert call.read(f"{new}.private/{layout.KDF_FILE}") == old.encode()
 
 
-def test_a_commit_may_delete_the_directories_that_the_store_leaves(call: Browser) -> None:
+def test_a_commit_may_delete_the_directories_that_the_store_leaves(call: NodeClient) -> None:
     create_private_folder(call)
     upload(call, layout.MARKER_CONTENT)
     deletes = [{"path": path} for path in (STORE, ROOT, "/home/plain.txt", "/home")]
@@ -76,7 +76,7 @@ def test_a_commit_may_delete_the_directories_that_the_store_leaves(call: Browser
     assert listed_paths(call) == ["/work"]
 
 
-def test_a_commit_that_would_split_a_private_folder_changes_nothing(call: Browser) -> None:
+def test_a_commit_that_would_split_a_private_folder_changes_nothing(call: NodeClient) -> None:
     create_private_folder(call)
     token = key(call, *subtree_key_rules(f"{STORE}/BBB", DENY), ("**", WRITE))
     assert rename_parent(call, ROOT, token=token).status_code == 409

@@ -8,7 +8,7 @@ import pytest
 from aeorsync.core.paths import parse
 from aeorsync.core.private import layout
 from tests.api.asking import put_symlink
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.public_links.conftest import JSON, CreateLink, request_as_visitor, share
 from tests.api.test_limited_writers import key
 from tests.api.test_private_folders import ROOT, STORE, create_private_folder, put
@@ -28,7 +28,7 @@ def subtree_key_rules(path: str, flags: str) -> list[tuple[str, str]]:
 
 
 @pytest.mark.parametrize("denied", [subtree_key_rules(ROOT, DENY), subtree_key_rules("**/diary", DENY), [(ROOT, DENY)]])
-def test_a_denial_hides_the_store(call: Browser, denied: list[tuple[str, str]]) -> None:
+def test_a_denial_hides_the_store(call: NodeClient, denied: list[tuple[str, str]]) -> None:
     create_private_folder(call)
     token = key(call, *denied, ("**", WRITE))
     names = [one["name"] for one in call.json("GET", "/files/home/", token=token)["items"]]
@@ -41,7 +41,7 @@ def test_a_denial_hides_the_store(call: Browser, denied: list[tuple[str, str]]) 
     assert call.read(SEALED) == b"sealed too"
 
 
-def test_a_read_only_rule_protects_the_store(call: Browser) -> None:
+def test_a_read_only_rule_protects_the_store(call: NodeClient) -> None:
     create_private_folder(call)
     token = key(call, *subtree_key_rules(ROOT, READ), ("**", WRITE))
     assert call.read(SEALED, token=token) == b"sealed too"
@@ -50,7 +50,7 @@ def test_a_read_only_rule_protects_the_store(call: Browser) -> None:
 
 @pytest.mark.parametrize("granted", [subtree_key_rules(ROOT, WRITE), [(f"{ROOT}/**", WRITE)]])
 def test_a_grant_opens_a_folder_made_private_later(
-    call: Browser, granted: list[tuple[str, str]]
+    call: NodeClient, granted: list[tuple[str, str]]
 ) -> None:
     token = key(call, *granted)
     assert call.read(SEALED, token=token) is None
@@ -62,7 +62,7 @@ def test_a_grant_opens_a_folder_made_private_later(
     assert call.read("/home/plain.txt", token=token) is None
 
 
-def test_a_grant_does_not_open_an_ordinary_directory_with_the_suffix(call: Browser) -> None:
+def test_a_grant_does_not_open_an_ordinary_directory_with_the_suffix(call: NodeClient) -> None:
     put(call, "/notes/a", b"a")
     put(call, "/notes.private/a", b"secret")
     token = key(call, *subtree_key_rules("/notes", WRITE))
@@ -70,7 +70,7 @@ def test_a_grant_does_not_open_an_ordinary_directory_with_the_suffix(call: Brows
     assert call.status("PUT", f"/files/notes.private/{layout.KDF_FILE}", token=token) == 404
 
 
-def test_rules_that_name_the_store_keep_their_meaning(call: Browser) -> None:
+def test_rules_that_name_the_store_keep_their_meaning(call: NodeClient) -> None:
     create_private_folder(call)
     invited = key(call, (ROOT, READ), *subtree_key_rules(STORE, WRITE))
     assert call.status("PUT", f"/files{STORE}/new", content=b"x", token=invited) == 201
@@ -85,7 +85,7 @@ def test_rules_that_name_the_store_keep_their_meaning(call: Browser) -> None:
 # Policies
 
 
-def test_a_policy_applies_to_the_store_from_the_moment_it_exists(call: Browser) -> None:
+def test_a_policy_applies_to_the_store_from_the_moment_it_exists(call: NodeClient) -> None:
     policies, said = call.repository.policies, {"consistency": "strong", "keep_versions": 99}
     for folder in (ROOT, "/notes"):
         policies.update(parse(folder), {**said, "conflicts": "newest"}).result(30)
@@ -104,7 +104,7 @@ def test_a_policy_applies_to_the_store_from_the_moment_it_exists(call: Browser) 
 
 
 def test_public_link_to_the_parent_shows_nothing_of_a_private_folder(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     create_private_folder(call)
     put(call, "/home/notes.private/a", b"ordinary")
@@ -127,6 +127,6 @@ def test_public_link_to_the_parent_shows_nothing_of_a_private_folder(
 
 
 @pytest.mark.parametrize("path", [ROOT, STORE, SEALED])
-def test_no_link_is_made_to_a_part_of_a_private_folder(call: Browser, path: str) -> None:
+def test_no_link_is_made_to_a_part_of_a_private_folder(call: NodeClient, path: str) -> None:
     create_private_folder(call)
     assert call.status("POST", "/auth/keys", json={"public_link": {"path": path}}) == 400

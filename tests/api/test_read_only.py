@@ -4,14 +4,14 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support.repositories import files, memory_repository, pull, put
 
 WHY = "this node rejects changes from clients"
 
 
 @pytest.fixture
-def call(call: Browser) -> Browser:
+def call(call: NodeClient) -> NodeClient:
     """A read-only node with files and a conflict."""
     for path, data in (("/a", b"a"), ("/d/b", b"b"), ("/c", b"1"), ("/c", b"2")):
         put(call.repository, path, data, base=())
@@ -19,7 +19,7 @@ def call(call: Browser) -> Browser:
     return call
 
 
-def test_every_change_of_a_file_is_refused_with_the_reason(call: Browser) -> None:
+def test_every_change_of_a_file_is_refused_with_the_reason(call: NodeClient) -> None:
     before = files(call.repository)
     for method, url, body in (
         ("PUT", "/files/new", "1"),
@@ -40,7 +40,7 @@ def test_every_change_of_a_file_is_refused_with_the_reason(call: Browser) -> Non
         assert (reply.json()["error"], files(call.repository)) == (WHY, before), url
 
 
-def test_keys_snapshots_and_replication_work_but_a_restore_is_refused(call: Browser) -> None:
+def test_keys_snapshots_and_replication_work_but_a_restore_is_refused(call: NodeClient) -> None:
     assert call.status("POST", "/auth/keys", json={"label": "new"}) == 201
     assert call.status("POST", "/versions/snapshots", json={"name": "s"}) == 201
     other = memory_repository(8)

@@ -14,12 +14,12 @@ from blake3 import blake3
 from aeorsync.server import http1
 from aeorsync.server.http1 import BoundedProtocol
 from aeorsync.wire.limits import MIB
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.streams import NO_TRUST, ServedNode, serve_node
 
 
 @pytest.fixture
-def there(call: Browser) -> Iterator[ServedNode]:
+def there(call: NodeClient) -> Iterator[ServedNode]:
     """A node that speaks HTTP as the real one does."""
     context = serve_node(call.here, http=BoundedProtocol, ws="none")
     yield call.run(context.__aenter__())

@@ -19,7 +19,7 @@ from aeorsync.errors import TooLargeError
 from aeorsync.storage.repository import Repository
 from aeorsync.wire import framing, limits
 from aeorsync.wire.sync import FRAMES_TYPE
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 
 READS = {"**": "-r--l---"}
 FILES = [{"path": f"/d/{at}", "chunks": []} for at in range(2 * MIN_INLINE_ROWS)]
@@ -30,7 +30,7 @@ def wildcard_rules(letter: str) -> list[dict[str, str]]:
 
 
 def key_with(
-    call: Browser, rules: list[dict[str, str]], maker: str | None = None
+    call: NodeClient, rules: list[dict[str, str]], maker: str | None = None
 ) -> httpx.Response:
     return call("POST", "/auth/keys", json={"rules": rules}, token=maker)
 
@@ -54,7 +54,7 @@ def fail_if_called(*_: object) -> None:
 
 
 def test_listing_with_slow_rules_is_subject_to_the_concurrency_limit(
-    call: Browser, turns: list[bytes]
+    call: NodeClient, turns: list[bytes]
 ) -> None:
     call.json("POST", "/blobs/commit", json={"files": FILES})
     plain, slow = (key_with(call, rules).json()["key"] for rules in ([READS], wildcard_rules("b")))
@@ -65,7 +65,7 @@ def test_listing_with_slow_rules_is_subject_to_the_concurrency_limit(
 
 
 def test_derived_keys_share_the_concurrency_limit_of_their_parent(
-    call: Browser, turns: list[bytes]
+    call: NodeClient, turns: list[bytes]
 ) -> None:
     keys = [key_with(call, [READS]).json()["key"] for _ in range(2)]
     keys += [key_with(call, [], keys[-1]).json()["key"]]
@@ -75,7 +75,7 @@ def test_derived_keys_share_the_concurrency_limit_of_their_parent(
     assert turns[0] != turns[1] == turns[2] == turns[3]
 
 
-def test_slow_rules_cannot_be_accumulated_through_derived_keys(call: Browser) -> None:
+def test_slow_rules_cannot_be_accumulated_through_derived_keys(call: NodeClient) -> None:
     first = key_with(call, wildcard_rules("b")).json()["key"]
     refused = key_with(call, wildcard_rules("c"), first)
     assert refused.status_code == 400
@@ -84,7 +84,7 @@ def test_slow_rules_cannot_be_accumulated_through_derived_keys(call: Browser) ->
 
 
 def test_slow_rules_are_not_matched_on_the_writer_thread(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     key = key_with(call, [*wildcard_rules("b")[:20], {"**": "crudl---"}]).json()["key"]
     threads, matches = set[str](), Glob.matches
@@ -100,7 +100,7 @@ def test_slow_rules_are_not_matched_on_the_writer_thread(
     assert threads == {"aeorsync"}
 
 
-def test_body_with_an_excessive_content_length_is_not_read(common: Browser) -> None:
+def test_body_with_an_excessive_content_length_is_not_read(common: NodeClient) -> None:
     read = []
 
     async def body() -> AsyncIterator[bytes]:
@@ -113,7 +113,7 @@ def test_body_with_an_excessive_content_length_is_not_read(common: Browser) -> N
 
 
 def test_commit_that_can_never_fit_into_memory_gets_413_not_429(
-    common: Browser,
+    common: NodeClient,
 ) -> None:
     assert caller_limits.MAX_PARSED_BYTES < caller_limits.MEMORY_BUDGET_BYTES // 2, (
         "one caller may hold that much"
@@ -123,7 +123,7 @@ def test_commit_that_can_never_fit_into_memory_gets_413_not_429(
 
 
 def test_commit_size_is_checked_before_its_changes_are_decoded(
-    common: Browser, monkeypatch: pytest.MonkeyPatch
+    common: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(commits, "_file_plan", fail_if_called)
     monkeypatch.setattr(commits, "_decode", fail_if_called)
@@ -137,7 +137,7 @@ def test_commit_size_is_checked_before_its_changes_are_decoded(
 
 @pytest.mark.parametrize("span", [{"mode": "lines", "start": 1}, {"mode": "json_pointer"}])
 def test_a_fetch_that_would_search_too_much_is_refused_before_a_byte_is_read(
-    common: Browser, monkeypatch: pytest.MonkeyPatch, span: dict[str, object]
+    common: NodeClient, monkeypatch: pytest.MonkeyPatch, span: dict[str, object]
 ) -> None:
     common("PUT", "/files/a", content=b"[\n]" + b" " * limits.MIB)
     common("GET", "/files/a")
@@ -148,7 +148,7 @@ def test_a_fetch_that_would_search_too_much_is_refused_before_a_byte_is_read(
 
 
 def test_only_large_fetches_and_patches_use_a_concurrency_slot(
-    call: Browser, turns: list[bytes]
+    call: NodeClient, turns: list[bytes]
 ) -> None:
     patch = {"Content-Type": "application/merge-patch+json"}
     for count, taken in ((1, 0), (30_000, 2)):
@@ -173,7 +173,7 @@ def test_fetch_of_too_many_paths_is_rejected_without_reading_the_rest() -> None:
 
 @pytest.mark.parametrize(("rule", "is_told"), [(READS, True), ({"/team/**": "crudl---"}, False)])
 def test_snapshot_and_fork_names_need_read_permission_on_the_root(
-    call: Browser, rule: dict[str, str], *, is_told: bool
+    call: NodeClient, rule: dict[str, str], *, is_told: bool
 ) -> None:
     key = key_with(call, [rule]).json()["key"]
     call("PUT", "/files/team/plan", content=b"old")

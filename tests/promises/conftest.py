@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.runtime.concurrency import threads
-from tests.api.conftest import Browser, browsing, loop
+from tests.api.conftest import NodeClient, browsing, loop
 from tests.support.repositories import memory_repository
 from tests.tools.crashes.stories import scratch
 from tests.tools.simulation.crew import InlineCrew
@@ -23,7 +23,7 @@ def one_thread() -> Iterator[None]:
 
 
 @pytest.fixture
-def call(one_thread: None, loop: asyncio.Runner, tmp_path: Path) -> Iterator[Browser]:  # noqa: ARG001
+def call(one_thread: None, loop: asyncio.Runner, tmp_path: Path) -> Iterator[NodeClient]:  # noqa: ARG001
     """A client with the root key for an in-memory node."""
     with browsing(loop, tmp_path, repository=memory_repository()) as browser:
         yield browser

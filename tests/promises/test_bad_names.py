@@ -19,7 +19,7 @@ from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.transfer.archive import ArchiveEncoder, Header
 from aeorsync.storage.transfer.importing import import_archive
 from aeorsync.wire.sync import KeyedEntry
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support.cycles import cycle
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, memory_repository
@@ -69,7 +69,7 @@ BODIES: Final[tuple[tuple[str, str, Callable[[str], Any], bool], ...]] = (
 
 
 @pytest.mark.parametrize("prefix", URLS)
-def test_names_in_urls_are_accepted_or_rejected_as_specified(call: Browser, prefix: str) -> None:
+def test_names_in_urls_are_accepted_or_rejected_as_specified(call: NodeClient, prefix: str) -> None:
     told = []
     for name in NAMES:
         if name.verdict is Verdict.TIDIED:
@@ -82,7 +82,7 @@ def test_names_in_urls_are_accepted_or_rejected_as_specified(call: Browser, pref
     assert wrong(told) == []
 
 
-def test_accepted_names_round_trip_byte_for_byte(call: Browser) -> None:
+def test_accepted_names_round_trip_byte_for_byte(call: NodeClient) -> None:
     for name in KEPT:
         call.raw("PUT", b"/files/" + name.escaped, name.raw)
     for name in KEPT:
@@ -99,7 +99,7 @@ def test_accepted_names_round_trip_byte_for_byte(call: Browser) -> None:
 
 @pytest.mark.parametrize("way", BODIES, ids=range(len(BODIES)))
 def test_names_in_request_bodies_are_accepted_or_rejected_as_specified(
-    call: Browser, way: tuple[str, str, Callable[[str], Any], bool]
+    call: NodeClient, way: tuple[str, str, Callable[[str], Any], bool]
 ) -> None:
     method, url, shape, takes_slash = way
     call.raw("PUT", f"/blobs/chunks/{HEX}".encode(), BODY)
@@ -116,7 +116,7 @@ def test_names_in_request_bodies_are_accepted_or_rejected_as_specified(
     assert wrong(told) == []
 
 
-def test_names_in_query_strings_are_accepted_or_rejected_as_specified(call: Browser) -> None:
+def test_names_in_query_strings_are_accepted_or_rejected_as_specified(call: NodeClient) -> None:
     told = []
     for name in NAMES:
         if not name.is_text or len(name.escaped) > 20_000:

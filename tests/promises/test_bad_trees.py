@@ -12,7 +12,7 @@ import pytest
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.wire import limits
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 
 BODY: Final = b"x"
 HEX: Final = chunk_id(BODY).hex()
@@ -43,7 +43,7 @@ def both(*parts: dict[str, Any]) -> dict[str, Any]:
     return joined
 
 
-def shape(call: Browser) -> dict[str, str]:
+def shape(call: NodeClient) -> dict[str, str]:
     """Return the entry type of every path in the tree."""
     found: dict[str, str] = {}
     waiting = [""]
@@ -62,7 +62,7 @@ def is_tree(found: dict[str, str]) -> bool:
 
 
 @pytest.fixture(autouse=True)
-def chunk(call: Browser) -> None:
+def chunk(call: NodeClient) -> None:
     call.raw("PUT", f"/blobs/chunks/{HEX}".encode(), BODY)
     for body in (file("/f"), link("/l"), folder("/d"), file("/full/x"), file("/gone")):
         assert call("POST", "/blobs/commit", json=body).status_code == 200
@@ -77,7 +77,7 @@ MAKERS: Final[dict[str, Callable[[str], dict[str, Any]]]] = {
 
 
 @pytest.mark.parametrize(("one", "other"), [*itertools.combinations_with_replacement(MAKERS, 2)])
-def test_one_name_twice_in_a_batch_is_refused(call: Browser, one: str, other: str) -> None:
+def test_one_name_twice_in_a_batch_is_refused(call: NodeClient, one: str, other: str) -> None:
     before = shape(call)
     for first, second in (("/n", "/n"), ("/n/", "/n"), ("/n/m", "/n/m")):
         batch = both(MAKERS[one](first), MAKERS[other](second))
@@ -92,7 +92,7 @@ def test_one_name_twice_in_a_batch_is_refused(call: Browser, one: str, other: st
 @pytest.mark.parametrize("upper", ["file", "link"])
 @pytest.mark.parametrize("lower", MAKERS)
 def test_entry_below_a_file_or_symlink_from_the_same_batch_is_rejected(
-    call: Browser, upper: str, lower: str
+    call: NodeClient, upper: str, lower: str
 ) -> None:
     before = shape(call)
     batch = both(MAKERS[upper]("/n"), MAKERS[lower]("/n/m/o"))
@@ -103,7 +103,7 @@ def test_entry_below_a_file_or_symlink_from_the_same_batch_is_rejected(
 @pytest.mark.parametrize("parent", ["/f", "/l", "/gone"])
 @pytest.mark.parametrize("kind", MAKERS)
 def test_entry_below_an_existing_file_or_symlink_is_rejected(
-    call: Browser, parent: str, kind: str
+    call: NodeClient, parent: str, kind: str
 ) -> None:
     status = call("POST", "/blobs/commit", json=MAKERS[kind](f"{parent}/m/n")).status_code
     assert status == (200 if parent == "/gone" else 409)
@@ -135,7 +135,7 @@ def swaps() -> Iterator[tuple[str, dict[str, Any], int]]:
     ("name", "batch", "expected"), [*swaps()], ids=lambda part: str(part)[:40]
 )
 def test_replacing_or_deleting_an_entry_keeps_the_tree_valid(
-    call: Browser, name: str, batch: dict[str, Any], expected: int
+    call: NodeClient, name: str, batch: dict[str, Any], expected: int
 ) -> None:
     before = shape(call)
     reply = call("POST", "/blobs/commit", json=batch)
@@ -166,7 +166,7 @@ TARGETS: Final = {
 
 
 def test_symlink_target_is_stored_verbatim_or_rejected_and_never_escapes_the_tree(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     for target, expected in TARGETS.items():
         by_commit = call("POST", "/blobs/commit", json=link("/n", target)).status_code
@@ -180,7 +180,7 @@ def test_symlink_target_is_stored_verbatim_or_rejected_and_never_escapes_the_tre
         call("DELETE", "/files/n")
 
 
-def test_symlink_loops_and_long_chains_are_followed_only_to_a_limit(call: Browser) -> None:
+def test_symlink_loops_and_long_chains_are_followed_only_to_a_limit(call: NodeClient) -> None:
     for at in range(60):
         assert (
             call("POST", "/blobs/commit", json=link(f"/chain{at}", f"/chain{at + 1}")).status_code
@@ -199,7 +199,7 @@ NUMBERS: Final = {
 }
 
 
-def test_boundary_values_of_mtime_and_size(call: Browser) -> None:
+def test_boundary_values_of_mtime_and_size(call: NodeClient) -> None:
     for field, some in NUMBERS.items():
         for number, expected in some.items():
             batch = file("/n", **{field: number})
@@ -212,7 +212,7 @@ NO_MODES: Final = ("7777", "4755", "0o755", "-1", "999", "1e3", "\u0667\u0665\u0
 NO_TIMES: Final = ("1e400", "inf", "nan", "-", "1.0000001", "9" * 17, "0x1", "1_0")
 
 
-def test_invalid_numbers_modes_and_times_are_rejected(call: Browser) -> None:
+def test_invalid_numbers_modes_and_times_are_rejected(call: NodeClient) -> None:
     for field, number in itertools.product(NUMBERS, NO_NUMBERS):
         if field == "mtime_ns" and number.isdigit():
             continue  # a time far in the future is clamped
@@ -227,7 +227,7 @@ def test_invalid_numbers_modes_and_times_are_rejected(call: Browser) -> None:
     assert call("GET", "/files/n").status_code == 404
 
 
-def test_a_folder_is_not_moved_into_itself_and_cycles_of_moves_end(call: Browser) -> None:
+def test_a_folder_is_not_moved_into_itself_and_cycles_of_moves_end(call: NodeClient) -> None:
     for path in ("/d/e", "/d/e/f", "/d"):
         assert call("PATCH", "/files/d", json={"to": path}).status_code in {400, 409}
     assert call("PATCH", "/files/", json={"to": "/x"}).status_code in {400, 404, 405, 409}
@@ -248,7 +248,7 @@ HASHES: Final = {
 }
 
 
-def test_file_with_invalid_or_unknown_chunk_hashes_is_rejected(call: Browser) -> None:
+def test_file_with_invalid_or_unknown_chunk_hashes_is_rejected(call: NodeClient) -> None:
     for name, chunks in HASHES.items():
         body = {"files": [{"path": "/n", "chunks": chunks}]}
         status = call("POST", "/blobs/commit", json=body).status_code
@@ -257,7 +257,7 @@ def test_file_with_invalid_or_unknown_chunk_hashes_is_rejected(call: Browser) ->
 
 
 def test_a_wrong_hash_of_the_whole_file_and_too_many_chunks_are_refused(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     body = file("/n", content_hash="00" * 32)
     assert call("POST", "/blobs/commit", json=body).status_code in {400, 409, 422}

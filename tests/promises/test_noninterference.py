@@ -25,7 +25,7 @@ from hypothesis import strategies as st
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import encode_entry
-from tests.api.conftest import Browser, browsing
+from tests.api.conftest import NodeClient, browsing
 from tests.support.repositories import memory_repository
 from tests.tools.length import TIMES
 
@@ -76,7 +76,7 @@ _VARYING = re.compile("x-request-id|etag|content-length|x-aeorsync-(version|mtim
 class Pair:
     """Both nodes, and the same key on each."""
 
-    def __init__(self, *nodes: Browser) -> None:
+    def __init__(self, *nodes: NodeClient) -> None:
         self.nodes = nodes
         user = uuid4()  # the history records the author
         self.keys = [node.here.make_key(user_id=user, rules=RULES)[0] for node in self.nodes]

@@ -22,13 +22,13 @@ from aeorsync.core.auth.code_exchange import KeyExchange, SharedSecret
 from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.runtime import blocking
-from tests.api.conftest import Browser, Start
+from tests.api.conftest import NodeClient, Start
 from tests.support.repositories import put, put_many
 
 NODE = b'{"name": "attic", "is_node": true}'
 
 
-def invite(call: Browser, token: str | None = None, **body: Any) -> dict[str, Any]:
+def invite(call: NodeClient, token: str | None = None, **body: Any) -> dict[str, Any]:
     reply = call("POST", "/invitations", json=body, token=token, headers={"Host": "nas:6830"})
     assert reply.status_code == 201, reply.text
     assert reply.headers["cache-control"] == "no-store"
@@ -43,7 +43,7 @@ def wrong_code(text: str) -> str:
 class Guest:
     """A machine with a code, in the middle of an exchange."""
 
-    def __init__(self, call: Browser, text: str) -> None:
+    def __init__(self, call: NodeClient, text: str) -> None:
         code = InvitationCode.parse(text)
         self.call, self.place = call, f"/invitations/{code.number}"
         ours = KeyExchange(code, is_host=False, random=os.urandom)
@@ -64,12 +64,12 @@ class Guest:
         return json.loads(self.secret.decrypt(base64.b64decode(sealed)))
 
 
-def invite_and_accept(call: Browser, token: str | None = None, **body: Any) -> dict[str, Any]:
+def invite_and_accept(call: NodeClient, token: str | None = None, **body: Any) -> dict[str, Any]:
     """Create and accept an invitation, and return what the invited machine receives."""
     return Guest(call, invite(call, token, **body)["code"]).accept_invitation()
 
 
-def test_a_code_becomes_a_key_for_its_folder_and_nothing_else(call: Browser) -> None:
+def test_a_code_becomes_a_key_for_its_folder_and_nothing_else(call: NodeClient) -> None:
     put_many(call.repository, ["/notes/a", "/other/b"])
     made = invite(call, path="/notes")
     assert made["command"] == f"aeorsync accept nas {made['code']} ~/notes"
@@ -91,7 +91,7 @@ def test_a_code_becomes_a_key_for_its_folder_and_nothing_else(call: Browser) -> 
 
 @pytest.mark.parametrize(("flags", "may_write"), [("-r--l---", False), ("crudl---", True)])
 def test_invited_machine_learns_the_effective_permissions_of_its_key(
-    call: Browser, flags: str, *, may_write: bool
+    call: NodeClient, flags: str, *, may_write: bool
 ) -> None:
     put(call.repository, "/notes/a", b"x")
     rules = (KeyRule("/notes", "-r--l---"), KeyRule("/notes/**", flags))
@@ -103,7 +103,7 @@ def test_invited_machine_learns_the_effective_permissions_of_its_key(
     assert (got["may_write"], owners[got["key_id"]]) == (may_write, user)
 
 
-def test_a_code_works_once_and_the_same_request_again_gets_the_same_key(call: Browser) -> None:
+def test_a_code_works_once_and_the_same_request_again_gets_the_same_key(call: NodeClient) -> None:
     text = invite(call, path="/notes")["code"]
     first, late = Guest(call, text), Guest(call, text)
     assert first.accept_invitation()["key"] == first.accept_invitation()["key"]
@@ -114,7 +114,7 @@ def test_a_code_works_once_and_the_same_request_again_gets_the_same_key(call: Br
     assert [one["label"] for one in call.json("GET", "/auth/keys")] == ["laptop"]
 
 
-def test_three_wrong_codes_cancel_an_invitation_and_retries_count_once(call: Browser) -> None:
+def test_three_wrong_codes_cancel_an_invitation_and_retries_count_once(call: NodeClient) -> None:
     text = invite(call, path="/notes")["code"]
     guests = (Guest(call, wrong_code(text)) for _ in range(MAX_WRONG_ATTEMPTS))
     left = [guest.redeem().json()["tries_left"] for guest in guests for _ in range(2)]
@@ -125,7 +125,7 @@ def test_three_wrong_codes_cancel_an_invitation_and_retries_count_once(call: Bro
 
 
 def test_code_expires_after_15_minutes_or_when_its_key_is_revoked(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     key, record = call.here.make_key()
     revoked, made = invite(call, key, path="/notes"), invite(call, path="/notes")
@@ -137,17 +137,17 @@ def test_code_expires_after_15_minutes_or_when_its_key_is_revoked(
     assert guest.redeem().status_code == 401
 
 
-def test_another_node_says_that_it_has_no_such_code(common: Browser) -> None:
+def test_another_node_says_that_it_has_no_such_code(common: NodeClient) -> None:
     reply = Guest(common, "9-river-lamp").hello
     assert (reply.status_code, "another node" in reply.json()["error"]) == (404, True)
 
 
-def test_machines_of_one_name_get_keys_of_different_names(call: Browser) -> None:
+def test_machines_of_one_name_get_keys_of_different_names(call: NodeClient) -> None:
     assert [invite_and_accept(call, path="/")["label"] for _ in range(3)] == ["laptop", "laptop 2", "laptop 3"]
     assert Guest(call, invite(call)["code"]).accept_invitation(b'{"name": "\\u001b[2J "}')["label"] == "[2J"
 
 
-def test_machine_label_reveals_no_key_hidden_from_the_inviter(call: Browser) -> None:
+def test_machine_label_reveals_no_key_hidden_from_the_inviter(call: NodeClient) -> None:
     invite_and_accept(call, path="/")
     ada = call.here.make_user(rules=(KeyRule("**", "crudl---"),))
     for key in (call.here.key(("**", "crudl---")), call.here.make_key(user_id=ada.user_id)[0]):
@@ -155,7 +155,7 @@ def test_machine_label_reveals_no_key_hidden_from_the_inviter(call: Browser) -> 
 
 
 def test_restricted_key_cannot_invite_beyond_its_rules_or_a_user_or_node(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     put_many(call.repository, ["/open/a", "/secret/a"])
     key = call.here.key(("/open/**", "-r--l---"))
@@ -168,7 +168,7 @@ def test_restricted_key_cannot_invite_beyond_its_rules_or_a_user_or_node(
         assert call.status("POST", "/invitations", json=body, token=wide) == 403
 
 
-def test_a_node_gets_a_root_token_that_leaves_no_key_behind(call: Browser) -> None:
+def test_a_node_gets_a_root_token_that_leaves_no_key_behind(call: NodeClient) -> None:
     key, record = call.here.make_key()
     made = invite(call, key, is_for_node=True)
     join = f"aeorsync start --join http://nas:6830 --join-token {made['code']}"
@@ -185,7 +185,7 @@ def test_a_node_gets_a_root_token_that_leaves_no_key_behind(call: Browser) -> No
 
 
 def test_folder_code_and_node_code_are_not_interchangeable(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     text = invite(call, path="/")["code"]
     assert Guest(call, text).redeem(NODE).status_code == 409
@@ -194,7 +194,7 @@ def test_folder_code_and_node_code_are_not_interchangeable(
     assert call.status("POST", "/console/session", json={"key": text}, token="") == 409
 
 
-def test_only_the_inviter_sees_who_accepted_an_invitation(call: Browser) -> None:
+def test_only_the_inviter_sees_who_accepted_an_invitation(call: NodeClient) -> None:
     key, other = (call.here.key(("**", "crudl---")) for _ in range(2))
     guest = Guest(call, invite(call, key, path="/")["code"])
     state = {"state": "open", "label": None, "key_id": None, "tries_left": MAX_WRONG_ATTEMPTS}
@@ -205,7 +205,7 @@ def test_only_the_inviter_sees_who_accepted_an_invitation(call: Browser) -> None
 
 
 @pytest.mark.parametrize("field", ["key", "link"])
-def test_a_code_signs_a_browser_in_once(call: Browser, field: str) -> None:
+def test_a_code_signs_a_browser_in_once(call: NodeClient, field: str) -> None:
     text = invite(call, path="/notes")["code"]
     for typed, status in ((wrong_code(text), 401), ("1-rivr-lamp", 400), (text, 200), (text, 401)):
         body = {field: typed, "name": "iPhone"}
@@ -216,7 +216,7 @@ def test_a_code_signs_a_browser_in_once(call: Browser, field: str) -> None:
             assert (reply.json()["label"], reply.json()["is_root"]) == ("iPhone", False)
 
 
-def test_invitation_command_contains_a_reachable_address(call: Browser) -> None:
+def test_invitation_command_contains_a_reachable_address(call: NodeClient) -> None:
     given = invite(call, path="/my notes", address="files.example:7000")
     assert given["url"] == "http://files.example:7000"
     assert given["command"].endswith(f"accept files.example:7000 {given['code']} ~/'my notes'")
@@ -224,12 +224,12 @@ def test_invitation_command_contains_a_reachable_address(call: Browser) -> None:
     assert home["command"].endswith(f"{home['code']} ~/Files")
 
 
-def test_exchanges_of_one_address_are_limited(few_tries: Browser) -> None:
+def test_exchanges_of_one_address_are_limited(few_tries: NodeClient) -> None:
     text = invite(few_tries, path="/notes")["code"]
     assert [Guest(few_tries, text).hello.status_code for _ in range(4)] == [200] * 3 + [429]
 
 
-def test_too_many_exchanges_for_one_code_evict_the_oldest(call: Browser) -> None:
+def test_too_many_exchanges_for_one_code_evict_the_oldest(call: NodeClient) -> None:
     text = invite(call, path="/notes")["code"]
     with patch("aeorsync.api.state.invitations._MAX_EXCHANGES", 2):
         oldest, second, _ = (Guest(call, text) for _ in range(3))
@@ -239,7 +239,7 @@ def test_too_many_exchanges_for_one_code_evict_the_oldest(call: Browser) -> None
     )
 
 
-def test_too_many_codes_of_one_key_evict_only_its_own_oldest(call: Browser) -> None:
+def test_too_many_codes_of_one_key_evict_only_its_own_oldest(call: NodeClient) -> None:
     key, others = call.here.make_key()[0], invite(call, path="/")["code"]
     codes = [invite(call, key, path="/")["code"] for _ in range(MAX_CODES_PER_KEY + 1)]
     assert [text.partition("-")[0] for text in (others, codes[0], codes[-1])] == ["1", "2", "2"]
@@ -252,7 +252,7 @@ def test_invitations_are_refused_if_authentication_is_off(start: Start) -> None:
 
 
 def test_invitation_stays_open_while_its_key_is_being_created(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     guest = Guest(call, invite(call)["code"])
     await_result, meanwhile = blocking.await_result, []

@@ -10,7 +10,7 @@ from aeorsync.core.auth.tokens import ROOT
 from aeorsync.storage.records import accounts
 from aeorsync.storage.records.accounts import Accounts, new_root_key
 from tests.api.asking import advance_clock, assert_no_commits
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support.repositories import put_many
 
 DAY_MS = 86_400_000
@@ -21,22 +21,22 @@ URLS = ("/auth/keys", "/auth/keys/admin")
 CHANGES = (("DELETE", {}), ("PATCH", {"label": "x"}))
 
 
-def create_key(call: Browser, token: str | None = None, **body: object) -> dict[str, Any]:
+def create_key(call: NodeClient, token: str | None = None, **body: object) -> dict[str, Any]:
     reply = call("POST", "/auth/keys", json=body, token=token)
     assert reply.status_code == 201, reply.text
     return reply.json()
 
 
-def create_user(call: Browser, **body: object) -> str:
+def create_user(call: NodeClient, **body: object) -> str:
     body = {"username": f"u{uuid4().hex[:8]}", **body}
     return call.json("POST", "/system/users", json=body)["user_id"]
 
 
-def visible_key_ids(call: Browser, token: str | None = None) -> set[str]:
+def visible_key_ids(call: NodeClient, token: str | None = None) -> set[str]:
     return {key["key_id"] for key in call("GET", "/auth/keys", token=token).json()}
 
 
-def allowed_operations(call: Browser, key: dict[str, Any]) -> set[str]:
+def allowed_operations(call: NodeClient, key: dict[str, Any]) -> set[str]:
     """Return which of "read", "write" and "more" the key is allowed to do."""
     put_many(call.repository, ["/docs/a", "/b"])
     tries = {
@@ -49,15 +49,15 @@ def allowed_operations(call: Browser, key: dict[str, Any]) -> set[str]:
     return {word for word, status in told.items() if status != 404}
 
 
-def is_authenticated(call: Browser, token: str) -> bool:
+def is_authenticated(call: NodeClient, token: str) -> bool:
     return {200: True, 401: False}[call.status("GET", "/files/", token=token)]
 
 
-def token_of(call: Browser, key: dict[str, Any]) -> str:
+def token_of(call: NodeClient, key: dict[str, Any]) -> str:
     return call.json("POST", "/auth/token", json={"api_key": key["key"]})["token"]
 
 
-def test_new_key_works_and_its_secret_is_returned_only_once(call: Browser) -> None:
+def test_new_key_works_and_its_secret_is_returned_only_once(call: NodeClient) -> None:
     made = create_key(call, label="laptop", rules=READ)
     assert made["rules"] == [{"glob": "/docs/**", "permitted": "-r--l---"}]
     assert (made["label"], made["user_id"]) == ("laptop", str(ROOT))
@@ -69,7 +69,7 @@ def test_new_key_works_and_its_secret_is_returned_only_once(call: Browser) -> No
         assert (made["key"][-64:] in text, "hash" in text) == (False, False)
 
 
-def test_expiry_days_are_clamped_and_null_means_the_default(common: Browser) -> None:
+def test_expiry_days_are_clamped_and_null_means_the_default(common: NodeClient) -> None:
     for days, lives in ((None, 730), (0, 1)):
         made = create_key(common, expires_in_days=days, label=None, rules=None, user_id=None)
         assert abs(made["expires_at"] - advance_clock(common, 0) - lives * DAY_MS) < 60_000
@@ -87,13 +87,13 @@ def test_expiry_days_are_clamped_and_null_means_the_default(common: Browser) -> 
     ],
 )
 def test_invalid_request_creates_no_key(
-    common: Browser, body: dict[str, object], status: int
+    common: NodeClient, body: dict[str, object], status: int
 ) -> None:
     with assert_no_commits(common):
         assert [common.status("POST", url, json=body) for url in URLS] == [status, status]
 
 
-def test_the_list_is_a_bare_array_of_own_keys_those_revoked_too(call: Browser) -> None:
+def test_the_list_is_a_bare_array_of_own_keys_those_revoked_too(call: NodeClient) -> None:
     ada = create_user(call, rules=READ)
     key, other, revoked = create_key(call, user_id=ada), create_key(call), create_key(call, user_id=ada)
     call.json("DELETE", f"/auth/keys/{revoked['key_id']}")
@@ -106,7 +106,7 @@ def test_the_list_is_a_bare_array_of_own_keys_those_revoked_too(call: Browser) -
     assert visible_key_ids(call) == {other["key_id"]}
 
 
-def test_revocation_is_immediate_and_covers_derived_keys_only_on_request(call: Browser) -> None:
+def test_revocation_is_immediate_and_covers_derived_keys_only_on_request(call: NodeClient) -> None:
     maker = create_key(call, rules=READ)
     child, login = create_key(call, maker["key"]), token_of(call, maker)
     grandchild = create_key(call, child["key"])
@@ -122,7 +122,7 @@ def test_revocation_is_immediate_and_covers_derived_keys_only_on_request(call: B
 
 
 def test_key_derived_during_a_recursive_revocation_is_revoked_too(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stolen = UUID(create_key(call)["key_id"])
     text, record = new_root_key(advance_clock(call, 0))
@@ -137,7 +137,7 @@ def test_key_derived_during_a_recursive_revocation_is_revoked_too(
     assert (is_authenticated(call, text), reply["others"]) == (False, 1)
 
 
-def test_key_of_another_user_is_reported_as_not_found(call: Browser) -> None:
+def test_key_of_another_user_is_reported_as_not_found(call: NodeClient) -> None:
     mine, other = (create_key(call, user_id=create_user(call, rules=READ)) for _ in range(2))
     missing = call("DELETE", f"/auth/keys/{uuid4()}", token=mine["key"])
     for method, body in CHANGES:
@@ -149,7 +149,7 @@ def test_key_of_another_user_is_reported_as_not_found(call: Browser) -> None:
     assert is_authenticated(call, other["key"])
 
 
-def test_owner_may_rename_a_key_but_not_change_rules_or_expiry(call: Browser) -> None:
+def test_owner_may_rename_a_key_but_not_change_rules_or_expiry(call: NodeClient) -> None:
     mine = create_key(call, user_id=create_user(call, rules=READ))
     url = f"/auth/keys/{mine['key_id']}"
     for label in ("new", None):
@@ -159,7 +159,7 @@ def test_owner_may_rename_a_key_but_not_change_rules_or_expiry(call: Browser) ->
         assert call.status("PATCH", url, json=body, token=mine["key"]) == status, body
 
 
-def test_only_root_creates_keys_for_other_users_and_lists_all_users(call: Browser) -> None:
+def test_only_root_creates_keys_for_other_users_and_lists_all_users(call: NodeClient) -> None:
     ada, bob = create_user(call, username="ada", rules=READ), create_user(call, username="bob")
     mine = create_key(call, user_id=ada)["key"]
     for whom in (bob, str(ROOT)):
@@ -172,7 +172,7 @@ def test_only_root_creates_keys_for_other_users_and_lists_all_users(call: Browse
 
 
 # Derived keys
-def test_derived_key_inherits_the_restrictions_and_expiry_of_its_parent(call: Browser) -> None:
+def test_derived_key_inherits_the_restrictions_and_expiry_of_its_parent(call: NodeClient) -> None:
     maker = create_key(call, rules=READ, expires_in_days=10)
     child = create_key(call, maker["key"], rules=ALL, expires_in_days=3650)
     assert child["expires_at"] <= maker["expires_at"]
@@ -180,7 +180,7 @@ def test_derived_key_inherits_the_restrictions_and_expiry_of_its_parent(call: Br
         assert allowed_operations(call, key) == {"read"}
 
 
-def test_derived_key_loses_access_when_the_rules_of_its_user_are_removed(call: Browser) -> None:
+def test_derived_key_loses_access_when_the_rules_of_its_user_are_removed(call: NodeClient) -> None:
     ada = create_user(call, rules=READ)
     child = create_key(call, create_key(call, user_id=ada)["key"], rules=ALL)
     assert allowed_operations(call, child) == {"read"}
@@ -189,7 +189,7 @@ def test_derived_key_loses_access_when_the_rules_of_its_user_are_removed(call: B
 
 
 def test_restricted_key_sees_only_itself_and_its_derived_keys(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     whole = create_key(call, user_id=create_user(call, rules=READ))
     guest = create_key(call, whole["key"], rules=[{"/docs/secret/**": "--------"}, *READ])
@@ -204,7 +204,7 @@ def test_restricted_key_sees_only_itself_and_its_derived_keys(
 
 
 def test_number_of_keys_per_user_or_restricted_root_key_is_limited(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("aeorsync.storage.records.accounts.MAX_KEYS", 3)
     users = create_key(call, user_id=create_user(call, rules=READ))
@@ -219,7 +219,7 @@ def test_number_of_keys_per_user_or_restricted_root_key_is_limited(
 
 
 def test_key_is_rejected_if_its_combined_rules_are_too_long(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert accounts.MAX_NEW_RECORD_BYTES <= MAX_RECORD // 4, (
         "room is left for what changes and joins add"
@@ -233,7 +233,7 @@ def test_key_is_rejected_if_its_combined_rules_are_too_long(
 
 
 # Administering
-def test_root_without_a_user_makes_a_root_key(call: Browser) -> None:
+def test_root_without_a_user_makes_a_root_key(call: NodeClient) -> None:
     replies = call("POST", "/auth/keys/admin"), call("POST", "/auth/keys/admin", json={})
     assert [reply.status_code for reply in replies] == [201, 201]
     made = replies[1].json()
@@ -241,7 +241,7 @@ def test_root_without_a_user_makes_a_root_key(call: Browser) -> None:
     assert call.status("GET", "/sync/peers", token=made["api_key"]) == 200
 
 
-def test_root_lists_changes_and_revokes_all_keys(call: Browser) -> None:
+def test_root_lists_changes_and_revokes_all_keys(call: NodeClient) -> None:
     ada = create_user(call, username="ada", rules=ALL)
     made = call.json("POST", "/auth/keys/admin", json={"user_id": ada, "rules": READ})
     key, url = {"key": made["api_key"]}, f"/auth/keys/admin/{made['key_id']}"
@@ -258,7 +258,7 @@ def test_root_lists_changes_and_revokes_all_keys(call: Browser) -> None:
     assert not is_authenticated(call, key["key"])
 
 
-def test_identity_file_key_is_listed_but_cannot_be_changed(call: Browser) -> None:
+def test_identity_file_key_is_listed_but_cannot_be_changed(call: NodeClient) -> None:
     text, record = call.here.make_key()
     object.__setattr__(call.here.node, "accounts", accounts.Accounts(call.repository, (record,)))
     assert str(record.key_id) in visible_key_ids(call)

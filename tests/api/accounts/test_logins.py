@@ -7,35 +7,35 @@ import pytest
 
 from aeorsync.core.auth import refresh_tokens, tokens
 from aeorsync.wire import limits
-from tests.api.conftest import JWT_EXPIRY, KEY, Browser
+from tests.api.conftest import JWT_EXPIRY, KEY, NodeClient
 from tests.support.repositories import put_many
 
 DAY_MS = 86_400_000
 
 
 @pytest.fixture
-def key(call: Browser) -> str:
+def key(call: NodeClient) -> str:
     return call.here.make_key()[0]
 
 
-def log_in(call: Browser, key: str, **more: bool) -> httpx.Response:
+def log_in(call: NodeClient, key: str, **more: bool) -> httpx.Response:
     return call("POST", "/auth/token", json={"api_key": key, **more}, token="")
 
 
-def first_refresh_token(call: Browser, key: str) -> str:
+def first_refresh_token(call: NodeClient, key: str) -> str:
     """The first refresh token of a login."""
     return log_in(call, key, include_refresh=True).json()["refresh_token"]
 
 
-def post_refresh(call: Browser, token: str) -> httpx.Response:
+def post_refresh(call: NodeClient, token: str) -> httpx.Response:
     return call("POST", "/auth/refresh", json={"refresh_token": token}, token="")
 
 
-def rotate_token(call: Browser, token: str) -> str:
+def rotate_token(call: NodeClient, token: str) -> str:
     return post_refresh(call, token).raise_for_status().json()["refresh_token"]
 
 
-def statuses(call: Browser, *tokens: str) -> set[int]:
+def statuses(call: NodeClient, *tokens: str) -> set[int]:
     return {call.status("GET", "/files", token=token) for token in tokens}
 
 
@@ -43,7 +43,7 @@ def wrong_key(key: str) -> str:
     return key[:-64] + "0" * 64
 
 
-def test_login_returns_a_token_and_refresh_rotates_the_refresh_token(call: Browser) -> None:
+def test_login_returns_a_token_and_refresh_rotates_the_refresh_token(call: NodeClient) -> None:
     text, record = call.here.make_key()
     first = first_refresh_token(call, text)
     plain = [log_in(call, text), log_in(call, text, include_refresh=False)]
@@ -60,7 +60,7 @@ def test_login_returns_a_token_and_refresh_rotates_the_refresh_token(call: Brows
     assert claims.chain not in told["refresh_token"], "a token does not tell its chain"
 
 
-def test_a_token_has_no_more_time_or_rights_than_its_key(call: Browser) -> None:
+def test_a_token_has_no_more_time_or_rights_than_its_key(call: NodeClient) -> None:
     text, _ = call.here.make_key(expires_at=call.here.node.wall.now_ms() + 100_000)
     assert 90 <= log_in(call, text).json()["expires_in"] < 100
     ungranted = log_in(call, call.here.make_key(user_id=uuid4())[0]).json()["token"]
@@ -72,7 +72,7 @@ def test_a_token_has_no_more_time_or_rights_than_its_key(call: Browser) -> None:
 
 
 def test_bad_keys_get_one_error_and_only_the_holder_learns_the_reason(
-    call: Browser, key: str
+    call: NodeClient, key: str
 ) -> None:
     bad = ["", key + " ", wrong_key(key), f"aeor_k_{0:016}_{0:064}"]
     for word, change in (("revoked", {"is_revoked": True}), ("expired", {"expires_at": 1})):
@@ -89,7 +89,7 @@ def test_bad_keys_get_one_error_and_only_the_holder_learns_the_reason(
     ("url", "field"), [("/auth/token", "api_key"), ("/auth/refresh", "refresh_token")]
 )
 def test_oversized_or_malformed_login_body_is_rejected(
-    common: Browser, url: str, field: str
+    common: NodeClient, url: str, field: str
 ) -> None:
     bodies = [{field: "x" * 3_000}, {field: "x" * 5_000}, {field: 1}, {}]
     told = [common.status("POST", url, json=body, token="") for body in bodies]
@@ -98,7 +98,7 @@ def test_oversized_or_malformed_login_body_is_rejected(
 
 # Guessing
 def test_failed_logins_are_rate_limited_per_key_without_blocking_its_holder(
-    call: Browser, key: str
+    call: NodeClient, key: str
 ) -> None:
     assert [log_in(call, wrong_key(key)).status_code for _ in range(30)] == [401] * 30
     reply = log_in(call, wrong_key(key))
@@ -111,20 +111,20 @@ def test_failed_logins_are_rate_limited_per_key_without_blocking_its_holder(
     assert log_in(call, wrong_key(key)).status_code == 401
 
 
-def test_successful_logins_are_rate_limited_per_key(few_tries: Browser) -> None:
+def test_successful_logins_are_rate_limited_per_key(few_tries: NodeClient) -> None:
     text, other = (few_tries.here.make_key()[0] for _ in range(2))
     assert [log_in(few_tries, text).status_code for _ in range(4)] == [200] * 3 + [429]
     assert log_in(few_tries, other).status_code == 200
 
 
-def test_one_program_with_a_bad_key_locks_nobody_else_out(few_tries: Browser) -> None:
+def test_one_program_with_a_bad_key_locks_nobody_else_out(few_tries: NodeClient) -> None:
     for key in (f"aeor_k_{0:016}_{0:064}", "aeor_k_cut"):
         for _ in range(10):
             log_in(few_tries, key)
         assert log_in(few_tries, f"aeor_k_{1:016}_{0:064}").status_code == 401
 
 
-def test_failed_logins_are_rate_limited_per_address(few_tries: Browser) -> None:
+def test_failed_logins_are_rate_limited_per_address(few_tries: NodeClient) -> None:
     def guess() -> int:
         return log_in(few_tries, f"aeor_k_{uuid4().hex[:16]}_{0:064}").status_code
 
@@ -135,7 +135,7 @@ def test_failed_logins_are_rate_limited_per_address(few_tries: Browser) -> None:
     assert limits.MAX_ADDRESS_LOGINS == 300
 
 
-def test_failed_refreshes_are_rate_limited(few_tries: Browser) -> None:
+def test_failed_refreshes_are_rate_limited(few_tries: NodeClient) -> None:
     token = first_refresh_token(few_tries, few_tries.here.make_key()[0])
     codes = [post_refresh(few_tries, f"{token[:-32]}{n:032x}").status_code for n in range(4)]
     assert codes == [401] * 3 + [429]
@@ -144,7 +144,7 @@ def test_failed_refreshes_are_rate_limited(few_tries: Browser) -> None:
 
 
 # Chains
-def test_reused_refresh_token_revokes_its_whole_chain(call: Browser, key: str) -> None:
+def test_reused_refresh_token_revokes_its_whole_chain(call: NodeClient, key: str) -> None:
     first, other = (log_in(call, key, include_refresh=True).json() for _ in range(2))
     second = post_refresh(call, first["refresh_token"]).json()
     third = post_refresh(call, second["refresh_token"]).json()
@@ -161,7 +161,7 @@ def test_reused_refresh_token_revokes_its_whole_chain(call: Browser, key: str) -
 
 
 def test_refresh_may_be_retried_for_a_minute_and_later_revokes_the_chain(
-    call: Browser, key: str
+    call: NodeClient, key: str
 ) -> None:
     shared = first_refresh_token(call, key)
     for _ in range(2):  # as two programs do that renew one token at once
@@ -175,7 +175,7 @@ def test_refresh_may_be_retried_for_a_minute_and_later_revokes_the_chain(
     assert [post_refresh(call, token).status_code for token in (before, shared)] == [401, 401]
 
 
-def test_chain_expires_with_its_key_or_after_30_days_without_use(call: Browser, key: str) -> None:
+def test_chain_expires_with_its_key_or_after_30_days_without_use(call: NodeClient, key: str) -> None:
     text, record = call.here.make_key()
     revoked, token = first_refresh_token(call, text), first_refresh_token(call, key)
     call("DELETE", f"/auth/keys/{record.key_id}")
@@ -190,7 +190,7 @@ def test_chain_expires_with_its_key_or_after_30_days_without_use(call: Browser, 
     assert post_refresh(call, token).status_code == 401
 
 
-def test_all_invalid_refresh_tokens_get_the_same_error(call: Browser) -> None:
+def test_all_invalid_refresh_tokens_get_the_same_error(call: NodeClient) -> None:
     text, record = call.here.make_key()
     first = first_refresh_token(call, text)
     rotate_token(call, rotate_token(call, first))
@@ -204,7 +204,7 @@ def test_all_invalid_refresh_tokens_get_the_same_error(call: Browser) -> None:
 
 
 def test_chains_per_key_are_limited_but_revoked_chains_are_remembered(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(refresh_tokens, "MAX_SESSIONS", 3)
     text, record = call.here.make_key()
@@ -226,7 +226,7 @@ def test_chains_per_key_are_limited_but_revoked_chains_are_remembered(
 
 
 def test_cleanup_removes_expired_tokens_and_keys_and_reports_counts(
-    call: Browser, key: str
+    call: NodeClient, key: str
 ) -> None:
     def cleaned() -> tuple[int, int]:
         told = call.json("POST", "/system/tasks/cleanup")

@@ -6,27 +6,27 @@ from uuid import uuid4
 import msgspec
 
 from aeorsync.core.auth.tokens import ROOT
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support.repositories import put_many
 
 READ = [{"/docs/**": "-r--l---"}]
 
 
-def create_user(call: Browser, username: str = "ada", **body: object) -> dict[str, Any]:
+def create_user(call: NodeClient, username: str = "ada", **body: object) -> dict[str, Any]:
     reply = call("POST", "/system/users", json={"username": username, **body})
     assert reply.status_code == 201, reply.text
     return reply.json()
 
 
-def create_key_for(call: Browser, user: dict[str, Any], **body: object) -> str:
+def create_key_for(call: NodeClient, user: dict[str, Any], **body: object) -> str:
     return call("POST", "/auth/keys", json={"user_id": user["user_id"], **body}).json()["key"]
 
 
-def status(call: Browser, key: str) -> int:
+def status(call: NodeClient, key: str) -> int:
     return call("GET", "/files/", token=key).status_code
 
 
-def test_user_is_created_and_listed_but_not_readable_as_a_file(call: Browser) -> None:
+def test_user_is_created_and_listed_but_not_readable_as_a_file(call: NodeClient) -> None:
     made = create_user(call, email="ada@example.org", tags=["math"], rules=READ)
     assert (made["username"], made["email"], made["tags"]) == ("ada", "ada@example.org", ["math"])
     assert made["rules"] == [{"glob": "/docs/**", "permitted": "-r--l---"}]
@@ -36,7 +36,7 @@ def test_user_is_created_and_listed_but_not_readable_as_a_file(call: Browser) ->
     assert call.read(f"/.aeordb-system/users/{made['user_id']}.json") is None
 
 
-def test_usernames_are_unique_ignoring_case(call: Browser) -> None:
+def test_usernames_are_unique_ignoring_case(call: NodeClient) -> None:
     create_user(call, email=None, tags=None, rules=None)
     for name in ("ada", "ADA"):
         reply = call("POST", "/system/users", json={"username": name})
@@ -47,13 +47,13 @@ def test_usernames_are_unique_ignoring_case(call: Browser) -> None:
     assert call.json("PATCH", url, json={"username": "BOB"})["username"] == "BOB"
 
 
-def test_invalid_request_creates_no_user(still: Browser) -> None:
+def test_invalid_request_creates_no_user(still: NodeClient) -> None:
     assert still.status("POST", "/system/users", json={}) == 422
     for bad in ({"username": "root"}, {"email": "x"}, {"tags": [""]}, {"rules": [{"/a": "x"}]}):
         assert still.status("POST", "/system/users", json={"username": "x", **bad}) == 400, bad
 
 
-def test_unknown_user_is_not_found(common: Browser) -> None:
+def test_unknown_user_is_not_found(common: NodeClient) -> None:
     for method, body in (("GET", {}), ("PATCH", {"is_active": True}), ("DELETE", {})):
         for user_id in (uuid4(), ROOT):
             reply = common(method, f"/system/users/{user_id}", json=body)
@@ -61,7 +61,7 @@ def test_unknown_user_is_not_found(common: Browser) -> None:
         assert common(method, "/system/users/ada", json={}).status_code == 400
 
 
-def test_the_rules_of_a_user_bind_all_their_keys(call: Browser) -> None:
+def test_the_rules_of_a_user_bind_all_their_keys(call: NodeClient) -> None:
     put_many(call.repository, ["/docs/a", "/b"])
     ada = create_user(call, rules=READ)
     for key in (create_key_for(call, ada), create_key_for(call, ada, rules=[{"**": "crudlify"}])):
@@ -70,7 +70,7 @@ def test_the_rules_of_a_user_bind_all_their_keys(call: Browser) -> None:
     assert (call.read("/docs/a", token=key), call.read("/b", token=key)) == (None, b"x")
 
 
-def test_deactivated_user_is_rejected_on_the_next_request(call: Browser) -> None:
+def test_deactivated_user_is_rejected_on_the_next_request(call: NodeClient) -> None:
     def statuses() -> set[int]:
         body = {"refresh_token": login["refresh_token"]}
         renewed = call.status("POST", "/auth/refresh", json=body)
@@ -88,7 +88,7 @@ def test_deactivated_user_is_rejected_on_the_next_request(call: Browser) -> None
     assert statuses() == {200}
 
 
-def test_deleting_a_user_revokes_their_keys(call: Browser) -> None:
+def test_deleting_a_user_revokes_their_keys(call: NodeClient) -> None:
     ada, bob = create_user(call, rules=READ), create_user(call, "bob", rules=READ)
     key, other, url = create_key_for(call, ada), create_key_for(call, bob), f"/system/users/{ada['user_id']}"
     assert call.json("DELETE", url) == {"deleted": True, "user_id": ada["user_id"]}
@@ -99,7 +99,7 @@ def test_deleting_a_user_revokes_their_keys(call: Browser) -> None:
     assert status(call, key) == 401
 
 
-def test_username_created_concurrently_on_two_nodes_is_marked_duplicate(call: Browser) -> None:
+def test_username_created_concurrently_on_two_nodes_is_marked_duplicate(call: NodeClient) -> None:
     def duplicates() -> list[str]:
         users = call.json("GET", "/system/users")["items"]
         return [one["user_id"] for one in users if one["is_duplicate"]]

@@ -8,7 +8,7 @@ from aeorsync.wire import framing
 from aeorsync.wire.framing import Codec, Frame, Kind
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from tests.api.blob_calls import frames_of
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.readers import read_frames
 from tests.support.repositories import put
 
@@ -16,14 +16,14 @@ BODY = b"shrinks " * 10_000
 NAME = chunk_id(BODY)
 
 
-def chunk_frames(call: Browser, encoding: str, *names: bytes) -> tuple[list[Frame], str | None]:
+def chunk_frames(call: NodeClient, encoding: str, *names: bytes) -> tuple[list[Frame], str | None]:
     """Return the frames of a response and its original content encoding."""
     headers = {"Accept": FRAMES_TYPE, "Content-Type": IDS_TYPE, "Accept-Encoding": encoding}
     reply = call("POST", "/sync/chunks", content=b"".join(names), headers=headers)
     return frames_of(reply), reply.headers.get("content-encoding")
 
 
-def test_chunks_are_sent_compressed_or_raw_according_to_accept_encoding(call: Browser) -> None:
+def test_chunks_are_sent_compressed_or_raw_according_to_accept_encoding(call: NodeClient) -> None:
     put(call.repository, "/a", BODY)
     for encoding, codec in {"*": Codec.ZSTD, "": Codec.RAW, "gzip": Codec.RAW}.items():
         frames, how = chunk_frames(call, encoding, NAME, b"\1" * 32)
@@ -34,7 +34,7 @@ def test_chunks_are_sent_compressed_or_raw_according_to_accept_encoding(call: Br
         assert [one.payload for one in frames if one.kind == Kind.MISSING] == [b"\1" * 32]
 
 
-def test_many_raw_chunks_arrive_intact_through_gzip(call: Browser) -> None:
+def test_many_raw_chunks_arrive_intact_through_gzip(call: NodeClient) -> None:
     texts = [b"%d " % number * 2000 for number in range(300)]
     for text in texts:
         call.repository.store_bytes(text)
@@ -43,7 +43,7 @@ def test_many_raw_chunks_arrive_intact_through_gzip(call: Browser) -> None:
     assert [chunk.stored for chunk in chunks] == texts
 
 
-def test_gzip_applies_to_frames_but_not_to_json(call: Browser) -> None:
+def test_gzip_applies_to_frames_but_not_to_json(call: NodeClient) -> None:
     put(call.repository, "/a", BODY)
     gzip = {"Accept-Encoding": "gzip"}
     reply = call("POST", "/sync/diff", json={}, headers={"Accept": FRAMES_TYPE, **gzip})
@@ -54,13 +54,13 @@ def test_gzip_applies_to_frames_but_not_to_json(call: Browser) -> None:
 
 
 @pytest.mark.parametrize("excludes", [["["], ["/a"] * 101, "/a", [5]])
-def test_invalid_excludes_are_rejected(common: Browser, excludes: object) -> None:
+def test_invalid_excludes_are_rejected(common: NodeClient, excludes: object) -> None:
     asked = {"json": {"excludes": excludes}, "headers": {"Accept": FRAMES_TYPE}}
     assert common.status("POST", "/sync/diff", **asked) in {400, 422}
 
 
 def test_excluded_paths_are_omitted_from_frames(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     repository = call.repository
     for path in ("/p/a", "/p/b.tmp", "/q/c"):

@@ -20,7 +20,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.wire.framing import Decoder, Kind, parse_chunk
 from aeorsync.wire.sync import CHUNKS_HEADER, FRAMES_TYPE, IDS_TYPE
 from tests.api.asking import status_and_code
-from tests.api.conftest import Browser, StandaloneMember, Start
+from tests.api.conftest import NodeClient, StandaloneMember, Start
 from tests.support.repositories import put
 
 pytestmark = pytest.mark.usefixtures("in_folder")
@@ -49,7 +49,7 @@ def helper() -> FakeChunkFetcher:
 
 
 @pytest.fixture
-def call(start: Start, tmp_path: Path, helper: FakeChunkFetcher) -> Browser:
+def call(start: Start, tmp_path: Path, helper: FakeChunkFetcher) -> NodeClient:
     """A node with a file ``/a`` whose only chunk is damaged."""
     call = start(member=helper)
     helper.repository = call.repository
@@ -60,7 +60,7 @@ def call(start: Start, tmp_path: Path, helper: FakeChunkFetcher) -> Browser:
     return call
 
 
-def request_chunk(call: Browser, manner: str = "") -> tuple[list[bytes], list[bytes]]:
+def request_chunk(call: NodeClient, manner: str = "") -> tuple[list[bytes], list[bytes]]:
     """Request the chunk as a peer and return (chunks, missing)."""
     headers = {"Accept": FRAMES_TYPE, "Content-Type": IDS_TYPE, CHUNKS_HEADER: manner}
     token = call.here.mint(scope=SYNC_SCOPE)
@@ -72,7 +72,7 @@ def request_chunk(call: Browser, manner: str = "") -> tuple[list[bytes], list[by
 
 
 def test_damaged_chunk_is_repaired_from_a_peer_during_a_read(
-    call: Browser, helper: FakeChunkFetcher
+    call: NodeClient, helper: FakeChunkFetcher
 ) -> None:
     reply = call("GET", "/files/a")
     assert (reply.status_code, reply.content) == (200, b"precious")
@@ -81,7 +81,7 @@ def test_damaged_chunk_is_repaired_from_a_peer_during_a_read(
     assert len(helper.asked) == 1
 
 
-def test_read_fails_with_corrupt_if_no_peer_has_the_chunk(call: Browser, helper: FakeChunkFetcher) -> None:
+def test_read_fails_with_corrupt_if_no_peer_has_the_chunk(call: NodeClient, helper: FakeChunkFetcher) -> None:
     helper.holds = False
     reply = call("GET", "/files/a")
     assert status_and_code(reply) == (500, "CORRUPT")
@@ -91,40 +91,40 @@ def test_read_fails_with_corrupt_if_no_peer_has_the_chunk(call: Browser, helper:
     assert call.read("/a") == b"precious"
 
 
-def test_ineffective_repair_is_not_retried_within_a_request(call: Browser, helper: FakeChunkFetcher) -> None:
+def test_ineffective_repair_is_not_retried_within_a_request(call: NodeClient, helper: FakeChunkFetcher) -> None:
     helper.repository = None
     assert call.status("GET", "/files/a") == 500
     assert helper.asked == [{NAME}]
 
 
-def test_checked_request_returns_a_repaired_chunk(call: Browser, helper: FakeChunkFetcher) -> None:
+def test_checked_request_returns_a_repaired_chunk(call: NodeClient, helper: FakeChunkFetcher) -> None:
     assert request_chunk(call)[0] == [b"precioux"]
     assert request_chunk(call, "checked") == ([b"precious"], [])
     assert helper.asked == [{NAME}]
     assert request_chunk(call) == ([b"precious"], [])
 
 
-def test_held_only_request_starts_no_search_on_peers(call: Browser, helper: FakeChunkFetcher) -> None:
+def test_held_only_request_starts_no_search_on_peers(call: NodeClient, helper: FakeChunkFetcher) -> None:
     assert request_chunk(call, "held") == ([], [NAME])
     assert helper.asked == []
     # The chunk is now known to be lost, so an ordinary request starts a search.
     assert request_chunk(call) == ([b"precious"], [])
 
 
-def test_a_deleted_file_is_restored_with_what_a_peer_holds(call: Browser) -> None:
+def test_a_deleted_file_is_restored_with_what_a_peer_holds(call: NodeClient) -> None:
     assert call.status("DELETE", "/files/a") == 200
     assert call.status("POST", "/files/restore", json={"path": "/a"}) == 200
     assert call.read("/a") == b"precious"
 
 
-def test_a_fetch_waits_for_the_peer_too(call: Browser, helper: FakeChunkFetcher) -> None:
+def test_a_fetch_waits_for_the_peer_too(call: NodeClient, helper: FakeChunkFetcher) -> None:
     reply = call("POST", "/files/fetch", json={"paths": ["/a"]})
     assert reply.json()["/a"]["content"] == "precious"
     assert helper.asked == [{NAME}]
 
 
 def test_diff_repairs_a_damaged_chunk_list_from_a_peer(
-    call: Browser, helper: FakeChunkFetcher, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, helper: FakeChunkFetcher, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     repository = call.repository
     call("PUT", "/files/large", content=random.Random(1).randbytes(12 << 20))
@@ -147,7 +147,7 @@ def test_diff_repairs_a_damaged_chunk_list_from_a_peer(
 
 
 def send(
-    call: Browser, read: streaming.ReadFromOffset, sent: list[Message], *, leaves: bool
+    call: NodeClient, read: streaming.ReadFromOffset, sent: list[Message], *, leaves: bool
 ) -> None:
     """Send a file to a client that stays connected or disconnects."""
     source = streaming.ResumableReader(read, 0, batch=10)
@@ -165,7 +165,7 @@ def send(
     call.run(response({"type": "http"}, receive, take))
 
 
-def test_damage_found_while_sending_aborts_the_response(common: Browser) -> None:
+def test_damage_found_while_sending_aborts_the_response(common: NodeClient) -> None:
     def read(start: int) -> Iterator[bytes]:
         yield from (b"x" * 10 for _ in range(start, 20, 10))
         raise LostChunkError("a chunk is damaged", [b"x"])
@@ -177,7 +177,7 @@ def test_damage_found_while_sending_aborts_the_response(common: Browser) -> None
     assert all(message["more_body"] for message in sent[1:])
 
 
-def test_reading_stops_when_the_client_disconnects(common: Browser) -> None:
+def test_reading_stops_when_the_client_disconnects(common: NodeClient) -> None:
     pieces = (b"x" * 10 for _ in range(100))
     send(common, lambda _: (piece for piece in pieces), [], leaves=True)
     assert len([*pieces]) > 95

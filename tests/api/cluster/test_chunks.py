@@ -24,7 +24,7 @@ from aeorsync.wire.deltas import WANTS_TYPE, Delta, encode_wants, parse_delta
 from aeorsync.wire.framing import Chunk, Kind
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from tests.api.blob_calls import commit_framed, file_entry, frames_of, fetch_chunks_framed, fetch_chunks_json, hex_ids
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support.clock import FakeClock
 from tests.support.fake_placement import FakePlacement
 from tests.support.loops import run
@@ -33,7 +33,7 @@ from tests.support.repositories import entry_at, put
 UNKNOWN = b"\x01" * 32
 
 
-def store(call: Browser, *texts: bytes) -> list[bytes]:
+def store(call: NodeClient, *texts: bytes) -> list[bytes]:
     """Store chunks on the node and return their ids."""
     for text in texts:
         call.repository.store_bytes(text)
@@ -41,7 +41,7 @@ def store(call: Browser, *texts: bytes) -> list[bytes]:
 
 
 def test_json_keeps_the_requested_order_and_case_and_omits_unknown_chunks(
-    common: Browser,
+    common: NodeClient,
 ) -> None:
     one, two = store(common, b"one", b"two" * 1000)
     others = [UNKNOWN.hex(), "", "ab", "abc", "\u0000", "\u0661" * 64, "zz" * 32, "a\n"]
@@ -50,7 +50,7 @@ def test_json_keeps_the_requested_order_and_case_and_omits_unknown_chunks(
     assert fetch_chunks_json(common, others) == fetch_chunks_json(common, []) == []
 
 
-def test_frames_carry_chunks_as_stored_and_name_the_missing(common: Browser) -> None:
+def test_frames_carry_chunks_as_stored_and_name_the_missing(common: NodeClient) -> None:
     one, two = store(common, b"one", b"two" * 1000)
     sent, missing = fetch_chunks_framed(common, [two, UNKNOWN, one, two])
     assert (sent, missing) == ([(two, b"two" * 1000), (one, b"one")], [UNKNOWN])
@@ -60,7 +60,7 @@ def test_frames_carry_chunks_as_stored_and_name_the_missing(common: Browser) -> 
         assert fetch_chunks_framed(common, strangers)[1] == strangers
 
 
-def test_request_and_response_formats_are_independent(common: Browser) -> None:
+def test_request_and_response_formats_are_independent(common: NodeClient) -> None:
     [one] = store(common, b"one")
     asked = {"json": {"hashes": [one.hex()]}, "headers": {"Accept": FRAMES_TYPE}}
     assert fetch_chunks_framed(common, [], content=None, **asked)[0] == [(one, b"one")]
@@ -72,7 +72,7 @@ def test_request_and_response_formats_are_independent(common: Browser) -> None:
 
 
 def test_more_hashes_than_aeordb_takes_are_accepted_and_read_a_batch_at_a_time(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     texts = [b"%d" % number for number in range(150)]
     ids = store(call, *texts)
@@ -89,7 +89,7 @@ def test_more_hashes_than_aeordb_takes_are_accepted_and_read_a_batch_at_a_time(
 
 @pytest.mark.parametrize("fitting", [0, 1, 2])
 def test_oversized_json_response_is_refused_before_it_begins(
-    common: Browser, fitting: int
+    common: NodeClient, fitting: int
 ) -> None:
     ids = store(common, b"a" * 300, b"b" * 300, b"c" * 300)
     hashes = [name.hex() for name in ids]
@@ -101,7 +101,7 @@ def test_oversized_json_response_is_refused_before_it_begins(
         assert len(fetch_chunks_framed(common, ids)[0]) == 3
 
 
-def test_damaged_chunk_is_omitted_from_a_json_response(call: Browser) -> None:
+def test_damaged_chunk_is_omitted_from_a_json_response(call: NodeClient) -> None:
     one, two = store(call, b"one", b"two")
     found = [StoredChunk(one, 0, 3, b"bad"), *call.repository.stored_chunks([two])]
     with patch.object(call.repository, "stored_chunks", return_value=found):
@@ -109,7 +109,7 @@ def test_damaged_chunk_is_omitted_from_a_json_response(call: Browser) -> None:
 
 
 @pytest.mark.usefixtures("in_folder")
-def test_failure_is_reported_as_a_status_or_as_an_error_frame(call: Browser) -> None:
+def test_failure_is_reported_as_a_status_or_as_an_error_frame(call: NodeClient) -> None:
     one = put(call.repository, "/a", b"one").content.refs[:32]
     headers = {"Accept": FRAMES_TYPE, "Content-Type": IDS_TYPE}
     with patch.object(call.repository, "stored_chunks", side_effect=UnavailableError("no disk")):
@@ -132,14 +132,14 @@ def test_failure_is_reported_as_a_status_or_as_an_error_frame(call: Browser) -> 
     ids=lambda one: repr(one)[:20],
 )
 def test_malformed_request_is_rejected(
-    common: Browser, body: bytes, kind: str, status: int
+    common: NodeClient, body: bytes, kind: str, status: int
 ) -> None:
     with patch("aeorsync.wire.limits.MAX_CHUNKS_BODY", 600):
         reply = common("POST", "/sync/chunks", content=body, headers={"Content-Type": kind})
     assert (reply.status_code, set(reply.json())) == (status, {"error", "code"})
 
 
-def test_memory_budget_applies_to_clients_but_not_to_peers(call: Browser) -> None:
+def test_memory_budget_applies_to_clients_but_not_to_peers(call: NodeClient) -> None:
     budget = call.here.node.limits.budget
     left, budget.available = budget.available, 100
     asked = {"json": {"hashes": ["a" * 64] * 10}}
@@ -153,7 +153,7 @@ def test_memory_budget_applies_to_clients_but_not_to_peers(call: Browser) -> Non
 
 
 @pytest.mark.parametrize("is_deleted", [False, True])
-def test_chunks_of_the_system_are_for_peers_only(call: Browser, *, is_deleted: bool) -> None:
+def test_chunks_of_the_system_are_for_peers_only(call: NodeClient, *, is_deleted: bool) -> None:
     parts = [b"%04d" % number * 1000 for number in range(40)]
     commit_framed(call, [file_entry("/long", *parts)], parts)
     repository, path = call.repository, parse("/.aeordb-system/k", allow_system=True)
@@ -171,7 +171,7 @@ def test_chunks_of_the_system_are_for_peers_only(call: Browser, *, is_deleted: b
     assert len(fetch_chunks_json(call, hashes, token=call.here.mint(scope=SYNC_SCOPE))) == len(hashes)
 
 
-def test_file_on_unreachable_nodes_is_unavailable_not_corrupt(call: Browser) -> None:
+def test_file_on_unreachable_nodes_is_unavailable_not_corrupt(call: NodeClient) -> None:
     repository = call.repository
     repository.placement = FakePlacement()
     assert call("PUT", "/files/away/film", content=b"film" * 5000).is_success
@@ -192,7 +192,7 @@ NEW = OLD[:9000] + b"edited" + OLD[9000:]
 
 
 @pytest.fixture
-def held(call: Browser) -> Browser:
+def held(call: NodeClient) -> NodeClient:
     for top, step in (("/open", 1), ("/closed", -1)):
         put(call.repository, f"{top}/old", OLD[::step])
         put(call.repository, f"{top}/new", NEW[::step])
@@ -200,7 +200,7 @@ def held(call: Browser) -> Browser:
 
 
 def request_chunk(
-    call: Browser, wanted: bytes, *bases: bytes, token: str | None = None, **headers: str
+    call: NodeClient, wanted: bytes, *bases: bytes, token: str | None = None, **headers: str
 ) -> list[Chunk | Delta]:
     """Request a chunk, offering delta bases, and return the chunks or deltas received."""
     headers |= {"Accept": FRAMES_TYPE, "Content-Type": WANTS_TYPE}
@@ -211,7 +211,7 @@ def request_chunk(
 
 
 def test_useful_base_yields_a_delta_unless_whole_chunks_are_requested(
-    held: Browser,
+    held: NodeClient,
 ) -> None:
     for token in (None, held.here.mint(scope=SYNC_SCOPE)):
         [delta] = request_chunk(held, NEW, OLD, token=token)
@@ -224,7 +224,7 @@ def test_useful_base_yields_a_delta_unless_whole_chunks_are_requested(
         assert [type(one) for one in request_chunk(held, NEW, OLD, **headers)] == [Chunk], headers
 
 
-def test_unreadable_base_is_ignored(held: Browser) -> None:
+def test_unreadable_base_is_ignored(held: NodeClient) -> None:
     half = OLD[::-1][:9000] + b"edited" + OLD[::-1][9000:]
     put(held.repository, "/open/half", half)
     token = held.here.key(("/open/**", "-r--l---"))
@@ -234,7 +234,7 @@ def test_unreadable_base_is_ignored(held: Browser) -> None:
     assert request_chunk(held, NEW[::-1], OLD, token=token) == [], "nor does such a chunk come as a delta"
 
 
-def test_many_chunks_that_are_elsewhere_do_not_hold_up_the_node(call: Browser) -> None:
+def test_many_chunks_that_are_elsewhere_do_not_hold_up_the_node(call: NodeClient) -> None:
     """Under a second of work; minutes if it grows with the square of their number."""
     asked = [number.to_bytes(32) for number in range(60_000)]
     call.here.node.member.content_fetcher.fetch_chunks = AsyncMock()

@@ -16,17 +16,17 @@ from aeorsync.wire.framing import Kind
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from aeorsync.wire.tree_nodes import MAX_TREE_NODES, NodesHeader
 from tests.api.blob_calls import frames_of
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support.repositories import put, put_many
 
 IDS = {"Content-Type": IDS_TYPE}
 
 
-def request_tree_nodes(call: Browser, *ids: str) -> dict[str, Any]:
+def request_tree_nodes(call: NodeClient, *ids: str) -> dict[str, Any]:
     return call.json("POST", "/sync/nodes", json={"ids": ids, "include_system": True})
 
 
-def test_response_has_the_roots_the_requested_nodes_and_the_missing_ids(call: Browser) -> None:
+def test_response_has_the_roots_the_requested_nodes_and_the_missing_ids(call: NodeClient) -> None:
     put_many(call.repository, ["/a", "/gone"])
     call("DELETE", "/files/gone")
     head = call.repository.head
@@ -40,7 +40,7 @@ def test_response_has_the_roots_the_requested_nodes_and_the_missing_ids(call: Br
     assert (b"a" in decode_node(body).keys, told["missing"]) == (True, ["ab" * 32])
 
 
-def test_peers_are_answered_in_frames(common: Browser) -> None:
+def test_peers_are_answered_in_frames(common: NodeClient) -> None:
     put(common.repository, "/a", b"x")
     root, peer = common.repository.head.root, common.here.mint(scope=SYNC_SCOPE)
     fields = {"Accept": FRAMES_TYPE, **IDS}
@@ -52,20 +52,20 @@ def test_peers_are_answered_in_frames(common: Browser) -> None:
     assert (missing.kind, missing.payload, end.kind) == (Kind.MISSING, bytes(32), Kind.END)
 
 
-def test_root_sees_a_tree_only_by_asking_for_the_system_too(common: Browser) -> None:
+def test_root_sees_a_tree_only_by_asking_for_the_system_too(common: NodeClient) -> None:
     refusal = common("POST", "/sync/nodes", json={"ids": []})
     assert (refusal.status_code, "include_system" in refusal.json()["error"]) == (403, True)
     assert common.status("POST", "/sync/nodes", content=b"", headers=IDS) == 403
 
 
-def test_bad_requests_are_refused(common: Browser) -> None:
+def test_bad_requests_are_refused(common: NodeClient) -> None:
     for ids, status in ((["zz"], 400), (7, 422), (["ab" * 32] * (MAX_TREE_NODES + 1), 400)):
         assert common.status("POST", "/sync/nodes", json={"ids": ids}) == status
     assert common.status("POST", "/sync/nodes", content=b"nonsense") == 400
     assert common.status("POST", "/sync/nodes", content=b"x" * 33, headers=IDS) == 400
 
 
-def test_reported_tree_stays_readable_after_later_writes(call: Browser) -> None:
+def test_reported_tree_stays_readable_after_later_writes(call: NodeClient) -> None:
     put_many(call.repository, [f"/f{at}" for at in range(200)])
     told = request_tree_nodes(call)["root_hash"]
     for at in range(3):
@@ -77,7 +77,7 @@ def test_reported_tree_stays_readable_after_later_writes(call: Browser) -> None:
 
 
 def test_pinned_trees_are_limited_in_number_and_expire(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def missing() -> set[bytes]:
         for _ in range(2):

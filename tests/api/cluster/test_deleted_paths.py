@@ -7,25 +7,25 @@ import pytest
 
 from aeorsync.core.hashing import content_hash
 from tests.api.asking import put
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 
 
-def look_up(call: Browser, *paths: str, token: str | None = None) -> dict[str, Any]:
+def look_up(call: NodeClient, *paths: str, token: str | None = None) -> dict[str, Any]:
     reply = call.json("POST", "/sync/trash", json={"paths": paths}, token=token)
     return {one["path"]: one for one in reply["items"]}
 
 
-def restorable(call: Browser, item: dict[str, Any], token: str | None = None) -> bool:
+def restorable(call: NodeClient, item: dict[str, Any], token: str | None = None) -> bool:
     body = {"versions": {item["kept_at"]: item["versions"][0]["version"]}}
     return "restorable" in call.json("POST", "/sync/trash", json=body, token=token)
 
 
-def move(call: Browser, path: str, to: str) -> None:
+def move(call: NodeClient, path: str, to: str) -> None:
     call.json("POST", "/files/batch", json={"changes": [{"op": "move", "path": path, "to": to}]})
 
 
 @pytest.fixture
-def deleted(call: Browser) -> dict[str, Any]:
+def deleted(call: NodeClient) -> dict[str, Any]:
     """The item of ``/a/d/x``, which was deleted with its directory."""
     put(call, "/a/d/x", b"text")
     put(call, "/a/live", b"live")
@@ -33,7 +33,7 @@ def deleted(call: Browser) -> dict[str, Any]:
     return look_up(call, "/a/d/x")["/a/d/x"]
 
 
-def test_only_deleted_paths_are_listed_with_their_hashes(call: Browser, deleted) -> None:
+def test_only_deleted_paths_are_listed_with_their_hashes(call: NodeClient, deleted) -> None:
     found = look_up(call, "/", "/a", "/a/live", "/a/never", "/a/d", "/a/d/x", "/.aeordb-system")
     assert found.keys() == {"/a/d", "/a/d/x"}
     assert found["/a/d"]["is_directory"]
@@ -41,14 +41,14 @@ def test_only_deleted_paths_are_listed_with_their_hashes(call: Browser, deleted)
     assert restorable(call, deleted)
 
 
-def test_a_version_without_its_bytes_is_not_restorable(call: Browser, deleted) -> None:
+def test_a_version_without_its_bytes_is_not_restorable(call: NodeClient, deleted) -> None:
     with patch.object(
         call.here.node.repository, "touch_file_chunks", return_value=({b"lost": 4}, False)
     ):
         assert not restorable(call, deleted)
 
 
-def test_a_limited_key_learns_nothing_of_hidden_deletions(call: Browser, deleted) -> None:
+def test_a_limited_key_learns_nothing_of_hidden_deletions(call: NodeClient, deleted) -> None:
     move(call, "/a", "/b")
     put(call, "/a/secret", b"hunter2")
     call.json("POST", "/system/purges", json={"path": "/a/secret"})
@@ -66,6 +66,6 @@ def test_a_long_response_names_the_remaining_paths(call, deleted, monkeypatch) -
     assert reply == {"items": [deleted], "remaining": ["/a/d"]}
 
 
-def test_too_many_paths_are_refused_and_invalid_ones_skipped(common: Browser) -> None:
+def test_too_many_paths_are_refused_and_invalid_ones_skipped(common: NodeClient) -> None:
     assert common.status("POST", "/sync/trash", json={"paths": ["/a"] * 2001}) == 413
     assert look_up(common, "a\0", "/a" * 5000, "/" + "a" * 300) == {}

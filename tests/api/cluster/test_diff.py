@@ -19,7 +19,7 @@ from aeorsync.wire.brief import UnchangedReply, state_digest
 from aeorsync.wire.framing import Frame, Kind
 from aeorsync.wire.sync import FRAMES_TYPE, NODE_HEADER, DiffEnd, DiffHeader, KeyedEntry
 from tests.api.blob_calls import commit_framed, file_entry, frames_of, hex_ids
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.readers import read_frames, paths_by_change
 from tests.support.repositories import memory_repository, pull, put, put_many
 
@@ -31,7 +31,7 @@ KINDS = {
 FRAMES = {"Accept": FRAMES_TYPE}
 
 
-def diff(call: Browser, token: str | None = None, **body: Any) -> dict[str, Any]:
+def diff(call: NodeClient, token: str | None = None, **body: Any) -> dict[str, Any]:
     """Request a diff and return the JSON response."""
     reply = call("POST", "/sync/diff", json=body, token=token)
     assert (reply.status_code, reply.headers["content-type"]) == (200, "application/json")
@@ -40,19 +40,19 @@ def diff(call: Browser, token: str | None = None, **body: Any) -> dict[str, Any]
 
 
 def framed_diff(
-    call: Browser, token: str | None = None, **body: Any
+    call: NodeClient, token: str | None = None, **body: Any
 ) -> tuple[DiffHeader, list[KeyedEntry], DiffEnd]:
     reply = call("POST", "/sync/diff", json=body, token=token, headers=FRAMES)
     assert reply.headers["content-type"] == FRAMES_TYPE
     return read_frames(reply.content)
 
 
-def keys(call: Browser, token: str | None = None, **body: Any) -> list[bytes]:
+def keys(call: NodeClient, token: str | None = None, **body: Any) -> list[bytes]:
     return [key for key, _ in framed_diff(call, token, **body)[1]]
 
 
 # In JSON
-def test_an_empty_request_lists_everything_in_the_shape_of_aeordb(call: Browser) -> None:
+def test_an_empty_request_lists_everything_in_the_shape_of_aeordb(call: NodeClient) -> None:
     put(call.repository, "/b/a.txt", b"hello")
     call("PUT", "/links/l", json={"target": "/b/a.txt"})
     reply, name = diff(call), chunk_id(b"hello")
@@ -73,7 +73,7 @@ def test_an_empty_request_lists_everything_in_the_shape_of_aeordb(call: Browser)
     assert [call.status("PUT", "/files/b/a.txt", **write) for _ in range(2)] == [201, 412]
 
 
-def test_diff_from_a_known_root_lists_only_changes(call: Browser) -> None:
+def test_diff_from_a_known_root_lists_only_changes(call: NodeClient) -> None:
     put_many(call.repository, ["/kept", "/changed", "/gone", "/turned"])
     call("POST", "/files/mkdir", json={"path": "/old"})
     call("PUT", "/links/l", json={"target": "kept"})
@@ -103,7 +103,7 @@ def test_diff_from_a_known_root_lists_only_changes(call: Browser) -> None:
     assert diff(call, since_root_hash=root.upper()) == reply
 
 
-def test_large_file_lists_all_chunks_in_order_as_hashes_or_raw_ids(call: Browser) -> None:
+def test_large_file_lists_all_chunks_in_order_as_hashes_or_raw_ids(call: NodeClient) -> None:
     parts = [b"%04d" % number * 1000 for number in range(40)]
     commit_framed(call, [file_entry("/big", *parts), file_entry("/small", parts[0])], parts)
     plain, packed = (diff(call, packed=one)["changes"]["files_added"] for one in (False, True))
@@ -128,27 +128,27 @@ def test_large_file_lists_all_chunks_in_order_as_hashes_or_raw_ids(call: Browser
         ({"paths": "/a"}, 422),
     ],
 )
-def test_malformed_request_is_rejected(common: Browser, body: object, status: int) -> None:
+def test_malformed_request_is_rejected(common: NodeClient, body: object, status: int) -> None:
     reply = common("POST", "/sync/diff", json=body)
     assert (reply.status_code, set(reply.json())) == (status, {"error", "code"})
 
 
 @pytest.mark.parametrize("node_id", ["x", "-1", "1" * 40, "٣"])
-def test_invalid_node_id_is_rejected(common: Browser, node_id: str) -> None:
+def test_invalid_node_id_is_rejected(common: NodeClient, node_id: str) -> None:
     peer = common.here.mint(scope=SYNC_SCOPE)
     headers = {NODE_HEADER: node_id.encode()}
     reply = common("POST", "/sync/diff", json={}, token=peer, headers=headers)
     assert reply.status_code == 400
 
 
-def write_system_file(call: Browser) -> None:
+def write_system_file(call: NodeClient) -> None:
     put(call.repository, "/a", b"1")
     path = parse("/.aeordb-system/k", allow_system=True)
     state = operations.FileState(call.repository.store_bytes(b"secret"), "text/plain")
     call.repository.commit(lambda draft: operations.put_file(draft, path, state)).result()
 
 
-def test_system_namespace_is_sent_to_peers_and_to_root_on_request(call: Browser) -> None:
+def test_system_namespace_is_sent_to_peers_and_to_root_on_request(call: NodeClient) -> None:
     write_system_file(call)
     for scope, body, sees in (
         (SYNC_SCOPE, {}, True),
@@ -165,7 +165,7 @@ def test_system_namespace_is_sent_to_peers_and_to_root_on_request(call: Browser)
 
 
 def test_aeordb_peer_receives_no_system_config_permission_or_log_paths(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     write_system_file(call)
     put_many(call.repository, ["/.aeordb-config/cors.json", "/.aeordb-permissions"])
@@ -175,7 +175,7 @@ def test_aeordb_peer_receives_no_system_config_permission_or_log_paths(
     assert (paths_by_change(answer), answer["chunk_hashes_needed"]) == ({"files_added": ["/a"]}, hex_ids(b"1"))
 
 
-def test_pages_follow_the_cursor_and_fit_the_chunk_limit_of_a_peer(call: Browser) -> None:
+def test_pages_follow_the_cursor_and_fit_the_chunk_limit_of_a_peer(call: NodeClient) -> None:
     for number in range(5):
         put(call.repository, f"/{number}", b"%d" % number * 1000)
     token = None
@@ -193,7 +193,7 @@ def test_pages_follow_the_cursor_and_fit_the_chunk_limit_of_a_peer(call: Browser
 
 # Invalid cursors
 def test_unknown_forged_foreign_or_future_cursor_causes_a_full_listing(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     put(call.repository, "/a", b"1")
     epoch, seq = call.repository.epoch, call.repository.head.seq
@@ -214,7 +214,7 @@ def test_unknown_forged_foreign_or_future_cursor_causes_a_full_listing(
         assert keys(call, cursor=cursor) == [b"a"], cursor
 
 
-def test_truncated_feed_is_never_read_with_a_gap(call: Browser) -> None:
+def test_truncated_feed_is_never_read_with_a_gap(call: NodeClient) -> None:
     repository = call.repository
     put(repository, "/a", b"1")
     root = diff(call)["root_hash"]
@@ -230,7 +230,7 @@ def test_truncated_feed_is_never_read_with_a_gap(call: Browser) -> None:
 
 
 # In frames
-def test_frames_identify_the_node_and_carry_the_next_cursor(call: Browser) -> None:
+def test_frames_identify_the_node_and_carry_the_next_cursor(call: NodeClient) -> None:
     put_many(call.repository, ["/a", "/gone"])
     call("DELETE", "/files/gone")
     peer = call.here.mint(scope=SYNC_SCOPE)
@@ -243,7 +243,7 @@ def test_frames_identify_the_node_and_carry_the_next_cursor(call: Browser) -> No
     assert framed_diff(call, peer, cursor=end.cursor)[1:] == ([], end)
 
 
-def test_caller_with_identical_trees_skips_the_full_listing(call: Browser) -> None:
+def test_caller_with_identical_trees_skips_the_full_listing(call: NodeClient) -> None:
     put_many(call.repository, ["/a", "/gone"])
     call("DELETE", "/files/gone")
     root, graves = call.repository.head.root.hex(), call.repository.head.graves.hex()
@@ -255,7 +255,7 @@ def test_caller_with_identical_trees_skips_the_full_listing(call: Browser) -> No
     assert keys(call, cursor=end.cursor) == [b"b"]
 
 
-def test_what_came_from_the_asking_node_is_left_out(call: Browser) -> None:
+def test_what_came_from_the_asking_node_is_left_out(call: NodeClient) -> None:
     peer = call.here.mint(scope=SYNC_SCOPE)
     cursor = framed_diff(call, peer)[2].cursor
     with closing(memory_repository(5)) as source:
@@ -266,7 +266,7 @@ def test_what_came_from_the_asking_node_is_left_out(call: Browser) -> None:
         assert keys(call, peer, cursor=cursor) == wanted, node_id
 
 
-def test_knowledge_is_sent_only_on_request_to_an_unfiltered_caught_up_peer(call: Browser) -> None:
+def test_knowledge_is_sent_only_on_request_to_an_unfiltered_caught_up_peer(call: NodeClient) -> None:
     put_many(call.repository, ["/a", "/b", "/c"])
     peer = call.here.mint(scope=SYNC_SCOPE)
     known = framed_diff(call, peer, knowledge=True)[2].knowledge
@@ -278,7 +278,7 @@ def test_knowledge_is_sent_only_on_request_to_an_unfiltered_caught_up_peer(call:
         assert framed_diff(call, peer, knowledge=True)[2].knowledge is None
 
 
-def test_up_to_date_peer_receives_a_single_end_frame(call: Browser) -> None:
+def test_up_to_date_peer_receives_a_single_end_frame(call: NodeClient) -> None:
     def page(same: str, token: str | None, **body: Any) -> list[Frame]:
         asked = {"cursor": end.cursor, "node_id": 3, "knowledge": True, **body}
         reply = call("POST", f"/sync/diff?same={same}", json=asked, headers=FRAMES, token=token)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.readers import read_frames
 from tests.api.test_given import EDGE, OTHER, PeerClient
 from tests.api.test_given import call as call  # noqa: PLC0414  # a node with a filtered link
@@ -12,7 +12,7 @@ from tests.support.repositories import put_many
 @pytest.mark.parametrize("is_listing", [True, False])
 @pytest.mark.parametrize(("node_id", "paths"), [(EDGE, None), (OTHER, ["/public/**"])])
 def test_a_move_record_passes_a_filter_only_if_both_paths_do(
-    call: Browser, node_id: int, paths: list[str] | None, *, is_listing: bool
+    call: NodeClient, node_id: int, paths: list[str] | None, *, is_listing: bool
 ) -> None:
     def pull(cursor: str | None) -> tuple[bytes, str]:
         body = {"cursor": cursor, "paths": paths, "knowledge": True}

@@ -9,12 +9,12 @@ from aeorsync.core.auth.serials import Serial, format_serial, parse_serial
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.wire.headers import CERTIFICATE_HEADER, FROM_HEADER, RUN_HEADER
 from aeorsync.wire.sync import FRAMES_TYPE
-from tests.api.conftest import Browser, StandaloneMember
+from tests.api.conftest import NodeClient, StandaloneMember
 from tests.api.readers import read_frames
 
 
 @pytest.fixture
-def call(call: Browser) -> Browser:
+def call(call: NodeClient) -> NodeClient:
     """A node whose fake member provides little more than the roster."""
     member = SimpleNamespace(
         roster=call.here.node.member.roster, absence=StandaloneMember.absence, links=StandaloneMember.links
@@ -23,7 +23,7 @@ def call(call: Browser) -> Browser:
     return call
 
 
-def call_as_node(call: Browser, fields: dict[str, str], path: str = "/sync/diff") -> httpx.Response:
+def call_as_node(call: NodeClient, fields: dict[str, str], path: str = "/sync/diff") -> httpx.Response:
     """Call as node 42, unless the fields say otherwise."""
     headers = {"Accept": FRAMES_TYPE, FROM_HEADER: "42", **fields}
     body = {} if path == "/sync/diff" else {"t0": 1, "node_id": 42}
@@ -31,7 +31,7 @@ def call_as_node(call: Browser, fields: dict[str, str], path: str = "/sync/diff"
 
 
 def test_diff_registers_the_caller_as_a_member_and_refuses_a_removed_node(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     roster = call.here.node.member.roster
     _, items, _ = read_frames(call_as_node(call, {}).content)
@@ -45,7 +45,7 @@ def test_diff_registers_the_caller_as_a_member_and_refuses_a_removed_node(
 
 
 def test_a_node_whose_certificate_was_revoked_is_refused_until_it_has_a_new_key(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     old, new = (format_serial(int(Serial(42, made, made))) for made in (100, 200))
     assert call_as_node(call, {CERTIFICATE_HEADER: old}).status_code == 200
@@ -57,7 +57,7 @@ def test_a_node_whose_certificate_was_revoked_is_refused_until_it_has_a_new_key(
 
 
 def test_clone_of_a_running_node_is_refused(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("aeorsync.cluster.members.roster.LATE_REQUEST_GRACE_S", -1.0)
     replies = [call_as_node(call, {RUN_HEADER: run}) for run in ("a1", "b2", "a1", "b2", "a1")]

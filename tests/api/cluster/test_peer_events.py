@@ -11,7 +11,7 @@ from aeorsync.runtime.concurrency.bus import Batch
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.store.base import Change, Head
 from aeorsync.wire.peers import SyncAcknowledgement
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.streams import ServedNode
 from tests.support.repositories import memory_repository, pull, put
 
@@ -120,5 +120,5 @@ async def test_stream_sends_heartbeats_with_the_node_clock(
             assert beat.data["clock"]["node_id"] == 7
 
 
-def test_invalid_node_id_is_rejected(call: Browser) -> None:
+def test_invalid_node_id_is_rejected(call: NodeClient) -> None:
     assert call.status("GET", "/sync/events?node_id=x") == 400

@@ -26,7 +26,7 @@ from aeorsync.wire.brief import BriefClock
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.headers import CALLER_URL_HEADER
 from aeorsync.wire.peers import PeerSettings
-from tests.api.conftest import KEY, Browser, StandaloneMember, Start, client_of
+from tests.api.conftest import KEY, NodeClient, StandaloneMember, Start, client_of
 from tests.support.repositories import put
 
 
@@ -108,12 +108,12 @@ def member() -> FakeMember:
 
 
 @pytest.fixture
-def call(start: Start, member: FakeMember) -> Browser:
+def call(start: Start, member: FakeMember) -> NodeClient:
     return start(member=member)
 
 
 def test_a_peer_is_added_shown_with_the_status_and_removed(
-    call: Browser, member: FakeMember
+    call: NodeClient, member: FakeMember
 ) -> None:
     body = {"address": "http://b:1", "label": "B", "sync_paths": ["/p/**"]}
     reply = call("POST", "/sync/peers", json=body)
@@ -134,7 +134,7 @@ def test_a_peer_is_added_shown_with_the_status_and_removed(
     assert call.status("DELETE", url) == 404
 
 
-def test_peer_connection_settings_are_updated(call: Browser, member: FakeMember) -> None:
+def test_peer_connection_settings_are_updated(call: NodeClient, member: FakeMember) -> None:
     member.links[9] = peer_state(9, "http://b", None)
     plain = {"label": None, "enabled": False, "bandwidth_limit": 200}
     body = {"sync_paths": ["/p/**"], "excludes": [], "direction": "pull", "compression": "gzip"}
@@ -147,7 +147,7 @@ def test_peer_connection_settings_are_updated(call: Browser, member: FakeMember)
 
 
 def test_invalid_peer_setting_is_rejected_with_the_allowed_values(
-    call: Browser, member: FakeMember
+    call: NodeClient, member: FakeMember
 ) -> None:
     member.links[9] = peer_state(9, "http://b", None)
     for name, value, status, told in (
@@ -170,7 +170,7 @@ def test_invalid_peer_setting_is_rejected_with_the_allowed_values(
     assert (member.asked, list(member.links)) == ([], [9])
 
 
-def test_malformed_request_is_rejected(call: Browser, member: FakeMember) -> None:
+def test_malformed_request_is_rejected(call: NodeClient, member: FakeMember) -> None:
     for method, path, body, status in (
         ("POST", "peers", {}, 400),
         ("POST", "peers", {"address": ""}, 400),
@@ -198,7 +198,7 @@ def test_malformed_request_is_rejected(call: Browser, member: FakeMember) -> Non
     assert not any(isinstance(one, tuple | int) for one in member.asked), "nothing was set off"
 
 
-def test_a_peer_may_leave(call: Browser, member: FakeMember) -> None:
+def test_a_peer_may_leave(call: NodeClient, member: FakeMember) -> None:
     call("POST", "/sync/peers", json={"address": "http://b:1", "node_id": 9})
     token = call.here.mint(scope=SYNC_SCOPE)
     for body, removed in (
@@ -211,7 +211,7 @@ def test_a_peer_may_leave(call: Browser, member: FakeMember) -> None:
     assert member.links == {}
 
 
-def test_trigger_accepts_force_peer_and_direction(call: Browser, member: FakeMember) -> None:
+def test_trigger_accepts_force_peer_and_direction(call: NodeClient, member: FakeMember) -> None:
     counts = dict.fromkeys(("peers_synced", "peers_failed", "peers_skipped"), 0)
     for query, asked in (
         ("", (False, None, False)),
@@ -224,7 +224,7 @@ def test_trigger_accepts_force_peer_and_direction(call: Browser, member: FakeMem
 
 
 def test_wake_passes_on_the_peer_address_and_reports_whether_it_is_linked(
-    call: Browser, member: FakeMember
+    call: NodeClient, member: FakeMember
 ) -> None:
     token = call.here.mint(scope=SYNC_SCOPE)
     reply = call("POST", "/sync/wake", json={"node_id": 9}, token=token)
@@ -245,7 +245,7 @@ def test_wake_passes_on_the_peer_address_and_reports_whether_it_is_linked(
         assert member.addresses[-1] == heard, said
 
 
-def test_clock_probe_returns_two_readings_in_full_or_brief_form(common: Browser) -> None:
+def test_clock_probe_returns_two_readings_in_full_or_brief_form(common: NodeClient) -> None:
     token = common.here.mint(scope=SYNC_SCOPE)
     whole = common.json("POST", "/sync/clock", json={"t0": 5}, token=token)
     assert (whole["t0"], whole["node_id"]) == (5, 7)
@@ -257,7 +257,7 @@ def test_clock_probe_returns_two_readings_in_full_or_brief_form(common: Browser)
 
 
 # Joining
-def audits(call: Browser) -> list[dict[str, Any]]:
+def audits(call: NodeClient) -> list[dict[str, Any]]:
     """Return the join audit records."""
     repository = call.repository
     with repository.view() as view:
@@ -266,13 +266,13 @@ def audits(call: Browser) -> list[dict[str, Any]]:
     return [json.loads(b"".join(repository.read(content))) for content in contents]
 
 
-def join(call: Browser, body: dict[str, Any] | None = None, **fields: Any) -> httpx.Response:
+def join(call: NodeClient, body: dict[str, Any] | None = None, **fields: Any) -> httpx.Response:
     body = {"node_url": "http://c:1"} if body is None else body
     return call("POST", "/sync/join", json=body, **fields)
 
 
 def test_a_joining_node_is_given_the_key_and_becomes_a_peer(
-    call: Browser, member: FakeMember
+    call: NodeClient, member: FakeMember
 ) -> None:
     # A sync token cannot join, and does not count.
     assert {join(call, token=call.here.mint(scope=SYNC_SCOPE)).status_code for _ in range(6)} == {
@@ -290,7 +290,7 @@ def test_a_joining_node_is_given_the_key_and_becomes_a_peer(
     assert join(call).json()["new_peer_node_id"] > 0, "an AeorDB node joins without an id"
 
 
-def test_joins_are_rate_limited_by_socket_address_not_by_headers(call: Browser) -> None:
+def test_joins_are_rate_limited_by_socket_address_not_by_headers(call: NodeClient) -> None:
     for number, status in enumerate([400] * 5 + [429]):
         claimed = dict.fromkeys(("X-Forwarded-For", "X-Real-IP"), f"10.0.0.{number}")
         reply = join(call, {}, headers=claimed)
@@ -301,7 +301,7 @@ def test_joins_are_rate_limited_by_socket_address_not_by_headers(call: Browser) 
     assert reply.status_code == 400
 
 
-def test_joins_are_limited_to_thirty_an_hour(call: Browser) -> None:
+def test_joins_are_limited_to_thirty_an_hour(call: NodeClient) -> None:
     for status in [400] * 30 + [429]:
         call.here.wait(61_000)
         assert (reply := join(call, {})).status_code == status

@@ -7,13 +7,13 @@ from unittest.mock import AsyncMock
 import pytest
 
 from aeorsync.storage.records.node_metadata import NodeMetadata
-from tests.api.conftest import Browser, Start
+from tests.api.conftest import NodeClient, Start
 
 GONE = 6
 
 
 @pytest.fixture
-def call(start: Start) -> Browser:
+def call(start: Start) -> NodeClient:
     """Node 7, called "desk", in a cluster with node 8, "nas"; another "nas" was removed."""
     roster = SimpleNamespace(
         current_ids=AsyncMock(return_value=frozenset({7, 8})),
@@ -26,15 +26,15 @@ def call(start: Start) -> Browser:
     return start(member=SimpleNamespace(node_id=7, node_names=known.copy, roster=roster))
 
 
-def policies(call: Browser, field: str = "path") -> list[Any]:
+def policies(call: NodeClient, field: str = "path") -> list[Any]:
     return [one[field] for one in call.json("GET", "/sync/policies")["items"]]
 
 
-def set_policy(call: Browser, path: str, **body: Any) -> dict[str, Any]:
+def set_policy(call: NodeClient, path: str, **body: Any) -> dict[str, Any]:
     return call.json("PUT", "/sync/policies", json={"path": path, **body})
 
 
-def test_a_policy_is_made_changed_and_removed(call: Browser) -> None:
+def test_a_policy_is_made_changed_and_removed(call: NodeClient) -> None:
     unsaid = dict.fromkeys(("consistency", "conflicts", "copies", "zones", "keep_versions"))
     writers = {"writers": [7, 8], "writer_names": ["desk", "nas"]}
     said = {"path": "/photos/**", **writers, "warnings": []}
@@ -48,7 +48,7 @@ def test_a_policy_is_made_changed_and_removed(call: Browser) -> None:
     assert (policies(call), call.status("DELETE", "/sync/policies?path=/photos")) == ([], 404)
 
 
-def test_invalid_policy_changes_nothing(call: Browser) -> None:
+def test_invalid_policy_changes_nothing(call: NodeClient) -> None:
     for body in (
         {},
         {"path": "/photos/*.jpg", "conflicts": "newest"},
@@ -68,7 +68,7 @@ def test_invalid_policy_changes_nothing(call: Browser) -> None:
 
 
 def test_no_writers_mean_all_nodes_and_writers_nested_too_deeply_are_refused(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     assert set_policy(call, "/", writers=[])["writers"] == []
     for path, writers in (("/a", ["nas"]), ("/a/a", []), ("/a/a/a", ["nas"])):
@@ -77,7 +77,7 @@ def test_no_writers_mean_all_nodes_and_writers_nested_too_deeply_are_refused(
     assert len(policies(call)) == 4
 
 
-def test_placement_policy_warns_about_a_single_copy_or_an_unknown_zone(call: Browser) -> None:
+def test_placement_policy_warns_about_a_single_copy_or_an_unknown_zone(call: NodeClient) -> None:
     made = set_policy(call, "/films", copies=2, zones=["attic"])
     assert (made["copies"], made["zones"], made["warnings"]) == (2, ["attic"], [])
     assert "on one node only" in set_policy(call, "/films", copies="1")["warnings"][0]
@@ -88,7 +88,7 @@ def test_placement_policy_warns_about_a_single_copy_or_an_unknown_zone(call: Bro
     assert (made["copies"], made["zones"], made["warnings"]) == (None, None, [])
 
 
-def test_removed_writer_is_distinguished_from_a_new_node_of_the_same_name(call: Browser) -> None:
+def test_removed_writer_is_distinguished_from_a_new_node_of_the_same_name(call: NodeClient) -> None:
     call.repository.policies.update("/old", {"writers": (GONE,)}).result()
     assert set_policy(call, "/new", writers=["nas"])["writers"] == [8]
     assert policies(call, "writer_names") == [["nas"], ["nas (removed)"]]

@@ -19,7 +19,7 @@ from aeorsync.wire.push import OfferHeader
 from aeorsync.wire.sync import KeyedEntry, pack
 from tests.api.asking import status_and_code
 from tests.api.blob_calls import hex_ids
-from tests.api.conftest import Browser, StandaloneMember
+from tests.api.conftest import NodeClient, StandaloneMember
 from tests.support.repositories import files
 
 SENDER = 77
@@ -28,7 +28,7 @@ END = encode(Frame.END, pack({}))
 
 
 @pytest.fixture
-def node(call: Browser) -> Browser:
+def node(call: NodeClient) -> NodeClient:
     """A node whose push policy the test controls."""
     member = Mock(node_id=7, absence=StandaloneMember.absence, guarantees=call.here.node.member.guarantees)
     member.links.record_peer_filters, member.push_policy.return_value = AsyncMock(), PushPolicy()
@@ -68,22 +68,22 @@ def chunk(text: bytes, name: bytes | None = None) -> bytes:
     return encode_chunk(name or chunk_id(text), Codec.RAW, len(text), text)
 
 
-def offer(node: Browser, *frames: bytes, **fields: object) -> httpx.Response:
+def offer(node: NodeClient, *frames: bytes, **fields: object) -> httpx.Response:
     return node("POST", "/sync/offer", content=header(**fields) + b"".join(frames) + END)
 
 
-def push_chunks(node: Browser, *frames: bytes, **fields: object) -> httpx.Response:
+def push_chunks(node: NodeClient, *frames: bytes, **fields: object) -> httpx.Response:
     return node("POST", "/sync/offer/chunks", content=header(**fields) + b"".join(frames) + END)
 
 
-def has_chunk(node: Browser, text: bytes) -> bool:
+def has_chunk(node: NodeClient, text: bytes) -> bool:
     return not node.repository.missing_chunks([chunk_id(text)])
 
 
 ONE, BOTH = entries(item(b"a", b"one")), entries(item(b"a", b"one"), item(b"b", b"two"))
 
 
-def test_a_page_is_applied_once_its_chunks_are_here(node: Browser) -> None:
+def test_a_page_is_applied_once_its_chunks_are_here(node: NodeClient) -> None:
     reply = offer(node, BOTH).json()
     assert (set(reply["lacking"]), reply["applied"]) == ({*hex_ids(b"one", b"two")}, 0)
     assert files(node.repository) == {}
@@ -113,7 +113,7 @@ BAD: dict[str, KeyedEntry] = {
 
 
 @pytest.mark.parametrize("lie", BAD)
-def test_invalid_entry_is_rejected_and_the_rest_is_applied(node: Browser, lie: str) -> None:
+def test_invalid_entry_is_rejected_and_the_rest_is_applied(node: NodeClient, lie: str) -> None:
     page = entries(item(b"a", b"one"), BAD[lie], item(b"b", b"one"))
     offer(node, page)
     push_chunks(node, chunk(b"one"))
@@ -124,7 +124,7 @@ def test_invalid_entry_is_rejected_and_the_rest_is_applied(node: Browser, lie: s
 
 
 def test_corrupt_or_missing_chunk_rejects_only_the_affected_file(
-    node: Browser,
+    node: NodeClient,
 ) -> None:
     offer(node, BOTH)
     reply = push_chunks(node, chunk(b"lie", chunk_id(b"one")), chunk(b"two")).json()
@@ -136,7 +136,7 @@ def test_corrupt_or_missing_chunk_rejects_only_the_affected_file(
 
 
 def test_unrequested_or_duplicate_chunk_is_rejected(
-    node: Browser,
+    node: NodeClient,
 ) -> None:
     offer(node, ONE)
     for sender, text in ((78, b"one"), (SENDER, b"three")):
@@ -146,7 +146,7 @@ def test_unrequested_or_duplicate_chunk_is_rejected(
     assert push_chunks(node, chunk(b"one"), chunk(b"one")).status_code == 400
 
 
-def test_pending_senders_and_page_size_are_limited(node: Browser) -> None:
+def test_pending_senders_and_page_size_are_limited(node: NodeClient) -> None:
     with patch.object(limits, "MAX_PUSHING_PEERS", 2):
         for sender in (1, 2, 3):
             offer(node, ONE, node_id=sender)
@@ -165,7 +165,7 @@ def test_pending_senders_and_page_size_are_limited(node: Browser) -> None:
     ],
 )
 def test_entries_excluded_by_the_push_policy_are_skipped(
-    node: Browser, stance: PushPolicy
+    node: NodeClient, stance: PushPolicy
 ) -> None:
     member = node.here.node.member
     member.push_policy.return_value = stance
@@ -176,7 +176,7 @@ def test_entries_excluded_by_the_push_policy_are_skipped(
 
 
 def test_malformed_offer_or_an_offer_from_the_node_itself_is_rejected(
-    node: Browser,
+    node: NodeClient,
 ) -> None:
     offers = [header()[:-1], entries() + END, header() + chunk(b"x") + END]
     offers += [header() + encode(Frame.MISSING, b"x") + END]
@@ -193,7 +193,7 @@ mutations = st.lists(st.tuples(st.integers(0, 400), st.integers(0, 255)), max_si
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture], max_examples=25)
 @given(mutations, st.integers(0, 400))
 def test_a_mutated_offer_changes_nothing_it_should_not(
-    node: Browser, changes: list[tuple[int, int]], cut: int
+    node: NodeClient, changes: list[tuple[int, int]], cut: int
 ) -> None:
     body = bytearray(header() + entries(item(b"a", b"one"), item(b"b", b"two")) + END)
     for at, byte in changes:

@@ -9,11 +9,11 @@ from aeorsync.api.cluster.seen_versions import VersionStatus, version_status
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Entry
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support.repositories import entry_at, memory_repository, put
 
 
-def write(call: Browser, path: str, text: str, **headers: str) -> dict[str, Any]:
+def write(call: NodeClient, path: str, text: str, **headers: str) -> dict[str, Any]:
     """Write a file and return its new version and ETag, as a diff reports them."""
     assert call.status("PUT", f"/files{path}", content=text, headers=headers) == 201
     changes = call.json("POST", "/sync/diff", json={})["changes"]
@@ -21,13 +21,13 @@ def write(call: Browser, path: str, text: str, **headers: str) -> dict[str, Any]
     return {"version": file["version"], "etag": file["etag"]}
 
 
-def query_seen(call: Browser, token: str | None = None, **versions: dict[str, Any]) -> Any:
+def query_seen(call: NodeClient, token: str | None = None, **versions: dict[str, Any]) -> Any:
     body = {"versions": {f"/{name}": one for name, one in versions.items()}}
     return call.json("POST", "/sync/seen", json=body, token=token)
 
 
 def test_version_is_current_until_replaced_or_deleted_even_in_a_conflict(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     a, b = write(call, "/a", "1"), write(call, "/b", "1")
     assert query_seen(call, a=a, b=b) == {"stands": ["/a", "/b"], "past": []}
@@ -39,7 +39,7 @@ def test_version_is_current_until_replaced_or_deleted_even_in_a_conflict(
 
 
 def test_forged_versions_are_unseen_and_hidden_paths_are_reported_as_hidden(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     a, b = write(call, "/a", "1"), write(call, "/b", "1")
     nothing = {"stands": [], "past": []}
@@ -68,7 +68,7 @@ def test_version_status_distinguishes_pruned_deletions_from_unseen_versions() ->
 
 
 def test_request_from_a_peer_is_not_forwarded_to_other_peers(
-    common: Browser, monkeypatch: pytest.MonkeyPatch
+    common: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     asked: list[str] = []
     member = common.here.node.member
@@ -80,14 +80,14 @@ def test_request_from_a_peer_is_not_forwarded_to_other_peers(
     assert asked == ["others"], "a folder client relies on this node to ask them"
 
 
-def test_too_many_versions_or_an_invalid_path_are_rejected(common: Browser) -> None:
+def test_too_many_versions_or_an_invalid_path_are_rejected(common: NodeClient) -> None:
     some = {f"/{number}": {"version": "1-1", "etag": "x"} for number in range(10_001)}
     assert common("POST", "/sync/seen", json={"versions": some}).status_code == 413
     broken = {"versions": {"a\0": {"version": "1-1", "etag": "x"}}}
     assert common("POST", "/sync/seen", json=broken).status_code == 400
 
 
-def test_earlier_content_of_a_path_is_reported_as_older(call: Browser) -> None:
+def test_earlier_content_of_a_path_is_reported_as_older(call: NodeClient) -> None:
     def older(text: str, token: str | None = None) -> list[str]:
         contents = {"/a": content_hash(text.encode()).hex(), "/b": "", "/a/b": "no hash"}
         body = {"versions": {}, "contents": contents}
@@ -104,7 +104,7 @@ def test_earlier_content_of_a_path_is_reported_as_older(call: Browser) -> None:
 
 @pytest.mark.parametrize("large", [0, 1000], ids=["run apart", "in the writer thread"])
 def test_a_deletion_in_a_batch_is_confirmed_by_its_header(
-    call: Browser, monkeypatch: pytest.MonkeyPatch, large: int
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch, large: int
 ) -> None:
     monkeypatch.setattr("aeorsync.api.files.change_groups.MAX_GROUP_ENTRIES", large)
     held = {name: write(call, f"/{name}", name) for name in ("d/a", "d/e/b", "d/z", "top", "c")}
@@ -116,7 +116,7 @@ def test_a_deletion_in_a_batch_is_confirmed_by_its_header(
 
 
 def test_later_confirmation_skips_live_and_hidden_files(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     held = {name: write(call, f"/{name}", name) for name in ("live", "gone", "hidden")}
     for name in ("gone", "hidden"):

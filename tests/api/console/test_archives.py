@@ -12,13 +12,13 @@ from aeorsync.api.state.download_selections import (
     DownloadSelections,
 )
 from aeorsync.errors import OverloadedError
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support.repositories import put_many
 
 LARGE_SELECTION = ["/" + "x" * (MAX_BYTES_PER_CALLER * 9 // 10)]
 
 
-def test_archive_url_works_only_for_the_same_key_and_expires(call: Browser) -> None:
+def test_archive_url_works_only_for_the_same_key_and_expires(call: NodeClient) -> None:
     put_many(call.repository, ["/a/1.txt", "/a/2.txt", "/b/3.txt"])
     key, chosen = call.here.make_key()[0], {"paths": ["/a/2.txt", "/b/3.txt"]}
     url = call.json("POST", "/console/archives", json=chosen, token=key)["url"]
@@ -29,7 +29,7 @@ def test_archive_url_works_only_for_the_same_key_and_expires(call: Browser) -> N
     assert call.status("GET", url, token=key) == 404
 
 
-def test_missing_or_hidden_path_gets_no_archive_url(call: Browser) -> None:
+def test_missing_or_hidden_path_gets_no_archive_url(call: NodeClient) -> None:
     put_many(call.repository, ["/open/1.txt", "/closed/1.txt"])
     key = call.here.key(("/open/**", "-r--l---"))
     for path in ("/open/none.txt", "/closed/1.txt"):

@@ -10,21 +10,21 @@ from aeorsync.api.app import App
 from aeorsync.api.console import pages
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.server.endpoints import ENDPOINTS, endpoints
-from tests.api.conftest import PAGES, Browser, client_of
+from tests.api.conftest import PAGES, NodeClient, client_of
 from tests.support.clock import FakeClock
 
 STATIC = Path(str(files("aeorsync"))) / "console/static"
 NAMES = sorted(str(path.relative_to(STATIC)) for path in STATIC.rglob("*") if path.is_file())
 
 
-def test_root_url_redirects_to_the_console(common: Browser) -> None:
+def test_root_url_redirects_to_the_console(common: NodeClient) -> None:
     for url in ("/", "/console"):
         reply = common("GET", url, token="")
         assert (reply.status_code, reply.headers["location"]) == (303, "/console/")
 
 
 def test_every_static_file_has_a_media_type_and_security_headers(
-    common: Browser, monkeypatch: pytest.MonkeyPatch
+    common: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(mimetypes.types_map, ".js", "text/plain")  # ignore system types
     for name in NAMES:
@@ -40,7 +40,7 @@ def test_every_static_file_has_a_media_type_and_security_headers(
     assert pages._StaticFile("a.exe", b"").media_type == "application/octet-stream"
 
 
-def test_a_file_that_did_not_change_is_not_sent_again(common: Browser) -> None:
+def test_a_file_that_did_not_change_is_not_sent_again(common: NodeClient) -> None:
     first = common("GET", "/console/", token="")
     known = {"If-None-Match": first.headers["etag"]}
     again = common("GET", "/console/", token="", headers=known)
@@ -50,7 +50,7 @@ def test_a_file_that_did_not_change_is_not_sent_again(common: Browser) -> None:
     assert other.status_code == 200
 
 
-def test_files_are_gzipped_if_the_client_accepts_it(common: Browser) -> None:
+def test_files_are_gzipped_if_the_client_accepts_it(common: NodeClient) -> None:
     packed = common("GET", "/console/js/main.js", headers={"Accept-Encoding": "br, gzip"})
     plain = common("GET", "/console/js/main.js", headers={"Accept-Encoding": "gzip;q=0"})
     assert packed.headers["content-encoding"] == "gzip"
@@ -60,7 +60,7 @@ def test_files_are_gzipped_if_the_client_accepts_it(common: Browser) -> None:
 
 
 def test_unknown_page_is_not_found_and_pages_are_read_only(
-    common: Browser,
+    common: NodeClient,
 ) -> None:
     upwards = b"/..", b"/../static/index.html", b"/%2e%2e/x"
     for rest in (*upwards, b"/no", b"/js", b"/js/", b"x", b"//js/main.js", b"/%FF"):
@@ -81,7 +81,7 @@ async def test_startup_page_shows_progress_and_refreshes_itself() -> None:
     assert (await client.get("/console/css/base.css")).status_code == 200
 
 
-async def test_without_a_console_there_is_no_such_page(call: Browser) -> None:
+async def test_without_a_console_there_is_no_such_page(call: NodeClient) -> None:
     gate = StartupGate(FakeClock())
     gate.open(call.here.node)
     client = client_of(App(gate, endpoints(has_console=False)))

@@ -10,14 +10,14 @@ import pytest
 from aeorsync import __version__
 from aeorsync.core.auth import refresh_tokens
 from aeorsync.core.auth.api_keys import KeyRule
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support.repositories import put_many
 
 SAME_ORIGIN = {"Sec-Fetch-Site": "same-origin"}
 DAY_MS = 86_400_000
 
 
-def sign_in(call: Browser, key: str | None = None, **fields: str) -> httpx.Response:
+def sign_in(call: NodeClient, key: str | None = None, **fields: str) -> httpx.Response:
     text = key or call.here.make_key()[0]
     reply = call("POST", "/console/session", json={"key": text}, token="", headers=fields)
     call.client.cookies.clear()  # each test sends its cookie explicitly
@@ -30,11 +30,11 @@ def cookie(reply: httpx.Response) -> dict[str, str]:
     return {"Cookie": f"other=1; {name}={morsel.value}"}
 
 
-def request_without_key(call: Browser, method: str, url: str, **fields: str) -> httpx.Response:
+def request_without_key(call: NodeClient, method: str, url: str, **fields: str) -> httpx.Response:
     return call(method, url, token="", headers=fields)
 
 
-def test_sign_in_sets_an_http_only_cookie(call: Browser) -> None:
+def test_sign_in_sets_an_http_only_cookie(call: NodeClient) -> None:
     text, record = call.here.make_key(label="laptop")
     reply = sign_in(call, text)
     assert reply.status_code == 200
@@ -58,7 +58,7 @@ def test_sign_in_sets_an_http_only_cookie(call: Browser) -> None:
     assert told.json() == reply.json()
 
 
-def test_session_has_the_permissions_of_its_key_and_private_responses(call: Browser) -> None:
+def test_session_has_the_permissions_of_its_key_and_private_responses(call: NodeClient) -> None:
     put_many(call.repository, ["/open/a", "/shut/a"])
     text, record = call.here.make_key(user_id=uuid4(), rules=(KeyRule("/open/**", "-r--l---"),))
     mine = cookie(sign_in(call, text))
@@ -75,13 +75,13 @@ def test_session_has_the_permissions_of_its_key_and_private_responses(call: Brow
     assert request_without_key(call, "GET", "/files", **mine).status_code == 401
 
 
-def test_session_is_null_without_a_valid_cookie(common: Browser) -> None:
+def test_session_is_null_without_a_valid_cookie(common: NodeClient) -> None:
     for fields in ({}, {"Cookie": "aeorsync=x"}, {"Cookie": "aeorsync=aeor_r_" + "0" * 64}):
         reply = request_without_key(common, "GET", "/console/session", **fields)
         assert (reply.status_code, reply.json()) == (200, None)
 
 
-def test_sign_in_rejects_bad_keys_and_cross_site_requests(common: Browser) -> None:
+def test_sign_in_rejects_bad_keys_and_cross_site_requests(common: NodeClient) -> None:
     for body, status in (
         ({}, 400),
         ({"key": ""}, 400),
@@ -98,7 +98,7 @@ def test_sign_in_rejects_bad_keys_and_cross_site_requests(common: Browser) -> No
     assert sign_in(common, text, Origin="http://node").status_code == 200
 
 
-def test_failed_sign_ins_share_the_rate_limit_of_token_logins(few_tries: Browser) -> None:
+def test_failed_sign_ins_share_the_rate_limit_of_token_logins(few_tries: NodeClient) -> None:
     text, _ = few_tries.here.make_key()
     wrong = text[:-8] + "0" * 8
     assert [sign_in(few_tries, wrong).status_code for _ in range(4)] == [401] * 3 + [429]
@@ -106,7 +106,7 @@ def test_failed_sign_ins_share_the_rate_limit_of_token_logins(few_tries: Browser
     assert sign_in(few_tries, text).status_code == 200
 
 
-def test_signing_out_ends_the_session_and_not_only_the_cookie(common: Browser) -> None:
+def test_signing_out_ends_the_session_and_not_only_the_cookie(common: NodeClient) -> None:
     mine, others = cookie(sign_in(common)), cookie(sign_in(common))
     reply = request_without_key(common, "DELETE", "/console/session", **mine, **SAME_ORIGIN)
     assert (reply.status_code, reply.content) == (204, b"")
@@ -117,7 +117,7 @@ def test_signing_out_ends_the_session_and_not_only_the_cookie(common: Browser) -
 
 
 def test_session_cookies_and_tokens_are_not_interchangeable(
-    common: Browser,
+    common: NodeClient,
 ) -> None:
     mine = cookie(sign_in(common))
     token = mine["Cookie"].partition("aeorsync=")[2]
@@ -133,7 +133,7 @@ def test_session_cookies_and_tokens_are_not_interchangeable(
     )
 
 
-def test_a_session_lasts_while_it_is_used_however_often_programs_log_in(call: Browser) -> None:
+def test_a_session_lasts_while_it_is_used_however_often_programs_log_in(call: NodeClient) -> None:
     key, _ = call.here.make_key()
     used, idle = cookie(sign_in(call, key)), cookie(sign_in(call))
     with patch.object(refresh_tokens, "MAX_SESSIONS", 2):
@@ -168,14 +168,14 @@ def test_a_session_lasts_while_it_is_used_however_often_programs_log_in(call: Br
     ],
 )
 def test_the_cookie_counts_only_for_pages_of_this_node(
-    common: Browser, fields: dict[str, str], write: int, read: int
+    common: NodeClient, fields: dict[str, str], write: int, read: int
 ) -> None:
     mine = cookie(sign_in(common))
     assert request_without_key(common, "PUT", "/files/a", **mine, **fields).status_code == write
     assert request_without_key(common, "GET", "/files", **mine, **fields).status_code == read
 
 
-def test_other_credentials_take_precedence_over_the_cookie(common: Browser) -> None:
+def test_other_credentials_take_precedence_over_the_cookie(common: NodeClient) -> None:
     mine = cookie(sign_in(common))
     assert common("GET", "/files", token="nonsense", headers=mine).status_code == 401
     basic = {"Authorization": "Basic eDp5", **mine}
@@ -183,13 +183,13 @@ def test_other_credentials_take_precedence_over_the_cookie(common: Browser) -> N
     assert request_without_key(common, "GET", "/files?token=nonsense", **mine).status_code == 401
 
 
-def test_no_cookie_joins_a_node_or_syncs_a_tree(common: Browser) -> None:
+def test_no_cookie_joins_a_node_or_syncs_a_tree(common: NodeClient) -> None:
     mine = cookie(sign_in(common))
     for url in ("/sync/join", "/sync/diff", "/sync/chunks"):
         assert request_without_key(common, "POST", url, **mine, **SAME_ORIGIN).status_code == 401
 
 
-def test_nodes_of_one_host_have_cookies_of_their_own(common: Browser) -> None:
+def test_nodes_of_one_host_have_cookies_of_their_own(common: NodeClient) -> None:
     first = sign_in(common, Host="nas:6830")
     assert first.headers["set-cookie"].startswith("aeorsync-6830=")
     assert first.json()["node_url"] == "http://nas:6830"
@@ -198,7 +198,7 @@ def test_nodes_of_one_host_have_cookies_of_their_own(common: Browser) -> None:
     assert request_without_key(common, "GET", "/files", **mine, Host="nas:6831").status_code == 401
 
 
-def test_over_tls_the_cookie_is_for_tls_and_this_host_alone(call: Browser) -> None:
+def test_over_tls_the_cookie_is_for_tls_and_this_host_alone(call: NodeClient) -> None:
     call.client.base_url = httpx.URL("https://node")
     reply = sign_in(call)
     assert reply.headers["set-cookie"].startswith("__Host-aeorsync=")

@@ -7,10 +7,10 @@ import pytest
 
 from aeorsync.api.state.sign_in_links import LIFETIME_S, MAX_LINKS_PER_KEY, SignInLinks
 from aeorsync.core.auth.api_keys import KeyRule
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 
 
-def make(call: Browser, key: str) -> str:
+def make(call: NodeClient, key: str) -> str:
     reply = call("POST", "/console/links", token=key, headers={"Host": "nas:6830"})
     assert (reply.status_code, reply.headers["cache-control"]) == (201, "no-store")
     address, _, code = reply.json()["url"].partition("#sign-in=")
@@ -20,13 +20,13 @@ def make(call: Browser, key: str) -> str:
     return str(code)
 
 
-def use(call: Browser, code: str) -> httpx.Response:
+def use(call: NodeClient, code: str) -> httpx.Response:
     reply = call("POST", "/console/session", json={"link": code}, token="")
     call.client.cookies.clear()
     return reply
 
 
-def test_a_link_signs_in_as_the_key_that_made_it_and_works_once(call: Browser) -> None:
+def test_a_link_signs_in_as_the_key_that_made_it_and_works_once(call: NodeClient) -> None:
     rules = (KeyRule("/open/**", "-r--l---"),)
     key, record = call.here.make_key(user_id=uuid4(), rules=rules)
     code = make(call, key)
@@ -38,7 +38,7 @@ def test_a_link_signs_in_as_the_key_that_made_it_and_works_once(call: Browser) -
     assert "aeorsync console" in again.json()["error"]
 
 
-def test_link_expires_and_stops_working_when_its_key_is_revoked(call: Browser) -> None:
+def test_link_expires_and_stops_working_when_its_key_is_revoked(call: NodeClient) -> None:
     key, record = call.here.make_key()
     late, revoked = make(call, key), make(call, key)
     call("DELETE", f"/auth/keys/admin/{record.key_id}")
@@ -47,7 +47,7 @@ def test_link_expires_and_stops_working_when_its_key_is_revoked(call: Browser) -
     assert use(call, late).status_code == 401
 
 
-def test_signed_in_browser_can_create_sign_in_links(call: Browser) -> None:
+def test_signed_in_browser_can_create_sign_in_links(call: NodeClient) -> None:
     key, _ = call.here.make_key()
     cookie = call("POST", "/console/session", json={"key": key}, token="").headers["set-cookie"]
     call.client.cookies.clear()
@@ -56,7 +56,7 @@ def test_signed_in_browser_can_create_sign_in_links(call: Browser) -> None:
     assert use(call, made.json()["url"].partition("#sign-in=")[2]).status_code == 200
 
 
-def test_guessing_links_is_rate_limited(few_tries: Browser) -> None:
+def test_guessing_links_is_rate_limited(few_tries: NodeClient) -> None:
     assert [use(few_tries, f"{n}").status_code for n in range(11)] == [401] * 10 + [429]
     assert use(few_tries, make(few_tries, few_tries.here.make_key()[0])).status_code == 200
 

@@ -12,7 +12,7 @@ from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Kind
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import PathState
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 
 DAV = "{DAV:}"
 Rows = dict[str, dict[str, ET.Element]]
@@ -33,7 +33,7 @@ def properties_by_path(reply: httpx.Response, status: str = "200") -> Rows:
     return found
 
 
-def create_as_other_node(call: Browser, path: str, kind: Kind) -> None:
+def create_as_other_node(call: NodeClient, path: str, kind: Kind) -> None:
     """Create a file or folder as a concurrent write from another node would."""
 
     def operation(draft: Draft) -> None:
@@ -51,7 +51,7 @@ Dav = Callable[..., httpx.Response]
 
 
 @pytest.fixture
-def dav(call: Browser) -> Dav:
+def dav(call: NodeClient) -> Dav:
     """``dav("PUT", "/a.txt", b"text", if_match="x")``.
 
     ``agent`` and ``token`` identify the caller.

@@ -7,18 +7,18 @@ import pytest
 from aeorsync.core.versions import Kind
 from tests.api.asking import put_files, put_symlink, listed_paths, put
 from tests.api.conflicted import conflict_paths
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.dav.conftest import LOCK_BODY, Dav, create_as_other_node, properties_by_path
 
 
-def test_put_creates_or_replaces_a_file_without_a_prior_read(call: Browser, dav: Dav) -> None:
+def test_put_creates_or_replaces_a_file_without_a_prior_read(call: NodeClient, dav: Dav) -> None:
     assert dav("PUT", "/a", b"1", agent="Ada").status_code == 201
     reply = dav("PUT", "/a", b"2", agent="Bob")
     assert (reply.status_code, call.read("/a"), conflict_paths(call)) == (204, b"2", [])
     assert reply.headers["etag"] == dav("GET", "/a").headers["etag"]
 
 
-def test_missing_parent_folder_returns_409(call: Browser, dav: Dav) -> None:
+def test_missing_parent_folder_returns_409(call: NodeClient, dav: Dav) -> None:
     assert dav("PUT", "/d/a", b"1").status_code == 409
     assert dav("MKCOL", "/d/e").status_code == 409
     dav("PUT", "/a", b"1")
@@ -34,7 +34,7 @@ def test_a_folder_is_made_once_and_no_file_takes_its_place(dav: Dav) -> None:
     assert dav("MKCOL", "/e", "what is this?").status_code == 415
 
 
-def test_failed_precondition_changes_nothing(call: Browser, dav: Dav) -> None:
+def test_failed_precondition_changes_nothing(call: NodeClient, dav: Dav) -> None:
     old = dav("PUT", "/a", b"1").headers["etag"]
     dav("PUT", "/a", b"2")
     assert dav("PUT", "/a", b"3", if_match=old).status_code == 412
@@ -52,7 +52,7 @@ def test_malformed_if_none_match_is_ignored(dav: Dav) -> None:
         assert dav(method, path, if_none_match="JoplinIgnore-123").status_code < 300
 
 
-def test_owncloud_mtime_and_checksum_headers_are_honored(call: Browser, dav: Dav) -> None:
+def test_owncloud_mtime_and_checksum_headers_are_honored(call: NodeClient, dav: Dav) -> None:
     right = f"SHA1:{hashlib.sha1(b'1', usedforsecurity=False).hexdigest()}"
     reply = dav("PUT", "/a", b"1", x_oc_mtime="1700000000", oc_checksum=right)
     assert reply.headers["x-oc-mtime"] == "accepted"
@@ -61,7 +61,7 @@ def test_owncloud_mtime_and_checksum_headers_are_honored(call: Browser, dav: Dav
     assert call.read("/a") == b"1"
 
 
-def test_body_shorter_than_finder_announced_is_rejected(call: Browser, dav: Dav) -> None:
+def test_body_shorter_than_finder_announced_is_rejected(call: NodeClient, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     request = call.client.build_request(
         "PUT", "/dav/a", content=b"12", headers={"x-expected-entity-length": "3"}
@@ -71,7 +71,7 @@ def test_body_shorter_than_finder_announced_is_rejected(call: Browser, dav: Dav)
     assert call.read("/a") == b"1"
 
 
-def test_concurrent_write_by_another_client_is_kept_as_a_conflict(call: Browser, dav: Dav) -> None:
+def test_concurrent_write_by_another_client_is_kept_as_a_conflict(call: NodeClient, dav: Dav) -> None:
     dav("PUT", "/a", b"base", agent="Ada")
     dav("GET", "/a", agent="Bob")
     dav("PUT", "/a", b"Ada's", agent="Ada")
@@ -84,14 +84,14 @@ def test_concurrent_write_by_another_client_is_kept_as_a_conflict(call: Browser,
     assert {told["winner"]["size"], told["loser"]["size"]} == {10, 5}
 
 
-def test_truncating_a_file_keeps_its_previous_version(call: Browser, dav: Dav) -> None:
+def test_truncating_a_file_keeps_its_previous_version(call: NodeClient, dav: Dav) -> None:
     """Explorer and Finder truncate first, and the network may fail before they send the text."""
     dav("PUT", "/a", b"text")
     dav("PUT", "/a", b"")
     assert [one["size"] for one in call.json("GET", "/versions/history/a")["kept"]] == [4]
 
 
-def test_a_file_moved_over_an_unseen_edit_leaves_a_conflict(call: Browser, dav: Dav) -> None:
+def test_a_file_moved_over_an_unseen_edit_leaves_a_conflict(call: NodeClient, dav: Dav) -> None:
     dav("PUT", "/doc", b"base", agent="KeePass")
     put(call, "/doc", b"Ada's")
     dav("PUT", "/doc.tmp", b"KeePass'", agent="KeePass")
@@ -100,7 +100,7 @@ def test_a_file_moved_over_an_unseen_edit_leaves_a_conflict(call: Browser, dav: 
     assert call.read("/doc.tmp") is None
 
 
-def test_a_move_replaces_in_one_commit(call: Browser, dav: Dav) -> None:
+def test_a_move_replaces_in_one_commit(call: NodeClient, dav: Dav) -> None:
     for path in ("/d", "/d/e", "/x", "/x/y"):
         dav("MKCOL", path)
     dav("PUT", "/d/e/a", b"1")
@@ -117,7 +117,7 @@ def test_a_move_replaces_in_one_commit(call: Browser, dav: Dav) -> None:
     ]
 
 
-def test_a_copy_takes_a_folder_with_or_without_its_contents(call: Browser, dav: Dav) -> None:
+def test_a_copy_takes_a_folder_with_or_without_its_contents(call: NodeClient, dav: Dav) -> None:
     dav("MKCOL", "/d")
     dav("PUT", "/d/a", b"1")
     assert dav("COPY", "/d", destination="/e").status_code == 201
@@ -128,7 +128,7 @@ def test_a_copy_takes_a_folder_with_or_without_its_contents(call: Browser, dav: 
 
 
 @pytest.mark.parametrize("method", ["MOVE", "COPY"])
-def test_invalid_destination_is_rejected(call: Browser, dav: Dav, method: str) -> None:
+def test_invalid_destination_is_rejected(call: NodeClient, dav: Dav, method: str) -> None:
     dav("MKCOL", "/d")
     dav("PUT", "/d/a", b"1")
     for path, to in (("/d", "/d"), ("/d", "/d/x"), ("/d/a", "/d"), ("/", "/x"), ("/d", "/")):
@@ -143,7 +143,7 @@ def test_invalid_destination_is_rejected(call: Browser, dav: Dav, method: str) -
     [("host", "Files.Example"), ("host", "files.example:8443"), ("x-forwarded-for", "192.0.2.5")],
 )
 def test_move_behind_a_proxy_ignores_the_destination_scheme(
-    call: Browser, dav: Dav, name: str, text: str
+    call: NodeClient, dav: Dav, name: str, text: str
 ) -> None:
     dav("PUT", "/a b", b"1")
     headers = {"destination": "https://files.example:8443/dav/c%20d", name: text}
@@ -154,7 +154,7 @@ def test_move_behind_a_proxy_ignores_the_destination_scheme(
 @pytest.mark.parametrize("method", ["MOVE", "COPY"])
 @pytest.mark.parametrize(("host", "status"), [("other", 502), ("node:81", 502), ("node:x", 400)])
 def test_a_destination_on_another_host_is_refused(
-    call: Browser, dav: Dav, method: str, host: str, status: int
+    call: NodeClient, dav: Dav, method: str, host: str, status: int
 ) -> None:
     dav("PUT", "/a", b"1")
     headers = {"destination": f"http://{host}/dav/b", "host": "node:80"}
@@ -163,7 +163,7 @@ def test_a_destination_on_another_host_is_refused(
 
 @pytest.mark.parametrize("method", ["DELETE", "MOVE"])
 def test_a_limited_depth_neither_deletes_nor_moves_what_is_in_a_folder(
-    call: Browser, dav: Dav, method: str
+    call: NodeClient, dav: Dav, method: str
 ) -> None:
     put_files(call, "/d/a")
     for depth in (0, 1):
@@ -172,7 +172,7 @@ def test_a_limited_depth_neither_deletes_nor_moves_what_is_in_a_folder(
     assert dav(method, "/d", depth=0, destination="/e").is_success
 
 
-def test_deleting_or_moving_a_symlink_leaves_its_target(call: Browser, dav: Dav) -> None:
+def test_deleting_or_moving_a_symlink_leaves_its_target(call: NodeClient, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     put_symlink(call, "/l", "a")
     assert dav("MOVE", "/l", destination="/m").status_code == 201
@@ -181,7 +181,7 @@ def test_deleting_or_moving_a_symlink_leaves_its_target(call: Browser, dav: Dav)
     assert call.read("/a") == b"1"
 
 
-def test_a_symlink_is_deleted_by_the_etag_that_it_shows(call: Browser, dav: Dav) -> None:
+def test_a_symlink_is_deleted_by_the_etag_that_it_shows(call: NodeClient, dav: Dav) -> None:
     old = dav("PUT", "/a", b"1").headers["etag"]
     put_symlink(call, "/l", "a")
     new = dav("PUT", "/a", b"2").headers["etag"]
@@ -189,7 +189,7 @@ def test_a_symlink_is_deleted_by_the_etag_that_it_shows(call: Browser, dav: Dav)
     assert (call.read("/a"), call.status("GET", "/links/l")) == (b"2", 404)
 
 
-def test_put_and_lock_on_a_symlink_apply_to_its_target(call: Browser, dav: Dav) -> None:
+def test_put_and_lock_on_a_symlink_apply_to_its_target(call: NodeClient, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     put_symlink(call, "/l", "a")
     token = dav("LOCK", "/l", LOCK_BODY).headers["lock-token"]
@@ -204,7 +204,7 @@ def test_put_and_lock_on_a_symlink_apply_to_its_target(call: Browser, dav: Dav) 
     ("field", "text"), [("if_match", "{}"), ("holds", "[{}]"), ("if_match", "*")]
 )
 def test_matching_etag_counts_as_a_read_but_a_wildcard_does_not(
-    call: Browser, dav: Dav, field: str, text: str
+    call: NodeClient, dav: Dav, field: str, text: str
 ) -> None:
     dav("PUT", "/a", b"1")
     put(call, "/a", b"Ada's")
@@ -219,7 +219,7 @@ def test_invalid_file_name_is_forbidden(dav: Dav) -> None:
 
 
 def test_restricted_key_gets_403_on_readable_paths_and_404_on_hidden_ones(
-    call: Browser, dav: Dav
+    call: NodeClient, dav: Dav
 ) -> None:
     put(call, "/read/a", b"1")
     put(call, "/secret/a", b"1")
@@ -233,7 +233,7 @@ def test_restricted_key_gets_403_on_readable_paths_and_404_on_hidden_ones(
 
 
 @pytest.mark.parametrize("method", ["MOVE", "COPY"])
-def test_move_and_copy_honor_if_match(call: Browser, dav: Dav, method: str) -> None:
+def test_move_and_copy_honor_if_match(call: NodeClient, dav: Dav, method: str) -> None:
     old = dav("PUT", "/a", b"1").headers["etag"]
     new = dav("PUT", "/a", b"2").headers["etag"]
     assert dav(method, "/a", destination="/b", if_match=old).status_code == 412
@@ -242,7 +242,7 @@ def test_move_and_copy_honor_if_match(call: Browser, dav: Dav, method: str) -> N
 
 
 @pytest.mark.parametrize("may", ["c-------", "c-ud----"])
-def test_no_condition_confirms_a_guess_at_a_hidden_file(call: Browser, dav: Dav, may: str) -> None:
+def test_no_condition_confirms_a_guess_at_a_hidden_file(call: NodeClient, dav: Dav, may: str) -> None:
     put_files(call, "/box/other")
     wrong, right = (dav("PUT", "/box/vote", text).headers["etag"] for text in (b"no", b"yes"))
     key = call.here.key(("/box/**", may))
@@ -255,7 +255,7 @@ def test_no_condition_confirms_a_guess_at_a_hidden_file(call: Browser, dav: Dav,
             assert one == other, (method, field)
 
 
-def test_a_copy_over_a_file_is_no_conflict_with_the_next_save(call: Browser, dav: Dav) -> None:
+def test_a_copy_over_a_file_is_no_conflict_with_the_next_save(call: NodeClient, dav: Dav) -> None:
     dav("PUT", "/doc.bak", b"1")
     dav("PUT", "/doc", b"2")
     assert dav("COPY", "/doc.bak", destination="/doc").status_code == 204
@@ -267,7 +267,7 @@ def test_a_copy_over_a_file_is_no_conflict_with_the_next_save(call: Browser, dav
     assert conflict_paths(call) == ["/doc"]
 
 
-def test_editing_the_copy_of_a_symlink_leaves_the_original(call: Browser, dav: Dav) -> None:
+def test_editing_the_copy_of_a_symlink_leaves_the_original(call: NodeClient, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     put_symlink(call, "/l", "a")
     assert dav("COPY", "/l", destination="/copy").status_code == 201
@@ -276,7 +276,7 @@ def test_editing_the_copy_of_a_symlink_leaves_the_original(call: Browser, dav: D
 
 
 @pytest.mark.parametrize("method", ["MOVE", "COPY"])
-def test_symlink_cannot_replace_its_own_target(call: Browser, dav: Dav, method: str) -> None:
+def test_symlink_cannot_replace_its_own_target(call: NodeClient, dav: Dav, method: str) -> None:
     put_files(call, "/d/a")
     put_symlink(call, "/l", "/d/a")
     for to in ("/d/a", "/d"):
@@ -284,7 +284,7 @@ def test_symlink_cannot_replace_its_own_target(call: Browser, dav: Dav, method: 
     assert call.read("/d/a") == b"/d/a"
 
 
-def test_an_unseen_edit_outlasts_the_deletion_of_its_folder(call: Browser, dav: Dav) -> None:
+def test_an_unseen_edit_outlasts_the_deletion_of_its_folder(call: NodeClient, dav: Dav) -> None:
     dav("PUT", "/doc", b"base")
     put(call, "/doc", b"Ada's")
     dav("MKCOL", "/doc.sb")
@@ -297,7 +297,7 @@ def test_an_unseen_edit_outlasts_the_deletion_of_its_folder(call: Browser, dav: 
     assert listed_paths(call) == []
 
 
-def test_a_deleted_folder_leaves_the_file_of_its_name(call: Browser, dav: Dav) -> None:
+def test_a_deleted_folder_leaves_the_file_of_its_name(call: NodeClient, dav: Dav) -> None:
     """If a file and a folder share a name, clients see only the folder."""
     put_files(call, "/x/a")
     create_as_other_node(call, "/x", Kind.FILE)
@@ -305,7 +305,7 @@ def test_a_deleted_folder_leaves_the_file_of_its_name(call: Browser, dav: Dav) -
     assert (call.read("/x/a"), call.read("/x")) == (None, b"file")
 
 
-def test_a_move_keeps_what_it_replaces_in_a_snapshot_if_wanted(call: Browser, dav: Dav) -> None:
+def test_a_move_keeps_what_it_replaces_in_a_snapshot_if_wanted(call: NodeClient, dav: Dav) -> None:
     put_files(call, "/a", "/b")
     call("PUT", "/system/lifecycle", json={"snapshot_before_delete": True})
     dav("MOVE", "/a", destination="/b")

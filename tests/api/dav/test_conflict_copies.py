@@ -6,11 +6,11 @@ import pytest
 
 from tests.api.asking import listed_paths, put
 from tests.api.conflicted import conflict_paths
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.dav.conftest import LOCK_BODY, Dav, properties_by_path
 
 
-def make_conflict(call: Browser, dav: Dav, path: str = "/safe.kdbx") -> str:
+def make_conflict(call: NodeClient, dav: Dav, path: str = "/safe.kdbx") -> str:
     """Have the client save over Ada's edit; return the path of the copy that shows hers."""
     dav("PUT", path, b"first")
     put(call, path, b"ada")
@@ -22,13 +22,13 @@ def make_conflict(call: Browser, dav: Dav, path: str = "/safe.kdbx") -> str:
 
 
 @pytest.fixture
-def copy(call: Browser, dav: Dav) -> str:
+def copy(call: NodeClient, dav: Dav) -> str:
     return make_conflict(call, dav)
 
 
 @pytest.mark.parametrize("name", ["/safe.kdbx", "/" + "long" * 62 + ".kdbx"])
 def test_a_copy_is_listed_and_read_under_the_name_that_synced_folders_use(
-    call: Browser, dav: Dav, name: str
+    call: NodeClient, dav: Dav, name: str
 ) -> None:
     copy = make_conflict(call, dav, name)
     assert dav("GET", copy).content == b"ada"
@@ -38,7 +38,7 @@ def test_a_copy_is_listed_and_read_under_the_name_that_synced_folders_use(
     assert len(properties_by_path(dav("PROPFIND", "/"))) == 3
 
 
-def test_deleting_a_copy_resolves_the_conflict(call: Browser, dav: Dav, copy: str) -> None:
+def test_deleting_a_copy_resolves_the_conflict(call: NodeClient, dav: Dav, copy: str) -> None:
     assert dav("DELETE", copy, if_match='"other"').status_code == 412
     assert dav("DELETE", copy).status_code == 204
     assert (call.read("/safe.kdbx"), conflict_paths(call)) == (b"bob", [])
@@ -46,13 +46,13 @@ def test_deleting_a_copy_resolves_the_conflict(call: Browser, dav: Dav, copy: st
     assert dav("DELETE", "/safe.kdbx").status_code == 204
 
 
-def test_deleting_the_file_leaves_its_copy(call: Browser, dav: Dav, copy: str) -> None:
+def test_deleting_the_file_leaves_its_copy(call: NodeClient, dav: Dav, copy: str) -> None:
     assert dav("DELETE", "/safe.kdbx").status_code == 204
     assert (listed_paths(call), dav("GET", copy).content) == ([copy], b"ada")
 
 
 @pytest.mark.usefixtures("copy")
-def test_a_write_by_a_client_that_read_nothing_leaves_the_copy(call: Browser, dav: Dav) -> None:
+def test_a_write_by_a_client_that_read_nothing_leaves_the_copy(call: NodeClient, dav: Dav) -> None:
     dav("PUT", "/safe.kdbx", b"eve", token=call.here.make_key()[0])
     told = call.json("GET", "/sync/conflicts/safe.kdbx")
     assert [call("GET", one["href"]).content for one in told["versions"]] == [b"eve", b"ada"]
@@ -60,20 +60,20 @@ def test_a_write_by_a_client_that_read_nothing_leaves_the_copy(call: Browser, da
 
 @pytest.mark.parametrize(("to", "kept"), [("/safe.kdbx", b"ada"), ("/hers.kdbx", b"bob")])
 def test_renaming_a_copy_resolves_the_conflict(
-    call: Browser, dav: Dav, copy: str, to: str, kept: bytes
+    call: NodeClient, dav: Dav, copy: str, to: str, kept: bytes
 ) -> None:
     assert dav("MOVE", copy, destination=to).is_success
     assert (call.read(to), call.read("/safe.kdbx"), conflict_paths(call)) == (b"ada", kept, [])
     assert set(listed_paths(call)) == {"/safe.kdbx", to}
 
 
-def test_copying_a_copy_leaves_the_conflict(call: Browser, dav: Dav, copy: str) -> None:
+def test_copying_a_copy_leaves_the_conflict(call: NodeClient, dav: Dav, copy: str) -> None:
     assert dav("COPY", copy, destination="/hers").status_code == 201
     assert (call.read("/hers"), conflict_paths(call)) == (b"ada", ["/safe.kdbx"])
     assert dav("COPY", "/hers", destination=quote(copy), overwrite="F").status_code == 412
 
 
-def test_editing_a_copy_makes_it_a_file(call: Browser, dav: Dav, copy: str) -> None:
+def test_editing_a_copy_makes_it_a_file(call: NodeClient, dav: Dav, copy: str) -> None:
     reply = dav("LOCK", copy, LOCK_BODY)
     assert (reply.status_code, dav("GET", copy).content) == (200, b"ada")
     assert dav("PUT", copy, b"ada 2", holds=reply.headers["lock-token"]).status_code == 204
@@ -82,7 +82,7 @@ def test_editing_a_copy_makes_it_a_file(call: Browser, dav: Dav, copy: str) -> N
 
 @pytest.mark.parametrize("flags", ["--------", "----l---", "-r-dl---"])
 def test_a_copy_gives_no_right_that_its_file_does_not(
-    call: Browser, dav: Dav, copy: str, flags: str
+    call: NodeClient, dav: Dav, copy: str, flags: str
 ) -> None:
     key = call.here.key(("/safe.kdbx", flags), ("/**", "crudl---"))
     may_read = "r" in flags

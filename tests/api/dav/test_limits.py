@@ -18,7 +18,7 @@ from aeorsync.api.state import caller_limits
 from aeorsync.core.paths import TreePath
 from aeorsync.wire.limits import KIB, MIB
 from tests.api.asking import put_files, put
-from tests.api.conftest import EACH_STORE, Browser, browsing
+from tests.api.conftest import EACH_STORE, NodeClient, browsing
 from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
 from tests.api.dav.test_proppatch import COLOR, COLOR_PROPFIND, proppatch_body, read_color
 
@@ -83,7 +83,7 @@ def test_a_property_that_is_named_many_times_is_printed_once(dav: Dav) -> None:
     assert dav("PROPFIND", "/a", allprop_including("<note/>" * 500)).text.count("value") == 1
 
 
-def test_a_listing_under_many_locks_is_sent_in_small_pages(call: Browser, dav: Dav) -> None:
+def test_a_listing_under_many_locks_is_sent_in_small_pages(call: NodeClient, dav: Dav) -> None:
     put_files(call, *(f"/d/{number}" for number in range(40)))
     for _ in range(30):
         dav("LOCK", "/d", LOCK_BODY.replace("exclusive", "shared").replace("Ada", "x" * 16000))
@@ -99,7 +99,7 @@ def test_a_listing_under_many_locks_is_sent_in_small_pages(call: Browser, dav: D
     assert peak < 16 * MIB  # the test client holds the whole response
 
 
-def test_a_parsed_body_counts_as_memory_of_its_caller(call: Browser, dav: Dav) -> None:
+def test_a_parsed_body_counts_as_memory_of_its_caller(call: NodeClient, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     call.here.node.limits.budget = caller_limits.MemoryBudget(4 * MIB)
     assert dav("PROPPATCH", "/a", proppatch_body(f"<x:a>{'<b/>' * 5000}</x:a>")).status_code == 429
@@ -128,7 +128,7 @@ LONG_IF_HEADER = {"if": "(Not <DAV:no-lock>)" * 100}
     ids=lambda value: str(value)[:12],
 )
 def test_only_a_long_request_is_subject_to_the_concurrency_limit(
-    call: Browser, dav: Dav, method: str, path: str, body: str, fields: dict[str, str]
+    call: NodeClient, dav: Dav, method: str, path: str, body: str, fields: dict[str, str]
 ) -> None:
     put_files(call, "/d/a", "/d/b", "/d/c", "/d/d")
     with patch.object(propfind, "_PAGE_ROWS", 3):
@@ -139,7 +139,7 @@ def test_only_a_long_request_is_subject_to_the_concurrency_limit(
         assert dav(method, path, body, **fields).status_code != 429
 
 
-def test_parallel_listings_of_one_caller_read_two_pages_at_a_time(call: Browser) -> None:
+def test_parallel_listings_of_one_caller_read_two_pages_at_a_time(call: NodeClient) -> None:
     put_files(call, *(f"/d/{number}" for number in range(12)))
     next_page = propfind._PropfindListing.next_page
     running: list[object] = []
@@ -169,7 +169,7 @@ def test_parallel_listings_of_one_caller_read_two_pages_at_a_time(call: Browser)
 
 
 def test_a_request_reads_only_the_properties_and_locks_of_its_paths(
-    call: Browser, dav: Dav
+    call: NodeClient, dav: Dav
 ) -> None:
     put_files(call, "/a", *(f"/d/{number}" for number in range(20)))
     for number in range(20):
@@ -207,7 +207,7 @@ def test_the_property_quota_is_per_caller_and_survives_a_restart(
 
 
 def test_properties_of_files_deleted_by_other_routes_free_their_quota(
-    call: Browser, dav: Dav, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, dav: Dav, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(dead_properties, "MAX_BYTES_PER_CALLER", 2000)
     monkeypatch.setattr(dead_properties, "_RECORDS_CHECKED_PER_WRITE", 1)
@@ -222,7 +222,7 @@ def test_properties_of_files_deleted_by_other_routes_free_their_quota(
     assert len(call.repository.list_records("webdav property payers")) == 1
 
 
-def test_a_refused_move_leaves_no_copies_of_properties(call: Browser, dav: Dav) -> None:
+def test_a_refused_move_leaves_no_copies_of_properties(call: NodeClient, dav: Dav) -> None:
     put_files(call, "/d/a", "/d.txt", "/e/b")
     for path in ("/d/a", "/d.txt"):
         dav("PROPPATCH", path, SET_COLOR_RED)
@@ -256,7 +256,7 @@ def test_properties_and_locks_in_the_released_format_are_read(
 
 
 def test_a_key_that_may_only_list_gets_no_property_values_and_no_lock_owner(
-    call: Browser, dav: Dav
+    call: NodeClient, dav: Dav
 ) -> None:
     dav("MKCOL", "/d")
     dav("PUT", "/d/a", b"1")

@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.api.dav import locks
 from tests.api.asking import put_files, advance_clock, put
-from tests.api.conftest import EACH_STORE, Browser, browsing
+from tests.api.conftest import EACH_STORE, NodeClient, browsing
 from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
 
 SHARED_LOCK_BODY = LOCK_BODY.replace("exclusive", "shared")
@@ -31,7 +31,7 @@ def test_a_lock_keeps_others_out_until_it_is_ended(dav: Dav) -> None:
     assert dav("PUT", "/a", b"3").status_code == 204
 
 
-def test_locking_a_missing_path_creates_an_empty_file(call: Browser, dav: Dav) -> None:
+def test_locking_a_missing_path_creates_an_empty_file(call: NodeClient, dav: Dav) -> None:
     reply = dav("LOCK", "/a", LOCK_BODY)
     assert (reply.status_code, call.read("/a")) == (201, b"")
     assert dav("LOCK", "/d/a", LOCK_BODY).status_code == 409
@@ -62,7 +62,7 @@ def test_shared_locks_can_coexist(dav: Dav) -> None:
     assert dav("PUT", "/a", b"2", holds=first).status_code == 204
 
 
-def test_lock_token_of_another_key_grants_no_access(call: Browser, dav: Dav) -> None:
+def test_lock_token_of_another_key_grants_no_access(call: NodeClient, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     token = dav("LOCK", "/a", LOCK_BODY).headers["lock-token"]
     other = call.here.key(("**", "crudl---"))
@@ -70,7 +70,7 @@ def test_lock_token_of_another_key_grants_no_access(call: Browser, dav: Dav) -> 
     assert dav("UNLOCK", "/a", lock_token=token, token=other).status_code == 403
 
 
-def test_expired_lock_token_works_until_someone_else_writes(call: Browser, dav: Dav) -> None:
+def test_expired_lock_token_works_until_someone_else_writes(call: NodeClient, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     long = "Infinite, Second-4100000000"
     token = dav("LOCK", "/a", LOCK_BODY, timeout=long).headers["lock-token"]
@@ -119,7 +119,7 @@ def test_a_lock_survives_a_restart_and_goes_with_its_file(loop: Runner, tmp_path
     ],
 )
 def test_the_lock_of_a_hidden_file_changes_no_response_and_stays(
-    call: Browser, dav: Dav, method: str, path: str, body: str
+    call: NodeClient, dav: Dav, method: str, path: str, body: str
 ) -> None:
     key = call.here.key(("/*/d/secret", "c-------"), ("**", "crudl---"))
     statuses = []
@@ -135,7 +135,7 @@ def test_the_lock_of_a_hidden_file_changes_no_response_and_stays(
     assert dav("PUT", "/locked/d/secret", b"3", holds=token).status_code == 204
 
 
-def test_lock_is_released_when_its_key_is_revoked(call: Browser, dav: Dav) -> None:
+def test_lock_is_released_when_its_key_is_revoked(call: NodeClient, dav: Dav) -> None:
     put(call, "/d/a", b"1")
     made = call.json("POST", "/auth/keys", json={"rules": [{"/d{,/**}": "crudl---"}]})
     dav("LOCK", "/d", LOCK_BODY, token=made["key"])
@@ -145,7 +145,7 @@ def test_lock_is_released_when_its_key_is_revoked(call: Browser, dav: Dav) -> No
     assert dav("PUT", "/d/a", b"2").status_code == 204
 
 
-def test_root_can_find_and_release_the_lock_of_any_key(call: Browser, dav: Dav) -> None:
+def test_root_can_find_and_release_the_lock_of_any_key(call: NodeClient, dav: Dav) -> None:
     dav("LOCK", "/a", LOCK_BODY, token=call.here.key(("**", "crudl---")))
     found = properties_by_path(dav("PROPFIND", "/a"))["/dav/a"][f"{DAV}lockdiscovery"]
     token = found.findtext(f".//{DAV}locktoken/{DAV}href")
@@ -153,7 +153,7 @@ def test_root_can_find_and_release_the_lock_of_any_key(call: Browser, dav: Dav) 
     assert dav("PUT", "/a", b"2").status_code == 204
 
 
-def test_a_lock_protects_only_what_its_key_may_change(call: Browser, dav: Dav) -> None:
+def test_a_lock_protects_only_what_its_key_may_change(call: NodeClient, dav: Dav) -> None:
     put_files(call, "/d/a", "/d/read-only")
     key = call.here.key(("/d/read-only", "-r--l---"), ("/d{,/**}", "crudl---"))
     dav("LOCK", "/d", LOCK_BODY, token=key)
@@ -163,7 +163,7 @@ def test_a_lock_protects_only_what_its_key_may_change(call: Browser, dav: Dav) -
 
 
 def test_one_caller_cannot_use_up_the_locks_of_others(
-    call: Browser, dav: Dav, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, dav: Dav, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(locks, "MAX_LOCKS_PER_CALLER", 2)
     key = call.here.key(("**", "crudl---"))
@@ -175,7 +175,7 @@ def test_one_caller_cannot_use_up_the_locks_of_others(
 
 @pytest.mark.parametrize(("method", "status"), [("DELETE", 204), ("MOVE", 201)])
 def test_untagged_lock_tokens_of_children_count_for_their_folder(
-    call: Browser, dav: Dav, method: str, status: int
+    call: NodeClient, dav: Dav, method: str, status: int
 ) -> None:
     """Finder sends the tokens this way, one per If header."""
     dav("MKCOL", "/d")
@@ -191,7 +191,7 @@ def test_untagged_lock_tokens_of_children_count_for_their_folder(
 
 
 def test_expired_locks_do_not_count_toward_the_limit(
-    call: Browser, dav: Dav, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, dav: Dav, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(locks, "MAX_LOCKS", 2)
     assert [dav("LOCK", path, LOCK_BODY).status_code for path in ("/a", "/b", "/c")] == [
@@ -212,7 +212,7 @@ def test_a_malformed_lock_is_refused(dav: Dav) -> None:
         assert dav("PUT", "/a", b"1", **{"if": text}).status_code == 400
 
 
-def test_expired_lock_is_void_once_its_parent_folder_is_locked(call: Browser, dav: Dav) -> None:
+def test_expired_lock_is_void_once_its_parent_folder_is_locked(call: NodeClient, dav: Dav) -> None:
     dav("MKCOL", "/d")
     ended = dav("LOCK", "/d/a", LOCK_BODY).headers["lock-token"]
     advance_clock(call, 3601)

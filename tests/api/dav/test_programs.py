@@ -12,7 +12,7 @@ import pytest
 
 from tests.api.asking import listed_paths, put
 from tests.api.conflicted import conflict_paths
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
 
 EXPLORER = "Microsoft-WebDAV-MiniRedir/10.0.19045"
@@ -53,7 +53,7 @@ def copy_like_explorer(explorer: Program, path: str, text: bytes) -> None:
     explorer(204, "UNLOCK", path, lock_token=token)
 
 
-def test_explorer_copies_makes_renames_and_deletes(call: Browser, dav: Dav) -> None:
+def test_explorer_copies_makes_renames_and_deletes(call: NodeClient, dav: Dav) -> None:
     explorer = Program(dav, EXPLORER)
     explorer(207, "PROPFIND", "/", depth=0)
     explorer(201, "MKCOL", "/New folder")
@@ -69,7 +69,7 @@ def test_explorer_copies_makes_renames_and_deletes(call: Browser, dav: Dav) -> N
 
 
 @pytest.mark.parametrize("has_colleague", [False, True])
-def test_word_saves_a_document_on_a_drive(call: Browser, dav: Dav, *, has_colleague: bool) -> None:
+def test_word_saves_a_document_on_a_drive(call: NodeClient, dav: Dav, *, has_colleague: bool) -> None:
     word = Program(dav, EXPLORER)
     copy_like_explorer(word, "/doc.docx", b"first")
     word(200, "GET", "/doc.docx")
@@ -85,7 +85,7 @@ def test_word_saves_a_document_on_a_drive(call: Browser, dav: Dav, *, has_collea
     assert (listed_paths(call), conflict_paths(call)) == (["/doc.docx"], ["/doc.docx"] * has_colleague)
 
 
-def test_office_opens_and_saves_a_url(call: Browser, dav: Dav) -> None:
+def test_office_opens_and_saves_a_url(call: NodeClient, dav: Dav) -> None:
     dav("PUT", "/doc.docx", b"first")
     office = Program(dav, OFFICE)
     options = office(200, "OPTIONS", "/")
@@ -102,7 +102,7 @@ def test_office_opens_and_saves_a_url(call: Browser, dav: Dav) -> None:
     assert (call.read("/doc.docx"), conflict_paths(call)) == (b"second", [])
 
 
-def test_finder_copies_and_saves(call: Browser, dav: Dav) -> None:
+def test_finder_copies_and_saves(call: NodeClient, dav: Dav) -> None:
     finder = Program(dav, FINDER)
     quota = """<?xml version="1.0" encoding="utf-8"?><D:propfind xmlns:D="DAV:"><D:prop>
         <D:quota-available-bytes/><D:quota-used-bytes/><D:quota/><D:quotaused/></D:prop></D:propfind>"""
@@ -133,7 +133,7 @@ async def _chunked_body(text: bytes) -> AsyncIterator[bytes]:
 
 
 def test_finder_rereads_a_file_replaced_by_one_with_an_older_mtime(
-    call: Browser, dav: Dav
+    call: NodeClient, dav: Dav
 ) -> None:
     finder = Program(dav, FINDER)
     put(call, "/a", b"new", mtime="1700000000000")
@@ -157,7 +157,7 @@ def test_libreoffice_looks_at_the_folder_before_it_saves(dav: Dav) -> None:
 
 
 def test_davfs2_creates_a_file_by_locking_and_writes_with_if_match(
-    call: Browser, dav: Dav
+    call: NodeClient, dav: Dav
 ) -> None:
     davfs = Program(dav, "davfs2/1.6.1 neon/0.32.5")
     token = davfs(201, "LOCK", "/a", LOCK_BODY).headers["lock-token"]

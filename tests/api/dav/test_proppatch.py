@@ -9,7 +9,7 @@ from aeorsync.api.dav import changes, dead_properties
 from aeorsync.core.versions import Kind
 from tests.api.asking import put
 from tests.api.conflicted import conflict_paths
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.dav.conftest import DAV, Dav, create_as_other_node, properties_by_path
 
 COLOR_PROPFIND = '<propfind xmlns="DAV:"><prop><x:color xmlns:x="urn:x"/></prop></propfind>'
@@ -46,7 +46,7 @@ def test_dead_properties_follow_a_file_through_put_copy_and_move(dav: Dav) -> No
 
 @pytest.mark.parametrize("deletes_first", [False, True])
 def test_properties_of_a_temporary_file_survive_a_save_by_rename(
-    call: Browser, dav: Dav, *, deletes_first: bool
+    call: NodeClient, dav: Dav, *, deletes_first: bool
 ) -> None:
     dav("PUT", "/doc", b"1")
     dav("PROPPATCH", "/doc", proppatch_body("<x:color>red</x:color>"))
@@ -59,7 +59,7 @@ def test_properties_of_a_temporary_file_survive_a_save_by_rename(
     assert read_color(dav, "/doc") == "blue"
 
 
-def test_recreated_file_has_no_old_properties(call: Browser, dav: Dav) -> None:
+def test_recreated_file_has_no_old_properties(call: NodeClient, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     dav("PROPPATCH", "/a", proppatch_body("<x:color>red</x:color>"))
     call("DELETE", "/files/a")
@@ -68,7 +68,7 @@ def test_recreated_file_has_no_old_properties(call: Browser, dav: Dav) -> None:
     assert read_color(dav, "/a") is None
 
 
-def test_concurrently_set_properties_are_all_kept(call: Browser, dav: Dav) -> None:
+def test_concurrently_set_properties_are_all_kept(call: NodeClient, dav: Dav) -> None:
     async def note_all() -> None:
         bodies = (proppatch_body(f"<x:n{number}/>") for number in range(20))
         await asyncio.gather(*(ask("PROPPATCH", "/dav/a", content=body) for body in bodies))
@@ -86,7 +86,7 @@ def test_concurrently_set_properties_are_all_kept(call: Browser, dav: Dav) -> No
 
 
 def test_move_keeps_properties_during_a_concurrent_proppatch_elsewhere(
-    call: Browser, dav: Dav
+    call: NodeClient, dav: Dav
 ) -> None:
     async def later(*values: object) -> None:
         await call.client.request("PROPPATCH", "/dav/b", content=proppatch_body("<x:color/>"))
@@ -119,7 +119,7 @@ def test_all_properties_are_set_or_none(dav: Dav) -> None:
         "<lastmodified>1700000000</lastmodified>",
     ],
 )
-def test_mtime_can_be_set_through_each_date_property(call: Browser, dav: Dav, told: str) -> None:
+def test_mtime_can_be_set_through_each_date_property(call: NodeClient, dav: Dav, told: str) -> None:
     dav("MKCOL", "/d")
     dav("PUT", "/d/a", b"1")
     for path in ("/d/a", "/d/"):
@@ -166,7 +166,7 @@ def test_mkcol_says_that_the_folder_exists_when_its_properties_do_not_fit(dav: D
     assert read_color(dav, "/d/") is None
 
 
-def test_a_new_date_of_a_folder_resolves_no_conflict(call: Browser, dav: Dav) -> None:
+def test_a_new_date_of_a_folder_resolves_no_conflict(call: NodeClient, dav: Dav) -> None:
     put(call, "/x", b"Ada's")
     create_as_other_node(call, "/x", Kind.DIRECTORY)
     assert conflict_paths(call) == ["/x"]

@@ -9,12 +9,12 @@ from aeorsync.api.dav import propfind
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.runtime.clock import SystemClock
 from tests.api.asking import basic_auth_header, put_files, put_symlink, put
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.dav.conftest import DAV, Dav, properties_by_path
 from tests.server.site import serving, statuses
 
 
-def test_the_root_and_a_missing_slash_are_the_same_folder(call: Browser, dav: Dav) -> None:
+def test_the_root_and_a_missing_slash_are_the_same_folder(call: NodeClient, dav: Dav) -> None:
     put_files(call, "/a.txt")
     for url in ("/dav", "/dav/"):
         reply = call("PROPFIND", url, headers={"depth": "1"})
@@ -22,7 +22,7 @@ def test_the_root_and_a_missing_slash_are_the_same_folder(call: Browser, dav: Da
     assert dav("GET", "/").status_code == 200
 
 
-def test_listing_has_size_dates_etag_and_resource_type(call: Browser, dav: Dav) -> None:
+def test_listing_has_size_dates_etag_and_resource_type(call: NodeClient, dav: Dav) -> None:
     put(call, "/d/ä & b.txt", b"text", mtime="1700000000000")
     put_files(call, "/d/e/f")
     found = properties_by_path(dav("PROPFIND", "/d", depth=1))
@@ -38,7 +38,7 @@ def test_listing_has_size_dates_etag_and_resource_type(call: Browser, dav: Dav) 
 
 
 def test_a_listing_has_every_name_once_as_deep_as_asked(
-    call: Browser, dav: Dav, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, dav: Dav, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     put_files(call, "/a", "/d/b", "/d/e/c", "/d/e/f/g", "/d/h", "/x")
     deep = ["", "a", "d/", "d/b", "d/e/", "d/e/c", "d/e/f/", "d/e/f/g", "d/h", "x"]
@@ -56,7 +56,7 @@ def test_a_listing_has_every_name_once_as_deep_as_asked(
         assert dav(method, "/nothing").status_code == 404
 
 
-def test_allprop_has_the_live_properties_of_rfc_4918_each_once(call: Browser, dav: Dav) -> None:
+def test_allprop_has_the_live_properties_of_rfc_4918_each_once(call: NodeClient, dav: Dav) -> None:
     put_files(call, "/a.txt")
     names = ["creationdate", "getcontentlength", "getcontenttype", "getetag", "getlastmodified"]
     names += ["lockdiscovery", "resourcetype", "supportedlock"]
@@ -69,7 +69,7 @@ def test_allprop_has_the_live_properties_of_rfc_4918_each_once(call: Browser, da
 
 
 def test_explorer_gets_short_rows_since_it_limits_the_size_of_a_listing(
-    call: Browser, dav: Dav
+    call: NodeClient, dav: Dav
 ) -> None:
     put_files(call, "/a.txt")
     agent = "Microsoft-WebDAV-MiniRedir/10.0.19045"
@@ -80,7 +80,7 @@ def test_explorer_gets_short_rows_since_it_limits_the_size_of_a_listing(
     )
 
 
-def test_named_properties_are_reported_as_found_or_missing(call: Browser, dav: Dav) -> None:
+def test_named_properties_are_reported_as_found_or_missing(call: NodeClient, dav: Dav) -> None:
     put_files(call, "/a")
     body = """<propfind xmlns="DAV:"><prop><getcontentlength/><getcontentlanguage/>
         <supportedlock/><lockdiscovery/><x xmlns="urn:y"/></prop></propfind>"""
@@ -114,11 +114,11 @@ def test_named_properties_are_reported_as_found_or_missing(call: Browser, dav: D
         f'<propfind xmlns="DAV:"><prop><{"a" * 20_000}/></prop></propfind>',
     ],
 )
-def test_malformed_propfind_is_rejected(common: Browser, body: str) -> None:
+def test_malformed_propfind_is_rejected(common: NodeClient, body: str) -> None:
     assert common.status("PROPFIND", "/dav/", content=body) == 400
 
 
-def test_get_supports_ranges_and_conditional_requests(call: Browser, dav: Dav) -> None:
+def test_get_supports_ranges_and_conditional_requests(call: NodeClient, dav: Dav) -> None:
     put(call, "/a", b"0123456789", mtime="1700000000000")
     reply = dav("GET", "/a")
     date, tag = reply.headers["last-modified"], reply.headers["etag"]
@@ -130,7 +130,7 @@ def test_get_supports_ranges_and_conditional_requests(call: Browser, dav: Dav) -
     assert dav("HEAD", "/a").headers["content-length"] == "10"
 
 
-def test_symlinks_appear_as_their_targets(call: Browser, dav: Dav) -> None:
+def test_symlinks_appear_as_their_targets(call: NodeClient, dav: Dav) -> None:
     put_files(call, "/real/a", "/b")
     for name, target in (("to_file", "b"), ("to_folder", "real"), ("lost", "nothing")):
         put_symlink(call, f"/{name}", target)
@@ -142,12 +142,12 @@ def test_symlinks_appear_as_their_targets(call: Browser, dav: Dav) -> None:
     assert dav("GET", "/to_file").content == b"/b"
 
 
-def test_name_is_found_under_another_unicode_normalization(call: Browser, dav: Dav) -> None:
+def test_name_is_found_under_another_unicode_normalization(call: NodeClient, dav: Dav) -> None:
     put_files(call, "/caf\u00e9/th\u00e9")
     assert dav("GET", "/cafe\u0301/the\u0301").content == "/caf\u00e9/th\u00e9".encode()
 
 
-def test_restricted_key_can_list_the_ancestors_of_its_folder(call: Browser, dav: Dav) -> None:
+def test_restricted_key_can_list_the_ancestors_of_its_folder(call: NodeClient, dav: Dav) -> None:
     put_files(call, "/assets/a", "/secret/b")
     key = call.here.key(("/assets/**", "-r--l---"))
     assert set(properties_by_path(dav("PROPFIND", "/", depth=1, token=key))) == {
@@ -164,7 +164,7 @@ def test_restricted_key_can_list_the_ancestors_of_its_folder(call: Browser, dav:
     assert found == {"/dav/assets/": {}}
 
 
-def test_only_basic_authentication_is_offered(call: Browser, dav: Dav) -> None:
+def test_only_basic_authentication_is_offered(call: NodeClient, dav: Dav) -> None:
     for agent in ("davfs2/1.6", "Mozilla/5.0 (compatible; an app)"):
         reply = dav("PROPFIND", "/", agent=agent, token="")
         assert reply.status_code == 401
@@ -173,7 +173,7 @@ def test_only_basic_authentication_is_offered(call: Browser, dav: Dav) -> None:
     assert call.status("PROPFIND", "/dav/", headers=basic_auth_header(key)) == 207
 
 
-def test_options_lists_methods_and_advertises_dav_to_windows_at_the_root(call: Browser) -> None:
+def test_options_lists_methods_and_advertises_dav_to_windows_at_the_root(call: NodeClient) -> None:
     told = call("OPTIONS", "/dav/").headers
     assert told["dav"].startswith("1, 2, 3,")
     assert {"PROPFIND", "LOCK", "MOVE"} <= set(told["allow"].split(", "))

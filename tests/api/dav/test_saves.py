@@ -13,7 +13,7 @@ from aeorsync.storage.records.dav_reads import digest, parse_slot
 from aeorsync.storage.tree.snapshot_records import DAV_READS
 from tests.api.asking import listed_paths, put
 from tests.api.conflicted import conflict_paths
-from tests.api.conftest import Browser, client_of
+from tests.api.conftest import NodeClient, client_of
 from tests.api.dav.conftest import LOCK_BODY, Dav
 
 Step = tuple[str, ...]
@@ -53,7 +53,7 @@ def send_save_steps(dav: Dav, steps: Sequence[Step], **fields: str) -> None:
         assert reply.is_success, f"{method} {path}: {reply.text}"
 
 
-def conflict_contents(call: Browser, path: str = "/doc") -> list[bytes]:
+def conflict_contents(call: NodeClient, path: str = "/doc") -> list[bytes]:
     """The contents at a path, the visible one first."""
     with call.repository.view() as view:
         visible = view.visible_at(TreePath(path))
@@ -62,7 +62,7 @@ def conflict_contents(call: Browser, path: str = "/doc") -> list[bytes]:
 
 
 @pytest.fixture
-def edited(call: Browser, dav: Dav) -> None:
+def edited(call: NodeClient, dav: Dav) -> None:
     """The client has read /doc, and Ada has changed it since."""
     put(call, "/doc", b"first")
     dav("GET", "/doc")
@@ -72,7 +72,7 @@ def edited(call: Browser, dav: Dav) -> None:
 @each_save
 @pytest.mark.usefixtures("edited")
 def test_a_save_over_an_unread_edit_is_a_conflict_on_the_document(
-    call: Browser, dav: Dav, steps: Sequence[Step]
+    call: NodeClient, dav: Dav, steps: Sequence[Step]
 ) -> None:
     send_save_steps(dav, steps)
     assert (conflict_contents(call), listed_paths(call)) == ([b"bob", b"ada"], ["/doc"])
@@ -81,7 +81,7 @@ def test_a_save_over_an_unread_edit_is_a_conflict_on_the_document(
 @each_save
 @pytest.mark.usefixtures("edited")
 def test_the_next_save_keeps_the_other_side_of_the_conflict(
-    call: Browser, dav: Dav, steps: Sequence[Step]
+    call: NodeClient, dav: Dav, steps: Sequence[Step]
 ) -> None:
     send_save_steps(dav, steps)
     send_save_steps(
@@ -99,7 +99,7 @@ def test_the_next_save_keeps_the_other_side_of_the_conflict(
 )
 @pytest.mark.usefixtures("edited")
 def test_a_discarded_side_does_not_come_back_with_the_next_save(
-    call: Browser, dav: Dav, steps: Sequence[Step]
+    call: NodeClient, dav: Dav, steps: Sequence[Step]
 ) -> None:
     send_save_steps(dav, steps)
     call.json("POST", "/sync/conflicts/doc", json={"pick": "winner"})
@@ -109,7 +109,7 @@ def test_a_discarded_side_does_not_come_back_with_the_next_save(
 
 @each_save
 def test_saves_of_what_was_read_cause_no_conflict_and_keep_the_mode(
-    call: Browser, dav: Dav, steps: Sequence[Step]
+    call: NodeClient, dav: Dav, steps: Sequence[Step]
 ) -> None:
     call("PUT", "/files/doc", content=b"first", headers={"x-aeorsync-mode": "700"})
     dav("GET", "/doc")
@@ -120,7 +120,7 @@ def test_saves_of_what_was_read_cause_no_conflict_and_keep_the_mode(
 
 
 @pytest.mark.usefixtures("edited")
-def test_a_file_that_a_lock_creates_continues_the_save(call: Browser, dav: Dav) -> None:
+def test_a_file_that_a_lock_creates_continues_the_save(call: NodeClient, dav: Dav) -> None:
     dav("MOVE", "/doc", destination="/doc~")
     token = dav("LOCK", "/doc", LOCK_BODY).headers["lock-token"]
     dav("PUT", "/doc", b"bob", holds=token, if_match=dav("HEAD", "/doc").headers["etag"])
@@ -128,7 +128,7 @@ def test_a_file_that_a_lock_creates_continues_the_save(call: Browser, dav: Dav) 
 
 
 def test_a_file_created_by_someone_else_in_the_middle_of_a_save_stays(
-    call: Browser, dav: Dav
+    call: NodeClient, dav: Dav
 ) -> None:
     send_save_steps(dav, [("PUT", "/doc", "first"), DELETE])
     put(call, "/doc", b"ada")
@@ -137,7 +137,7 @@ def test_a_file_created_by_someone_else_in_the_middle_of_a_save_stays(
 
 
 @pytest.mark.usefixtures("edited")
-def test_deleting_an_unread_edit_is_refused_once_for_each_edit(call: Browser, dav: Dav) -> None:
+def test_deleting_an_unread_edit_is_refused_once_for_each_edit(call: NodeClient, dav: Dav) -> None:
     reply = dav("DELETE", "/doc")
     assert (reply.status_code, "nothing was deleted" in reply.text) == (403, True)
     assert (conflict_contents(call), conflict_paths(call)) == ([b"ada"], [])
@@ -147,14 +147,14 @@ def test_deleting_an_unread_edit_is_refused_once_for_each_edit(call: Browser, da
 
 
 @pytest.mark.usefixtures("edited")
-def test_an_edit_can_be_deleted_after_reading_it(call: Browser, dav: Dav) -> None:
+def test_an_edit_can_be_deleted_after_reading_it(call: NodeClient, dav: Dav) -> None:
     dav("GET", "/doc")
     assert (dav("DELETE", "/doc").status_code, listed_paths(call)) == (204, [])
 
 
 @pytest.mark.parametrize("method", ["DELETE", "MOVE", "COPY"])
 def test_a_folder_with_an_unread_edit_is_neither_deleted_nor_replaced_at_first(
-    call: Browser, dav: Dav, method: str
+    call: NodeClient, dav: Dav, method: str
 ) -> None:
     send_save_steps(
         dav, [("MKCOL", "/a"), ("MKCOL", "/new"), ("PUT", "/a/doc", "1"), ("PUT", "/a/b", "2")]
@@ -169,7 +169,7 @@ def test_a_folder_with_an_unread_edit_is_neither_deleted_nor_replaced_at_first(
 
 
 @pytest.mark.usefixtures("edited")
-def test_a_much_later_file_of_the_same_name_is_no_save(call: Browser, dav: Dav) -> None:
+def test_a_much_later_file_of_the_same_name_is_no_save(call: NodeClient, dav: Dav) -> None:
     send_save_steps(dav, [("MOVE", "/doc", "/old")])
     call.here.wait(SAVE_WINDOW_MS + 1)
     send_save_steps(dav, [WRITE])
@@ -177,7 +177,7 @@ def test_a_much_later_file_of_the_same_name_is_no_save(call: Browser, dav: Dav) 
 
 
 def test_a_new_date_or_a_resolution_for_the_clients_text_is_no_unread_edit(
-    call: Browser, dav: Dav
+    call: NodeClient, dav: Dav
 ) -> None:
     dav("PUT", "/doc", b"first")
     put(call, "/doc", b"first", mtime="1700000000000")
@@ -200,7 +200,7 @@ def test_a_new_date_or_a_resolution_for_the_clients_text_is_no_unread_edit(
     ],
 )
 def test_the_download_of_a_mount_between_lock_and_put_is_no_read(
-    call: Browser, dav: Dav, agent: str, pause_ms: int, expected: list[bytes]
+    call: NodeClient, dav: Dav, agent: str, pause_ms: int, expected: list[bytes]
 ) -> None:
     put(call, "/doc", b"first")
     dav("GET", "/doc", agent=agent)
@@ -212,7 +212,7 @@ def test_the_download_of_a_mount_between_lock_and_put_is_no_read(
     assert conflict_contents(call) == expected
 
 
-def client_at_address(call: Browser, address: str, key: str) -> Callable[..., int]:
+def client_at_address(call: NodeClient, address: str, key: str) -> Callable[..., int]:
     client = client_of(call.here.app, address)
     headers = {"authorization": f"Bearer {key}"}
     return lambda method, body=b"": (
@@ -220,7 +220,7 @@ def client_at_address(call: Browser, address: str, key: str) -> Callable[..., in
     )
 
 
-def test_client_is_identified_by_its_key_not_its_address(call: Browser) -> None:
+def test_client_is_identified_by_its_key_not_its_address(call: NodeClient) -> None:
     key, _ = call.here.make_key()
     home, train = (client_at_address(call, one, key) for one in ("192.0.2.5", "198.51.100.7"))
     assert [home("PUT", b"1"), train("PUT", b"2"), home("PUT", b"3")] == [201, 204, 204]
@@ -231,20 +231,20 @@ def test_client_is_identified_by_its_key_not_its_address(call: Browser) -> None:
 
 
 @pytest.mark.usefixtures("edited")
-def test_new_program_version_inherits_the_reads_of_its_key(call: Browser, dav: Dav) -> None:
+def test_new_program_version_inherits_the_reads_of_its_key(call: NodeClient, dav: Dav) -> None:
     send_save_steps(dav, [WRITE], agent="test/2")
     assert conflict_contents(call) == [b"bob", b"ada"]
 
 
 @pytest.mark.usefixtures("edited")
-def test_the_read_of_another_key_or_program_does_not_count(call: Browser, dav: Dav) -> None:
+def test_the_read_of_another_key_or_program_does_not_count(call: NodeClient, dav: Dav) -> None:
     dav("GET", "/doc", token=call.here.make_key()[0])
     dav("GET", "/doc", agent="indexer")
     send_save_steps(dav, [WRITE])
     assert conflict_contents(call) == [b"bob", b"ada"]
 
 
-def test_reads_share_one_commit_and_change_no_file(call: Browser, dav: Dav) -> None:
+def test_reads_share_one_commit_and_change_no_file(call: NodeClient, dav: Dav) -> None:
     paths = [f"/{number}" for number in range(20)]
     for path in paths:
         put(call, path)
@@ -257,14 +257,14 @@ def test_reads_share_one_commit_and_change_no_file(call: Browser, dav: Dav) -> N
     assert (len(commits), call.repository.head.root) == (1, before.root)
 
 
-def test_reads_of_a_read_only_key_are_not_stored(call: Browser, dav: Dav) -> None:
+def test_reads_of_a_read_only_key_are_not_stored(call: NodeClient, dav: Dav) -> None:
     put(call, "/doc")
     assert dav("GET", "/doc", token=call.here.key(("/**", "-r--l---"))).status_code == 200
     assert call.here.node.files.dav_reads.pending.batch() == {}
 
 
 def test_a_restored_file_is_dated_no_earlier_than_what_it_replaces(
-    call: Browser, dav: Dav
+    call: NodeClient, dav: Dav
 ) -> None:
     put(call, "/doc", b"good", mtime="1700000000000")
     good = call("HEAD", "/files/doc").headers["x-aeorsync-version"]
@@ -281,7 +281,7 @@ def test_a_restored_file_is_dated_no_earlier_than_what_it_replaces(
     assert dav("HEAD", "/doc").headers["last-modified"] == "Tue, 14 Nov 2023 22:13:20 GMT"
 
 
-def test_a_change_within_the_same_second_is_never_304(call: Browser, dav: Dav) -> None:
+def test_a_change_within_the_same_second_is_never_304(call: NodeClient, dav: Dav) -> None:
     put(call, "/doc", b"first")
     date = dav("GET", "/doc").headers["last-modified"]
     put(call, "/doc", b"other")
@@ -292,7 +292,7 @@ def test_a_change_within_the_same_second_is_never_304(call: Browser, dav: Dav) -
 
 
 def test_stored_reads_confirm_no_guess_at_a_path_or_content_without_the_key(
-    call: Browser, dav: Dav
+    call: NodeClient, dav: Dav
 ) -> None:
     """They reach peers behind a filter and exports, and outlast a purge."""
     key, record = call.here.make_key()
@@ -309,7 +309,7 @@ def test_stored_reads_confirm_no_guess_at_a_path_or_content_without_the_key(
 
 
 def test_key_is_the_same_client_as_a_password_and_as_a_bearer_token(
-    call: Browser, dav: Dav
+    call: NodeClient, dav: Dav
 ) -> None:
     key, _ = call.here.make_key()
     put(call, "/doc", b"first")
@@ -320,7 +320,7 @@ def test_key_is_the_same_client_as_a_password_and_as_a_bearer_token(
     assert conflict_contents(call) == [b"bob", b"ada"]
 
 
-def test_new_files_share_one_commit_for_their_records(call: Browser, dav: Dav) -> None:
+def test_new_files_share_one_commit_for_their_records(call: NodeClient, dav: Dav) -> None:
     dav("PUT", "/first", b"1")
     before = call.repository.head.graves
     dav("PUT", "/doc", b"first")
@@ -330,7 +330,7 @@ def test_new_files_share_one_commit_for_their_records(call: Browser, dav: Dav) -
     assert conflict_contents(call) == [b"bob", b"ada"]
 
 
-def test_a_write_replaces_a_stored_record_in_its_own_commit(call: Browser, dav: Dav) -> None:
+def test_a_write_replaces_a_stored_record_in_its_own_commit(call: NodeClient, dav: Dav) -> None:
     """Otherwise a crash would make the next save conflict with this one."""
     reads = call.here.node.files.dav_reads
     dav("PUT", "/doc", b"first")
@@ -342,7 +342,7 @@ def test_a_write_replaces_a_stored_record_in_its_own_commit(call: Browser, dav: 
 
 
 def test_a_read_that_is_committed_during_the_next_save_still_counts(
-    call: Browser, dav: Dav, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, dav: Dav, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     reads, base = call.here.node.files.dav_reads, ClientReads.base_vector_for_write
     for text in (b"first", b"ada"):
@@ -361,7 +361,7 @@ def test_a_read_that_is_committed_during_the_next_save_still_counts(
 
 @pytest.mark.usefixtures("edited")
 def test_reads_leave_the_reserve_of_a_full_disk_alone_and_still_count(
-    call: Browser, dav: Dav, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, dav: Dav, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     before = call.repository.head
     with monkeypatch.context() as patch:

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.api.asking import put_files, put_symlink
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.dav.conftest import Dav, properties_by_path
 
 
@@ -20,7 +20,7 @@ from tests.api.dav.conftest import Dav, properties_by_path
     ],
 )
 def test_nothing_is_deleted_or_moved_through_a_symlink(
-    call: Browser, dav: Dav, method: str, path: str, to: str | None
+    call: NodeClient, dav: Dav, method: str, path: str, to: str | None
 ) -> None:
     put_files(call, "/photos/a", "/photos/sub/b", "/project/notes")
     put_symlink(call, "/project/link", "../photos")
@@ -33,7 +33,7 @@ def test_nothing_is_deleted_or_moved_through_a_symlink(
 
 @pytest.mark.parametrize("path", ["/project", "/project/link", "/project/link/"])
 def test_deleting_a_symlink_or_its_folder_leaves_the_target(
-    call: Browser, dav: Dav, path: str
+    call: NodeClient, dav: Dav, path: str
 ) -> None:
     put_files(call, "/photos/a")
     put_symlink(call, "/project/link", "../photos")
@@ -44,7 +44,7 @@ def test_deleting_a_symlink_or_its_folder_leaves_the_target(
     )
 
 
-def test_files_are_read_and_written_through_a_symlink(call: Browser, dav: Dav) -> None:
+def test_files_are_read_and_written_through_a_symlink(call: NodeClient, dav: Dav) -> None:
     put_files(call, "/photos/a", "/b")
     put_symlink(call, "/link", "photos")
     assert dav("PUT", "/link/a", b"new").status_code == 204
@@ -66,7 +66,7 @@ def test_files_are_read_and_written_through_a_symlink(call: Browser, dav: Dav) -
     ],
 )
 def test_a_walk_ends_whatever_the_symlinks(
-    call: Browser, dav: Dav, links: dict[str, str], beyond: set[str]
+    call: NodeClient, dav: Dav, links: dict[str, str], beyond: set[str]
 ) -> None:
     put_files(call, "/a/x", "/b/y")
     for path, target in links.items():

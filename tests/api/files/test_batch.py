@@ -6,15 +6,15 @@ import pytest
 
 from aeorsync.wire import limits
 from tests.api.asking import put_files, listed_paths
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 
 
-def statuses(call: Browser, *changes: dict[str, Any]) -> list[int]:
+def statuses(call: NodeClient, *changes: dict[str, Any]) -> list[int]:
     reply = call("POST", "/files/batch", json={"changes": changes})
     return [one["status"] for one in reply.raise_for_status().json()["results"]]
 
 
-def test_failed_change_does_not_block_the_others(call: Browser) -> None:
+def test_failed_change_does_not_block_the_others(call: NodeClient) -> None:
     put_files(call, "/a", "/b", "/c", "/d/e", "/f/g")
     assert statuses(
         call,
@@ -44,7 +44,7 @@ def test_failed_change_does_not_block_the_others(call: Browser) -> None:
     ],
 )
 def test_invalid_batch_changes_nothing(
-    still: Browser, others: list[dict[str, Any]], status: int
+    still: NodeClient, others: list[dict[str, Any]], status: int
 ) -> None:
     changes = [{"op": "delete", "path": "/a"}, *others]
     assert still.status("POST", "/files/batch", json={"changes": changes}) == status

@@ -13,13 +13,13 @@ from aeorsync.core.paths import TreePath, parse
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.wire.limits import MIB
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.files.test_batch import statuses
 
 LARGE = 1100
 
 
-def make_directory(call: Browser, path: str, count: int) -> None:
+def make_directory(call: NodeClient, path: str, count: int) -> None:
     state = FileState(call.repository.store_bytes(b"x"), "text/plain")
     names = [parse(f"{path}/{number}") for number in range(count)]
     call.repository.commit(lambda draft: [put_file(draft, one, state) for one in names]).result()
@@ -49,7 +49,7 @@ Walks = list[tuple[Draft, bool]]
 
 
 def test_a_batch_that_deletes_one_directory_many_times_prepares_it_once(
-    call: Browser, walks: Walks
+    call: NodeClient, walks: Walks
 ) -> None:
     make_directory(call, "/d", LARGE)
     assert statuses(call, *[{"op": "delete", "path": "/d", "recursive": True}] * 8) == [
@@ -60,7 +60,7 @@ def test_a_batch_that_deletes_one_directory_many_times_prepares_it_once(
 
 
 def test_chained_moves_of_a_large_directory_stay_out_of_the_writer_thread(
-    call: Browser, walks: Walks
+    call: NodeClient, walks: Walks
 ) -> None:
     make_directory(call, "/0", LARGE)
     moves = [{"op": "move", "path": f"/{n}", "to": f"/{n + 1}"} for n in range(3)]
@@ -70,7 +70,7 @@ def test_chained_moves_of_a_large_directory_stay_out_of_the_writer_thread(
 
 
 def test_many_small_directories_do_not_add_up_to_one_long_commit(
-    call: Browser, walks: Walks
+    call: NodeClient, walks: Walks
 ) -> None:
     for number in range(4):
         make_directory(call, f"/{number}", 600)
@@ -80,7 +80,7 @@ def test_many_small_directories_do_not_add_up_to_one_long_commit(
 
 
 def test_repeated_copies_of_a_large_directory_stay_out_of_the_writer_thread(
-    call: Browser, walks: Walks
+    call: NodeClient, walks: Walks
 ) -> None:
     make_directory(call, "/d", LARGE)
     reply = call.json("POST", "/files/copy", json={"paths": ["/d"] * 3, "destination": "/to"})
@@ -88,7 +88,7 @@ def test_repeated_copies_of_a_large_directory_stay_out_of_the_writer_thread(
     assert {is_in_writer for _, is_in_writer in walks} == {False}
 
 
-def test_parallel_changes_of_large_directories_obey_the_concurrency_limit(call: Browser) -> None:
+def test_parallel_changes_of_large_directories_obey_the_concurrency_limit(call: NodeClient) -> None:
     make_directory(call, "/d", LARGE)
     running, counts, run_apart = [], [], call.repository.run_detached
 
@@ -110,14 +110,14 @@ def test_parallel_changes_of_large_directories_obey_the_concurrency_limit(call: 
     assert max(counts) <= MAX_CONCURRENT_WALKS
 
 
-def test_a_change_of_a_large_directory_is_charged_to_its_callers_memory(call: Browser) -> None:
+def test_a_change_of_a_large_directory_is_charged_to_its_callers_memory(call: NodeClient) -> None:
     make_directory(call, "/d", LARGE)
     with patch.object(call.here.node.limits, "budget", MemoryBudget(2 * MIB)):
         assert statuses(call, {"op": "delete", "path": "/d", "recursive": True}) == [429]
     assert call.read("/d/0") == b"x"
 
 
-def test_directories_that_moves_create_count_towards_the_size_of_a_commit(call: Browser) -> None:
+def test_directories_that_moves_create_count_towards_the_size_of_a_commit(call: NodeClient) -> None:
     make_directory(call, "/d", 3)
     moves = [{"op": "move", "path": f"/d/{n}", "to": f"/{n}" + "/a" * 600} for n in range(3)]
     sizes: list[int] = []

@@ -3,10 +3,10 @@
 import pytest
 
 from tests.api.asking import put_files, advance_clock, put_symlink, listed_paths, put, assert_no_commits
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 
 
-def test_delete_removes_a_file_or_a_symlink_but_not_its_target(call: Browser) -> None:
+def test_delete_removes_a_file_or_a_symlink_but_not_its_target(call: NodeClient) -> None:
     put_files(call, "/d/a")
     put_symlink(call, "/l", "d/a")
     reply = call("DELETE", "/files/l")
@@ -18,7 +18,7 @@ def test_delete_removes_a_file_or_a_symlink_but_not_its_target(call: Browser) ->
     assert call.status("DELETE", "/files/d/a") == 404
 
 
-def test_non_empty_folder_is_deleted_only_with_recursive(call: Browser) -> None:
+def test_non_empty_folder_is_deleted_only_with_recursive(call: NodeClient) -> None:
     put_files(call, "/d/a", "/d/e/b", "/x")
     reply = call("DELETE", "/files/d")
     assert reply.status_code == 400
@@ -32,13 +32,13 @@ def test_non_empty_folder_is_deleted_only_with_recursive(call: Browser) -> None:
 
 
 @pytest.mark.parametrize(("method", "body"), [("DELETE", None), ("PATCH", {"to": "/b"})])
-def test_delete_and_move_honor_if_match(call: Browser, method: str, body: object) -> None:
+def test_delete_and_move_honor_if_match(call: NodeClient, method: str, body: object) -> None:
     old, new = (put(call, "/a", data).headers["etag"] for data in (b"1", b"2"))
     assert call.status(method, "/files/a", json=body, headers={"If-Match": old}) == 412
     assert call.status(method, "/files/a", json=body, headers={"If-Match": new}) == 200
 
 
-def test_a_deletion_of_an_older_version_keeps_the_newer_one(call: Browser) -> None:
+def test_a_deletion_of_an_older_version_keeps_the_newer_one(call: NodeClient) -> None:
     old = call("PUT", "/files/a", content=b"1").headers["etag"]
     put(call, "/a", b"2")
     assert call.status("DELETE", "/files/a", headers={"X-AeorSync-Base": old}) == 200
@@ -46,7 +46,7 @@ def test_a_deletion_of_an_older_version_keeps_the_newer_one(call: Browser) -> No
     assert (reply.content, reply.headers["x-aeorsync-conflict"]) == (b"2", "true")
 
 
-def test_move_preserves_content_and_metadata(call: Browser) -> None:
+def test_move_preserves_content_and_metadata(call: NodeClient) -> None:
     born = put(call, "/a", mode="755", mtime="1").json()["created_at"]
     put_symlink(call, "/l", "../x")
     reply = call("PATCH", "/files/a", json={"to": "/d/e/b"})
@@ -61,7 +61,7 @@ def test_move_preserves_content_and_metadata(call: Browser) -> None:
     assert (moved.headers["x-aeorsync-mode"], moved.headers["x-aeorsync-mtime"]) == ("755", "1")
 
 
-def test_move_overwrites_only_with_replace(call: Browser) -> None:
+def test_move_overwrites_only_with_replace(call: NodeClient) -> None:
     put_files(call, "/a", "/b", "/d/e")
     advance_clock(call, 2)  # short-lived versions are not kept
     assert call.status("PATCH", "/files/a", json={"to": "/b"}) == 409
@@ -74,7 +74,7 @@ def test_move_overwrites_only_with_replace(call: Browser) -> None:
     assert sorted(one["end"] for one in kept) == ["deleted", "replaced"]
 
 
-def test_mkdir_creates_parents_and_is_idempotent(call: Browser) -> None:
+def test_mkdir_creates_parents_and_is_idempotent(call: NodeClient) -> None:
     reply = call("POST", "/files/mkdir", json={"path": "d/e/f"})
     assert reply.status_code == 201
     assert reply.json() == {"path": "/d/e/f", "entry_type": 3, "created": True}
@@ -85,7 +85,7 @@ def test_mkdir_creates_parents_and_is_idempotent(call: Browser) -> None:
     assert listed_paths(call, depth=-1) == ["/d/e/f/a"]
 
 
-def test_copy_into_a_folder_reports_errors_per_source(call: Browser) -> None:
+def test_copy_into_a_folder_reports_errors_per_source(call: NodeClient) -> None:
     put_files(call, "/a", "/d/b", "/d/e/c")
     reply = call("POST", "/files/copy", json={"paths": ["/a", "d"], "destination": "/to"})
     assert reply.json() == {"copied": ["/to/a", "/to/d", "/to/d/b", "/to/d/e", "/to/d/e/c"]}
@@ -96,7 +96,7 @@ def test_copy_into_a_folder_reports_errors_per_source(call: Browser) -> None:
     assert [error.partition(": ")[0] for error in reply.json()["errors"]] == sources[1:4]
 
 
-def test_exact_copy_uses_the_destination_as_the_new_path(call: Browser) -> None:
+def test_exact_copy_uses_the_destination_as_the_new_path(call: NodeClient) -> None:
     put_files(call, "/plan.txt", "/d/b", "/d/e/c")
 
     def copy(path: str, to: str, **more: bool) -> tuple[int, object]:
@@ -148,23 +148,23 @@ MOVE, MKDIR, COPY = "PATCH /files/a", "POST /files/mkdir", "POST /files/copy"
     ids=lambda value: str(value)[:60],
 )
 def test_invalid_request_changes_nothing(
-    still: Browser, line: str, body: object, status: int
+    still: NodeClient, line: str, body: object, status: int
 ) -> None:
     assert still.status(*line.split(), json=body) == status
 
 
-def test_the_body_of_a_move_is_limited(still: Browser) -> None:
+def test_the_body_of_a_move_is_limited(still: NodeClient) -> None:
     assert still.status("PATCH", "/files/a", content=b'{"to": "/x"}' + b" " * 65_536) == 413
 
 
-def test_copy_into_an_ancestor_reads_the_state_before_the_copy(call: Browser) -> None:
+def test_copy_into_an_ancestor_reads_the_state_before_the_copy(call: NodeClient) -> None:
     put_files(call, "/a/a/x", "/a/a/a/x")
     assert call.status("POST", "/files/copy", json={"paths": ["/a/a"], "destination": "/"}) == 200
     assert (call.read("/a/x"), call.read("/a/a/x")) == (b"/a/a/x", b"/a/a/a/x")
 
 
 @pytest.mark.parametrize("replace", [False, True])
-def test_a_moved_folder_replaces_no_hidden_file(call: Browser, *, replace: bool) -> None:
+def test_a_moved_folder_replaces_no_hidden_file(call: NodeClient, *, replace: bool) -> None:
     put_files(call, "/mine/a", "/box/a")
     key = call.here.key(("/box/a", "c-------"), ("/**", "crudl---"))
     if not replace:
@@ -174,7 +174,7 @@ def test_a_moved_folder_replaces_no_hidden_file(call: Browser, *, replace: bool)
     assert (call.read("/box/a"), call.read("/mine/a")) == (b"/box/a", b"/mine/a")
 
 
-def test_a_key_that_may_replace_nothing_causes_no_snapshot(call: Browser) -> None:
+def test_a_key_that_may_replace_nothing_causes_no_snapshot(call: NodeClient) -> None:
     put_files(call, "/mine/a", "/secret")
     call("PUT", "/system/lifecycle", json={"snapshot_before_delete": True})
     key = call.here.key(("/mine/**", "crudl---"))

@@ -6,10 +6,10 @@ import pytest
 
 from aeorsync.api.bodies import streaming
 from tests.api.asking import put_symlink, listed_paths, status_and_code, put
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 
 
-def test_a_file_is_served_with_all_its_headers(call: Browser) -> None:
+def test_a_file_is_served_with_all_its_headers(call: NodeClient) -> None:
     stored = call.json("PUT", "/files/d/a b.txt", content=b"hello")
     reply = call("GET", "/files/d/a b.txt")
     assert reply.status_code == 200
@@ -39,7 +39,7 @@ def test_a_file_is_served_with_all_its_headers(call: Browser) -> None:
     assert {**head.headers, "x-request-id": ""} == {**reply.headers, "x-request-id": ""}
 
 
-def test_utf_8_text_is_served_to_browsers_with_a_charset(call: Browser) -> None:
+def test_utf_8_text_is_served_to_browsers_with_a_charset(call: NodeClient) -> None:
     page = {"Accept": "text/html,application/xhtml+xml,*/*;q=0.8"}
     for data, stored, shown in (
         ("Grüße".encode(), "text/plain", "text/plain; charset=utf-8"),
@@ -55,7 +55,7 @@ def test_utf_8_text_is_served_to_browsers_with_a_charset(call: Browser) -> None:
         assert call("GET", "/files/a").headers["content-type"] == stored
 
 
-def test_no_file_can_act_as_a_page_of_the_server(call: Browser) -> None:
+def test_no_file_can_act_as_a_page_of_the_server(call: NodeClient) -> None:
     for kind, policy in {
         "text/html": "sandbox",
         "image/svg+xml": "sandbox",
@@ -77,20 +77,20 @@ def test_no_file_can_act_as_a_page_of_the_server(call: Browser) -> None:
 
 
 @pytest.mark.parametrize("path", ["/files/d", "/files/d/", "/files", "/files/"])
-def test_head_tells_a_folder_from_a_file(still: Browser, path: str) -> None:
+def test_head_tells_a_folder_from_a_file(still: NodeClient, path: str) -> None:
     reply = still("HEAD", path)
     assert (reply.status_code, reply.content) == (200, b"")
     assert reply.headers["x-aeordb-type"] == "directory"
 
 
 @pytest.mark.parametrize("path", ["/files/no", "/files/no/", "/files/a/", "/files/a/b"])
-def test_missing_path_is_not_found(still: Browser, path: str) -> None:
+def test_missing_path_is_not_found(still: NodeClient, path: str) -> None:
     assert status_and_code(still("GET", path)) == (404, "NOT_FOUND")
     head = still("HEAD", path)
     assert (head.status_code, head.content) == (404, b"")
 
 
-def test_one_range_of_bytes_is_served(call: Browser) -> None:
+def test_one_range_of_bytes_is_served(call: NodeClient) -> None:
     size = 2 * streaming.BATCH_BYTES + 9
     data = (bytes(range(251)) * (size // 250))[:size]
     put(call, "/a", data)
@@ -107,7 +107,7 @@ def test_one_range_of_bytes_is_served(call: Browser) -> None:
         assert reply.headers["content-length"] == str(stop - start)
 
 
-def test_unsupported_range_returns_the_whole_file_and_unsatisfiable_416(call: Browser) -> None:
+def test_unsupported_range_returns_the_whole_file_and_unsatisfiable_416(call: NodeClient) -> None:
     for data, ignored, beyond in ((b"hello", "0-1,3-4", "5-"), (b"", "0-", "1-")):
         put(call, "/a", data)
         reply = call("GET", "/files/a", headers={"Range": f"bytes={ignored}"})
@@ -117,7 +117,7 @@ def test_unsupported_range_returns_the_whole_file_and_unsatisfiable_416(call: Br
         assert reply.headers["content-range"] == f"bytes */{len(data)}"
 
 
-def test_if_none_match_if_range_and_if_match_are_honored(call: Browser) -> None:
+def test_if_none_match_if_range_and_if_match_are_honored(call: NodeClient) -> None:
     tag = put(call, "/a", b"hello").headers["etag"]
     for method, field in (("GET", tag), ("GET", f'"x", W/{tag}'), ("GET", "*"), ("HEAD", tag)):
         reply = call(method, "/files/a", headers={"If-None-Match": field})
@@ -132,7 +132,7 @@ def test_if_none_match_if_range_and_if_match_are_honored(call: Browser) -> None:
     assert call.status("GET", "/files/a", headers={"If-Match": tag}) == 412
 
 
-def test_the_loser_of_a_conflict_can_be_read(call: Browser) -> None:
+def test_the_loser_of_a_conflict_can_be_read(call: NodeClient) -> None:
     put(call, "/a", b"theirs")
     put(call, "/a", b"mine", base='""')
     ids = {}
@@ -155,11 +155,11 @@ def test_the_loser_of_a_conflict_can_be_read(call: Browser) -> None:
         ("&".join(f"a{at}=1" for at in range(70)), 400),
     ],
 )
-def test_query_parameters_are_validated(still: Browser, query: str, status: int) -> None:
+def test_query_parameters_are_validated(still: NodeClient, query: str, status: int) -> None:
     assert still.status("GET", f"/files/a?{query}") == status
 
 
-def test_a_symlink_is_followed(call: Browser) -> None:
+def test_a_symlink_is_followed(call: NodeClient) -> None:
     put(call, "/d/real.txt", b"hello")
     put_symlink(call, "/d/l", "real.txt")
     put_symlink(call, "/far", "/d/l")
@@ -174,7 +174,7 @@ def test_a_symlink_is_followed(call: Browser) -> None:
     assert listed_paths(call, "/folder") == listed_paths(call, "/folder/") == ["/d/l", "/d/real.txt"]
 
 
-def test_nofollow_returns_the_symlink_itself(call: Browser) -> None:
+def test_nofollow_returns_the_symlink_itself(call: NodeClient) -> None:
     put_symlink(call, "/l", "../x y/é")
     reply = call("GET", "/files/l?nofollow=true")
     body = reply.json()
@@ -186,7 +186,7 @@ def test_nofollow_returns_the_symlink_itself(call: Browser) -> None:
     assert head.headers["x-aeordb-link-target"] == "../x%20y/%C3%A9"
 
 
-def test_symlink_chain_length_is_limited(call: Browser) -> None:
+def test_symlink_chain_length_is_limited(call: NodeClient) -> None:
     put(call, "/l0", b"end")
     for at in range(33):
         put_symlink(call, f"/l{at + 1}", f"l{at}")
@@ -194,7 +194,7 @@ def test_symlink_chain_length_is_limited(call: Browser) -> None:
     assert call.status("GET", "/files/l33") == 400
 
 
-def test_dangling_or_looping_symlink_fails_get_but_answers_head(call: Browser) -> None:
+def test_dangling_or_looping_symlink_fails_get_but_answers_head(call: NodeClient) -> None:
     put_symlink(call, "/around", "l")
     put_symlink(call, "/chain", "gone/too")
     nowhere = ("nowhere", "../../etc/passwd", "/chain", "a\u200b/../..")

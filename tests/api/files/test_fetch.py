@@ -9,22 +9,22 @@ from httpx import Response
 
 from aeorsync.wire import limits
 from tests.api.asking import put_symlink, put, snapshot
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 
 TEXT = "one\ntwo\nthré\nfour"
 
 
-def fetch(call: Browser, *items: dict[str, Any], **fields: Any) -> Response:
+def fetch(call: NodeClient, *items: dict[str, Any], **fields: Any) -> Response:
     return call("POST", "/files/fetch", json={"items": list(items), **fields})
 
 
-def fetch_one(call: Browser, item: dict[str, Any]) -> dict[str, Any]:
+def fetch_one(call: NodeClient, item: dict[str, Any]) -> dict[str, Any]:
     reply = fetch(call, item)
     assert (reply.status_code, reply.json()["has_errors"]) == (200, False), reply.text
     return reply.json()["items"][0]
 
 
-def test_paths_give_an_object_of_files_by_their_paths(call: Browser) -> None:
+def test_paths_give_an_object_of_files_by_their_paths(call: NodeClient) -> None:
     put(call, "/d/b", b"")
     stored = put(call, "/d/a", TEXT.encode(), mtime="1700000000123").json()
     found = call.json("POST", "/files/fetch", json={"paths": ["/d/a", "d/b"]})
@@ -36,7 +36,7 @@ def test_paths_give_an_object_of_files_by_their_paths(call: Browser) -> None:
     assert call.json("POST", "/files/fetch", json={"paths": []}) == {}
 
 
-def test_items_report_their_id_range_and_truncation(call: Browser) -> None:
+def test_items_report_their_id_range_and_truncation(call: NodeClient) -> None:
     stored = put(call, "/a", TEXT.encode()).json()
     found = fetch_one(call, {"path": "/a", "id": 7, "content_hash": stored["content_hash"]})
     assert (found["id"], found["content"], found["truncated"]) == (7, TEXT, False)
@@ -61,7 +61,7 @@ def test_items_report_their_id_range_and_truncation(call: Browser) -> None:
         assert part["size"] == len(content.encode()), span
 
 
-def test_a_pointer_gives_one_value_of_a_document(call: Browser) -> None:
+def test_a_pointer_gives_one_value_of_a_document(call: NodeClient) -> None:
     put(call, "/d/a", b'{"x": [1.50, {"y": 2}]}')
     put(call, "/d/b", b"no")
     span = {"mode": "json_pointer", "pointer": "/x/1"}
@@ -73,7 +73,7 @@ def test_a_pointer_gives_one_value_of_a_document(call: Browser) -> None:
         assert fetch(call, item).status_code == status
 
 
-def test_large_text_and_binary_files_are_encoded_intact_across_chunks(call: Browser) -> None:
+def test_large_text_and_binary_files_are_encoded_intact_across_chunks(call: NodeClient) -> None:
     text, data = 'é€😀\\"\n' * 100_000, random.Random(1).randbytes(2 * limits.MIB + 1)
     put(call, "/text", text.encode())
     put(call, "/data", data)
@@ -103,13 +103,13 @@ def test_large_text_and_binary_files_are_encoded_intact_across_chunks(call: Brow
     ids=str,
 )
 def test_missing_invalid_or_oversized_item_fails_the_whole_request(
-    still: Browser, monkeypatch: pytest.MonkeyPatch, body: object, status: int
+    still: NodeClient, monkeypatch: pytest.MonkeyPatch, body: object, status: int
 ) -> None:
     monkeypatch.setattr(limits, "MAX_FETCH_ITEMS", 2)
     assert still.status("POST", "/files/fetch", json=body) == status
 
 
-def test_continue_on_error_reports_errors_per_item(call: Browser) -> None:
+def test_continue_on_error_reports_errors_per_item(call: NodeClient) -> None:
     put(call, "/d/a", b"12345")
     reply = fetch(
         call,
@@ -133,7 +133,7 @@ def test_continue_on_error_reports_errors_per_item(call: Browser) -> None:
     "span", [{"mode": "lines", "start": 9, "end": 10}, {"mode": "json_pointer", "pointer": "/0"}]
 )
 def test_bytes_scanned_are_limited_even_if_few_are_returned(
-    call: Browser, monkeypatch: pytest.MonkeyPatch, span: dict[str, Any]
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch, span: dict[str, Any]
 ) -> None:
     put(call, "/d/a", b"[1,\n2,\n3]")
     item = {"path": "/d/a", "range": span}
@@ -143,7 +143,7 @@ def test_bytes_scanned_are_limited_even_if_few_are_returned(
     assert fetch(call, *[item] * 3, max_bytes=20).status_code == 413
 
 
-def test_fetch_follows_symlinks_and_reads_snapshots(call: Browser) -> None:
+def test_fetch_follows_symlinks_and_reads_snapshots(call: NodeClient) -> None:
     put(call, "/d/a", b"old")
     put_symlink(call, "/l", "/d/a")
     snapshot(call, "s")

@@ -8,22 +8,22 @@ from httpx import Response
 from aeorsync.api.files import json_patch
 from aeorsync.wire import limits
 from tests.api.asking import put
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support import repositories
 
 TYPE = {"content-type": "application/merge-patch+json"}
 URL = "/files/settings.json"
 
 
-def patch(call: Browser, body: str, url: str = URL, **headers: str) -> Response:
+def patch(call: NodeClient, body: str, url: str = URL, **headers: str) -> Response:
     return call("PATCH", url, content=body, headers={**TYPE, **headers})
 
 
-def store(call: Browser, body: str, **fields: str) -> Response:
+def store(call: NodeClient, body: str, **fields: str) -> Response:
     return put(call, "/settings.json", body.encode(), **fields)
 
 
-def test_a_patch_changes_what_it_names_and_leaves_the_rest(call: Browser) -> None:
+def test_a_patch_changes_what_it_names_and_leaves_the_rest(call: NodeClient) -> None:
     store(call, '{"a": 1.50, "b": {"c": 2, "d": 3}}')
     reply = patch(call, '{"b": {"c": null}}')
     assert reply.status_code == 200
@@ -33,7 +33,7 @@ def test_a_patch_changes_what_it_names_and_leaves_the_rest(call: Browser) -> Non
     assert reply.json()["size"] == len(told.content)
 
 
-def test_patch_of_a_missing_file_creates_it_with_201(call: Browser) -> None:
+def test_patch_of_a_missing_file_creates_it_with_201(call: NodeClient) -> None:
     reply = patch(call, '{"a": 1, "b": null}', "/files/new/x")
     assert (reply.status_code, reply.json()["content_type"]) == (201, "application/json")
     assert call.read("/new/x") == b'{"a":1}'
@@ -41,7 +41,7 @@ def test_patch_of_a_missing_file_creates_it_with_201(call: Browser) -> None:
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_patch_accepts_byte_order_marks_and_keeps_the_content_type(
-    call: Browser, encoding: str
+    call: NodeClient, encoding: str
 ) -> None:
     put(call, "/x", '{"a":"ü"}'.encode(encoding), content_type="application/geo+json")
     kind = {"content-type": "Application/Merge-Patch+JSON; charset=utf-8"}
@@ -50,7 +50,7 @@ def test_patch_accepts_byte_order_marks_and_keeps_the_content_type(
     assert call.read("/x") == '{"a":"ü","b":"é"}'.encode()
 
 
-def test_a_depth_bounds_the_merging(call: Browser) -> None:
+def test_a_depth_bounds_the_merging(call: NodeClient) -> None:
     store(call, '{"a":{"b":1,"c":2}}')
     assert patch(call, '{"a":{"b":3}}', URL + "?depth=1").status_code == 200
     assert call("GET", URL).text == '{"a":{"b":3}}'
@@ -59,7 +59,7 @@ def test_a_depth_bounds_the_merging(call: Browser) -> None:
     assert patch(call, "{}", URL + "?depth=deep").status_code == 400
 
 
-def test_conditions_are_honoured(call: Browser) -> None:
+def test_conditions_are_honoured(call: NodeClient) -> None:
     old = store(call, '{"a":1}').headers["etag"]
     new = patch(call, '{"a":2}', **{"if-match": old}).headers["etag"]
     assert patch(call, '{"a":3}', **{"if-match": old}).status_code == 412
@@ -69,7 +69,7 @@ def test_conditions_are_honoured(call: Browser) -> None:
     assert patch(call, '{"a":3}', **{"if-match": new}).status_code == 200
 
 
-def test_patch_of_one_conflict_version_keeps_the_other(call: Browser) -> None:
+def test_patch_of_one_conflict_version_keeps_the_other(call: NodeClient) -> None:
     base = store(call, '{"a":1,"b":1}').headers["etag"]
     first = store(call, '{"a":2,"b":1}', base=base)
     second = store(call, '{"a":1,"b":2}', base=base)
@@ -95,13 +95,13 @@ def test_patch_of_one_conflict_version_keeps_the_other(call: Browser) -> None:
     ids=lambda value: str(value)[:20],
 )
 def test_invalid_patch_or_target_changes_nothing(
-    still: Browser, path: str, body: str, status: int
+    still: NodeClient, path: str, body: str, status: int
 ) -> None:
     assert patch(still, body, f"/files/{path}").status_code == status
 
 
 def test_oversized_patch_document_or_result_is_rejected(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "MAX_PATCH", 100)
     assert patch(call, '{"a":"' + "x" * 100 + '"}').status_code == 413
@@ -112,7 +112,7 @@ def test_oversized_patch_document_or_result_is_rejected(
     assert call.json("GET", URL) == {"a": "x" * 100}
 
 
-def test_concurrent_patches_are_all_applied(call: Browser) -> None:
+def test_concurrent_patches_are_all_applied(call: NodeClient) -> None:
     async def all_at_once() -> list[Response]:
         sent = (call.client.patch(URL, json={n: n}, headers=TYPE) for n in "abcdefgh")
         return await asyncio.gather(*sent)
@@ -122,7 +122,7 @@ def test_concurrent_patches_are_all_applied(call: Browser) -> None:
 
 
 def test_patch_is_retried_after_a_concurrent_write(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store(call, '{"a":1}')
     found = json_patch._find_original
@@ -139,7 +139,7 @@ def test_patch_is_retried_after_a_concurrent_write(
     assert call.json("GET", URL) == {"a": 3, "b": 1}
 
 
-def test_patches_work_in_a_fork(call: Browser) -> None:
+def test_patches_work_in_a_fork(call: NodeClient) -> None:
     store(call, '{"a":1}')
     call("POST", "/versions/forks", json={"name": "try"})
     store(call, '{"a":2}')

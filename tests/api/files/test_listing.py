@@ -16,18 +16,18 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.hashing import symlink_identity
 from aeorsync.wire.limits import MIB
 from tests.api.asking import put_files, put_symlink, listed_paths, pages, status_and_code, put, snapshot
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support import repositories
 from tests.support.repositories import memory_repository, put_many
 
 
-def test_a_folder_is_listed_with_folders_first_and_names_without_case(call: Browser) -> None:
+def test_a_folder_is_listed_with_folders_first_and_names_without_case(call: NodeClient) -> None:
     put_files(call, "/d/b.txt", "/d/A.txt", "/d/Z/inner", "/d/a/inner", "/d/c.txt", "/other")
     assert listed_paths(call, "/d") == ["/d/a", "/d/Z", "/d/A.txt", "/d/b.txt", "/d/c.txt"]
     assert listed_paths(call, "/d/") == listed_paths(call, "/d")
 
 
-def test_row_has_all_metadata_of_a_file_symlink_or_folder(call: Browser) -> None:
+def test_row_has_all_metadata_of_a_file_symlink_or_folder(call: NodeClient) -> None:
     assert call.json("GET", "/files") == {"items": [], "total": 0, "limit": None, "offset": 0}
     stored = put(call, "/a.txt", b"hello", mtime="1500.75", mode="755").json()
     put_symlink(call, "/l", "../x")
@@ -52,18 +52,18 @@ def test_row_has_all_metadata_of_a_file_symlink_or_folder(call: Browser) -> None
 
 
 @pytest.mark.parametrize("path", [b"/files", b"/files/", b"//files", b"/files//"])
-def test_the_root_can_be_listed_in_any_spelling(still: Browser, path: bytes) -> None:
+def test_the_root_can_be_listed_in_any_spelling(still: NodeClient, path: bytes) -> None:
     assert still.raw("GET", path).json()["total"] == 4
 
 
-def test_system_and_config_folders_are_not_listed(call: Browser) -> None:
+def test_system_and_config_folders_are_not_listed(call: NodeClient) -> None:
     put_files(call, "/.aeordb-config/cors.json", "/.hidden", "/d/.aeordb-x")
     call.here.make_key()
     assert listed_paths(call) == ["/d", "/.hidden"]
     assert listed_paths(call, depth=-1) == ["/d/.aeordb-x", "/.hidden"]
 
 
-def test_a_depth_lists_the_files_below(call: Browser) -> None:
+def test_a_depth_lists_the_files_below(call: NodeClient) -> None:
     below = ["/d/1", "/d/e/2", "/d/e/f/3", "/d/e/f/g/4"]
     put_files(call, *below, "/x")
     call("POST", "/files/mkdir", json={"path": "/d/empty"})
@@ -72,7 +72,7 @@ def test_a_depth_lists_the_files_below(call: Browser) -> None:
     assert listed_paths(call, "/d", depth=-1) == listed_paths(call, "/d", depth=999) == below
 
 
-def test_glob_filters_the_listing(call: Browser) -> None:
+def test_glob_filters_the_listing(call: NodeClient) -> None:
     texts = ["/a.txt", "/b.txt", "/d/c.txt"]
     put_files(call, *texts)
     assert listed_paths(call, glob="*.txt", depth=0) == texts[:2]
@@ -83,7 +83,7 @@ def test_glob_filters_the_listing(call: Browser) -> None:
     assert listed_paths(call, glob="nothing", depth=-1) == []
 
 
-def test_limit_and_offset_select_a_page_and_total_counts_all_rows(still: Browser) -> None:
+def test_limit_and_offset_select_a_page_and_total_counts_all_rows(still: NodeClient) -> None:
     reply = still.json("GET", "/files", params={"limit": 2, "offset": 1})
     assert [item["name"] for item in reply["items"]] == ["a", "b"]
     assert (reply["total"], reply["limit"], reply["offset"]) == (4, 2, 1)
@@ -91,7 +91,7 @@ def test_limit_and_offset_select_a_page_and_total_counts_all_rows(still: Browser
     assert listed_paths(still, offset=99) == listed_paths(still, limit=0) == []
 
 
-def test_rows_are_sorted_as_asked(call: Browser) -> None:
+def test_rows_are_sorted_as_asked(call: NodeClient) -> None:
     for name, data in (("b", b""), ("a", b"22"), ("c", b"1"), ("b", b"333"), ("f/x", b"")):
         put(call, f"/{name}", data)
     orders = {
@@ -117,14 +117,14 @@ def test_rows_are_sorted_as_asked(call: Browser) -> None:
     ],
     ids=lambda query: query[:30],
 )
-def test_invalid_listing_options_are_rejected(still: Browser, query: str) -> None:
+def test_invalid_listing_options_are_rejected(still: NodeClient, query: str) -> None:
     assert status_and_code(still("GET", f"/files?{query}")) == (400, "INVALID_INPUT")
 
 
 # Finding by name
 
 
-def find_by_name(call: Browser, folder: str, name: str, limit: int, **fields: Any) -> list[str]:
+def find_by_name(call: NodeClient, folder: str, name: str, limit: int, **fields: Any) -> list[str]:
     """Return all matching paths, reading page by page."""
     url = f"/files{folder}?{urlencode({'name': name, 'limit': limit})}&"
     told = [*pages(lambda after: call("GET", url + urlencode({"after": after}), **fields))]
@@ -132,7 +132,7 @@ def find_by_name(call: Browser, folder: str, name: str, limit: int, **fields: An
     return [item["path"] for page in told for item in page["items"]]
 
 
-def test_files_and_folders_are_found_at_any_depth(call: Browser) -> None:
+def test_files_and_folders_are_found_at_any_depth(call: NodeClient) -> None:
     put_files(call, "/Photos/2024/beach.jpg", "/Photos/photo.txt", "/a/b/c/My PHOTOS.zip", "/other/x")
     found = ["/Photos", "/Photos/photo.txt", "/a/b/c/My PHOTOS.zip"]
     for limit in (1, 2, 3, 100):
@@ -142,7 +142,7 @@ def test_files_and_folders_are_found_at_any_depth(call: Browser) -> None:
     assert listed_paths(call, name="photo", sort="size", order="desc") == [found[0], *found[:0:-1]]
 
 
-def test_name_search_ignores_case_and_unicode_normalization(call: Browser) -> None:
+def test_name_search_ignores_case_and_unicode_normalization(call: NodeClient) -> None:
     names = ["Straße", "caf\u00e9", "cafe\u0301", "ЗАМЕТКИ", "a b&c=d%", "[x]*", "cafe"]
     paths = [f"/d/{name}" for name in names]
     put_many(call.repository, paths)
@@ -152,7 +152,7 @@ def test_name_search_ignores_case_and_unicode_normalization(call: Browser) -> No
         assert set(find_by_name(call, "", text, 9)) == set(paths[1:3])
 
 
-def test_words_match_in_any_order_and_support_wildcards(call: Browser) -> None:
+def test_words_match_in_any_order_and_support_wildcards(call: NodeClient) -> None:
     put_files(call, "/2026/beach.JPG", "/2026/Beach/1.jpg", "/old/beach 2026.png", "/old/a.jpg.txt")
     for words, found in {
         "2026 beach": ["/2026/Beach", "/2026/beach.JPG", "/old/beach 2026.png"],
@@ -165,7 +165,7 @@ def test_words_match_in_any_order_and_support_wildcards(call: Browser) -> None:
         assert listed_paths(call, words=words, after="") == found, words
 
 
-def test_name_search_combines_with_glob_and_snapshot(call: Browser) -> None:
+def test_name_search_combines_with_glob_and_snapshot(call: NodeClient) -> None:
     put_files(call, "/a/note.txt", "/a/note.md")
     snapshot(call, "s")
     assert call.status("DELETE", "/files/a/note.md") == 200
@@ -174,7 +174,7 @@ def test_name_search_combines_with_glob_and_snapshot(call: Browser) -> None:
     assert listed_paths(call, name="") == ["/a"]
 
 
-def test_name_search_omits_hidden_paths(call: Browser) -> None:
+def test_name_search_omits_hidden_paths(call: NodeClient) -> None:
     put_files(call, "/open/secret plan", "/closed/secret/x", "/secret/way/to", "/secret/other/secret")
     rules = (KeyRule("/open/**", "-r--l---"), KeyRule("/secret/way/**", "-r--l---"))
     user = call.here.make_user(rules=rules)
@@ -222,7 +222,7 @@ def test_name_filter_yields_each_match_once_from_any_page_start(
 
 
 @pytest.fixture
-def many(call: Browser, monkeypatch: pytest.MonkeyPatch) -> Browser:
+def many(call: NodeClient, monkeypatch: pytest.MonkeyPatch) -> NodeClient:
     """A node whose ``/d`` has too many names for a short listing."""
     for at in range(14):
         name = f"{'inner/' * (at % 7 == 0)}{'aBcDé'[at % 5]}{at * 7919 % 61:02d}"
@@ -233,7 +233,7 @@ def many(call: Browser, monkeypatch: pytest.MonkeyPatch) -> Browser:
 
 
 def test_long_listing_matches_a_short_listing(
-    many: Browser, monkeypatch: pytest.MonkeyPatch
+    many: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     kinds = cycle(["", "depth=-1", "depth=-1&glob=*4*"])
     parts = cycle(["", "&limit=3", "&limit=2&offset=3", "&offset=11", "&limit=0"])
@@ -254,7 +254,7 @@ def test_long_listing_matches_a_short_listing(
 
 
 def test_a_folder_is_sorted_once_for_all_its_pages_while_nothing_in_it_changes(
-    many: Browser, monkeypatch: pytest.MonkeyPatch
+    many: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sorted_anew = []
     sort_key = listing.sort_key
@@ -287,7 +287,7 @@ def test_a_folder_is_sorted_once_for_all_its_pages_while_nothing_in_it_changes(
 
 
 def test_listing_uses_the_current_tree_once_its_view_has_expired(
-    many: Browser, monkeypatch: pytest.MonkeyPatch
+    many: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(listing, "VIEW_HOLD_S", -1.0)
     many("DELETE", "/files/d/B50")
@@ -297,7 +297,7 @@ def test_listing_uses_the_current_tree_once_its_view_has_expired(
 
 @pytest.mark.parametrize("hold_s", [60.0, -1.0])
 def test_a_long_listing_of_a_snapshot_shows_the_snapshot(
-    many: Browser, monkeypatch: pytest.MonkeyPatch, hold_s: float
+    many: NodeClient, monkeypatch: pytest.MonkeyPatch, hold_s: float
 ) -> None:
     monkeypatch.setattr(listing, "VIEW_HOLD_S", hold_s)
     before = listed_paths(many, "/d")
@@ -307,7 +307,7 @@ def test_a_long_listing_of_a_snapshot_shows_the_snapshot(
 
 
 def test_listing_releases_memory_and_pins_when_sent_or_refused(
-    many: Browser, monkeypatch: pytest.MonkeyPatch
+    many: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node = many.here.node
     left = node.limits.budget.available

@@ -6,7 +6,7 @@ import zipfile
 import pytest
 
 from tests.api.asking import put_symlink, put
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 
 MODES = {
     "/m/plain": "644",
@@ -18,7 +18,7 @@ MODES = {
 
 
 @pytest.fixture
-def files(call: Browser) -> dict[str, str]:
+def files(call: NodeClient) -> dict[str, str]:
     """Create files, a 700 folder, a 755 folder and a symlink. Return the modes by path."""
     for path, mode in MODES.items():
         put(call, path, mode=mode)
@@ -33,7 +33,7 @@ def modes_by_path(items: list[dict[str, str]]) -> dict[str, str]:
 
 
 def test_listings_queries_diffs_and_archives_report_the_same_mode_as_head(
-    call: Browser, files: dict[str, str]
+    call: NodeClient, files: dict[str, str]
 ) -> None:
     heads = {path: call("HEAD", f"/files{path}").headers["x-aeorsync-mode"] for path in files}
     assert heads == files
@@ -61,7 +61,7 @@ def test_listings_queries_diffs_and_archives_report_the_same_mode_as_head(
     assert modes == {**files, "/m": "755", "/m/link": "777"}
 
 
-def test_copy_move_and_restore_preserve_the_mode(call: Browser, files: dict[str, str]) -> None:
+def test_copy_move_and_restore_preserve_the_mode(call: NodeClient, files: dict[str, str]) -> None:
     call("POST", "/files/copy", json={"paths": ["/m"], "destination": "/copies"})
     call("PATCH", "/files/m", json={"to": "/named"})
     call("DELETE", "/files/named/tool")

@@ -6,10 +6,10 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.maintenance.purging import PurgeWorker
 from tests.api.asking import put, snapshot
-from tests.api.conftest import EACH_STORE, Browser
+from tests.api.conftest import EACH_STORE, NodeClient
 
 
-def test_dry_run_reports_the_effect_and_changes_nothing(call: Browser) -> None:
+def test_dry_run_reports_the_effect_and_changes_nothing(call: NodeClient) -> None:
     put(call, "/a/secret", b"hunter2")
     put(call, "/copy", b"hunter2")
     snapshot(call, "monday")
@@ -27,7 +27,7 @@ def test_dry_run_reports_the_effect_and_changes_nothing(call: Browser) -> None:
     assert call.json("GET", "/system/purges") == {"items": []}
 
 
-def test_purged_file_cannot_be_read_or_restored(call: Browser) -> None:
+def test_purged_file_cannot_be_read_or_restored(call: NodeClient) -> None:
     put(call, "/a/secret", b"hunter2")
     name = call.json("POST", "/system/purges", json={"path": "/a/secret"})["id"]
     assert call.read("/a/secret") is None
@@ -41,7 +41,7 @@ def test_purged_file_cannot_be_read_or_restored(call: Browser) -> None:
     assert told == [(7, False, None, False)]
 
 
-def test_restored_folder_excludes_purged_files(call: Browser) -> None:
+def test_restored_folder_excludes_purged_files(call: NodeClient) -> None:
     for name in ("keep", "secret"):
         put(call, f"/a/{name}", name.encode())
     call("DELETE", "/files/a?recursive=true")
@@ -50,7 +50,7 @@ def test_restored_folder_excludes_purged_files(call: Browser) -> None:
     assert back["paths"] == ["/a", "/a/keep"]
 
 
-def test_purge_is_refused_if_the_path_changed_after_the_dry_run(call: Browser) -> None:
+def test_purge_is_refused_if_the_path_changed_after_the_dry_run(call: NodeClient) -> None:
     put(call, "/a/secret", b"hunter2")
     asked = call.json("POST", "/system/purges", json={"path": "/a", "dry_run": True})
     request = {"path": "/a", "seen": asked["seen"]}
@@ -68,7 +68,7 @@ def test_purge_is_refused_if_the_path_changed_after_the_dry_run(call: Browser) -
 
 @EACH_STORE
 @pytest.mark.usefixtures("kept_in")
-def test_purge_removes_only_the_chunks_of_purged_files(call: Browser) -> None:
+def test_purge_removes_only_the_chunks_of_purged_files(call: NodeClient) -> None:
     node = call.here.node
     repository, wall = node.repository, node.wall
     for text in (b"hunter1", b"hunter2"):
@@ -90,5 +90,5 @@ def test_purge_removes_only_the_chunks_of_purged_files(call: Browser) -> None:
 @pytest.mark.parametrize(
     ("path", "status"), [("/", 400), ("/no", 404), ("/.aeordb-system/x", 404)]
 )
-def test_root_unknown_or_system_path_is_rejected(still: Browser, path: str, status: int) -> None:
+def test_root_unknown_or_system_path_is_rejected(still: NodeClient, path: str, status: int) -> None:
     assert still.status("POST", "/system/purges", json={"path": path}) == status

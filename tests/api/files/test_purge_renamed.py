@@ -4,20 +4,20 @@ from typing import Any
 
 from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.maintenance.purging import PurgeWorker
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.snapshots.test_renamed import move, read_earlier_versions, write
 
 
-def purge(call: Browser, path: str, *, dry_run: bool = True) -> Any:
+def purge(call: NodeClient, path: str, *, dry_run: bool = True) -> Any:
     return call.json("POST", "/system/purges", json={"path": path, "dry_run": dry_run})
 
 
-def earlier(call: Browser, path: str) -> dict[str, bool]:
+def earlier(call: NodeClient, path: str) -> dict[str, bool]:
     found = purge(call, path).get("earlier_paths", [])
     return {one["path"]: one["is_in_use"] for one in found}
 
 
-def test_a_purge_lists_all_earlier_paths_of_a_file(call: Browser) -> None:
+def test_a_purge_lists_all_earlier_paths_of_a_file(call: NodeClient) -> None:
     write(call, "/d/untitled", b"hunter2", b"1")
     move(call, "/d/untitled", "/d/notes")
     write(call, "/d/notes", b"2")
@@ -27,7 +27,7 @@ def test_a_purge_lists_all_earlier_paths_of_a_file(call: Browser) -> None:
     assert len(purge(call, "/e/notes", dry_run=False)["earlier_paths"]) == 2
 
 
-def test_a_purge_of_a_directory_lists_where_it_and_its_files_came_from(call: Browser) -> None:
+def test_a_purge_of_a_directory_lists_where_it_and_its_files_came_from(call: NodeClient) -> None:
     for path in ("/x/early", "/x/late", "/x/unrelated", "/d/inside"):
         write(call, path, path.encode())
     move(call, "/x/early", "/d/early")
@@ -38,7 +38,7 @@ def test_a_purge_of_a_directory_lists_where_it_and_its_files_came_from(call: Bro
     assert earlier(call, "/e") == {"/d": True, "/x/early": False, "/x/late": False}
 
 
-def test_a_purged_earlier_path_is_neither_listed_nor_readable(call: Browser) -> None:
+def test_a_purged_earlier_path_is_neither_listed_nor_readable(call: NodeClient) -> None:
     write(call, "/a", b"hunter2", b"1")
     move(call, "/a", "/b")
     assert read_earlier_versions(call, "/b") == [b"hunter2"]
@@ -53,7 +53,7 @@ def test_a_purged_earlier_path_is_neither_listed_nor_readable(call: Browser) -> 
     assert earlier(call, "/b") == {}
 
 
-def test_a_purge_does_not_count_move_records_as_files_or_contents(call: Browser) -> None:
+def test_a_purge_does_not_count_move_records_as_files_or_contents(call: NodeClient) -> None:
     write(call, "/d/a", b"1")
     move(call, "/d", "/e")
     found = purge(call, "/e")

@@ -12,11 +12,11 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.search import finder, service
 from aeorsync.search.service import SearchService
 from tests.api.asking import put
-from tests.api.conftest import Browser, running
+from tests.api.conftest import NodeClient, running
 from tests.search.conftest import InProcessIndexer
 
 
-class Searcher(Browser):
+class Searcher(NodeClient):
     """A node that searches."""
 
     def __init__(self, runner: asyncio.Runner, folder: Path) -> None:
@@ -95,7 +95,7 @@ def test_invalid_search_query_is_rejected(node: Searcher) -> None:
     assert node.status("GET", "/search?q=a&in=/.aeordb-system") == 404
 
 
-def test_disabled_search_returns_404_with_a_reason(still: Browser) -> None:
+def test_disabled_search_returns_404_with_a_reason(still: NodeClient) -> None:
     reply = still("GET", "/search?q=a")
     assert (reply.status_code, "is off" in reply.json()["error"]) == (404, True)
 

@@ -3,10 +3,10 @@
 import pytest
 
 from aeorsync.core.hashing import symlink_identity
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 
 
-def test_a_target_is_kept_verbatim(call: Browser) -> None:
+def test_a_target_is_kept_verbatim(call: NodeClient) -> None:
     targets = ("../../../out", "/usr/bin/python3", "./x//y/", " spaced ", "é", "%2e%2e", "C:\\x")
     for at, target in enumerate(targets):
         reply = call("PUT", f"/links/d/{at}", json={"target": target})
@@ -19,7 +19,7 @@ def test_a_target_is_kept_verbatim(call: Browser) -> None:
         assert again.headers["etag"] == reply.headers["etag"] == body["etag"]
 
 
-def test_a_symlink_can_be_pointed_elsewhere_and_deleted(call: Browser) -> None:
+def test_a_symlink_can_be_pointed_elsewhere_and_deleted(call: NodeClient) -> None:
     first = call.json("PUT", "/links/l", json={"target": "a"})
     second = call("PUT", "/links/l", json={"target": "b"})
     assert second.status_code == 201
@@ -44,11 +44,11 @@ def test_a_symlink_can_be_pointed_elsewhere_and_deleted(call: Browser) -> None:
     ],
     ids=lambda value: repr(value)[:30],
 )
-def test_invalid_symlink_target_is_rejected(still: Browser, target: object, status: int) -> None:
+def test_invalid_symlink_target_is_rejected(still: NodeClient, target: object, status: int) -> None:
     assert still.status("PUT", "/links/d/l", json={"target": target}) == status
 
 
-def test_symlink_needs_a_text_target_and_cannot_replace_a_folder(still: Browser) -> None:
+def test_symlink_needs_a_text_target_and_cannot_replace_a_folder(still: NodeClient) -> None:
     assert still.status("PUT", "/links/new", json={}) == 400
     assert still.status("PUT", "/links/new", content=b'{"target": "\\ud800"}') in {400, 422}
     assert still.status("PUT", "/links/d", json={"target": "x"}) == 409
@@ -56,5 +56,5 @@ def test_symlink_needs_a_text_target_and_cannot_replace_a_folder(still: Browser)
 
 
 @pytest.mark.parametrize("path", ["/links/d", "/links/a", "/links/no", "/links/"])
-def test_only_symlinks_are_shown_and_deleted(still: Browser, path: str) -> None:
+def test_only_symlinks_are_shown_and_deleted(still: NodeClient, path: str) -> None:
     assert still.status("GET", path) == still.status("DELETE", path) == 404

@@ -12,18 +12,18 @@ from aeorsync.errors import CorruptError
 from aeorsync.runtime import blocking
 from aeorsync.storage.changes import operations
 from tests.api.asking import put_files, advance_clock, listed_paths, status_and_code, assert_no_commits
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.storage.stores import lose
 from tests.support.repositories import files, put
 
 
-def delete(call: Browser, *paths: str) -> None:
+def delete(call: NodeClient, *paths: str) -> None:
     for path in paths:
         call("PUT", f"/files{path}", content=b"was here")
         assert call.status("DELETE", f"/files{path}") == 200
 
 
-def test_deleted_files_are_listed_newest_first_with_a_total(call: Browser) -> None:
+def test_deleted_files_are_listed_newest_first_with_a_total(call: NodeClient) -> None:
     delete(call, "/d/a", "/d/e/b", "/back", "/c")
     put_files(call, "/back")
     reply = call.json("GET", "/files/deleted?path=/&limit=2")
@@ -36,7 +36,7 @@ def test_deleted_files_are_listed_newest_first_with_a_total(call: Browser) -> No
         assert listed_paths(call, "/deleted", path=path) == gone
 
 
-def test_deletions_are_found_by_a_part_of_their_names(call: Browser) -> None:
+def test_deletions_are_found_by_a_part_of_their_names(call: NodeClient) -> None:
     delete(call, "/d/Über.txt", "/d/e/overdue", "/c", "/d/over/x")
     assert listed_paths(call, "/deleted", name="ÜBER") == ["/d/Über.txt"]
     assert listed_paths(call, "/deleted", name="over") == ["/d/e/overdue"]
@@ -46,24 +46,24 @@ def test_deletions_are_found_by_a_part_of_their_names(call: Browser) -> None:
 
 
 @pytest.mark.parametrize("query", ["limit=-1", "limit=x", "path=/a/../b", "path=%00", "path=%ff"])
-def test_invalid_trash_query_is_rejected(still: Browser, query: str) -> None:
+def test_invalid_trash_query_is_rejected(still: NodeClient, query: str) -> None:
     assert still.status("GET", f"/files/deleted?{query}") == 400
 
 
-def test_live_unknown_and_system_paths_cannot_be_restored(still: Browser) -> None:
+def test_live_unknown_and_system_paths_cannot_be_restored(still: NodeClient) -> None:
     statuses = {"/never": 404, "/a": 409, "/d": 409, "/.aeordb-system/x": 404, "/a/../b": 400}
     for path, status in statuses.items():
         assert still.status("POST", "/files/restore", json={"path": path}) == status, path
     assert still.status("GET", "/files/deleted?path=/.aeordb-system") == 404
 
 
-def test_a_folder_called_deleted_can_be_listed(call: Browser) -> None:
+def test_a_folder_called_deleted_can_be_listed(call: NodeClient) -> None:
     call("PUT", "/files/deleted/a", content=b"1")
     assert call.json("GET", "/files/deleted")["items"][0]["path"] == "/deleted/a"
     assert listed_paths(call, "/deleted", path="/") == []
 
 
-def test_a_file_whose_bytes_are_gone_is_not_restored(call: Browser) -> None:
+def test_a_file_whose_bytes_are_gone_is_not_restored(call: NodeClient) -> None:
     delete(call, "/a")
     repository = call.repository
     store = repository._store
@@ -73,7 +73,7 @@ def test_a_file_whose_bytes_are_gone_is_not_restored(call: Browser) -> None:
     assert "no longer" in reply.json()["error"]
 
 
-def test_file_with_a_wrong_content_hash_is_not_restored(call: Browser) -> None:
+def test_file_with_a_wrong_content_hash_is_not_restored(call: NodeClient) -> None:
     delete(call, "/a")
     lie = CorruptError("the chunks of a file do not match its content hash")
     with assert_no_commits(call), patch.object(call.repository, "check_content", side_effect=lie):
@@ -81,7 +81,7 @@ def test_file_with_a_wrong_content_hash_is_not_restored(call: Browser) -> None:
 
 
 def test_restore_is_stale_if_the_path_changes_concurrently(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     delete(call, "/a")
     rescued = streaming.with_recovery
@@ -104,7 +104,7 @@ def test_restore_is_stale_if_the_path_changes_concurrently(
     assert call.read("/a") == b"deleted later"
 
 
-def test_folder_restore_includes_only_files_deleted_around_the_same_time(call: Browser) -> None:
+def test_folder_restore_includes_only_files_deleted_around_the_same_time(call: NodeClient) -> None:
     for name in ("long ago", "a", "sub/b"):
         call("PUT", f"/files/d/{name}", content=name.encode())
     call("DELETE", "/files/d/long ago")
@@ -120,7 +120,7 @@ def test_folder_restore_includes_only_files_deleted_around_the_same_time(call: B
 
 
 def test_folder_restore_keeps_newer_files_and_restores_the_rest(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     for name in ("a", "b", "sub/c", "file/d"):
         call("PUT", f"/files/d/{name}", content=b"old")
@@ -138,7 +138,7 @@ def test_folder_restore_keeps_newer_files_and_restores_the_rest(
 
 
 @pytest.mark.parametrize("path", ["/", "/d"])
-def test_folder_restore_does_not_replace_a_file(call: Browser, path: str) -> None:
+def test_folder_restore_does_not_replace_a_file(call: NodeClient, path: str) -> None:
     call("PUT", "/files/d/a", content=b"1")
     call("DELETE", "/files/d?recursive=1")
     call("PUT", "/files/d", content=b"a file now")
@@ -146,7 +146,7 @@ def test_folder_restore_does_not_replace_a_file(call: Browser, path: str) -> Non
     assert (reply.status_code, files(call.repository)) == (409, {"/d": b"a file now"})
 
 
-def test_folder_restore_reports_files_whose_chunks_are_missing(call: Browser) -> None:
+def test_folder_restore_reports_files_whose_chunks_are_missing(call: NodeClient) -> None:
     for name in ("here", "gone"):
         call("PUT", f"/files/d/{name}", content=name.encode())
     call("DELETE", "/files/d?recursive=1")

@@ -17,11 +17,11 @@ from aeorsync.core import etags
 from aeorsync.core.hashing import chunk_id, file_identity
 from aeorsync.wire import limits
 from tests.api.asking import listed_paths, status_and_code, put, assert_no_commits
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support.repositories import entry_at
 
 
-def test_put_returns_metadata_and_an_overwrite_keeps_the_creation_time(call: Browser) -> None:
+def test_put_returns_metadata_and_an_overwrite_keeps_the_creation_time(call: NodeClient) -> None:
     reply = put(call, "/d/a.txt", b"hello")
     first = reply.json()
     assert (first["path"], first["content_type"], first["size"]) == ("/d/a.txt", "text/plain", 5)
@@ -46,7 +46,7 @@ async def unread_body() -> AsyncIterator[bytes]:
 
 @pytest.mark.parametrize("size", [0, MAX_SMALL_BODY, MAX_SMALL_BODY + 1, 3 * PIECE_SIZE + 1])
 def test_file_of_any_size_round_trips_with_or_without_content_length(
-    call: Browser, size: int
+    call: NodeClient, size: int
 ) -> None:
     data = (bytes(range(251)) * (size // 250 + 1))[:size]
     for path, body in (("/told", data), ("/untold", in_pieces(data))):
@@ -55,7 +55,7 @@ def test_file_of_any_size_round_trips_with_or_without_content_length(
         assert call.read(path) == data
 
 
-def test_content_type_is_declared_or_guessed_from_name_and_first_bytes(call: Browser) -> None:
+def test_content_type_is_declared_or_guessed_from_name_and_first_bytes(call: NodeClient) -> None:
     for path, data, fields, kept in (
         ("/a.html", b"", {"content_type": "text/x; charset=latin-1"}, "text/x; charset=latin-1"),
         ("/a.md", b"\0", {}, "text/markdown"),
@@ -75,14 +75,14 @@ def test_content_type_is_declared_or_guessed_from_name_and_first_bytes(call: Bro
     ],
 )
 def test_multipart_or_content_encoded_body_is_rejected(
-    still: Browser, field: str, value: str, advice: str
+    still: NodeClient, field: str, value: str, advice: str
 ) -> None:
     reply = still("PUT", "/files/new.txt", content=b"wrapped", headers={field: value})
     assert status_and_code(reply) == (415, "UNSUPPORTED_MEDIA_TYPE")
     assert advice in reply.json()["error"]
 
 
-def test_mtime_and_mode_are_stored_and_the_mode_survives_an_overwrite(call: Browser) -> None:
+def test_mtime_and_mode_are_stored_and_the_mode_survives_an_overwrite(call: NodeClient) -> None:
     put(call, "/run.sh", b"1", mtime="-1500.25", mode="0755")
     assert call("HEAD", "/files/run.sh").headers["x-aeorsync-mtime"] == "-1500.25"
     put(call, "/run.sh", b"2")
@@ -102,12 +102,12 @@ def test_mtime_and_mode_are_stored_and_the_mode_survives_an_overwrite(call: Brow
     ],
     ids=lambda value: str(value)[:20],
 )
-def test_invalid_header_is_rejected(still: Browser, field: str, value: str) -> None:
+def test_invalid_header_is_rejected(still: NodeClient, field: str, value: str) -> None:
     reply = still("PUT", "/files/new", content=b"x", headers={field: value})
     assert status_and_code(reply) == (400, "INVALID_INPUT")
 
 
-def test_if_match_accepts_only_the_latest_etag(call: Browser) -> None:
+def test_if_match_accepts_only_the_latest_etag(call: NodeClient) -> None:
     old = put(call, "/a", b"1").headers["etag"]
     new = put(call, "/a", b"2", if_match=old).headers["etag"]
     late = call("PUT", "/files/a", content=b"3", headers={"If-Match": old})
@@ -119,7 +119,7 @@ def test_if_match_accepts_only_the_latest_etag(call: Browser) -> None:
 
 
 @pytest.mark.parametrize("field", ["if_match", "base"])
-def test_etag_altered_by_a_compressing_proxy_still_matches(call: Browser, field: str) -> None:
+def test_etag_altered_by_a_compressing_proxy_still_matches(call: NodeClient, field: str) -> None:
     reply = put(call, "/a")
     for form in ('W/"{}"', '"{}-gzip"', 'W/"{}-br"'):
         marked = form.format(reply.headers["etag"].strip('"'))
@@ -129,7 +129,7 @@ def test_etag_altered_by_a_compressing_proxy_still_matches(call: Browser, field:
     assert put(call, "/a", base=marked).json()["conflict"] is True
 
 
-def test_wildcard_conditions_require_presence_or_absence(call: Browser) -> None:
+def test_wildcard_conditions_require_presence_or_absence(call: NodeClient) -> None:
     assert call.status("PUT", "/files/a", headers={"If-Match": "*"}) == 412
     put(call, "/a", b"1", if_none_match="*")
     assert call.status("PUT", "/files/a", headers={"If-None-Match": "*"}) == 412
@@ -137,14 +137,14 @@ def test_wildcard_conditions_require_presence_or_absence(call: Browser) -> None:
     put(call, "/a", b"2", if_match="*")
 
 
-def test_an_etag_of_another_path_matches_nothing(still: Browser) -> None:
+def test_an_etag_of_another_path_matches_nothing(still: NodeClient) -> None:
     tag = still("HEAD", "/files/a").headers["etag"]
     assert still.status("PUT", "/files/b", headers={"If-Match": tag}) == 412
     reply = still("PUT", "/files/b", headers={"X-AeorSync-Base": tag})
     assert (reply.status_code, "/b" in reply.json()["error"]) == (400, True)
 
 
-def test_an_edit_of_an_older_version_is_a_conflict_and_loses_nothing(call: Browser) -> None:
+def test_an_edit_of_an_older_version_is_a_conflict_and_loses_nothing(call: NodeClient) -> None:
     old = put(call, "/a", b"old", base='""').headers["etag"]
     put(call, "/a", b"theirs", base=old)
     assert "x-aeorsync-conflict" not in call("GET", "/files/a").headers
@@ -162,16 +162,16 @@ def test_an_edit_of_an_older_version_is_a_conflict_and_loses_nothing(call: Brows
 
 
 @pytest.mark.parametrize("path", ["/files/d", "/files/a/b", "/files/a/b/c"])
-def test_no_file_is_stored_where_a_folder_is_or_under_a_file(still: Browser, path: str) -> None:
+def test_no_file_is_stored_where_a_folder_is_or_under_a_file(still: NodeClient, path: str) -> None:
     assert status_and_code(still("PUT", path, content=b"2")) == (409, "ALREADY_EXISTS")
 
 
 @pytest.mark.parametrize("path", ["/files/", "/files/a/", "/files/a%2F", "/files//"])
-def test_a_path_that_names_a_folder_cannot_be_stored_at(still: Browser, path: str) -> None:
+def test_a_path_that_names_a_folder_cannot_be_stored_at(still: NodeClient, path: str) -> None:
     assert still.raw("PUT", path.encode(), b"x").status_code == 400
 
 
-def test_a_file_that_is_too_large_is_refused_before_it_is_read(still: Browser) -> None:
+def test_a_file_that_is_too_large_is_refused_before_it_is_read(still: NodeClient) -> None:
     fields = {"Content-Length": str(limits.MAX_BODY + 1)}
     reply = still("PUT", "/files/new", content=unread_body(), headers=fields)
     assert (status_and_code(reply), reply.headers["connection"]) == ((413, "PAYLOAD_TOO_LARGE"), "close")
@@ -179,7 +179,7 @@ def test_a_file_that_is_too_large_is_refused_before_it_is_read(still: Browser) -
 
 @pytest.mark.parametrize("fields", [{"Content-Length": "100000"}, {"Expect": "100-continue"}])
 def test_doomed_upload_is_rejected_before_a_large_body_is_read(
-    still: Browser, fields: dict[str, str]
+    still: NodeClient, fields: dict[str, str]
 ) -> None:
     for path, condition, status in (
         ("/files/a", {"If-None-Match": "*"}, 412),
@@ -191,7 +191,7 @@ def test_doomed_upload_is_rejected_before_a_large_body_is_read(
         assert reply.status_code == status, (path, condition)
 
 
-def test_idempotent_retry_of_a_large_upload_passes_its_own_precondition(call: Browser) -> None:
+def test_idempotent_retry_of_a_large_upload_passes_its_own_precondition(call: NodeClient) -> None:
     fields = {"Idempotency-Key": "one", "If-None-Match": "*"}
     answers = [call("PUT", "/files/a", content=b"a" * 100_000, headers=fields) for _ in range(2)]
     assert answers[0].status_code == 201
@@ -199,21 +199,21 @@ def test_idempotent_retry_of_a_large_upload_passes_its_own_precondition(call: Br
 
 
 def test_a_body_of_unknown_length_is_stopped_at_the_limit(
-    still: Browser, monkeypatch: pytest.MonkeyPatch
+    still: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "MAX_BODY", 200_000)
     assert still.status("PUT", "/files/new", content=in_pieces(bytes(200_001))) == 413
 
 
 @pytest.mark.parametrize("size", [0, 3, 2 * PIECE_SIZE + 3])
-def test_a_body_shorter_than_announced_leaves_nothing(call: Browser, size: int) -> None:
+def test_a_body_shorter_than_announced_leaves_nothing(call: NodeClient, size: int) -> None:
     fields = {"Content-Length": str(size + 1)}
     assert call.status("PUT", "/files/a", content=in_pieces(bytes(size)), headers=fields) == 400
     assert listed_paths(call) == []
 
 
 @pytest.mark.parametrize("size", [MAX_SMALL_BODY, MAX_SMALL_BODY + 1])
-def test_aborted_upload_releases_its_memory(call: Browser, size: int) -> None:
+def test_aborted_upload_releases_its_memory(call: NodeClient, size: int) -> None:
     piece = bytes(size)
     scope = {
         "type": "http",
@@ -248,7 +248,7 @@ def test_aborted_upload_releases_its_memory(call: Browser, size: int) -> None:
 
 
 @pytest.mark.parametrize("size", [5, PIECE_SIZE + MAX_SMALL_BODY])
-def test_body_is_stored_only_if_it_matches_its_checksum(call: Browser, size: int) -> None:
+def test_body_is_stored_only_if_it_matches_its_checksum(call: NodeClient, size: int) -> None:
     data = bytes(size)
     md5, sha256, sha512 = (
         b64encode(hashlib.new(name, data).digest()).decode()
@@ -266,7 +266,7 @@ def test_body_is_stored_only_if_it_matches_its_checksum(call: Browser, size: int
         assert (status_and_code(other), field in other.json()["error"]) == ((400, "INVALID_INPUT"), True)
 
 
-def test_upload_continues_in_small_pieces_when_memory_is_short(call: Browser) -> None:
+def test_upload_continues_in_small_pieces_when_memory_is_short(call: NodeClient) -> None:
     budget = call.here.node.limits.budget
     data = Random(2).randbytes(3 * limits.MIB)
     budget.available = 700 * limits.KIB
@@ -278,7 +278,7 @@ def test_upload_continues_in_small_pieces_when_memory_is_short(call: Browser) ->
     assert budget.available == 3 * limits.MIB - 1
 
 
-def test_a_body_is_refused_when_there_is_no_memory_for_it(call: Browser) -> None:
+def test_a_body_is_refused_when_there_is_no_memory_for_it(call: NodeClient) -> None:
     budget = call.here.node.limits.budget
     left, budget.available = budget.available, MAX_SMALL_BODY
     body = {"paths": ["/a"] * 5000, "destination": "/b"}

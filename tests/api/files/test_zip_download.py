@@ -17,11 +17,11 @@ from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.wire import limits
 from aeorsync.wire.headers import format_attachment
 from tests.api.asking import corrupt_pack, put_files, put_symlink, put, snapshot
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support.repositories import put_many
 
 
-def download(call: Browser, *paths: str, **fields: Any) -> Response:
+def download(call: NodeClient, *paths: str, **fields: Any) -> Response:
     return call("POST", "/files/download", json={"paths": list(paths)}, **fields)
 
 
@@ -33,7 +33,7 @@ def unpacked(reply: Response) -> zipfile.ZipFile:
     return archive
 
 
-def test_archive_includes_all_contents_of_a_folder(call: Browser) -> None:
+def test_archive_includes_all_contents_of_a_folder(call: NodeClient) -> None:
     put_files(call, "/d/a.txt", "/d/deep/é ü.bin", "/other")
     call("POST", "/files/mkdir", json={"path": "/d/empty"})
     archive = unpacked(download(call, "/d"))
@@ -43,7 +43,7 @@ def test_archive_includes_all_contents_of_a_folder(call: Browser) -> None:
     assert len(unpacked(download(call, "/many")).namelist()) == 300 + 7 + 1
 
 
-def test_several_paths_get_unique_top_level_names(call: Browser) -> None:
+def test_several_paths_get_unique_top_level_names(call: NodeClient) -> None:
     for path in ("/a/x.txt", "/b/x.txt", "/c/d/y"):
         put(call, path, path.encode())
     archive = unpacked(download(call, "/a/x.txt", "b/x.txt", "/c", "/a/x.txt"))
@@ -52,7 +52,7 @@ def test_several_paths_get_unique_top_level_names(call: Browser) -> None:
 
 
 def test_root_archive_has_no_enclosing_folder_and_no_system_files(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     put(call, "/a", b"1")
     put(call, "/.aeordb-config/x", b"1")
@@ -62,7 +62,7 @@ def test_root_archive_has_no_enclosing_folder_and_no_system_files(
     assert download(call, "/.aeordb-system").status_code == 404
 
 
-def test_times_executable_bits_and_links_are_kept(call: Browser) -> None:
+def test_times_executable_bits_and_links_are_kept(call: NodeClient) -> None:
     put(call, "/d/run.sh", mode="755")
     put(call, "/d/plain", b"1" * 1000, mtime="1700000000000")
     put(call, "/d/old", mtime="-999999999999")
@@ -83,7 +83,7 @@ def test_times_executable_bits_and_links_are_kept(call: Browser) -> None:
     assert archive.getinfo("d/plain").compress_size < 100
 
 
-def test_archive_can_be_downloaded_with_get(call: Browser) -> None:
+def test_archive_can_be_downloaded_with_get(call: NodeClient) -> None:
     for path in ("/d/a b", "/d/c&path=e", "/f"):
         put(call, path, path.encode())
     query = {"path": ["/d/a b", "/d/c&path=e", "/f"]}
@@ -98,13 +98,13 @@ def test_archive_can_be_downloaded_with_get(call: Browser) -> None:
     assert call.status("GET", "/files/download?path=/f&depth=1") == 400
 
 
-def test_a_file_called_download_is_read_as_every_file(call: Browser) -> None:
+def test_a_file_called_download_is_read_as_every_file(call: NodeClient) -> None:
     put(call, "/download", b"0123456789")
     assert call("GET", "/files/download", headers={"range": "bytes=2-3"}).content == b"23"
     assert call("HEAD", "/files/download").headers["x-aeordb-size"] == "10"
 
 
-def test_archive_is_named_after_its_contents(call: Browser) -> None:
+def test_archive_is_named_after_its_contents(call: NodeClient) -> None:
     put_files(call, "/d/a", "/d/é.txt", "/f", '/x"; filename="y.exe')
     for chosen, name in (
         (["/"], "files"),
@@ -120,7 +120,7 @@ def test_archive_is_named_after_its_contents(call: Browser) -> None:
         assert stated == format_attachment(f"{name}.zip"), chosen
 
 
-def test_entries_below_a_path_that_is_a_file_are_omitted(call: Browser) -> None:
+def test_entries_below_a_path_that_is_a_file_are_omitted(call: NodeClient) -> None:
     put(call, "/d/a", b"file")
     node = call.here.node
     with node.repository.view() as view:
@@ -131,7 +131,7 @@ def test_entries_below_a_path_that_is_a_file_are_omitted(call: Browser) -> None:
 
 
 def test_missing_invalid_or_too_many_paths_are_rejected(
-    still: Browser, monkeypatch: pytest.MonkeyPatch
+    still: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert download(still, "/a", "/no").status_code == 404
     assert download(still).status_code == download(still, "/../a").status_code == 400
@@ -139,7 +139,7 @@ def test_missing_invalid_or_too_many_paths_are_rejected(
     assert download(still, "/").status_code == 413
 
 
-def test_large_archive_uses_zip64(call: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_archive_uses_zip64(call: NodeClient, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(zipfile, "ZIP64_LIMIT", 1000)
     data = random.Random(1).randbytes(5000)
     for name in ("a", "b", "c"):
@@ -149,7 +149,7 @@ def test_large_archive_uses_zip64(call: Browser, monkeypatch: pytest.MonkeyPatch
     assert archive.getinfo("c.pdf").extract_version == zipfile.ZIP64_VERSION
 
 
-def test_symlink_whose_name_may_collide_with_a_folder_is_omitted(call: Browser) -> None:
+def test_symlink_whose_name_may_collide_with_a_folder_is_omitted(call: NodeClient) -> None:
     put(call, "/d/é/x")
     for name in ("É", "e\u0301", "other"):
         put_symlink(call, f"/d/{name}", "/etc")
@@ -157,7 +157,7 @@ def test_symlink_whose_name_may_collide_with_a_folder_is_omitted(call: Browser) 
     assert sorted(archive.namelist()) == ["d/", "d/other", "d/é/", "d/é/x"]
 
 
-def test_files_whose_sanitized_names_collide_are_both_included(call: Browser) -> None:
+def test_files_whose_sanitized_names_collide_are_both_included(call: NodeClient) -> None:
     put(call, "/d/a%5Cb", b"1")
     put(call, "/d/a_b", b"2")
     archive = unpacked(download(call, "/d"))
@@ -165,7 +165,7 @@ def test_files_whose_sanitized_names_collide_are_both_included(call: Browser) ->
 
 
 @pytest.mark.usefixtures("in_folder")
-def test_damage_found_while_sending_aborts_the_archive(call: Browser, tmp_path: Path) -> None:
+def test_damage_found_while_sending_aborts_the_archive(call: NodeClient, tmp_path: Path) -> None:
     put(call, "/d/a", random.Random(1).randbytes(4 * limits.MIB))
     put(call, "/d/b", b"after it")
     corrupt_pack(tmp_path, 7 * limits.MIB // 2)
@@ -173,7 +173,7 @@ def test_damage_found_while_sending_aborts_the_archive(call: Browser, tmp_path: 
         unpacked(download(call, "/d"))
 
 
-def test_large_file_that_starts_incompressible_is_not_compressed(call: Browser) -> None:
+def test_large_file_that_starts_incompressible_is_not_compressed(call: NodeClient) -> None:
     noise, text = random.Random(1).randbytes(70_000), b"text " * (limits.MIB // 4)
     put(call, "/noise.bin", noise + text)
     put(call, "/text.bin", text + noise)
@@ -212,7 +212,7 @@ def test_no_name_leaves_the_folder_it_is_unpacked_into(parts: list[str]) -> None
     assert not PureWindowsPath(name).drive
 
 
-def test_file_comes_before_a_symlink_whose_name_may_collide_with_it(call: Browser) -> None:
+def test_file_comes_before_a_symlink_whose_name_may_collide_with_it(call: NodeClient) -> None:
     put_symlink(call, "/d/A", "../outside")
     put(call, "/d/a")
     assert unpacked(download(call, "/d")).namelist() == ["d/", "d/a", "d/A"]

@@ -3,13 +3,13 @@
 import time
 
 from aeorsync.storage.maintenance.collector import GRACE_MS
-from tests.api.conftest import EACH_STORE, Browser
+from tests.api.conftest import EACH_STORE, NodeClient
 from tests.support.no_history import keep_no_versions
 
 pytestmark = EACH_STORE
 
 
-def test_dry_run_reports_garbage_and_gc_frees_it_without_waiting_for_peers(call: Browser) -> None:
+def test_dry_run_reports_garbage_and_gc_frees_it_without_waiting_for_peers(call: NodeClient) -> None:
     keep_no_versions(call.repository)
     for body in (b"old " * 100, b"new " * 100):
         call.json("PUT", "/files/a.txt", content=body)
@@ -31,7 +31,7 @@ def test_dry_run_reports_garbage_and_gc_frees_it_without_waiting_for_peers(call:
     assert call.json("POST", "/system/gc")["garbage_entries"] == 0
 
 
-def test_one_collection_runs_at_a_time_and_none_while_the_node_stops(call: Browser) -> None:
+def test_one_collection_runs_at_a_time_and_none_while_the_node_stops(call: NodeClient) -> None:
     assert call.status("POST", "/system/gc?dry_run=maybe") == 400
     collector, answers = call.here.node.files.collector, []
     collector.run(progress=lambda *_: answers or answers.append(call("POST", "/system/gc")))

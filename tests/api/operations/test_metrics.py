@@ -21,7 +21,7 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.storage.records.sync_history import SyncHistory
 from aeorsync.storage.store.base import StoreSizes
-from tests.api.conftest import Browser, Start
+from tests.api.conftest import NodeClient, Start
 from tests.api.streams import ServedNode
 from tests.support.clock import FakeClock
 from tests.support.repositories import put
@@ -69,7 +69,7 @@ def links() -> FakePeerMember:
 
 
 @pytest.fixture
-def call(start: Start, links: FakePeerMember) -> Browser:
+def call(start: Start, links: FakePeerMember) -> NodeClient:
     call = start(member=links, sync_stats=SyncStats(SyncHistory(None), FakeClock()))
     guarantees = call.here.node.member.guarantees
     guarantees.writers, guarantees.peer_lag = SimpleNamespace(waiting=["a client"]), links.progress
@@ -77,7 +77,7 @@ def call(start: Start, links: FakePeerMember) -> Browser:
     return call
 
 
-def scrape(call: Browser, path: str = "/metrics") -> Samples:
+def scrape(call: NodeClient, path: str = "/metrics") -> Samples:
     reply = call("GET", path)
     assert reply.status_code == 200, reply.text
     assert reply.headers["content-type"] == "text/plain; version=0.0.4; charset=utf-8"
@@ -96,7 +96,7 @@ def value(samples: Samples, name: str, /, **labels: str) -> float | None:
     return samples.get((f"aeorsync_{name}", frozenset(labels.items())))
 
 
-def test_scrape_parses_and_has_the_expected_metrics(call: Browser, links: FakePeerMember) -> None:
+def test_scrape_parses_and_has_the_expected_metrics(call: NodeClient, links: FakePeerMember) -> None:
     links.states = [PEER, replace(PEER, node_id=3, behind_since=NOW - 90_000, state="honeymoon")]
     for peer in (2, 4):
         call.here.node.sync_stats.sums[peer, "pull"] = CycleTotals(
@@ -139,7 +139,7 @@ def test_scrape_parses_and_has_the_expected_metrics(call: Browser, links: FakePe
 
 
 def test_requests_are_counted_by_method_class_of_status_and_node(
-    call: Browser, start: Start, tmp_path: Path
+    call: NodeClient, start: Start, tmp_path: Path
 ) -> None:
     other = start(tmp_path / "other", member=FakePeerMember(8))
     for method in ("PUT", "GET", "BREW", "DANCE"):
@@ -163,7 +163,7 @@ async def test_streams_that_are_open_are_counted(there: ServedNode) -> None:
         assert "aeorsync_event_streams 1.0\n" in (await there.call("GET", "/metrics")).text
 
 
-def test_scraping_needs_the_configure_permission_on_the_root(call: Browser) -> None:
+def test_scraping_needs_the_configure_permission_on_the_root(call: NodeClient) -> None:
     scraper = call.here.make_key(user_id=uuid4(), rules=(KeyRule("/", "-------y"),))[0]
     put(call.repository, "/a", b"1")
     assert call.json("GET", "/files", token=scraper)["items"] == []
@@ -188,7 +188,7 @@ def test_store_sizes_are_cached_longer_if_they_are_slow_to_compute(
 
 
 def test_health_lists_disconnected_and_lagging_peers_but_not_paused_ones(
-    call: Browser, links: FakePeerMember
+    call: NodeClient, links: FakePeerMember
 ) -> None:
     links.states = [replace(PEER, enabled=False, state="disconnected", behind_since=NOW - 10**7)]
     well = {"healthy": True, "unhealthyNodes": [], "laggyNodes": [], "avgLagMs": 0}
@@ -208,12 +208,12 @@ def test_health_lists_disconnected_and_lagging_peers_but_not_paused_ones(
         assert value(samples, name) == 1, name
 
 
-def history(call: Browser, query: str = "") -> tuple[list[int], bool]:
+def history(call: NodeClient, query: str = "") -> tuple[list[int], bool]:
     told = call.json("GET", f"/sync/history{query}")
     return [item["id"] for item in told["items"]], told["more"]
 
 
-def test_history_is_newest_first_filtered_and_paginated(call: Browser) -> None:
+def test_history_is_newest_first_filtered_and_paginated(call: NodeClient) -> None:
     ledger, ids, greatest = call.here.node.sync_stats.history, [], (1 << 63) - 1
     for number in range(9):
         at, peer = NOW + number, greatest if number % 2 else 2
@@ -252,7 +252,7 @@ def test_history_is_newest_first_filtered_and_paginated(call: Browser) -> None:
     ],
 )
 def test_invalid_history_filter_is_rejected_with_the_allowed_values(
-    common: Browser, query: str, text: str
+    common: NodeClient, query: str, text: str
 ) -> None:
     reply = common("GET", f"/sync/history?{query}")
     assert (reply.status_code, reply.json()["code"]) == (400, "INVALID_INPUT")
@@ -280,7 +280,7 @@ def queries() -> dict[str, str]:
 
 
 def test_dashboard_and_alerts_use_only_exported_metrics_and_labels(
-    call: Browser, links: FakePeerMember
+    call: NodeClient, links: FakePeerMember
 ) -> None:
     links.states = [PEER]
     call("GET", "/files/nothing")

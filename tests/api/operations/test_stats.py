@@ -11,11 +11,11 @@ import pytest
 
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.storage.store.base import BEFORE_ALL
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support.loops import until
 
 
-def test_stats_report_identity_counts_sizes_and_health(call: Browser) -> None:
+def test_stats_report_identity_counts_sizes_and_health(call: NodeClient) -> None:
     call("PUT", "/files/d/a", content=b"1" * 1000)
     call("POST", "/versions/snapshots", json={"name": "s"})
     told = call("GET", "/system/stats").json()
@@ -29,7 +29,7 @@ def test_stats_report_identity_counts_sizes_and_health(call: Browser) -> None:
     assert told["health"]["status"] in {"healthy", "degraded", "unhealthy"}
 
 
-def test_stats_need_the_configure_permission_on_the_root(call: Browser) -> None:
+def test_stats_need_the_configure_permission_on_the_root(call: NodeClient) -> None:
     watcher = call.here.make_key(user_id=uuid4(), rules=(KeyRule("/", "-------y"),))[0]
     reader = call.here.key(("/**", "-r--l---"))
     assert call.status("GET", "/system/stats", token=watcher) == 200
@@ -37,7 +37,7 @@ def test_stats_need_the_configure_permission_on_the_root(call: Browser) -> None:
 
 
 @pytest.mark.usefixtures("in_folder")
-def test_a_repair_finds_damage_and_never_serves_it(call: Browser, tmp_path: Path) -> None:
+def test_a_repair_finds_damage_and_never_serves_it(call: NodeClient, tmp_path: Path) -> None:
     call.here.node.member.repair = AsyncMock(return_value=SimpleNamespace(results=[], skipped=[]))
     call("PUT", "/files/good", content=b"good")
     call("PUT", "/files/bad", content=b"precious")
@@ -58,7 +58,7 @@ def test_a_repair_finds_damage_and_never_serves_it(call: Browser, tmp_path: Path
     assert call.json("POST", "/system/repair")["damaged_chunks"] == 0
 
 
-async def test_repair_stops_early_when_its_request_is_cancelled(call: Browser) -> None:
+async def test_repair_stops_early_when_its_request_is_cancelled(call: NodeClient) -> None:
     await call.client.put("/files/a", content=b"1")
     store, pages = call.repository.store, []
     page = store.chunk_positions(BEFORE_ALL, 1)

@@ -23,7 +23,7 @@ from aeorsync.server.background import (
 from aeorsync.storage.maintenance.collector import GRACE_MS
 from aeorsync.storage.records import tasks
 from aeorsync.storage.records.tasks import CronItem, TaskStore
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support.loops import until
 from tests.support.no_history import keep_no_versions
 
@@ -31,7 +31,7 @@ HOUR = 3_600_000
 
 
 @pytest.fixture
-def call(call: Browser, loop: asyncio.Runner) -> Iterator[Browser]:
+def call(call: NodeClient, loop: asyncio.Runner) -> Iterator[NodeClient]:
     """A node that runs its task queue."""
     call.run(open_task_queue(call.here.node))
     supervisor = Supervisor(base=0.001, cap=0.01)
@@ -41,19 +41,19 @@ def call(call: Browser, loop: asyncio.Runner) -> Iterator[Browser]:
     call.run(supervisor.stop("tasks"))
 
 
-def wait_for_task(call: Browser, task_id: str) -> dict[str, Any]:
+def wait_for_task(call: NodeClient, task_id: str) -> dict[str, Any]:
     """Wait for all tasks to finish and return the given one."""
     call.run(until(lambda: not any(one.is_open for one in call.here.node.tasks.all())))
     return call.json("GET", f"/system/tasks/{task_id}")
 
 
-def start_task(call: Browser, kind: str, **args: object) -> str:
+def start_task(call: NodeClient, kind: str, **args: object) -> str:
     told = call.json("POST", f"/system/tasks/{kind}", json=args or None)
     assert (told["task_type"], told["status"]) == (kind, "pending")
     return told["id"]
 
 
-def test_garbage_is_collected_in_the_background(call: Browser) -> None:
+def test_garbage_is_collected_in_the_background(call: NodeClient) -> None:
     keep_no_versions(call.repository)
     for body in (b"old " * 100, b"new " * 100):
         call("PUT", "/files/a.txt", content=body)
@@ -67,14 +67,14 @@ def test_garbage_is_collected_in_the_background(call: Browser) -> None:
     assert [task["id"] for task in listed] == [done["id"], told["id"]]
 
 
-def test_verify_and_reindex_run_as_tasks(call: Browser) -> None:
+def test_verify_and_reindex_run_as_tasks(call: NodeClient) -> None:
     task = wait_for_task(call, start_task(call, "verify"))
     assert (task["status"], task["result"]["damaged_chunks"]) == ("completed", 0)
     task = wait_for_task(call, start_task(call, "reindex", path="/", force=True))
     assert (task["status"], task["result"]["indexes"]) == ("completed", 0)
 
 
-def test_failed_task_reports_an_error_and_the_next_task_runs(call: Browser) -> None:
+def test_failed_task_reports_an_error_and_the_next_task_runs(call: NodeClient) -> None:
     failing = AsyncMock(side_effect=ZeroDivisionError)
     with patch.dict(jobs.JOBS, reindex=(jobs.ReindexArgs, failing)):
         task = wait_for_task(call, start_task(call, "reindex"))
@@ -82,7 +82,7 @@ def test_failed_task_reports_an_error_and_the_next_task_runs(call: Browser) -> N
     assert wait_for_task(call, start_task(call, "gc"))["status"] == "completed"
 
 
-def test_task_result_is_saved_again_after_a_full_disk(call: Browser) -> None:
+def test_task_result_is_saved_again_after_a_full_disk(call: NodeClient) -> None:
     """The scheduler starts no task while the previous task of its type is unfinished."""
     save, refusals = TaskStore.save, [DiskFullError("the disk is full")] * 2
 
@@ -97,7 +97,7 @@ def test_task_result_is_saved_again_after_a_full_disk(call: Browser) -> None:
 
 
 def test_running_task_reports_progress_and_can_be_cancelled(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def slow(_node: object, _args: object, control: Any) -> dict[str, Any]:
         control.report_progress("counting", 0, 10)
@@ -122,7 +122,7 @@ def test_running_task_reports_progress_and_can_be_cancelled(
     assert wait_for_task(call, waiting)["started_at"] is None
 
 
-def test_unknown_tasks_and_wrong_bodies_are_refused(call: Browser) -> None:
+def test_unknown_tasks_and_wrong_bodies_are_refused(call: NodeClient) -> None:
     for method in ("GET", "DELETE"):
         assert call.status(method, "/system/tasks/no") == 404
     assert call.status("POST", "/system/tasks/gc", content=b"{") == 400
@@ -130,7 +130,7 @@ def test_unknown_tasks_and_wrong_bodies_are_refused(call: Browser) -> None:
 
 
 def test_restart_interrupts_running_tasks_and_keeps_pending_ones(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     repository = call.repository
     book = TaskStore(repository, 1)
@@ -143,7 +143,7 @@ def test_restart_interrupts_running_tasks_and_keeps_pending_ones(
     assert later.get(waits.id).is_open
 
 
-def test_task_history_is_bounded(call: Browser) -> None:
+def test_task_history_is_bounded(call: NodeClient) -> None:
     book = TaskStore(call.repository, 1)
     with patch.object(tasks, "MAX_ENDED", 5):
         for n in range(10):
@@ -152,14 +152,14 @@ def test_task_history_is_bounded(call: Browser) -> None:
 
 
 # The schedule
-def test_a_new_node_cleans_up_each_hour_and_collects_each_night(call: Browser) -> None:
+def test_a_new_node_cleans_up_each_hour_and_collects_each_night(call: NodeClient) -> None:
     items = call("GET", "/system/cron").json()["items"]
     told = [(item["id"], item["schedule"], item["enabled"]) for item in items]
     assert told == [("cleanup", "0 * * * *", True), ("gc", "0 3 * * *", True)]
     assert all(item["next_run_at"] > call.here.node.wall.now_ms() for item in items)
 
 
-def test_schedule_changes_are_persisted(call: Browser) -> None:
+def test_schedule_changes_are_persisted(call: NodeClient) -> None:
     item = {"id": "nightly", "task_type": "snapshot", "schedule": "30 1 * * *"}
     made, again = (call("POST", "/system/cron", json=item) for _ in range(2))
     assert (made.status_code, made.json() | item, again.status_code) == (201, made.json(), 409)
@@ -176,20 +176,20 @@ def test_schedule_changes_are_persisted(call: Browser) -> None:
     assert [one["id"] for one in listed] == ["cleanup", "nightly"]
 
 
-async def test_concurrent_changes_of_a_schedule_item_are_both_applied(call: Browser) -> None:
+async def test_concurrent_changes_of_a_schedule_item_are_both_applied(call: NodeClient) -> None:
     changes = {"enabled": False}, {"schedule": "0 4 * * *"}
     await asyncio.gather(*(call.client.patch("/system/cron/gc", json=one) for one in changes))
     item = call.here.node.tasks.schedule.get("gc")
     assert (item.enabled, item.schedule) == (False, "0 4 * * *")
 
 
-def test_an_item_with_arguments_of_an_older_version_can_be_switched_off(call: Browser) -> None:
+def test_an_item_with_arguments_of_an_older_version_can_be_switched_off(call: NodeClient) -> None:
     item = CronItem(id="old", task_type="gc", schedule="0 3 * * *", args={"unknown": 1})
     call.here.node.tasks.schedule.add(item)
     assert call.json("PATCH", "/system/cron/old", json={"enabled": False})["next_run_at"] is None
 
 
-def test_invalid_schedule_item_is_rejected(call: Browser) -> None:
+def test_invalid_schedule_item_is_rejected(call: NodeClient) -> None:
     before = call.json("GET", "/system/cron")
     item = {"task_type": "gc", "schedule": "0 3 * * *", "id": "x"}
     for bad in ({"schedule": "hourly"}, {"schedule": "0 0 31 2 *"}, {"task_type": "format-disk"}):
@@ -205,7 +205,7 @@ Passing = Callable[[int], Awaitable[list[str | None]]]
 
 @pytest.fixture
 def passing(
-    call: Browser, loop: asyncio.Runner, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, loop: asyncio.Runner, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[Passing]:
     """Return a function that advances the scheduler's clock and returns each task's trigger."""
 
@@ -226,19 +226,19 @@ def passing(
     call.run(asyncio.wait({keeping}))
 
 
-async def test_overdue_task_runs_once_however_late(call: Browser, passing: Passing) -> None:
+async def test_overdue_task_runs_once_however_late(call: NodeClient, passing: Passing) -> None:
     assert sorted(await passing(49 * HOUR)) == ["cleanup", "gc"]
     assert all(task.task_type == task.cron for task in call.here.node.tasks.all())
 
 
-def test_garbage_waits_no_longer_than_the_interval(call: Browser, passing: Passing) -> None:
+def test_garbage_waits_no_longer_than_the_interval(call: NodeClient, passing: Passing) -> None:
     for name in ("gc", "cleanup"):
         call.json("DELETE", f"/system/cron/{name}")
     assert call.run(passing(601_000)) == call.run(passing(0)) == [GC_OVERDUE_SCHEDULE_ID]
 
 
 async def test_low_disk_space_triggers_gc_with_increasing_backoff(
-    call: Browser, passing: Passing
+    call: NodeClient, passing: Passing
 ) -> None:
     counts = []
     for _ in range(18):
@@ -247,7 +247,7 @@ async def test_low_disk_space_triggers_gc_with_increasing_backoff(
     assert (counts[0], counts[-1]) in {(1, 3), (1, 4)}
 
 
-async def test_idle_memory_is_released_every_two_minutes(call: Browser, passing: Passing) -> None:
+async def test_idle_memory_is_released_every_two_minutes(call: NodeClient, passing: Passing) -> None:
     with patch.object(type(call.repository), "trim_node_cache") as rest:
         await passing(60_000)
         assert rest.call_count == 0

@@ -8,7 +8,7 @@ from httpx import Response
 from nacl.pwhash import argon2id
 
 from tests.api.asking import basic_auth_header
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 
 CreateLink = Callable[..., dict[str, Any]]
 CURL = {"user-agent": "curl/8.5.0"}
@@ -17,7 +17,7 @@ BROWSER_HEADERS = {"user-agent": "Mozilla/5.0", "accept": "text/html,*/*;q=0.8"}
 
 
 @pytest.fixture
-def share(call: Browser) -> CreateLink:
+def share(call: NodeClient) -> CreateLink:
     """Make a public link as root, or with another bearer."""
 
     def make(path: str, token: str | None = None, days: int | None = None, **link: Any) -> Any:
@@ -30,7 +30,7 @@ def share(call: Browser) -> CreateLink:
 
 
 def request_as_visitor(
-    call: Browser, url: str, kind: dict[str, str] = CURL, **fields: Any
+    call: NodeClient, url: str, kind: dict[str, str] = CURL, **fields: Any
 ) -> Response:
     """Send a request without a key."""
     call.client.cookies.clear()
@@ -40,7 +40,7 @@ def request_as_visitor(
     return call(fields.pop("method", "GET"), url, token=token, headers=headers, **fields)
 
 
-def newest_link(call: Browser) -> Any:
+def newest_link(call: NodeClient) -> Any:
     """Return the most recently created link, as root sees it."""
     return call.json("GET", "/auth/keys")[-1]["public_link"]
 

@@ -4,15 +4,15 @@ from typing import Any
 from uuid import uuid4
 
 from tests.api.asking import put
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.public_links.conftest import CreateLink, request_as_visitor
 
 
-def create_share_link(call: Browser, **fields: Any) -> Any:
+def create_share_link(call: NodeClient, **fields: Any) -> Any:
     return call("POST", "/files/share-link", json=fields)
 
 
-def test_share_link_is_created_listed_and_revoked(call: Browser, share: CreateLink) -> None:
+def test_share_link_is_created_listed_and_revoked(call: NodeClient, share: CreateLink) -> None:
     put(call, "/d/a", b"1")
     share("/d/a")
     made = create_share_link(
@@ -30,14 +30,14 @@ def test_share_link_is_created_listed_and_revoked(call: Browser, share: CreateLi
     assert call.json("GET", "/files/share-links?path=/d")["links"] == []
 
 
-def test_share_link_needs_exactly_one_path_and_read_only_permissions(call: Browser) -> None:
+def test_share_link_needs_exactly_one_path_and_read_only_permissions(call: NodeClient) -> None:
     put(call, "/a")
     writing = {"paths": ["/a"], "permissions": "crud"}
     for fields in ({"paths": ["/a", "/b"]}, {"paths": []}, writing):
         assert create_share_link(call, **fields).status_code == 400, fields
 
 
-def test_folder_named_share_links_remains_accessible(call: Browser) -> None:
+def test_folder_named_share_links_remains_accessible(call: NodeClient) -> None:
     name = str(uuid4())
     put(call, f"/share-links/{name}", b"mine")
     assert call.read(f"/share-links/{name}") == b"mine"

@@ -13,7 +13,7 @@ from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.paths import parse
 from aeorsync.storage.changes.operations import FileState, put_file
 from tests.api.asking import put_files, advance_clock, put_symlink, pages, status_and_code, put, assert_no_commits
-from tests.api.conftest import Browser, Start
+from tests.api.conftest import NodeClient, Start
 from tests.api.public_links.conftest import (
     BROWSER_HEADERS,
     CURL,
@@ -30,14 +30,14 @@ def listed_names(reply: Any) -> list[str]:
     return [one["name"] for one in reply.raise_for_status().json()["items"]]
 
 
-def create_reader_key(call: Browser, *rules: dict[str, str]) -> dict[str, str]:
+def create_reader_key(call: NodeClient, *rules: dict[str, str]) -> dict[str, str]:
     """Create a key for a new user who may read ``/docs``, except as ``rules`` say."""
     body = {"username": "ada", "rules": [*rules, {"/docs/**": "-r--l---"}, {"/docs": "-r--l---"}]}
     user = call.json("POST", "/system/users", json=body)["user_id"]
     return {**call.json("POST", "/auth/keys", json={"user_id": user}), "user_id": user}
 
 
-def test_a_link_shows_what_was_shared_and_nothing_else(call: Browser, share: CreateLink) -> None:
+def test_a_link_shows_what_was_shared_and_nothing_else(call: NodeClient, share: CreateLink) -> None:
     put(call, "/private/photos/a.jpg", b"12345")
     put(call, "/private/photos/Trip/b.jpg", b"123")
     put(call, "/private/letter.txt", b"secret")
@@ -60,7 +60,7 @@ def test_a_link_shows_what_was_shared_and_nothing_else(call: Browser, share: Cre
 
 
 def test_a_program_gets_the_bytes_of_a_file_or_an_archive(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     put(call, "/d/a.txt", b"hello")
     put(call, "/d/deep/b", b"b")
@@ -78,7 +78,7 @@ def test_a_program_gets_the_bytes_of_a_file_or_an_archive(
     assert zipfile.ZipFile(io.BytesIO(reply.content)).read("deep/b") == b"b"
 
 
-def test_a_browser_gets_a_file_unless_it_has_it_already(call: Browser, share: CreateLink) -> None:
+def test_a_browser_gets_a_file_unless_it_has_it_already(call: NodeClient, share: CreateLink) -> None:
     put(call, "/a.txt", b"hello")
     url = share("/a.txt")["url"]
     for way in ("preview", "download"):
@@ -92,7 +92,7 @@ def test_a_browser_gets_a_file_unless_it_has_it_already(call: Browser, share: Cr
         assert (first.content, again.status_code, again.content) == (b"hello", 304, b"")
 
 
-def test_symlink_does_not_expose_hidden_system_files(call: Browser, share: CreateLink) -> None:
+def test_symlink_does_not_expose_hidden_system_files(call: NodeClient, share: CreateLink) -> None:
     put(call, "/.aeordb-config/mail.json", b"secret")
     put(call, "/a", b"1")
     put_symlink(call, "/mail", ".aeordb-config/mail.json")
@@ -102,7 +102,7 @@ def test_symlink_does_not_expose_hidden_system_files(call: Browser, share: Creat
         assert request_as_visitor(call, f"{url}/{name}").status_code == 404
 
 
-def test_a_browser_gets_a_page_that_names_no_file(call: Browser, share: CreateLink) -> None:
+def test_a_browser_gets_a_page_that_names_no_file(call: NodeClient, share: CreateLink) -> None:
     put(call, "/d/diary.txt")
     url = share("/d", title='<script>alert(1)</script> & "Söhne"')["url"]
     reply = request_as_visitor(call, url, BROWSER_HEADERS)
@@ -116,7 +116,7 @@ def test_a_browser_gets_a_page_that_names_no_file(call: Browser, share: CreateLi
     assert request_as_visitor(call, url, {"user-agent": "WhatsApp/2"}).text == reply.text
 
 
-def test_files_are_served_as_sandboxed_attachments(call: Browser, share: CreateLink) -> None:
+def test_files_are_served_as_sandboxed_attachments(call: NodeClient, share: CreateLink) -> None:
     put(call, "/d/x.html", b"<script>1</script>", content_type="text/html")
     put(call, "/d/x.pdf", b"%PDF", content_type="application/pdf")
     url = share("/d")["url"]
@@ -130,7 +130,7 @@ def test_files_are_served_as_sandboxed_attachments(call: Browser, share: CreateL
             assert not [field for field in reply.headers if field.startswith("x-aeor")]
 
 
-def test_names_with_special_characters_are_preserved(call: Browser, share: CreateLink) -> None:
+def test_names_with_special_characters_are_preserved(call: NodeClient, share: CreateLink) -> None:
     put(call, quote(f"/odd [*]/{SPECIAL_CHARACTER_NAME}"), b"odd")
     url = share("/odd [*]")["url"]
     assert listed_names(request_as_visitor(call, url, JSON)) == [SPECIAL_CHARACTER_NAME]
@@ -141,7 +141,7 @@ def test_names_with_special_characters_are_preserved(call: Browser, share: Creat
     )
 
 
-def test_file_recreated_at_a_shared_path_is_not_served(call: Browser, share: CreateLink) -> None:
+def test_file_recreated_at_a_shared_path_is_not_served(call: NodeClient, share: CreateLink) -> None:
     for path in ("/d/a.txt", "/d"):
         put(call, "/d/a.txt", b"old")
         url = share(path)["url"]
@@ -155,7 +155,7 @@ def test_file_recreated_at_a_shared_path_is_not_served(call: Browser, share: Cre
         assert newest_link(call)["state"] == "resting"
 
 
-def test_revoked_or_expired_link_returns_410(call: Browser, share: CreateLink) -> None:
+def test_revoked_or_expired_link_returns_410(call: NodeClient, share: CreateLink) -> None:
     put(call, "/a", b"1")
     made = share("/a")
     assert request_as_visitor(call, made["url"]).status_code == 200
@@ -170,7 +170,7 @@ def test_revoked_or_expired_link_returns_410(call: Browser, share: CreateLink) -
 
 
 def test_link_stops_working_when_its_creator_loses_access(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     put(call, "/docs/a")
     key = create_reader_key(call)
@@ -185,7 +185,7 @@ def test_link_stops_working_when_its_creator_loses_access(
 
 
 def test_transferred_link_outlives_its_creator_and_keeps_its_restrictions(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     put_files(call, "/docs/open", "/docs/closed")
     key = create_reader_key(call, {"/docs/closed": "--------"})
@@ -201,7 +201,7 @@ def test_transferred_link_outlives_its_creator_and_keeps_its_restrictions(
     assert request_as_visitor(call, f"{made['url']}/closed").status_code == 404
 
 
-def test_link_never_grants_more_than_its_creator_has(call: Browser, share: CreateLink) -> None:
+def test_link_never_grants_more_than_its_creator_has(call: NodeClient, share: CreateLink) -> None:
     put(call, "/docs/open/a", b"1")
     put(call, "/docs/closed/b", b"2")
     put(call, "/else/c", b"3")
@@ -219,7 +219,7 @@ def test_link_never_grants_more_than_its_creator_has(call: Browser, share: Creat
         assert refused.status_code == 404, refused.text
 
 
-def test_link_secret_is_not_a_bearer_token(call: Browser, share: CreateLink) -> None:
+def test_link_secret_is_not_a_bearer_token(call: NodeClient, share: CreateLink) -> None:
     put(call, "/a", b"1")
     made = share("/a")
     secret = made["url"].rpartition("/")[2]
@@ -228,7 +228,7 @@ def test_link_secret_is_not_a_bearer_token(call: Browser, share: CreateLink) -> 
 
 
 def test_password_is_required_before_anything_is_revealed(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     put(call, "/d/a.txt", b"hello")
     url = share("/d", title="Our plans", password="süß", days=2)["url"]
@@ -261,7 +261,7 @@ def test_password_is_required_before_anything_is_revealed(
 
 
 def test_wrong_passwords_are_rate_limited_without_blocking_the_right_one(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     put(call, "/a", b"1")
     one, other = (share("/a", password=word)["url"] for word in ("one", "other"))
@@ -279,7 +279,7 @@ def test_links_can_be_turned_off(start: Start) -> None:
     assert call.status("POST", "/auth/keys", json={"public_link": {"path": "/a"}}) == 403
 
 
-def test_invalid_request_creates_no_link(call: Browser) -> None:
+def test_invalid_request_creates_no_link(call: NodeClient) -> None:
     put(call, "/a")
     for asked, status in (
         ({"path": "/d/../a"}, 400),
@@ -298,7 +298,7 @@ def test_invalid_request_creates_no_link(call: Browser) -> None:
 
 
 def test_revoked_links_do_not_count_toward_the_key_limit(
-    call: Browser, share: CreateLink, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, share: CreateLink, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("aeorsync.storage.records.accounts.MAX_KEYS", 3)
     put(call, "/docs/a")
@@ -308,7 +308,7 @@ def test_revoked_links_do_not_count_toward_the_key_limit(
         assert call.status("DELETE", f"/auth/keys/{made['key_id']}") == 200
 
 
-def test_links_keys_and_tokens_honor_expires_in_minutes(call: Browser) -> None:
+def test_links_keys_and_tokens_honor_expires_in_minutes(call: NodeClient) -> None:
     put(call, "/a")
     life = {"expires_in_minutes": 2}
     url = call.json("POST", "/auth/keys", json={**life, "public_link": {"path": "/a"}})["url"]
@@ -325,7 +325,7 @@ def test_links_keys_and_tokens_honor_expires_in_minutes(call: Browser) -> None:
     assert statuses() == [410, 401, 401]
 
 
-def test_folder_listing_can_be_paginated(call: Browser, share: CreateLink) -> None:
+def test_folder_listing_can_be_paginated(call: NodeClient, share: CreateLink) -> None:
     for path in ("a", "b/1", "b/2", "b.txt", "c/1", "d"):
         put(call, f"/d/{path}")
     put_symlink(call, "/d/bb", "/elsewhere")
@@ -337,7 +337,7 @@ def test_folder_listing_can_be_paginated(call: Browser, share: CreateLink) -> No
 
 
 def test_symlinks_in_an_archive_reveal_no_path_outside_the_share(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     put(call, "/home/d/a")
     targets = {"near": "../a", "far": "/home/d/a", "out": "../../letter", "off": "/home/letter"}
@@ -348,7 +348,7 @@ def test_symlinks_in_an_archive_reveal_no_path_outside_the_share(
     assert told == {"d/l/": b"", "d/l/near": b"../a", "d/l/far": b"../a"}
 
 
-def test_creating_a_link_does_not_reveal_whether_a_hidden_folder_exists(call: Browser) -> None:
+def test_creating_a_link_does_not_reveal_whether_a_hidden_folder_exists(call: NodeClient) -> None:
     put_files(call, "/docs/closed/a", "/docs/open/a")
     rules = [{"/docs/closed*": "--------"}, {"/docs/closed*/**": "--------"}, {"**": "crudl---"}]
     key = call.json("POST", "/auth/keys", json={"rules": rules})["key"]
@@ -357,14 +357,14 @@ def test_creating_a_link_does_not_reveal_whether_a_hidden_folder_exists(call: Br
         assert call.status("POST", "/auth/keys", json=body, token=key) == status, name
 
 
-def put_without_folder_entry(call: Browser, path: str) -> None:
+def put_without_folder_entry(call: NodeClient, path: str) -> None:
     """Store a file without an entry for its folder, as a peer may."""
     file = FileState(call.repository.store_bytes(b"x"), "text/plain")
     call.repository.commit(lambda it: put_file(it, parse(path), file, has_folder=True)).result(30)
 
 
 def test_a_folder_without_an_entry_stays_shared_until_it_is_deleted(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     put_without_folder_entry(call, "/d/a")
     look, hand_in = share("/d")["url"], share("/d", hand_in=True)["url"]
@@ -376,7 +376,7 @@ def test_a_folder_without_an_entry_stays_shared_until_it_is_deleted(
 
 
 def test_link_by_a_read_only_key_writes_no_folder_and_reveals_no_hidden_file(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     put_without_folder_entry(call, "/docs/open/a")
     put_without_folder_entry(call, "/docs/d/closed")
@@ -389,7 +389,7 @@ def test_link_by_a_read_only_key_writes_no_folder_and_reveals_no_hidden_file(
 
 
 def test_a_link_to_a_file_shows_nothing_of_a_folder_of_that_name(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     put(call, "/plan", b"shared")
     url = share("/plan")["url"]
@@ -401,7 +401,7 @@ def test_a_link_to_a_file_shows_nothing_of_a_folder_of_that_name(
 
 
 def test_a_key_that_may_do_nothing_is_not_given_the_links_of_its_user(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     put(call, "/docs/a")
     user = {"user_id": call.json("POST", "/system/users", json={"username": "bo"})["user_id"]}
@@ -414,7 +414,7 @@ def test_a_key_that_may_do_nothing_is_not_given_the_links_of_its_user(
 
 
 def test_link_whose_creator_lost_all_rules_cannot_be_transferred(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     put_files(call, "/docs/open", "/docs/closed")
     key = create_reader_key(call, {"/docs/closed": "--------"})

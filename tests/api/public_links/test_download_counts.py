@@ -13,7 +13,7 @@ from aeorsync.api.state.link_usage import LinkUsageBuffer
 from aeorsync.errors import DiskFullError
 from aeorsync.storage.records.public_links import LinkUsage, PublicLinks
 from tests.api.asking import advance_clock, put
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.public_links.conftest import (
     BROWSER_HEADERS,
     JSON,
@@ -25,7 +25,7 @@ from tests.api.streams import NO_TRUST, serve_node
 from tests.support.loops import run
 
 
-def test_only_downloads_count(call: Browser, share: CreateLink) -> None:
+def test_only_downloads_count(call: NodeClient, share: CreateLink) -> None:
     put(call, "/d/a", b"12345")
     url = share("/d")["url"]
     for kind in (BROWSER_HEADERS, JSON):
@@ -43,7 +43,7 @@ def test_only_downloads_count(call: Browser, share: CreateLink) -> None:
 
 
 def test_a_folder_that_cannot_be_sent_uses_up_no_download(
-    call: Browser, share: CreateLink, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, share: CreateLink, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     put(call, "/d/a")
     url = share("/d", downloads=1)["url"]
@@ -55,7 +55,7 @@ def test_a_folder_that_cannot_be_sent_uses_up_no_download(
     assert request_as_visitor(call, url).status_code == 410
 
 
-def test_link_expires_after_its_last_download(call: Browser, share: CreateLink) -> None:
+def test_link_expires_after_its_last_download(call: NodeClient, share: CreateLink) -> None:
     put(call, "/d/a", b"12345")
     url = share("/d", downloads=2)["url"]
     assert request_as_visitor(call, f"{url}/a?preview=1", BROWSER_HEADERS).status_code == 403
@@ -75,7 +75,7 @@ def test_link_expires_after_its_last_download(call: Browser, share: CreateLink) 
 
 
 def test_downloads_counted_on_other_nodes_apply_to_the_limit(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     put(call, "/a")
     made = share("/a", downloads=3)
@@ -87,7 +87,7 @@ def test_downloads_counted_on_other_nodes_apply_to_the_limit(
     assert request_as_visitor(call, made["url"]).status_code == 410
 
 
-def test_link_downloads_and_uploads_emit_events(call: Browser, share: CreateLink) -> None:
+def test_link_downloads_and_uploads_emit_events(call: NodeClient, share: CreateLink) -> None:
     put(call, "/d/a")
     call("POST", "/files/mkdir", json={"path": "/in"})
     shown, inbox = (share(path, hand_in=path == "/in")["url"][11:] for path in ("/d", "/in"))
@@ -111,7 +111,7 @@ def test_link_downloads_and_uploads_emit_events(call: Browser, share: CreateLink
 
 
 def test_a_download_is_counted_when_it_begins_though_commits_are_slow(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     put(call, "/a")
     url = share("/a")["url"]
@@ -121,7 +121,7 @@ def test_a_download_is_counted_when_it_begins_though_commits_are_slow(
 
 
 def test_a_node_that_cannot_write_gives_downloads_and_counts_them_later(
-    call: Browser, share: CreateLink, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, share: CreateLink, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def full(*_: object) -> None:
         raise DiskFullError("no room")
@@ -155,7 +155,7 @@ def test_failed_count_writes_are_logged_once_until_a_write_succeeds() -> None:
     assert [one["reason"] for one in logged] == ["the disk is full"] * 2
 
 
-def test_download_url_cannot_be_renewed(call: Browser, share: CreateLink) -> None:
+def test_download_url_cannot_be_renewed(call: NodeClient, share: CreateLink) -> None:
     put(call, "/a")
     paid = request_as_visitor(
         call, share("/a", downloads=1)["url"], BROWSER_HEADERS, method="POST"

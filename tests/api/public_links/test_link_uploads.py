@@ -9,7 +9,7 @@ from aeorsync.core.paths import TreePath
 from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.records.public_links import LinkUsage
 from tests.api.asking import put
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.public_links.conftest import (
     BROWSER_HEADERS,
     CURL,
@@ -24,20 +24,20 @@ INBOX = "/school/inbox"
 
 
 @pytest.fixture
-def call(call: Browser) -> Browser:
+def call(call: NodeClient) -> NodeClient:
     call.json("POST", "/files/mkdir", json={"path": INBOX})
     return call
 
 
-def upload(call: Browser, url: str, name: str, data: Any = b"x", **fields: Any) -> Any:
+def upload(call: NodeClient, url: str, name: str, data: Any = b"x", **fields: Any) -> Any:
     return request_as_visitor(call, f"{url}/{name}", method="PUT", content=data, **fields)
 
 
-def stored_files(call: Browser, folder: str = INBOX) -> dict[str, bytes]:
+def stored_files(call: NodeClient, folder: str = INBOX) -> dict[str, bytes]:
     return {path.removeprefix(f"{folder}/"): data for path, data in files(call.repository).items()}
 
 
-def test_uploads_get_unique_names(call: Browser, share: CreateLink) -> None:
+def test_uploads_get_unique_names(call: NodeClient, share: CreateLink) -> None:
     put(call, f"{INBOX}/scan.pdf", b"of the teacher")
     url = share(INBOX, hand_in=True)["url"]
     for data in (b"one", b"two"):
@@ -55,7 +55,7 @@ def test_uploads_get_unique_names(call: Browser, share: CreateLink) -> None:
     }
 
 
-def test_upload_link_does_not_reveal_uploaded_files(call: Browser, share: CreateLink) -> None:
+def test_upload_link_does_not_reveal_uploaded_files(call: NodeClient, share: CreateLink) -> None:
     put(call, f"{INBOX}/a.txt", b"1")
     url = share(INBOX, hand_in=True, title="Photos")["url"]
     shown = request_as_visitor(call, url, JSON).json()
@@ -68,7 +68,7 @@ def test_upload_link_does_not_reveal_uploaded_files(call: Browser, share: Create
     assert "Photos" in request_as_visitor(call, url, BROWSER_HEADERS).text
 
 
-def test_leading_dots_are_stripped_from_uploaded_names(call: Browser, share: CreateLink) -> None:
+def test_leading_dots_are_stripped_from_uploaded_names(call: NodeClient, share: CreateLink) -> None:
     url = share(INBOX, hand_in=True)["url"]
     # The first name could stop a synced folder from receiving files. The second could run
     # commands.
@@ -77,7 +77,7 @@ def test_leading_dots_are_stripped_from_uploaded_names(call: Browser, share: Cre
     assert sorted(stored_files(call)) == ["aeorsyncignore", "file", "git/config"]
 
 
-def test_a_file_that_is_sent_again_is_stored_once(call: Browser, share: CreateLink) -> None:
+def test_a_file_that_is_sent_again_is_stored_once(call: NodeClient, share: CreateLink) -> None:
     url = share(INBOX, hand_in=True, space=1)["url"]
     again = {**CURL, "idempotency-key": "5d3f1c9e-one"}
     for _ in range(2):
@@ -85,7 +85,7 @@ def test_a_file_that_is_sent_again_is_stored_once(call: Browser, share: CreateLi
     assert stored_files(call) == {"a": b"1"}
 
 
-def test_uploads_are_limited_to_the_space_of_the_link(call: Browser, share: CreateLink) -> None:
+def test_uploads_are_limited_to_the_space_of_the_link(call: NodeClient, share: CreateLink) -> None:
     made = share(INBOX, hand_in=True, space=10)
     assert upload(call, made["url"], "a", b"123456").status_code == 201
     assert upload(call, made["url"], "b", b"12345").status_code == 413
@@ -97,7 +97,7 @@ def test_uploads_are_limited_to_the_space_of_the_link(call: Browser, share: Crea
 
 @pytest.mark.parametrize(("space", "most"), [(1000, 10_000), (30 * 10**9, 30_000)])
 def test_number_of_empty_files_and_folders_is_limited_too(
-    call: Browser, share: CreateLink, space: int, most: int
+    call: NodeClient, share: CreateLink, space: int, most: int
 ) -> None:
     url = share(INBOX, hand_in=True, space=space)["url"]
     links = call.here.node.accounts.public_links
@@ -113,7 +113,7 @@ def test_number_of_empty_files_and_folders_is_limited_too(
 
 
 def test_a_file_without_a_length_is_refused_as_soon_as_it_is_too_long(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     url, sent = share(INBOX, hand_in=True, space=1_000_000)["url"], []
 
@@ -127,7 +127,7 @@ def test_a_file_without_a_length_is_refused_as_soon_as_it_is_too_long(
     assert len(sent) < 20
 
 
-def test_upload_follows_a_folder_that_is_moved_meanwhile(call: Browser, share: CreateLink) -> None:
+def test_upload_follows_a_folder_that_is_moved_meanwhile(call: NodeClient, share: CreateLink) -> None:
     url = share(INBOX, hand_in=True)["url"]
 
     async def body() -> AsyncIterator[bytes]:
@@ -140,7 +140,7 @@ def test_upload_follows_a_folder_that_is_moved_meanwhile(call: Browser, share: C
     assert call.status("GET", f"/files{INBOX}") == 404
 
 
-def test_link_revoked_during_an_upload_stores_no_file(call: Browser, share: CreateLink) -> None:
+def test_link_revoked_during_an_upload_stores_no_file(call: NodeClient, share: CreateLink) -> None:
     made = share(INBOX, hand_in=True)
 
     async def body() -> AsyncIterator[bytes]:
@@ -152,7 +152,7 @@ def test_link_revoked_during_an_upload_stores_no_file(call: Browser, share: Crea
     assert stored_files(call) == {}
 
 
-def test_upload_error_reveals_no_server_path(call: Browser, share: CreateLink) -> None:
+def test_upload_error_reveals_no_server_path(call: NodeClient, share: CreateLink) -> None:
     key = call.here.key((f"{INBOX}/*.jpg", "c-------"), ("/school/**", "-r--l---"))
     url = share(INBOX, token=key, hand_in=True)["url"]
     assert upload(call, url, "a.jpg").status_code == 201
@@ -164,7 +164,7 @@ def test_upload_error_reveals_no_server_path(call: Browser, share: CreateLink) -
 
 
 def test_download_link_rejects_uploads_and_history_names_an_upload_link(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     assert (upload(call, share(INBOX)["url"], "a").status_code, stored_files(call)) == (403, {})
     upload(call, share(INBOX, hand_in=True, title="Yearbook")["url"], "a")
@@ -173,7 +173,7 @@ def test_download_link_rejects_uploads_and_history_names_an_upload_link(
 
 
 def test_name_that_is_invalid_after_stripping_dots_is_rejected(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     url = share(INBOX, hand_in=True)["url"]
     statuses = [upload(call, url, name).status_code for name in ("...%252e", "...%252e/a")]
@@ -181,7 +181,7 @@ def test_name_that_is_invalid_after_stripping_dots_is_rejected(
 
 
 def test_folder_deleted_just_before_the_commit_is_not_recreated(
-    call: Browser, share: CreateLink, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, share: CreateLink, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     url, commit = share(INBOX, hand_in=True)["url"], call.repository.commit
 

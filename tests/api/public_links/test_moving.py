@@ -3,18 +3,18 @@
 import pytest
 
 from tests.api.asking import advance_clock, put
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.public_links.conftest import CreateLink, newest_link, request_as_visitor
 from tests.support.repositories import put_many
 
 
-def move(call: Browser, path: str, to: str, **fields: str) -> int:
+def move(call: NodeClient, path: str, to: str, **fields: str) -> int:
     reply = call("PATCH", f"/files{path}", json={"to": to}, **fields)
     assert reply.status_code == 200, reply.text
     return reply.json().get("public_links", 0)
 
 
-def test_links_follow_a_moved_folder_and_its_contents(call: Browser, share: CreateLink) -> None:
+def test_links_follow_a_moved_folder_and_its_contents(call: NodeClient, share: CreateLink) -> None:
     put(call, "/d/deep/a", b"a")
     put(call, "/dd/b", b"b")
     urls = [share(path)["url"] for path in ("/d", "/d/deep", "/d/deep/a", "/dd/b")]
@@ -29,7 +29,7 @@ def test_links_follow_a_moved_folder_and_its_contents(call: Browser, share: Crea
     assert [rule["glob"] for rule in item["rules"]] == [glob, f"{glob}/**"]
 
 
-def test_a_file_that_is_saved_by_a_move_stays_shared(call: Browser, share: CreateLink) -> None:
+def test_a_file_that_is_saved_by_a_move_stays_shared(call: NodeClient, share: CreateLink) -> None:
     put(call, "/plan", b"old")
     url = share("/plan")["url"]
     put(call, "/a.tmp", b"new")
@@ -46,7 +46,7 @@ def test_a_file_that_is_saved_by_a_move_stays_shared(call: Browser, share: Creat
     assert request_as_visitor(call, url).status_code == 404
 
 
-def dav(call: Browser, method: str, path: str, to: str = "", agent: str = "Word") -> None:
+def dav(call: NodeClient, method: str, path: str, to: str = "", agent: str = "Word") -> None:
     headers = {"user-agent": agent, "destination": f"http://node/dav{to}"}
     reply = call(method, f"/dav{path}", headers=headers)
     assert reply.status_code in {200, 201, 204}, reply.text
@@ -54,7 +54,7 @@ def dav(call: Browser, method: str, path: str, to: str = "", agent: str = "Word"
 
 @pytest.mark.parametrize("has_colleague", [False, True])
 def test_a_file_stays_shared_when_word_sets_it_aside_to_save_it(
-    call: Browser, share: CreateLink, *, has_colleague: bool
+    call: NodeClient, share: CreateLink, *, has_colleague: bool
 ) -> None:
     put(call, "/plan.docx", b"old")
     url = share("/plan.docx")["url"]
@@ -72,7 +72,7 @@ def test_a_file_stays_shared_when_word_sets_it_aside_to_save_it(
 
 @pytest.mark.parametrize(("seconds", "agent"), [(61, "Word"), (0, "Finder")])
 def test_link_does_not_return_to_its_old_path_after_an_unrelated_deletion(
-    call: Browser, share: CreateLink, seconds: int, agent: str
+    call: NodeClient, share: CreateLink, seconds: int, agent: str
 ) -> None:
     put(call, "/plan", b"shared")
     url = share("/plan")["url"]
@@ -85,7 +85,7 @@ def test_link_does_not_return_to_its_old_path_after_an_unrelated_deletion(
 
 
 def test_file_that_another_key_put_at_the_old_path_is_not_served(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     put(call, "/plan", b"shared")
     url = share("/plan")["url"]
@@ -97,7 +97,7 @@ def test_file_that_another_key_put_at_the_old_path_is_not_served(
 
 
 def test_file_hidden_from_the_mover_stays_in_place_with_its_link(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     put(call, "/d/open", b"1")
     put(call, "/d/closed", b"2")
@@ -108,7 +108,7 @@ def test_file_hidden_from_the_mover_stays_in_place_with_its_link(
 
 
 def test_link_is_suspended_while_its_file_is_outside_the_rules_of_its_key(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     put(call, "/docs/a", b"1")
     key = call.here.key(("/docs/**", "-r--l---"))
@@ -120,7 +120,7 @@ def test_link_is_suspended_while_its_file_is_outside_the_rules_of_its_key(
 
 
 def test_key_does_not_learn_the_hidden_path_that_its_shared_file_moved_to(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     put(call, "/docs/a")
     key = call.json("POST", "/auth/keys", json={"rules": [{"/docs/**": "-r--l---"}]})["key"]
@@ -135,7 +135,7 @@ def test_key_does_not_learn_the_hidden_path_that_its_shared_file_moved_to(
 
 
 def test_move_in_a_fork_moves_no_link_and_a_restore_reactivates_a_link(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     put(call, "/a", b"1")
     url = share("/a")["url"]
@@ -153,7 +153,7 @@ def test_move_in_a_fork_moves_no_link_and_a_restore_reactivates_a_link(
     [("/one/a", "/two/a", "/one/a"), ("/one", "/two", "/one"), ("/one/a", "/two", "/one")],
 )
 def test_file_created_in_the_same_commit_is_not_mistaken_for_the_shared_one(
-    call: Browser, share: CreateLink, shared: str, path: str, to: str
+    call: NodeClient, share: CreateLink, shared: str, path: str, to: str
 ) -> None:
     put_many(call.repository, ["/one/a", "/two/a"])
     url = share(shared)["url"]

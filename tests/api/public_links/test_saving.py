@@ -3,7 +3,7 @@
 import pytest
 
 from tests.api.asking import advance_clock, put
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.public_links.conftest import CreateLink, newest_link, request_as_visitor
 from tests.support.repositories import put_many
 
@@ -11,7 +11,7 @@ EACH_ROUTE = pytest.mark.parametrize("route", ["webdav", "api", "batch"])
 EACH_REPLACING_ROUTE = pytest.mark.parametrize("route", ["webdav", "api"])
 
 
-def move(call: Browser, route: str, path: str, to: str, token: str | None = None) -> None:
+def move(call: NodeClient, route: str, path: str, to: str, token: str | None = None) -> None:
     if route == "webdav":
         headers = {"destination": f"http://node/dav{to}"}
         reply = call("MOVE", f"/dav{path}", headers=headers, token=token)
@@ -26,7 +26,7 @@ def move(call: Browser, route: str, path: str, to: str, token: str | None = None
 
 @EACH_ROUTE
 def test_a_link_is_suspended_while_its_file_is_in_a_trash_directory(
-    call: Browser, share: CreateLink, route: str
+    call: NodeClient, share: CreateLink, route: str
 ) -> None:
     put(call, "/.Trash-0/files/other")
     put(call, "/d/pay", b"salaries")
@@ -42,7 +42,7 @@ def test_a_link_is_suspended_while_its_file_is_in_a_trash_directory(
 
 @EACH_REPLACING_ROUTE
 def test_a_link_serves_the_new_text_after_an_emacs_save(
-    call: Browser, share: CreateLink, route: str
+    call: NodeClient, share: CreateLink, route: str
 ) -> None:
     put(call, "/plan.txt", b"old")
     url = share("/plan.txt")["url"]
@@ -56,7 +56,7 @@ def test_a_link_serves_the_new_text_after_an_emacs_save(
 
 @EACH_ROUTE
 def test_a_link_survives_a_save_by_delete_and_rename(
-    call: Browser, share: CreateLink, route: str
+    call: NodeClient, share: CreateLink, route: str
 ) -> None:
     put(call, "/family.kdbx", b"old")
     url = share("/family.kdbx")["url"]
@@ -70,7 +70,7 @@ def test_a_link_survives_a_save_by_delete_and_rename(
 @pytest.mark.parametrize("doubt", ["late", "other key"])
 @EACH_ROUTE
 def test_a_file_that_comes_late_or_from_another_key_is_no_save(
-    call: Browser, share: CreateLink, route: str, doubt: str
+    call: NodeClient, share: CreateLink, route: str, doubt: str
 ) -> None:
     put(call, "/plan", b"shared")
     url = share("/plan")["url"]
@@ -84,7 +84,7 @@ def test_a_file_that_comes_late_or_from_another_key_is_no_save(
 
 @EACH_REPLACING_ROUTE
 def test_another_document_that_is_moved_over_a_shared_one_is_not_served(
-    call: Browser, share: CreateLink, route: str
+    call: NodeClient, share: CreateLink, route: str
 ) -> None:
     put_many(call.repository, ["/smith.pdf", "/jones.pdf"])
     smith, jones = (share(path)["url"] for path in ("/smith.pdf", "/jones.pdf"))
@@ -93,7 +93,7 @@ def test_another_document_that_is_moved_over_a_shared_one_is_not_served(
 
 
 @EACH_REPLACING_ROUTE
-def test_a_save_by_temporary_file_keeps_the_permission_bits(call: Browser, route: str) -> None:
+def test_a_save_by_temporary_file_keeps_the_permission_bits(call: NodeClient, route: str) -> None:
     headers = {"x-aeorsync-mode": "700"}
     assert call.status("PUT", "/files/run", content=b"old", headers=headers) == 201
     put(call, "/run.tmp", b"new")

@@ -6,13 +6,13 @@ from zipfile import ZipFile
 import pytest
 
 from tests.api.asking import put
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.public_links.conftest import JSON, CreateLink, request_as_visitor
 
 
 @pytest.mark.parametrize("trash", [".Trash-0", "deep/.trash", "deep/$RECYCLE.BIN"])
 def test_a_file_that_was_moved_to_a_trash_directory_is_not_served(
-    call: Browser, share: CreateLink, trash: str
+    call: NodeClient, share: CreateLink, trash: str
 ) -> None:
     put(call, "/d/deep/kept", b"1")
     put(call, "/d/pay", b"salaries")
@@ -30,7 +30,7 @@ def test_a_file_that_was_moved_to_a_trash_directory_is_not_served(
 
 
 def test_a_link_that_was_made_for_something_in_a_trash_directory_serves_it(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     put(call, "/.trash/d/a", b"1")
     for shared, below in (("/.trash", "/d/a"), ("/.trash/d", "/a"), ("/.trash/d/a", "")):

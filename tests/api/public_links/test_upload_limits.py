@@ -9,7 +9,7 @@ import pytest
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.maintenance.collector import GRACE_MS
 from aeorsync.wire.limits import MIB
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.public_links.conftest import CreateLink, request_as_visitor
 from tests.support.repositories import files
 
@@ -18,13 +18,13 @@ WRONG_CHECKSUM = {"X-AeorSync-Content-Hash": "00" * 32}
 
 
 @pytest.fixture
-def url(call: Browser, share: CreateLink) -> str:
+def url(call: NodeClient, share: CreateLink) -> str:
     call.json("POST", "/files/mkdir", json={"path": "/inbox"})
     return str(share("/inbox", hand_in=True, space=SPACE)["url"])
 
 
 def upload_in_pieces(
-    call: Browser, url: str, data: bytes, *, fails: bool, step: int = 300_000
+    call: NodeClient, url: str, data: bytes, *, fails: bool, step: int = 300_000
 ) -> int:
     async def pieces() -> AsyncIterator[bytes]:
         for at in range(0, len(data), step):
@@ -38,7 +38,7 @@ def upload_in_pieces(
 
 @pytest.mark.parametrize("size", [9 * MIB, MIB - 1])
 def test_failed_uploads_fill_no_more_disk_than_the_link_allows(
-    call: Browser, url: str, share: CreateLink, size: int
+    call: NodeClient, url: str, share: CreateLink, size: int
 ) -> None:
     attempts = range(4 * SPACE // size)
     statuses = [
@@ -56,7 +56,7 @@ def test_failed_uploads_fill_no_more_disk_than_the_link_allows(
     assert upload_in_pieces(call, url, bytes(size), fails=False) == 201
 
 
-def test_a_file_that_fills_the_link_can_be_retried_often(call: Browser, url: str) -> None:
+def test_a_file_that_fills_the_link_can_be_retried_often(call: NodeClient, url: str) -> None:
     film = Random(0).randbytes(SPACE)
     for attempt in range(6):
         assert upload_in_pieces(call, url, film, fails=True, step=300_000 + attempt) == 400
@@ -64,7 +64,7 @@ def test_a_file_that_fills_the_link_can_be_retried_often(call: Browser, url: str
     assert files(call.repository) == {"/inbox/film": film}
 
 
-def test_an_upload_is_at_most_64_directories_deep(call: Browser, url: str) -> None:
+def test_an_upload_is_at_most_64_directories_deep(call: NodeClient, url: str) -> None:
     refused = request_as_visitor(call, url + "/a" * 65 + "/f", method="PUT", content=b"x")
     assert (refused.status_code, "64" in refused.text) == (400, True)
     assert not files(call.repository)
@@ -75,7 +75,7 @@ def test_an_upload_is_at_most_64_directories_deep(call: Browser, url: str) -> No
 
 
 def test_a_taken_name_does_not_cost_a_lookup_for_each_earlier_upload(
-    call: Browser, url: str
+    call: NodeClient, url: str
 ) -> None:
     for _ in range(300):
         assert upload_in_pieces(call, url, b"x", fails=False) == 201

@@ -1,19 +1,19 @@
 """The creator of a public link is warned about who else can read the uploaded files."""
 
 from tests.api.asking import put_files
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.public_links.conftest import CreateLink
 
 READ, DENY = "-r--l---", "--------"
 
 
-def make_key(call: Browser, label: str, *rules: tuple[str, str]) -> str:
+def make_key(call: NodeClient, label: str, *rules: tuple[str, str]) -> str:
     body = {"label": label, "rules": [dict([rule]) for rule in rules]}
     return str(call.json("POST", "/auth/keys", json=body)["key"])
 
 
 def test_an_upload_link_names_the_links_and_keys_that_can_read(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     put_files(call, "/docs/inbox/a", "/photos/a")
     assert "warnings" not in share("/docs/inbox", hand_in=True)
@@ -29,7 +29,7 @@ def test_an_upload_link_names_the_links_and_keys_that_can_read(
     ]
 
 
-def test_a_download_link_names_the_upload_links_below_it(call: Browser, share: CreateLink) -> None:
+def test_a_download_link_names_the_upload_links_below_it(call: NodeClient, share: CreateLink) -> None:
     put_files(call, "/docs/inbox/a", "/photos/a")
     share("/docs/inbox", hand_in=True)
     assert "warnings" not in share("/photos")
@@ -39,7 +39,7 @@ def test_a_download_link_names_the_upload_links_below_it(call: Browser, share: C
 
 
 def test_a_limited_key_learns_nothing_of_other_keys_and_links(
-    call: Browser, share: CreateLink
+    call: NodeClient, share: CreateLink
 ) -> None:
     put_files(call, "/docs/inbox/a")
     token = make_key(call, "mine", ("/docs{,/**}", "crudl---"))

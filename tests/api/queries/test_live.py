@@ -20,7 +20,7 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.paths import TreePath, parse
 from aeorsync.errors import AeorError
 from aeorsync.storage.changes import operations
-from tests.api.conftest import Browser, RunningNode, running
+from tests.api.conftest import NodeClient, RunningNode, running
 from tests.api.streams import Event, ServedNode, Stream, serve_node
 from tests.support.repositories import memory_repository, pull, put, put_many
 
@@ -312,7 +312,7 @@ async def test_stream_ends_when_its_key_is_revoked_or_the_node_stops(
     ],
 )
 def test_options_unsupported_by_streams_are_rejected(
-    still: Browser, query: str, asked: object, status: int
+    still: NodeClient, query: str, asked: object, status: int
 ) -> None:
     fields = {"Accept": "text/event-stream"}
     sent = still.client.post(f"/query{query}", json=asked, headers=fields)

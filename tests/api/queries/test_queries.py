@@ -9,7 +9,7 @@ import pytest
 from aeorsync.api.queries import queries
 from aeorsync.storage.tree.views import View
 from tests.api.asking import put_symlink, pages, put, snapshot
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 
 FILES = {
     "/a.txt": 5,
@@ -21,27 +21,27 @@ FILES = {
 }
 
 
-def create_files(call: Browser, sizes: dict[str, int]) -> None:
+def create_files(call: NodeClient, sizes: dict[str, int]) -> None:
     for at, (path, size) in enumerate(sizes.items()):
         put(call, path, b"x" * size, mtime=str(1000 + at))
 
 
-def query_pages(call: Browser, **query_fields: object) -> list[list[Any]]:
+def query_pages(call: NodeClient, **query_fields: object) -> list[list[Any]]:
     responses = pages(
         lambda after: call("POST", "/query", json={**query_fields, "after": after}), None
     )
     return [page["items"] for page in responses]
 
 
-def post_query(call: Browser, token: str | None = None, **query_fields: object) -> Any:
+def post_query(call: NodeClient, token: str | None = None, **query_fields: object) -> Any:
     return call.json("POST", "/query", json=query_fields, token=token)
 
 
-def matching_paths(call: Browser, token: str | None = None, **query_fields: object) -> list[str]:
+def matching_paths(call: NodeClient, token: str | None = None, **query_fields: object) -> list[str]:
     return [item["path"] for item in post_query(call, token, **query_fields)["items"]]
 
 
-def test_all_filters_must_match(call: Browser) -> None:
+def test_all_filters_must_match(call: NodeClient) -> None:
     create_files(call, FILES)
     put_symlink(call, "/d/l", "c.txt")
     assert matching_paths(call, glob="/d*") == ["/d", "/d!"]
@@ -63,7 +63,7 @@ def test_all_filters_must_match(call: Browser) -> None:
     assert post_query(call, path="/d/e")["items"] == call.json("GET", "/files/d/e")["items"]
 
 
-def test_created_at_and_updated_at_filters_match_the_reported_values(call: Browser) -> None:
+def test_created_at_and_updated_at_filters_match_the_reported_values(call: NodeClient) -> None:
     create_files(call, FILES)
     items = post_query(call, type="file")["items"]
     for fact in ("created_at", "updated_at"):
@@ -75,7 +75,7 @@ def test_created_at_and_updated_at_filters_match_the_reported_values(call: Brows
 
 @pytest.mark.parametrize("held", [0, queries.MAX_SORTED_KEYS_BYTES])
 def test_pages_of_any_order_have_everything_once(
-    call: Browser, monkeypatch: pytest.MonkeyPatch, held: int
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch, held: int
 ) -> None:
     monkeypatch.setattr(queries, "MAX_SORTED_KEYS_BYTES", held)
     create_files(call, FILES)
@@ -91,7 +91,7 @@ def test_pages_of_any_order_have_everything_once(
         assert parts == [whole[:2], whole[2:4], whole[4:]], (sort, order)
 
 
-def test_unchanged_entries_appear_once_despite_changes_between_pages(call: Browser) -> None:
+def test_unchanged_entries_appear_once_despite_changes_between_pages(call: NodeClient) -> None:
     create_files(call, {f"/{number}": number for number in range(1, 7)})
     first = post_query(call, sort="size", limit=3)
     call("DELETE", "/files/3")
@@ -101,7 +101,7 @@ def test_unchanged_entries_appear_once_despite_changes_between_pages(call: Brows
     assert paths == ["/1", "/2", "/3", "/4", "/5", "/6", "/later"]
 
 
-def test_the_next_page_needs_no_second_walk(call: Browser) -> None:
+def test_the_next_page_needs_no_second_walk(call: NodeClient) -> None:
     create_files(call, FILES)
     first = post_query(call, sort="size", limit=2)
     with patch.object(View, "walk", autospec=True, side_effect=View.walk) as walk:
@@ -110,7 +110,7 @@ def test_the_next_page_needs_no_second_walk(call: Browser) -> None:
 
 
 def test_one_walk_serves_many_pages_even_beyond_the_sort_cache(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(queries, "MAX_SORTED_KEYS_BYTES", 0)
     create_files(call, {f"/{number}": number * 7 % 24 for number in range(24)})
@@ -142,11 +142,11 @@ def test_one_walk_serves_many_pages_even_beyond_the_sort_cache(
     ],
     ids=str,
 )
-def test_invalid_query_is_rejected(still: Browser, asked: object, status: int) -> None:
+def test_invalid_query_is_rejected(still: NodeClient, asked: object, status: int) -> None:
     assert still.status("POST", "/query", json=asked) == status
 
 
-def test_snapshots_and_forks_can_be_queried(call: Browser) -> None:
+def test_snapshots_and_forks_can_be_queried(call: NodeClient) -> None:
     create_files(call, {"/a": 1, "/b": 2})
     snapshot(call, "then")
     call("POST", "/versions/forks", json={"name": "apart"})
@@ -162,7 +162,7 @@ def test_snapshots_and_forks_can_be_queried(call: Browser) -> None:
             assert [item["path"] for item in reply["items"]] == paths
 
 
-def test_a_key_finds_what_it_may_list_and_read(call: Browser) -> None:
+def test_a_key_finds_what_it_may_list_and_read(call: NodeClient) -> None:
     create_files(
         call, {"/open/a": 1, "/open/in/b": 2, "/open/shut/c": 3, "/open/seen/d": 4, "/e": 5}
     )
@@ -182,7 +182,7 @@ def test_a_key_finds_what_it_may_list_and_read(call: Browser) -> None:
 
 
 def test_long_walk_is_subject_to_the_concurrency_limit(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(queries, "MAX_INLINE_ROWS", 3)
     create_files(call, {f"/{number}": number for number in range(10)})

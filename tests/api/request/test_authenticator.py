@@ -9,14 +9,14 @@ from aeorsync.core.auth import tokens
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from tests.api.asking import advance_clock, status_and_code, put
-from tests.api.conftest import Browser, Start
+from tests.api.conftest import NodeClient, Start
 
 
-def status(call: Browser, token: str, url: str = "/files") -> int:
+def status(call: NodeClient, token: str, url: str = "/files") -> int:
     return call.status("GET", url, token=token)
 
 
-def now(call: Browser) -> int:
+def now(call: NodeClient) -> int:
     return call.here.node.wall.now_ms() // 1000
 
 
@@ -27,32 +27,32 @@ def now(call: Browser) -> int:
         *(f"Basic{rest}" for rest in ("", " ", " !", " OmE", " YQ==", " Og==", " OmE=")),
     ],
 )
-def test_missing_or_malformed_credentials_return_401(still: Browser, header: str | bytes) -> None:
+def test_missing_or_malformed_credentials_return_401(still: NodeClient, header: str | bytes) -> None:
     reply = still("GET", "/files", headers={"Authorization": header})
     assert status_and_code(reply) == (401, "AUTH_REQUIRED")
     assert reply.headers["www-authenticate"] == 'Bearer, Basic realm="aeorsync"'
 
 
-def test_invalid_token_or_key_is_rejected(still: Browser) -> None:
+def test_invalid_token_or_key_is_rejected(still: NodeClient) -> None:
     for bad in ("nonsense", still.here.token + "A" * 5000, "aeor_k_zz", f"aeor_k_{0:016}_{0:064}"):
         assert status(still, bad) == 401, bad
 
 
-def test_cached_token_is_rejected_once_it_expires(call: Browser) -> None:
+def test_cached_token_is_rejected_once_it_expires(call: NodeClient) -> None:
     token = call.here.mint(life=600)
     assert status(call, token) == 200
     advance_clock(call, 600 + tokens.LEEWAY + 1)
     assert status(call, token) == 401
 
 
-def test_a_token_may_come_in_the_url(still: Browser) -> None:
+def test_a_token_may_come_in_the_url(still: NodeClient) -> None:
     assert still.status("GET", f"/files?token={still.here.token}", token="") == 200
     assert still.status("GET", "/files?token=", token="") == 401
     assert still.status("GET", "/files", token="") == 401
     assert still.status("GET", f"/files?token={still.here.token}", token="nonsense") == 401
 
 
-def test_a_sync_token_is_for_sync_only(still: Browser) -> None:
+def test_a_sync_token_is_for_sync_only(still: NodeClient) -> None:
     token = still.here.mint(scope=SYNC_SCOPE)
     for method, url in (("GET", "/files"), ("GET", "/files/a"), ("PUT", "/files/a")):
         reply = still(method, url, token=token)
@@ -62,13 +62,13 @@ def test_a_sync_token_is_for_sync_only(still: Browser) -> None:
 
 
 @pytest.mark.parametrize("scope", ["admin", "SYNC", ""])
-def test_token_with_an_unknown_scope_is_rejected(still: Browser, scope: str) -> None:
+def test_token_with_an_unknown_scope_is_rejected(still: NodeClient, scope: str) -> None:
     token = still.here.mint(scope=scope)
     assert [status(still, token) for _ in range(2)] == [401, 401]
 
 
 @pytest.mark.parametrize("url", ["/sync/diff", "/sync/chunks"])
-def test_the_tree_is_not_synced_with_a_token_in_the_url(still: Browser, url: str) -> None:
+def test_the_tree_is_not_synced_with_a_token_in_the_url(still: NodeClient, url: str) -> None:
     body: dict[str, list[str]] = {"hashes": []}
     token = still.here.mint(scope=SYNC_SCOPE)
     assert still.status("POST", f"{url}?token={token}", json=body, token="") == 401
@@ -78,14 +78,14 @@ def test_the_tree_is_not_synced_with_a_token_in_the_url(still: Browser, url: str
 # API keys
 
 
-def test_token_subject_must_be_the_user_of_its_key(call: Browser) -> None:
+def test_token_subject_must_be_the_user_of_its_key(call: NodeClient) -> None:
     _, record = call.here.make_key(user_id=uuid4(), rules=(KeyRule("**", "crudlify"),))
     assert status(call, call.here.mint(subject=record.user_id, key_id=record.key_id)) == 200
     assert status(call, call.here.mint(key_id=record.key_id)) == 401
     assert status(call, call.here.mint(subject=uuid4(), key_id=record.key_id)) == 401
 
 
-def test_a_root_key_with_rules_is_not_root(call: Browser) -> None:
+def test_a_root_key_with_rules_is_not_root(call: NodeClient) -> None:
     text, record = call.here.make_key(rules=(KeyRule("**", "crudlify"),))
     sync = call.here.mint(key_id=record.key_id, scope=SYNC_SCOPE)
     assert status(call, text) == 200
@@ -94,7 +94,7 @@ def test_a_root_key_with_rules_is_not_root(call: Browser) -> None:
     assert call.status("POST", "/sync/nodes", json={"ids": []}, token=sync) == 403
 
 
-def test_a_revoked_key_stops_at_the_next_request(call: Browser) -> None:
+def test_a_revoked_key_stops_at_the_next_request(call: NodeClient) -> None:
     text, record = call.here.make_key()
     token = call.here.mint(key_id=record.key_id)
     assert (status(call, text), status(call, token)) == (200, 200)
@@ -102,7 +102,7 @@ def test_a_revoked_key_stops_at_the_next_request(call: Browser) -> None:
     assert (status(call, text), status(call, token)) == (401, 401)
 
 
-def test_an_expired_key_and_its_tokens_are_refused(call: Browser) -> None:
+def test_an_expired_key_and_its_tokens_are_refused(call: NodeClient) -> None:
     text, record = call.here.make_key(expires_at=(now(call) + 3600) * 1000)
     token = call.here.mint(key_id=record.key_id, life=9000)
     assert (status(call, text), status(call, token)) == (200, 200)
@@ -110,7 +110,7 @@ def test_an_expired_key_and_its_tokens_are_refused(call: Browser) -> None:
     assert (status(call, text), status(call, token)) == (401, 401)
 
 
-def test_a_token_of_an_unknown_key_is_refused_until_the_key_is_known(call: Browser) -> None:
+def test_a_token_of_an_unknown_key_is_refused_until_the_key_is_known(call: NodeClient) -> None:
     key_id = uuid4()
     token = call.here.mint(key_id=key_id)
     assert status(call, token) == 401
@@ -119,13 +119,13 @@ def test_a_token_of_an_unknown_key_is_refused_until_the_key_is_known(call: Brows
 
 
 @pytest.mark.parametrize("bad", [KeyRule("/a[", "-r--l---"), KeyRule("/a", "r")])
-def test_key_with_unparsable_rules_is_forbidden(call: Browser, bad: KeyRule) -> None:
+def test_key_with_unparsable_rules_is_forbidden(call: NodeClient, bad: KeyRule) -> None:
     for fields in ({"rules": (bad,)}, {"bounds": ((bad,),)}):
         text, _ = call.here.make_key(**fields)
         assert status(call, text) == 403
 
 
-def test_token_cache_is_bounded(call: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_token_cache_is_bounded(call: NodeClient, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(auth, "MAX_CACHED", 3)
     for life in range(600, 610):
         assert status(call, call.here.mint(life=life)) == 200
@@ -137,7 +137,7 @@ def test_token_cache_is_bounded(call: Browser, monkeypatch: pytest.MonkeyPatch) 
 # Auth disabled
 
 
-def test_with_auth_any_host_and_origin_are_accepted(still: Browser) -> None:
+def test_with_auth_any_host_and_origin_are_accepted(still: NodeClient) -> None:
     fields = {"Host": "evil.example", "Origin": "http://evil.example"}
     assert still.status("GET", "/files", headers=fields) == 200
 

@@ -17,20 +17,20 @@ from aeorsync.core.replication.cursors import Cursor, format_cursor
 from aeorsync.storage.records.members import Members
 from aeorsync.wire.peers import SyncAcknowledgement, VotingStatus
 from tests.api.asking import status_and_code, put, assert_no_commits
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 
 QUORUM, READ = {"X-Consistency": "quorum"}, {"X-Read": "quorum"}
 TOO_FEW = (503, "QUORUM_UNAVAILABLE")
 
 
 @pytest.fixture
-def call(call: Browser) -> Browser:
+def call(call: NodeClient) -> NodeClient:
     """A client with a short acknowledgement timeout."""
     call.client.headers["X-Ack-Timeout"] = "0.05"
     return call
 
 
-def acknowledge_all(call: Browser) -> None:
+def acknowledge_all(call: NodeClient) -> None:
     """Acknowledge everything on this node on behalf of node 2."""
     cursor = format_cursor(Cursor(call.repository.epoch, call.repository.head.seq))
     taken = SyncAcknowledgement(cursor, standing=VotingStatus(members=[2, 3, 7]))
@@ -38,7 +38,7 @@ def acknowledge_all(call: Browser) -> None:
 
 
 @pytest.fixture
-def stream(call: Browser) -> Iterator[ExitStack]:
+def stream(call: NodeClient) -> Iterator[ExitStack]:
     """The event stream of node 2. Node 3 is also a member, but is unreachable."""
     Members(call.repository).add_missing((2, 3, 7))
     with ExitStack() as stack:
@@ -47,13 +47,13 @@ def stream(call: Browser) -> Iterator[ExitStack]:
         yield stack
 
 
-def test_single_node_is_a_quorum_and_reports_its_acknowledgement(call: Browser) -> None:
+def test_single_node_is_a_quorum_and_reports_its_acknowledgement(call: NodeClient) -> None:
     assert put(call, "/a", **QUORUM).headers["x-acknowledged-by"] == "7"
     assert put(call, "/b?consistency=strong").headers["x-acknowledged-by"] == "7"
     assert "x-acknowledged-by" not in put(call, "/c").headers
 
 
-def test_nothing_is_changed_or_read_when_too_few_nodes_can_be_reached(call: Browser) -> None:
+def test_nothing_is_changed_or_read_when_too_few_nodes_can_be_reached(call: NodeClient) -> None:
     async def never() -> AsyncIterator[bytes]:
         pytest.fail("the body is read in vain")
         yield b""
@@ -73,7 +73,7 @@ def test_nothing_is_changed_or_read_when_too_few_nodes_can_be_reached(call: Brow
 
 
 def test_retry_after_504_writes_no_second_version_and_waits_for_a_quorum(
-    call: Browser, stream: ExitStack
+    call: NodeClient, stream: ExitStack
 ) -> None:
     fields = {"Idempotency-Key": "a", **QUORUM}
     write = partial(call, "PUT", "/files/a", content=b"1", headers=fields)
@@ -89,7 +89,7 @@ def test_retry_after_504_writes_no_second_version_and_waits_for_a_quorum(
 
 
 @pytest.mark.usefixtures("stream")
-def test_folder_policy_sets_consistency_and_a_request_can_override_it(call: Browser) -> None:
+def test_folder_policy_sets_consistency_and_a_request_can_override_it(call: NodeClient) -> None:
     call.json("PUT", "/sync/policies", json={"path": "/safe", "consistency": "quorum"})
     put(call, "/other")
     assert call.status("PUT", "/files/safe/a") == 504
@@ -100,7 +100,7 @@ def test_folder_policy_sets_consistency_and_a_request_can_override_it(call: Brow
 
 @pytest.mark.usefixtures("stream")
 def test_quorum_read_shows_no_write_that_a_quorum_has_not_acknowledged(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def write_meanwhile(*_: object) -> None:
         await call.client.put("/files/a", content=b"1")
@@ -123,7 +123,7 @@ async def test_cancelled_read_waits_for_no_other_node() -> None:
     assert guarantees.wait_for_majority.await_count == 0
 
 
-def test_policies_can_be_changed_without_a_quorum(call: Browser) -> None:
+def test_policies_can_be_changed_without_a_quorum(call: NodeClient) -> None:
     call.here.node.member.guarantees.settings = ConsistencySettings("quorum", 0.05)
     Members(call.repository).add_missing((2, 3, 7))
     assert call.status("POST", "/blobs/commit", json={"folders": [{"path": "/d"}]}) == 503
@@ -132,7 +132,7 @@ def test_policies_can_be_changed_without_a_quorum(call: Browser) -> None:
     assert call.status("PUT", "/files/a") == 503
 
 
-def test_invalid_consistency_headers_are_rejected(still: Browser) -> None:
+def test_invalid_consistency_headers_are_rejected(still: NodeClient) -> None:
     times = [{**QUORUM, "X-Ack-Timeout": seconds} for seconds in ("0", "nan", "601")]
     for fields in ({"X-Consistency": "most"}, *times):
         assert still.status("PUT", "/files/new", headers=fields) == 400, fields

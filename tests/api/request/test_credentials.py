@@ -6,25 +6,25 @@ from aeorsync.api.request.credentials import MAX_HOSTS, record_host
 from aeorsync.runtime.redact import redact
 from aeorsync.wire import limits
 from tests.api.asking import basic_auth_header
-from tests.api.conftest import Browser, Start
+from tests.api.conftest import NodeClient, Start
 
 PAGE = {"Origin": "http://evil.example", "Sec-Fetch-Site": "cross-site"}
 
 
-def test_any_user_name_goes_with_an_api_key_or_a_token(call: Browser) -> None:
+def test_any_user_name_goes_with_an_api_key_or_a_token(call: NodeClient) -> None:
     key, _ = call.here.make_key()
     for user in (b"", b"root", "Zoë新".encode(), b"Zo\xeb", b"a b\0\xff"):
         assert call.status("GET", "/sync/peers", headers=basic_auth_header(key, user)) == 200, user
         assert call.status("GET", "/files", headers=basic_auth_header(call.here.token, user)) == 200, user
 
 
-def test_browsers_are_not_asked_for_a_password(still: Browser) -> None:
+def test_browsers_are_not_asked_for_a_password(still: NodeClient) -> None:
     """A browser would open its own login window over the console."""
     reply = still("GET", "/files", token="", headers={"User-Agent": "Mozilla/5.0 (X11) Gecko"})
     assert reply.headers["www-authenticate"] == "Bearer"
 
 
-def test_a_page_of_another_site_cannot_use_the_password_in_a_browser(call: Browser) -> None:
+def test_a_page_of_another_site_cannot_use_the_password_in_a_browser(call: NodeClient) -> None:
     fields = basic_auth_header(call.here.make_key()[0]) | PAGE
     assert call.status("PUT", "/files/a", headers=fields) == 403
     assert call.status("GET", "/files", headers=fields) == 401

@@ -11,7 +11,7 @@ from aeorsync.api.files import listing
 from aeorsync.core.auth.api_keys import read_rules
 from tests.api.asking import listed_paths, pages, snapshot
 from tests.api.conflicted import create_conflict
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support.repositories import put_many
 
 ODD = ["a", "a b", "a&limit=1", "a+b", "a-b", "a.txt", "A", "Z", "100%", "%41", "..x", "ss", "~"]
@@ -20,7 +20,7 @@ ODD += ["é", "e\u0301", "\uff5e", "\U0001f600", "ß"]
 
 
 def paths(
-    call: Browser,
+    call: NodeClient,
     url: str,
     meanwhile: Callable[[int], object] = lambda _: None,
     token: str | None = None,
@@ -36,15 +36,15 @@ def paths(
     return told
 
 
-def fill(call: Browser, *names: str) -> None:
+def fill(call: NodeClient, *names: str) -> None:
     put_many(call.repository, [*names])
 
 
-def remove(call: Browser, path: str) -> None:
+def remove(call: NodeClient, path: str) -> None:
     assert call.status("DELETE", f"/files{quote(path)}?recursive=true") == 200
 
 
-def test_pages_list_each_name_once_whatever_its_characters(call: Browser) -> None:
+def test_pages_list_each_name_once_whatever_its_characters(call: NodeClient) -> None:
     names = [f"/d/{name}" for name in sorted(ODD, key=str.encode)]
     fill(call, *names)
     for limit in (1, 7, 1000):
@@ -52,7 +52,7 @@ def test_pages_list_each_name_once_whatever_its_characters(call: Browser) -> Non
 
 
 @pytest.mark.parametrize("limit", [1, 3, 100])
-def test_folder_and_names_with_the_same_prefix_are_listed_once(call: Browser, limit: int) -> None:
+def test_folder_and_names_with_the_same_prefix_are_listed_once(call: NodeClient, limit: int) -> None:
     fill(call, "/a/b", "/a/c/d", "/a-b", "/a.x/y", "/a b", "/ab", "/b")
     assert paths(call, "/files", limit=limit) == ["/a", "/a b", "/a-b", "/a.x", "/ab", "/b"]
     below = ["/a/b", "/a/c/d", "/a b", "/a-b", "/a.x/y", "/ab", "/b"]
@@ -61,7 +61,7 @@ def test_folder_and_names_with_the_same_prefix_are_listed_once(call: Browser, li
     assert paths(call, "/files/a", limit=limit, depth=-1) == ["/a/b", "/a/c/d"]
 
 
-def test_page_continues_after_a_name_that_does_not_exist(call: Browser) -> None:
+def test_page_continues_after_a_name_that_does_not_exist(call: NodeClient) -> None:
     fill(call, "/d/a", "/d/c", "/d/e/f")
 
     def behind(after: str, **query: Any) -> list[str]:
@@ -74,18 +74,18 @@ def test_page_continues_after_a_name_that_does_not_exist(call: Browser) -> None:
 
 
 @pytest.mark.parametrize("query", ["sort=size", "order=desc", "offset=3", "limit=0", "limit=-1"])
-def test_after_rejects_sort_order_offset_and_invalid_limits(still: Browser, query: str) -> None:
+def test_after_rejects_sort_order_offset_and_invalid_limits(still: NodeClient, query: str) -> None:
     assert still.status("GET", f"/files?after=&{query}") == 400
 
 
-def test_page_reports_limit_and_next_and_after_must_be_in_the_folder(still: Browser) -> None:
+def test_page_reports_limit_and_next_and_after_must_be_in_the_folder(still: NodeClient) -> None:
     assert still.json("GET", "/files?after=&limit=1") == {"items": ANY, "limit": 1, "next": "a"}
     assert still.json("GET", "/files?after=a&limit=99999")["limit"] == 10_000
     reply = still("GET", "/files/d?after=/x/a")
     assert (reply.status_code, "/d" in reply.json()["error"]) == (400, True)
 
 
-def test_pages_respect_globs_and_key_rules(call: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_pages_respect_globs_and_key_rules(call: NodeClient, monkeypatch: pytest.MonkeyPatch) -> None:
     fill(call, *(f"/d/{at:02d}.{'txt' if at % 9 == 0 else 'jpg'}" for at in range(60)), "/e/x")
     token, _ = call.here.make_key(rules=read_rules([{"/d/*5.jpg": "-r--l---"}]))
     texts = [f"/d/{at:02d}.txt" for at in range(0, 60, 9)]
@@ -96,7 +96,7 @@ def test_pages_respect_globs_and_key_rules(call: Browser, monkeypatch: pytest.Mo
         assert paths(call, "/files/d", limit=2, token=token) == mine
 
 
-def test_snapshots_and_forks_are_paginated(call: Browser) -> None:
+def test_snapshots_and_forks_are_paginated(call: NodeClient) -> None:
     fill(call, *(f"/d/{at}" for at in range(6)))
     snapshot(call, "then")
     call("POST", "/versions/forks", json={"name": "try"})
@@ -108,7 +108,7 @@ def test_snapshots_and_forks_are_paginated(call: Browser) -> None:
     assert paths(call, "/files/d", limit=4, fork="try") == forked
 
 
-def test_trash_is_paginated(call: Browser) -> None:
+def test_trash_is_paginated(call: NodeClient) -> None:
     fill(call, *(f"/d/{at}" for at in range(9)), "/e/1")
     remove(call, "/d")
     remove(call, "/e/1")
@@ -121,7 +121,7 @@ def test_trash_is_paginated(call: Browser) -> None:
     assert paths(call, "/files/deleted", restore, limit=4)[-6:] == [*gone[-5:], "/e/1"]
 
 
-def test_conflicts_are_paginated(call: Browser) -> None:
+def test_conflicts_are_paginated(call: NodeClient) -> None:
     torn = [f"/d/{at}" for at in range(7)]
     create_conflict(call, *torn)
 
@@ -134,7 +134,7 @@ def test_conflicts_are_paginated(call: Browser) -> None:
     assert (len(whole["items"]), whole["more"], whole["next"]) == (4, False, None)
 
 
-def test_key_user_snapshot_and_fork_lists_can_be_paginated(call: Browser) -> None:
+def test_key_user_snapshot_and_fork_lists_can_be_paginated(call: NodeClient) -> None:
     for at in range(5):
         call.here.make_key(user_id=call.here.make_user().user_id)
         snapshot(call, f"s{at}")
@@ -153,14 +153,14 @@ def test_key_user_snapshot_and_fork_lists_can_be_paginated(call: Browser) -> Non
         assert told == sorted(whole["items"], key=lambda item: str(item[name])), url
 
 
-def test_bare_array_list_ends_with_an_empty_page(call: Browser) -> None:
+def test_bare_array_list_ends_with_an_empty_page(call: NodeClient) -> None:
     ids = sorted(str(call.here.make_key()[1].key_id) for _ in range(3))
     told = call.json("GET", f"/auth/keys?limit=2&after={ids[0]}")
     assert [key["key_id"] for key in told] == ids[1:]
     assert call.json("GET", f"/auth/keys?after={ids[-1]}") == []
 
 
-def test_history_pagination_survives_the_deletion_of_a_snapshot(call: Browser) -> None:
+def test_history_pagination_survives_the_deletion_of_a_snapshot(call: NodeClient) -> None:
     for at in range(6):
         call("PUT", "/files/a", content=b"%d" % at)
         snapshot(call, f"s{at}")

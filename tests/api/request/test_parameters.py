@@ -15,7 +15,7 @@ from aeorsync.api.web.openapi import build_document
 from aeorsync.errors import BadRequestError
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.wire.headers import FROM_HEADER
-from tests.api.conftest import Browser, browsing
+from tests.api.conftest import NodeClient, browsing
 from tests.api.desk import AccessHarness
 from tests.promises.test_matrix import ROWS, fill
 
@@ -153,7 +153,7 @@ def test_misspelled_name_gets_a_suggestion(
     assert (status in {400, 422}, "did you mean '" in text, f"{meant}'?" in text) == (True,) * 3
 
 
-def test_unknown_fields_from_a_peer_are_ignored(common: Browser) -> None:
+def test_unknown_fields_from_a_peer_are_ignored(common: NodeClient) -> None:
     body = {"t0": 5, "told_since": {"a": 1}}
     assert common.status("POST", "/sync/clock?since=1", json=body) == 400
     introduced = common("POST", "/sync/clock?since=1", json=body, headers={FROM_HEADER: "9"})
@@ -172,18 +172,18 @@ def test_routes_with_the_same_handler_take_the_same_parameters() -> None:
     assert [handler for handler, sets in taken.items() if len(sets) > 1] == []
 
 
-def test_cache_busting_and_tracking_parameters_are_ignored(still: Browser) -> None:
+def test_cache_busting_and_tracking_parameters_are_ignored(still: NodeClient) -> None:
     for added in ("_=1700000000000", "_t=1", "_dc=1", "1700000000000", "utm_source=mail", "ts=5"):
         assert still.read(f"/a?{added}") == b"/a"
     assert still.status("GET", "/system/health?probe=lb-7", token="") == 200
     assert still.status("GET", "/metrics?format=prometheus") == 200
 
 
-def test_unescaped_question_mark_in_a_file_name_is_rejected(still: Browser) -> None:
+def test_unescaped_question_mark_in_a_file_name_is_rejected(still: NodeClient) -> None:
     reply = still("PUT", "/files/why?.txt", content=b"x")
     assert (reply.status_code, "%3F" in reply.json()["error"]) == (400, True)
 
 
 @pytest.mark.parametrize("body", [b"", b"{}", b" null "])
-def test_empty_body_is_accepted_on_a_route_that_takes_none(common: Browser, body: bytes) -> None:
+def test_empty_body_is_accepted_on_a_route_that_takes_none(common: NodeClient, body: bytes) -> None:
     assert common.status("POST", "/system/tasks/cleanup", content=body) == 200

@@ -3,11 +3,11 @@
 import pytest
 
 from tests.api.asking import put_files, pages, put
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 
 
 @pytest.mark.parametrize(("kind", "here"), [("forks", "?fork=x"), ("snapshots", "")])
-def test_changes_are_listed_by_path(call: Browser, kind: str, here: str) -> None:
+def test_changes_are_listed_by_path(call: NodeClient, kind: str, here: str) -> None:
     put_files(call, "/a", "/b", "/same")
     call("POST", f"/versions/{kind}", json={"name": "x"})
     url = f"/versions/{kind}/x/changes"

@@ -2,10 +2,10 @@
 
 from tests.api.asking import advance_clock
 from tests.api.conflicted import create_conflict, conflict_paths, resolve_conflict
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 
 
-def test_history_lists_the_other_side_of_a_conflict_and_it_can_be_restored(call: Browser) -> None:
+def test_history_lists_the_other_side_of_a_conflict_and_it_can_be_restored(call: NodeClient) -> None:
     create_conflict(call)
     [other] = call.json("GET", "/versions/history/a")["kept"]
     assert other["end"] == "in conflict"
@@ -14,7 +14,7 @@ def test_history_lists_the_other_side_of_a_conflict_and_it_can_be_restored(call:
     assert (call.read("/a"), conflict_paths(call)) == (b"loser", [])
 
 
-def test_restore_to_the_time_of_a_conflict_brings_back_both_sides(call: Browser) -> None:
+def test_restore_to_the_time_of_a_conflict_brings_back_both_sides(call: NodeClient) -> None:
     create_conflict(call)
     then = advance_clock(call, 60)
     advance_clock(call, 60)

@@ -13,13 +13,13 @@ from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.snapshots.revisions import ForkRevision, Revision
 from aeorsync.storage.snapshots.snapshots import forks
 from tests.api.asking import listed_paths, put, snapshot
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support import repositories
 from tests.support.repositories import files
 
 
 @pytest.fixture
-def call(call: Browser) -> Browser:
+def call(call: NodeClient) -> NodeClient:
     """Has a few files, and a fork ``f`` of them."""
     for path in ("/d/a.txt", "/d/b.txt", "/c.txt"):
         put(call, path, Path(path).stem.encode())
@@ -27,7 +27,7 @@ def call(call: Browser) -> Browser:
     return call
 
 
-def test_a_fork_has_the_fields_that_clients_know(call: Browser) -> None:
+def test_a_fork_has_the_fields_that_clients_know(call: NodeClient) -> None:
     made = call.json("POST", "/versions/forks", json={"name": "g"})
     assert (made["name"], made["base"], made["available"]) == ("g", None, True)
     assert made in call.json("GET", "/versions/forks")["items"]
@@ -69,7 +69,7 @@ def entries(tree: Revision) -> dict[bytes, bytes]:
         return dict(view.walk())
 
 
-def test_fork_parameter_directs_every_read_and_write_to_the_fork(call: Browser) -> None:
+def test_fork_parameter_directs_every_read_and_write_to_the_fork(call: NodeClient) -> None:
     fork = ForkRevision(call.repository, forks(call.repository)[0])
     before = entries(call.repository)
     for method, url, given in CHANGES:
@@ -87,7 +87,7 @@ def test_fork_parameter_directs_every_read_and_write_to_the_fork(call: Browser) 
         assert b"here" not in call(method, url, **given).content.replace(b"/here", b""), url
 
 
-def test_archive_url_uses_the_named_fork(call: Browser) -> None:
+def test_archive_url_uses_the_named_fork(call: NodeClient) -> None:
     put(call, "/here/n.txt?fork=f", b"here")
     assert call.status("POST", "/console/archives", json={"paths": ["/here"]}) == 404
     url = call.json("POST", "/console/archives?fork=f", json={"paths": ["/here"]})["url"]
@@ -106,7 +106,7 @@ def test_every_fork_aware_route_is_covered_by_these_tests() -> None:
     assert {(one.method, one.path) for one in known if one.method != "HEAD"} - {passed_on} == tried
 
 
-def test_file_deleted_in_a_fork_can_be_recreated(call: Browser) -> None:
+def test_file_deleted_in_a_fork_can_be_recreated(call: NodeClient) -> None:
     assert call.status("DELETE", "/files/d?recursive=true&fork=f") == 200
     assert call.read("/d/?fork=f") is None
     assert call.status("DELETE", "/files/d/a.txt?fork=f") == 404
@@ -114,7 +114,7 @@ def test_file_deleted_in_a_fork_can_be_recreated(call: Browser) -> None:
     assert listed_paths(call, "/d", fork="f") == ["/d/a.txt"]
 
 
-def test_conditional_requests_in_a_fork_use_the_etags_of_the_fork(call: Browser) -> None:
+def test_conditional_requests_in_a_fork_use_the_etags_of_the_fork(call: NodeClient) -> None:
     outside = call("HEAD", "/files/c.txt").headers["etag"]
     inside = call("HEAD", "/files/c.txt?fork=f").headers["etag"]
     url = "/files/c.txt?fork=f"
@@ -129,7 +129,7 @@ def test_conditional_requests_in_a_fork_use_the_etags_of_the_fork(call: Browser)
     assert call.json("GET", "/sync/conflicts")["items"] == []
 
 
-def test_a_deletion_in_a_fork_removes_only_what_its_author_had_seen(call: Browser) -> None:
+def test_a_deletion_in_a_fork_removes_only_what_its_author_had_seen(call: NodeClient) -> None:
     url = "/files/c.txt?fork=f"
     first = {"X-AeorSync-Base": call("HEAD", url).headers["etag"]}
     mine = {"X-AeorSync-Base": call("PUT", url, content=b"mine", headers=first).headers["etag"]}
@@ -140,7 +140,7 @@ def test_a_deletion_in_a_fork_removes_only_what_its_author_had_seen(call: Browse
     assert call.read("/c.txt?fork=f") == b"theirs"
 
 
-def test_a_folder_is_moved_in_a_fork_as_the_fork_has_it(call: Browser) -> None:
+def test_a_folder_is_moved_in_a_fork_as_the_fork_has_it(call: NodeClient) -> None:
     put(call, "/d/new.txt?fork=f", b"new")
     call("DELETE", "/files/d/a.txt?fork=f")
     assert call.status("DELETE", "/files/d?fork=f") == 400
@@ -148,7 +148,7 @@ def test_a_folder_is_moved_in_a_fork_as_the_fork_has_it(call: Browser) -> None:
     assert sorted(listed_paths(call, depth=-1, fork="f")) == ["/c.txt", "/e/b.txt", "/e/new.txt"]
 
 
-def test_promoting_a_fork_applies_its_changes_and_removes_it(call: Browser) -> None:
+def test_promoting_a_fork_applies_its_changes_and_removes_it(call: NodeClient) -> None:
     put(call, "/c.txt?fork=f", b"new c")
     call("DELETE", "/files/d/a.txt?fork=f")
     put(call, "/x/y.txt?fork=f", b"y")
@@ -167,7 +167,7 @@ def test_promoting_a_fork_applies_its_changes_and_removes_it(call: Browser) -> N
     assert len(call.json("POST", "/sync/chunks", json={"hashes": chunk})["chunks"]) == 1
 
 
-def test_promotion_keeps_both_versions_of_concurrently_changed_paths(call: Browser) -> None:
+def test_promotion_keeps_both_versions_of_concurrently_changed_paths(call: NodeClient) -> None:
     put(call, "/c.txt?fork=f", b"forked")
     put(call, "/c.txt", b"main")
     put(call, "/same.txt?fork=f", b"same")
@@ -186,7 +186,7 @@ def test_promotion_keeps_both_versions_of_concurrently_changed_paths(call: Brows
     assert call.read("/d/b.txt") == b"edited"
 
 
-def test_file_deleted_before_the_fork_is_promoted_without_a_conflict(call: Browser) -> None:
+def test_file_deleted_before_the_fork_is_promoted_without_a_conflict(call: NodeClient) -> None:
     call("DELETE", "/files/c.txt")
     call("POST", "/versions/forks", json={"name": "g"})
     put(call, "/c.txt?fork=g", b"2")
@@ -194,7 +194,7 @@ def test_file_deleted_before_the_fork_is_promoted_without_a_conflict(call: Brows
     assert call.read("/c.txt") == b"2"
 
 
-def test_a_folder_in_place_of_a_file_is_kept_beside_it(call: Browser) -> None:
+def test_a_folder_in_place_of_a_file_is_kept_beside_it(call: NodeClient) -> None:
     put(call, "/x/y?fork=f", b"inside")
     put(call, "/x", b"file")
     call("POST", "/versions/forks/f/promote")
@@ -204,7 +204,7 @@ def test_a_folder_in_place_of_a_file_is_kept_beside_it(call: Browser) -> None:
     assert call.read("/x/y") == b"inside"
 
 
-def test_a_file_in_place_of_a_folder_is_kept_beside_what_a_fork_wrote_there(call: Browser) -> None:
+def test_a_file_in_place_of_a_folder_is_kept_beside_what_a_fork_wrote_there(call: NodeClient) -> None:
     put(call, "/d/a.txt?fork=f", b"inside")
     call("DELETE", "/files/d?recursive=true")
     put(call, "/d", b"file")
@@ -212,7 +212,7 @@ def test_a_file_in_place_of_a_folder_is_kept_beside_what_a_fork_wrote_there(call
     assert files(call.repository) == {"/c.txt": b"c", "/d": b"file", "/d/a.txt": b"inside"}
 
 
-def test_an_abandoned_fork_leaves_nothing(call: Browser) -> None:
+def test_an_abandoned_fork_leaves_nothing(call: NodeClient) -> None:
     before = files(call.repository)
     put(call, "/c.txt?fork=f", b"forked")
     assert call.json("DELETE", "/versions/forks/f") == {"abandoned": True, "name": "f"}
@@ -226,7 +226,7 @@ def test_an_abandoned_fork_leaves_nothing(call: Browser) -> None:
     assert call.read("/c.txt?fork=f") == b"c"
 
 
-def test_a_fork_may_begin_with_a_snapshot_and_outlives_it(call: Browser) -> None:
+def test_a_fork_may_begin_with_a_snapshot_and_outlives_it(call: NodeClient) -> None:
     snapshot(call, "s")
     put(call, "/c.txt", b"2")
     assert call.json("POST", "/versions/forks", json={"name": "g", "base": "s"})["base"] == "s"
@@ -239,7 +239,7 @@ def test_a_fork_may_begin_with_a_snapshot_and_outlives_it(call: Browser) -> None
     assert call.json("POST", "/versions/forks/g/promote")["conflicts"] == 1
 
 
-def test_a_path_that_is_too_long_for_a_fork_is_refused(call: Browser) -> None:
+def test_a_path_that_is_too_long_for_a_fork_is_refused(call: NodeClient) -> None:
     path = "/".join(["x" * 250] * 16) + "/" + "y" * 60
     put(call, f"/{path}", b"")
     answer = call("PUT", f"/files/{path}?fork=f", content=b"")
@@ -247,7 +247,7 @@ def test_a_path_that_is_too_long_for_a_fork_is_refused(call: Browser) -> None:
     assert "too long for a fork" in answer.json()["error"]
 
 
-def test_fork_contents_are_hidden_unless_the_fork_is_named(call: Browser) -> None:
+def test_fork_contents_are_hidden_unless_the_fork_is_named(call: NodeClient) -> None:
     put(call, "/docs/secret?fork=f")
     assert "secret" not in call("POST", "/sync/diff", json={}).text
     assert "secret" not in call("GET", "/files?depth=-1").text + call("GET", "/files/deleted").text
@@ -257,7 +257,7 @@ def test_fork_contents_are_hidden_unless_the_fork_is_named(call: Browser) -> Non
     assert [item["path"] for item in told if "fork" in item["path"]] == []
 
 
-def test_operations_unsupported_in_a_fork_are_rejected(still: Browser) -> None:
+def test_operations_unsupported_in_a_fork_are_rejected(still: NodeClient) -> None:
     for method, url, body in (
         ("POST", "/files/restore?", {"path": "/a"}),
         ("GET", "/files/deleted?", {}),
@@ -269,12 +269,12 @@ def test_operations_unsupported_in_a_fork_are_rejected(still: Browser) -> None:
         assert still.status(method, f"{url}fork=apart", json=body) == 400, url
 
 
-def write_in_fork(call: Browser, method: str, base: str) -> None:
+def write_in_fork(call: NodeClient, method: str, base: str) -> None:
     body = {"content": b"mine"} if method == "PUT" else {}
     call.json(method, "/files/c.txt?fork=f", headers={"X-AeorSync-Base": base}, **body)
 
 
-def sides(call: Browser, path: str) -> list[bytes | None]:
+def sides(call: NodeClient, path: str) -> list[bytes | None]:
     """The contents of the versions that readers see at a path; None for a deletion."""
     with call.repository.view() as view:
         sight = view.visible_at(path)
@@ -288,7 +288,7 @@ def sides(call: Browser, path: str) -> list[bytes | None]:
     ("method", "expected"), [("PUT", [b"mine", b"c"]), ("DELETE", [b"c", None])]
 )
 def test_a_write_in_a_fork_with_an_empty_base_conflicts_with_the_inherited_file(
-    call: Browser, method: str, expected: list[bytes | None]
+    call: NodeClient, method: str, expected: list[bytes | None]
 ) -> None:
     write_in_fork(call, method, '""')
     assert call.read("/c.txt?fork=f") == expected[0]
@@ -298,7 +298,7 @@ def test_a_write_in_a_fork_with_an_empty_base_conflicts_with_the_inherited_file(
 
 @pytest.mark.parametrize("is_resolved_later", [False, True])
 def test_a_write_in_a_fork_that_has_seen_the_inherited_file_replaces_it(
-    call: Browser, *, is_resolved_later: bool
+    call: NodeClient, *, is_resolved_later: bool
 ) -> None:
     if is_resolved_later:
         call.json("PUT", "/files/c.txt?fork=f", content=b"x", headers={"X-AeorSync-Base": '""'})
@@ -308,7 +308,7 @@ def test_a_write_in_a_fork_that_has_seen_the_inherited_file_replaces_it(
 
 
 def test_promoting_a_conflict_does_not_bring_back_an_inherited_file_that_was_edited(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     write_in_fork(call, "PUT", '""')
     put(call, "/c.txt", b"edited")
@@ -319,7 +319,7 @@ def test_promoting_a_conflict_does_not_bring_back_an_inherited_file_that_was_edi
 @pytest.mark.parametrize("method", ["PUT", "DELETE"])
 @pytest.mark.parametrize("query", ["", "?fork=f"])
 def test_changing_only_ones_own_side_of_a_conflict_keeps_the_other_side(
-    call: Browser, method: str, query: str
+    call: NodeClient, method: str, query: str
 ) -> None:
     url = f"/files/c.txt{query}"
     own = call("PUT", url, content=b"mine", headers={"X-AeorSync-Base": '""'}).headers["etag"]

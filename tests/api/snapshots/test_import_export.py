@@ -7,18 +7,18 @@ import pytest
 
 from aeorsync.storage.transfer.archive import MAGIC
 from tests.api.asking import put, snapshot
-from tests.api.conftest import Browser, Start
+from tests.api.conftest import NodeClient, Start
 
 FULL = Path("/dev/full")
 
 
 @pytest.fixture
-def other(start: Start, tmp_path: Path) -> Browser:
+def other(start: Start, tmp_path: Path) -> NodeClient:
     """A second node with no shared history."""
     return start(tmp_path / "other")
 
 
-def test_export_of_one_node_is_imported_by_another(call: Browser, other: Browser) -> None:
+def test_export_of_one_node_is_imported_by_another(call: NodeClient, other: NodeClient) -> None:
     put(call, "/d/a", b"a" * 300_000)
     put(call, "/gone", b"1")
     call("DELETE", "/files/gone")
@@ -40,7 +40,7 @@ def test_export_of_one_node_is_imported_by_another(call: Browser, other: Browser
     assert not list((other.here.node.folder or Path()).glob("incoming/*"))
 
 
-def test_a_snapshot_is_exported_by_name_id_or_root(call: Browser, other: Browser) -> None:
+def test_a_snapshot_is_exported_by_name_id_or_root(call: NodeClient, other: NodeClient) -> None:
     put(call, "/a", b"old")
     made = snapshot(call, "s")
     put(call, "/a", b"new")
@@ -54,7 +54,7 @@ def test_a_snapshot_is_exported_by_name_id_or_root(call: Browser, other: Browser
 
 
 def test_patch_export_is_smaller_and_applies_on_top_of_its_base(
-    call: Browser, other: Browser
+    call: NodeClient, other: NodeClient
 ) -> None:
     put(call, "/same", random.Random(1).randbytes(200_000))
     put(call, "/a", b"old")
@@ -71,7 +71,7 @@ def test_patch_export_is_smaller_and_applies_on_top_of_its_base(
     assert other("GET", "/files/a").content == b"new"
 
 
-def test_truncated_altered_or_invalid_export_changes_nothing(call: Browser) -> None:
+def test_truncated_altered_or_invalid_export_changes_nothing(call: NodeClient) -> None:
     put(call, "/a", b"1")
     sent = call("POST", "/versions/export").content
     call("DELETE", "/files/a")
@@ -87,7 +87,7 @@ def test_truncated_altered_or_invalid_export_changes_nothing(call: Browser) -> N
     assert call.status("POST", "/versions/import?mode=other", content=sent) == 400
 
 
-def test_keys_are_imported_only_with_the_system_option(call: Browser, other: Browser) -> None:
+def test_keys_are_imported_only_with_the_system_option(call: NodeClient, other: NodeClient) -> None:
     key, _ = call.here.make_key()
     put(call, "/a", b"1")
     sent = call("POST", "/versions/export").content
@@ -98,7 +98,7 @@ def test_keys_are_imported_only_with_the_system_option(call: Browser, other: Bro
     assert other("GET", "/files/a", token=key).content == b"1"
 
 
-def test_promoting_a_retained_root_snapshots_the_current_tree(call: Browser) -> None:
+def test_promoting_a_retained_root_snapshots_the_current_tree(call: NodeClient) -> None:
     put(call, "/a", b"old")
     made = snapshot(call, "s")
     put(call, "/a", b"new")
@@ -116,7 +116,7 @@ def test_promoting_a_retained_root_snapshots_the_current_tree(call: Browser) -> 
 
 @pytest.mark.skipif(not FULL.exists(), reason="needs a device that is always full")
 def test_an_import_onto_a_full_disk_is_refused_as_such(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     real = Path.open
     monkeypatch.setattr(

@@ -8,19 +8,19 @@ from aeorsync.api.snapshots import restores
 from aeorsync.cli.files.history import history_lines
 from aeorsync.core.hashing import chunk_id
 from tests.api.asking import advance_clock, listed_paths, pages, put, snapshot
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.storage.stores import lose
 from tests.support.repositories import files
 
 HOUR = 3600
 
 
-def retained_versions(call: Browser, path: str) -> list[dict[str, Any]]:
+def retained_versions(call: NodeClient, path: str) -> list[dict[str, Any]]:
     return call.json("GET", f"/versions/history/{path}")["kept"]
 
 
 @pytest.fixture
-def days(call: Browser) -> list[int]:
+def days(call: NodeClient) -> list[int]:
     """Change a folder over three days and return the times between the changes."""
     moments = []
     put(call, "/d/a.txt", b"monday")
@@ -39,7 +39,7 @@ def days(call: Browser) -> list[int]:
 
 
 @pytest.mark.usefixtures("days")
-def test_each_replaced_version_can_be_listed_read_and_restored(call: Browser) -> None:
+def test_each_replaced_version_can_be_listed_read_and_restored(call: NodeClient) -> None:
     tuesday, monday = retained_versions(call, "d/a.txt")
     assert [one["end"] for one in (tuesday, monday)] == ["replaced", "replaced"]
     assert monday["written_at"] < monday["given_up_at"] <= tuesday["written_at"]
@@ -54,7 +54,7 @@ def test_each_replaced_version_can_be_listed_read_and_restored(call: Browser) ->
 
 
 def test_folder_restore_to_a_time_matches_its_preview_and_can_be_undone(
-    call: Browser, days: list[int]
+    call: NodeClient, days: list[int]
 ) -> None:
     url, body, now = "/versions/restore/d", {"at": days[0]}, files(call.repository)
     looked = call.json("POST", url, json={**body, "dry_run": True})
@@ -74,7 +74,7 @@ def test_folder_restore_to_a_time_matches_its_preview_and_can_be_undone(
 
 @pytest.mark.usefixtures("days")
 def test_deleted_version_is_listed_and_can_be_restored_repeatedly(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     for _ in range(2):
         [gone] = retained_versions(call, "d/c.txt")
@@ -85,7 +85,7 @@ def test_deleted_version_is_listed_and_can_be_restored_repeatedly(
 
 
 def test_deleted_file_with_a_future_mtime_is_restored_with_its_folder(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     put(call, "/d/a.jpg", b"a boat", mtime=str(1 << 42))
     then = advance_clock(call, HOUR)
@@ -98,7 +98,7 @@ def test_deleted_file_with_a_future_mtime_is_restored_with_its_folder(
 
 
 def test_path_without_history_for_that_time_is_reported_and_left_unchanged(
-    call: Browser, days: list[int], monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, days: list[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(restores, "_MAX_LISTED", 2)
     call("PUT", "/sync/policies", json={"path": "/d", "keep_versions": "0"})
@@ -113,7 +113,7 @@ def test_path_without_history_for_that_time_is_reported_and_left_unchanged(
 
 
 def test_file_with_missing_content_does_not_block_restoring_the_others(
-    call: Browser, days: list[int]
+    call: NodeClient, days: list[int]
 ) -> None:
     lose(call.repository.store, [chunk_id(b"monday")])
     done = call.json("POST", "/versions/restore/d", json={"at": days[0]})
@@ -123,7 +123,7 @@ def test_file_with_missing_content_does_not_block_restoring_the_others(
     assert call.status("POST", "/versions/restore/d/a.txt", json={"at": days[0]}) == 503
 
 
-def test_restore_to_a_time_follows_a_later_folder_rename(call: Browser, days: list[int]) -> None:
+def test_restore_to_a_time_follows_a_later_folder_rename(call: NodeClient, days: list[int]) -> None:
     call("PATCH", "/files/d", json={"to": "/e"})
     advance_clock(call, 5)
     put(call, "/e/a.txt", b"after the move")
@@ -138,7 +138,7 @@ def test_restore_to_a_time_follows_a_later_folder_rename(call: Browser, days: li
     assert call.read("/d/a.txt") is None
 
 
-def test_long_history_is_paginated(call: Browser) -> None:
+def test_long_history_is_paginated(call: NodeClient) -> None:
     for number in range(8):
         call("PUT", "/files/log", content=b"%d" % number)
         advance_clock(call, 5)
@@ -152,7 +152,7 @@ def test_long_history_is_paginated(call: Browser) -> None:
 
 
 @pytest.mark.parametrize("way", ["at", "version", "snapshot"])
-def test_restore_honors_if_match(call: Browser, days: list[int], way: str) -> None:
+def test_restore_honors_if_match(call: NodeClient, days: list[int], way: str) -> None:
     snapshot(call, "s")
     seen = call("HEAD", "/files/d/a.txt").headers["etag"]
     put(call, "/d/a.txt", b"thursday")
@@ -168,7 +168,7 @@ def test_restore_honors_if_match(call: Browser, days: list[int], way: str) -> No
 
 @pytest.mark.usefixtures("days")
 def test_an_evicted_version_is_not_found_and_a_damaged_current_one_is_corrupt(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     _, monday = retained_versions(call, "d/a.txt")
     current = call("HEAD", "/files/d/a.txt").headers["x-aeorsync-version"]
@@ -179,7 +179,7 @@ def test_an_evicted_version_is_not_found_and_a_damaged_current_one_is_corrupt(
 
 
 @pytest.mark.usefixtures("days")
-def test_head_of_an_evicted_version_is_not_found(call: Browser) -> None:
+def test_head_of_an_evicted_version_is_not_found(call: NodeClient) -> None:
     tuesday, monday = (f"/files/d/a.txt?version={one['version']}" for one in retained_versions(call, "d/a.txt"))
     lose(call.repository.store, [chunk_id(b"monday")])
     assert (call.status("HEAD", monday), call.status("HEAD", tuesday)) == (404, 200)
@@ -187,7 +187,7 @@ def test_head_of_an_evicted_version_is_not_found(call: Browser) -> None:
 
 
 @pytest.mark.usefixtures("days")
-def test_the_history_marks_an_evicted_version(call: Browser) -> None:
+def test_the_history_marks_an_evicted_version(call: NodeClient) -> None:
     lose(call.repository.store, [chunk_id(b"monday")])
     reply = call.json("GET", "/versions/history/d/a.txt")
     assert [one.get("content_missing") for one in reply["kept"]] == [None, True]
@@ -197,7 +197,7 @@ def test_the_history_marks_an_evicted_version(call: Browser) -> None:
 
 
 @pytest.mark.usefixtures("days")
-def test_restoring_an_evicted_version_says_that_it_may_be_gone(call: Browser) -> None:
+def test_restoring_an_evicted_version_says_that_it_may_be_gone(call: NodeClient) -> None:
     _, monday = retained_versions(call, "d/a.txt")
     lose(call.repository.store, [chunk_id(b"monday")])
     reply = call("POST", "/versions/restore/d/a.txt", json={"version": monday["version"]})

@@ -4,37 +4,37 @@ from typing import Any
 
 from aeorsync.storage.changes import moves
 from tests.api.asking import advance_clock, put
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.api.streams import ServedNode
 from tests.support.repositories import put_many
 
 EVENTS = "/system/events"
 
 
-def move(call: Browser, path: str, to: str) -> None:
+def move(call: NodeClient, path: str, to: str) -> None:
     advance_clock(call, 2)
     assert call.status("PATCH", f"/files{path}", json={"to": to}) == 200
 
 
-def write(call: Browser, path: str, *texts: bytes) -> None:
+def write(call: NodeClient, path: str, *texts: bytes) -> None:
     for text in texts:
         advance_clock(call, 2)
         put(call, path, text)
 
 
-def read_earlier_versions(call: Browser, path: str, token: str | None = None) -> list[bytes]:
+def read_earlier_versions(call: NodeClient, path: str, token: str | None = None) -> list[bytes]:
     """Read all earlier versions of a file under its present name, the latest first."""
     kept = call.json("GET", f"/versions/history{path}", token=token)["kept"]
     urls = (f"/files{path}?version={one['version']}" for one in kept)
     return [call("GET", url, token=token).raise_for_status().content for url in urls]
 
 
-def trash(call: Browser, **fields: Any) -> dict[str, str | None]:
+def trash(call: NodeClient, **fields: Any) -> dict[str, str | None]:
     items = call.json("GET", "/files/deleted?path=/", **fields)["items"]
     return {item["path"]: item.get("moved_to") for item in items}
 
 
-def test_history_continues_under_earlier_names_of_a_file_and_its_directory(call: Browser) -> None:
+def test_history_continues_under_earlier_names_of_a_file_and_its_directory(call: NodeClient) -> None:
     write(call, "/d/untitled", b"1", b"2")
     move(call, "/d/untitled", "/d/plan")
     write(call, "/d/plan", b"3")
@@ -49,7 +49,7 @@ def test_history_continues_under_earlier_names_of_a_file_and_its_directory(call:
     assert call("GET", "/files/e/plan").content == b"1"
 
 
-def test_a_new_file_under_an_old_name_inherits_no_earlier_names(call: Browser) -> None:
+def test_a_new_file_under_an_old_name_inherits_no_earlier_names(call: NodeClient) -> None:
     write(call, "/a", b"1", b"2")
     move(call, "/a", "/b")
     call("DELETE", "/files/b")
@@ -57,7 +57,7 @@ def test_a_new_file_under_an_old_name_inherits_no_earlier_names(call: Browser) -
     assert b"1" not in read_earlier_versions(call, "/b")
 
 
-def test_history_stops_at_an_earlier_name_that_the_key_may_not_read(call: Browser) -> None:
+def test_history_stops_at_an_earlier_name_that_the_key_may_not_read(call: NodeClient) -> None:
     write(call, "/secret/draft", b"with salaries", b"without")
     move(call, "/secret/draft", "/open/report")
     version = call.json("GET", "/versions/history/open/report")["kept"][0]["version"]
@@ -69,7 +69,7 @@ def test_history_stops_at_an_earlier_name_that_the_key_may_not_read(call: Browse
     assert call.status("POST", "/versions/restore/open/report", **restoring) in {403, 404}
 
 
-def test_trash_distinguishes_moves_from_deletions(call: Browser) -> None:
+def test_trash_distinguishes_moves_from_deletions(call: NodeClient) -> None:
     for name in ("kept", "deleted"):
         write(call, f"/d/{name}", b"x")
     call("DELETE", "/files/d/deleted")
@@ -82,7 +82,7 @@ def test_trash_distinguishes_moves_from_deletions(call: Browser) -> None:
     assert trash(call)["/d/kept"] is None
 
 
-def test_a_move_to_a_hidden_path_looks_like_a_deletion(call: Browser) -> None:
+def test_a_move_to_a_hidden_path_looks_like_a_deletion(call: NodeClient) -> None:
     write(call, "/open/a", b"x")
     move(call, "/open/a", "/secret/a")
     key = call.here.key(("/open/**", "crudl---"))

@@ -4,18 +4,18 @@ from typing import Any
 
 from aeorsync.core.hashing import chunk_id
 from tests.api.asking import advance_clock, put
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.storage.stores import lose
 
 URL = "/versions/restore/d"
 
 
-def preview(call: Browser, at: int, url: str = URL, **more: object) -> dict[str, Any]:
+def preview(call: NodeClient, at: int, url: str = URL, **more: object) -> dict[str, Any]:
     body = {"at": at, "dry_run": True, "check_content": True, **more}
     return call.json("POST", url, json=body)
 
 
-def rewritten(call: Browser) -> int:
+def rewritten(call: NodeClient) -> int:
     """Write two files and replace them; return a time in between."""
     for name in "ab":
         put(call, f"/d/{name}", f"good {name}".encode())
@@ -27,7 +27,7 @@ def rewritten(call: Browser) -> int:
     return good
 
 
-def test_preview_does_not_promise_files_whose_content_is_gone(call: Browser) -> None:
+def test_preview_does_not_promise_files_whose_content_is_gone(call: NodeClient) -> None:
     good = rewritten(call)
     lose(call.repository.store, [chunk_id(b"good a")])
     looked = preview(call, good)
@@ -38,7 +38,7 @@ def test_preview_does_not_promise_files_whose_content_is_gone(call: Browser) -> 
     assert preview(call, good)["changed"] == 0
 
 
-def test_preview_promises_no_deletion_when_no_file_can_come_back(call: Browser) -> None:
+def test_preview_promises_no_deletion_when_no_file_can_come_back(call: NodeClient) -> None:
     good = rewritten(call)
     lose(call.repository.store, [chunk_id(b"good a"), chunk_id(b"good b")])
     looked = preview(call, good)
@@ -46,7 +46,7 @@ def test_preview_promises_no_deletion_when_no_file_can_come_back(call: Browser) 
     assert call.status("POST", URL, json={"at": good}) == 503
 
 
-def test_limit_sets_the_page_of_a_preview_and_is_refused_without_dry_run(call: Browser) -> None:
+def test_limit_sets_the_page_of_a_preview_and_is_refused_without_dry_run(call: NodeClient) -> None:
     good = rewritten(call)
     assert preview(call, good, limit=2)["next"] == "/d/b"
     for wrong in ({"limit": 2}, {"check_content": True}):
@@ -54,7 +54,7 @@ def test_limit_sets_the_page_of_a_preview_and_is_refused_without_dry_run(call: B
     assert call.read("/d/a") == b"bad"
 
 
-def test_a_time_before_the_first_file_gets_the_end_of_the_first_upload(call: Browser) -> None:
+def test_a_time_before_the_first_file_gets_the_end_of_the_first_upload(call: NodeClient) -> None:
     call("POST", "/files/mkdir", json={"path": "/d"})
     empty = advance_clock(call, 10)
     advance_clock(call, 10)
@@ -67,7 +67,7 @@ def test_a_time_before_the_first_file_gets_the_end_of_the_first_upload(call: Bro
         assert "earliest" not in preview(call, earliest, url)
 
 
-def test_a_time_at_which_all_files_were_deleted_is_not_too_early(call: Browser) -> None:
+def test_a_time_at_which_all_files_were_deleted_is_not_too_early(call: NodeClient) -> None:
     put(call, "/d/a", b"a")
     advance_clock(call, 10)
     call("DELETE", "/files/d/a")

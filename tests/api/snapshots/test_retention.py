@@ -6,20 +6,20 @@ import threading
 import pytest
 
 from tests.api.asking import advance_clock, status_and_code, put, snapshot
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support.loops import until
 
 
-def names(call: Browser) -> list[str]:
+def names(call: NodeClient) -> list[str]:
     return [item["name"] for item in call.json("GET", "/versions/snapshots")["items"]]
 
 
-def set_lifecycle(call: Browser, **changes: object) -> None:
+def set_lifecycle(call: NodeClient, **changes: object) -> None:
     assert call.status("PUT", "/system/lifecycle", json=changes) == 200
 
 
 def test_retention_is_unlimited_by_default_and_updates_are_partial(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     usual = {"snapshot_writes_enabled": True, "snapshot_before_delete": False}
     for_ever = {"snapshot_retention": {"auto_months": 0, "manual_months": 0}}
@@ -36,7 +36,7 @@ def test_retention_is_unlimited_by_default_and_updates_are_partial(
     assert call.read("/.aeordb-system/lifecycle.json") is None
 
 
-async def test_concurrent_lifecycle_changes_are_all_applied(call: Browser) -> None:
+async def test_concurrent_lifecycle_changes_are_all_applied(call: NodeClient) -> None:
     runs, goes = threading.Event(), threading.Event()
     call.repository.commit(lambda _: runs.set() or goes.wait(20))
     await until(runs.is_set)
@@ -50,14 +50,14 @@ async def test_concurrent_lifecycle_changes_are_all_applied(call: Browser) -> No
     assert changes.items() <= (await call.client.get("/system/lifecycle")).json().items()
 
 
-def test_invalid_lifecycle_settings_are_rejected(still: Browser) -> None:
+def test_invalid_lifecycle_settings_are_rejected(still: NodeClient) -> None:
     times = [{"snapshot_retention": {"auto_months": months}} for months in (-1, 1201)]
     for bad in (*times, {"snapshot_writes_enabled": "no"}):
         assert still.status("PUT", "/system/lifecycle", json=bad) == 422, bad
     assert still.status("PUT", "/system/lifecycle", content=b"{") == 400
 
 
-def test_disabled_snapshots_forbid_new_snapshots_and_tree_restores(call: Browser) -> None:
+def test_disabled_snapshots_forbid_new_snapshots_and_tree_restores(call: NodeClient) -> None:
     put(call, "/a", b"old")
     put(call, "/d/a", b"old")
     snapshot(call, "s")
@@ -82,7 +82,7 @@ def test_disabled_snapshots_forbid_new_snapshots_and_tree_restores(call: Browser
 
 @pytest.mark.parametrize("source", ["snapshot", "version"])
 def test_single_file_restore_works_with_snapshots_disabled_and_is_undoable(
-    call: Browser, source: str
+    call: NodeClient, source: str
 ) -> None:
     put(call, "/a", b"old")
     version = call("HEAD", "/files/a").headers["X-AeorSync-Version"]
@@ -105,7 +105,7 @@ def test_single_file_restore_works_with_snapshots_disabled_and_is_undoable(
     assert call.read(f"/a?version={deleted['version']}") == b"new"
 
 
-def test_cleanup_prunes_only_expired_snapshots(call: Browser) -> None:
+def test_cleanup_prunes_only_expired_snapshots(call: NodeClient) -> None:
     put(call, "/a", b"1")
     snapshot(call, "old")
     put(call, "/a", b"2")
@@ -125,7 +125,7 @@ def test_cleanup_prunes_only_expired_snapshots(call: Browser) -> None:
     assert names(call) == ["new"]
 
 
-def test_snapshot_before_delete_is_made_at_most_once_a_minute(call: Browser) -> None:
+def test_snapshot_before_delete_is_made_at_most_once_a_minute(call: NodeClient) -> None:
     for name in "abcd":
         put(call, f"/{name}", name.encode())
     assert call.status("DELETE", "/files/a") == 200

@@ -10,7 +10,7 @@ from aeorsync.core.paths import SYSTEM
 from aeorsync.storage.snapshots.revisions import PastRevision
 from tests.api.asking import advance_clock, put_symlink, put, snapshot
 from tests.api.conflicted import create_conflict, get_conflict
-from tests.api.conftest import EACH_STORE, Browser
+from tests.api.conftest import EACH_STORE, NodeClient
 from tests.storage.stores import lose
 from tests.support import repositories
 from tests.support.no_history import keep_no_versions
@@ -18,7 +18,7 @@ from tests.support.repositories import files
 
 
 @pytest.fixture
-def old(call: Browser) -> dict[str, object]:
+def old(call: NodeClient) -> dict[str, object]:
     """A snapshot of files that have all been changed or deleted since."""
     keep_no_versions(call.repository)
     put(call, "/d/a.txt", b"first")
@@ -32,7 +32,7 @@ def old(call: Browser) -> dict[str, object]:
     return made
 
 
-def test_snapshot_has_the_expected_fields_and_a_unique_name(call: Browser) -> None:
+def test_snapshot_has_the_expected_fields_and_a_unique_name(call: NodeClient) -> None:
     url, body = "/versions/snapshots", {"name": "one", "metadata": {"why": "a move"}}
     put(call, "/a", b"1")
     root = call.repository.head.root.hex()
@@ -50,7 +50,7 @@ def test_snapshot_has_the_expected_fields_and_a_unique_name(call: Browser) -> No
 
 @pytest.mark.parametrize("whole", [False, True])
 def test_restore_fetches_missing_content_from_peers(
-    call: Browser, old: dict[str, object], monkeypatch: pytest.MonkeyPatch, *, whole: bool
+    call: NodeClient, old: dict[str, object], monkeypatch: pytest.MonkeyPatch, *, whole: bool
 ) -> None:
     repository = call.repository
     kept = repository.store.chunks([chunk_id(b"first"), chunk_id(b"gone")])
@@ -74,7 +74,7 @@ def test_restore_fetches_missing_content_from_peers(
 
 
 @EACH_STORE
-def test_a_snapshot_reads_as_it_was(call: Browser, old: dict[str, object]) -> None:
+def test_a_snapshot_reads_as_it_was(call: NodeClient, old: dict[str, object]) -> None:
     for which in ("snapshot=one&_=1", f"snapshot={old['id']}", f"version={old['root_hash']}"):
         assert call.read(f"/d/a.txt?{which}") == b"first"
         assert call.read(f"/gone.txt?{which}") == b"gone"
@@ -89,7 +89,7 @@ def test_a_snapshot_reads_as_it_was(call: Browser, old: dict[str, object]) -> No
 
 
 @pytest.mark.usefixtures("old")
-def test_snapshot_reads_support_ranges_and_conditions(call: Browser) -> None:
+def test_snapshot_reads_support_ranges_and_conditions(call: NodeClient) -> None:
     url = "/files/d/a.txt?snapshot=one"
     part = call("GET", url, headers={"Range": "bytes=1-3"})
     assert (part.status_code, part.text) == (206, "irs")
@@ -103,7 +103,7 @@ def test_snapshot_reads_support_ranges_and_conditions(call: Browser) -> None:
 @EACH_STORE
 @pytest.mark.usefixtures("old")
 def test_current_root_stays_readable_during_concurrent_writes(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     repository = call.repository
 
@@ -131,14 +131,14 @@ def test_current_root_stays_readable_during_concurrent_writes(
         "GET /files/a?snapshot=kept&version=" + "ab" * 32,
     ],
 )
-def test_snapshot_writes_and_ambiguous_revisions_are_rejected(still: Browser, line: str) -> None:
+def test_snapshot_writes_and_ambiguous_revisions_are_rejected(still: NodeClient, line: str) -> None:
     assert still.status(*line.split(), content=b"{}") == 400
 
 
 @pytest.mark.parametrize(
     "which", ["snapshot=no", "version=" + "ab" * 32, "version=abcd", "fork=no"]
 )
-def test_unknown_snapshot_version_or_fork_is_not_found(still: Browser, which: str) -> None:
+def test_unknown_snapshot_version_or_fork_is_not_found(still: NodeClient, which: str) -> None:
     assert still.read(f"/a?{which}") is still.read(f"?{which}") is None
 
 
@@ -146,13 +146,13 @@ def test_unknown_snapshot_version_or_fork_is_not_found(still: Browser, which: st
     "name",
     ["", " a", "a/b", "a\nb", ".", "..", "x" * 256, "é" * 128, "ab" * 32, "AB" * 16, "12" * 8],
 )
-def test_invalid_snapshot_and_fork_names_are_rejected(still: Browser, name: str) -> None:
+def test_invalid_snapshot_and_fork_names_are_rejected(still: NodeClient, name: str) -> None:
     assert still.status("POST", "/versions/snapshots", json={"name": name}) == 400
     assert still.status("POST", "/versions/forks", json={"name": name}) == 400
 
 
 @EACH_STORE
-def test_snapshot_is_renamed_and_deleted(call: Browser, old: dict[str, object]) -> None:
+def test_snapshot_is_renamed_and_deleted(call: NodeClient, old: dict[str, object]) -> None:
     snapshot(call, "two")
     assert call.status("PATCH", "/versions/snapshots/one", json={"name": "two"}) == 409
     assert call.status("PATCH", "/versions/snapshots/none", json={"name": "x"}) == 404
@@ -169,7 +169,7 @@ def test_snapshot_is_renamed_and_deleted(call: Browser, old: dict[str, object]) 
 
 @EACH_STORE
 def test_full_restore_keeps_the_replaced_tree_in_an_automatic_snapshot(
-    call: Browser, old: dict[str, object]
+    call: NodeClient, old: dict[str, object]
 ) -> None:
     _, key = call.here.make_key()
     snapshot(call, "two")
@@ -213,12 +213,12 @@ def test_full_restore_keeps_the_replaced_tree_in_an_automatic_snapshot(
     ],
 )
 def test_invalid_request_changes_nothing(
-    still: Browser, path: str, body: object, status: int
+    still: NodeClient, path: str, body: object, status: int
 ) -> None:
     assert still.status("POST", f"/versions/{path}", json=body) == status
 
 
-def test_restore_needs_exactly_one_source(still: Browser) -> None:
+def test_restore_needs_exactly_one_source(still: NodeClient) -> None:
     for path, body in (
         ("", {"id": "x", "name": "kept"}),
         ("", {}),
@@ -231,7 +231,7 @@ def test_restore_needs_exactly_one_source(still: Browser) -> None:
         assert (reply.status_code, "exactly one of" in reply.text) == (400, True), (path, body)
 
 
-def test_single_file_is_restored_from_a_snapshot(call: Browser, old: dict[str, object]) -> None:
+def test_single_file_is_restored_from_a_snapshot(call: NodeClient, old: dict[str, object]) -> None:
     restored = call.json("POST", "/versions/restore/d/a.txt", json={"snapshot": "one"})
     assert restored["auto_snapshot"].startswith("auto-pre-restore ")
     assert (restored["path"], restored["size"]) == ("/d/a.txt", 5)
@@ -246,7 +246,7 @@ def test_single_file_is_restored_from_a_snapshot(call: Browser, old: dict[str, o
 
 
 @pytest.mark.usefixtures("old")
-def test_version_found_only_in_a_snapshot_can_be_read_and_restored(call: Browser) -> None:
+def test_version_found_only_in_a_snapshot_can_be_read_and_restored(call: NodeClient) -> None:
     version = call("HEAD", "/files/d/a.txt?snapshot=one").headers["x-aeorsync-version"]
     assert call.read(f"/d/a.txt?version={version}") == b"first"
     assert call.read(f"/gone.txt?version={version}") is None
@@ -256,7 +256,7 @@ def test_version_found_only_in_a_snapshot_can_be_read_and_restored(call: Browser
 
 
 @pytest.mark.usefixtures("old")
-def test_restore_recreates_parents_and_replaces_a_folder_but_no_parent_file(call: Browser) -> None:
+def test_restore_recreates_parents_and_replaces_a_folder_but_no_parent_file(call: NodeClient) -> None:
     call("DELETE", "/files/d?recursive=true")
     call("POST", "/versions/restore/d/a.txt", json={"snapshot": "one"})
     assert call.read("/d/a.txt") == b"first"
@@ -270,7 +270,7 @@ def test_restore_recreates_parents_and_replaces_a_folder_but_no_parent_file(call
     assert call.read("/d") == b"a file now"
 
 
-def test_restore_brings_back_a_conflict(call: Browser) -> None:
+def test_restore_brings_back_a_conflict(call: NodeClient) -> None:
     create_conflict(call)
     snapshot(call, "torn")
     call("POST", "/sync/dismiss/a")
@@ -282,7 +282,7 @@ def test_restore_brings_back_a_conflict(call: Browser) -> None:
 
 @pytest.mark.parametrize(("path", "by"), [("", "name"), ("/a", "snapshot")])
 def test_restoring_a_conflict_needs_no_content_for_its_deleted_side(
-    call: Browser, path: str, by: str
+    call: NodeClient, path: str, by: str
 ) -> None:
     put(call, "/a", b"deleted")
     seen = call("HEAD", "/files/a").headers["etag"]
@@ -298,7 +298,7 @@ def test_restoring_a_conflict_needs_no_content_for_its_deleted_side(
 
 
 @EACH_STORE
-def test_history_of_a_path_lists_its_changes_across_snapshots(call: Browser) -> None:
+def test_history_of_a_path_lists_its_changes_across_snapshots(call: NodeClient) -> None:
     assert call.status("GET", "/versions/history/a") == 404
     put(call, "/other", b"1")
     snapshot(call, "empty")
@@ -326,7 +326,7 @@ def test_history_of_a_path_lists_its_changes_across_snapshots(call: Browser) -> 
     assert call.status("GET", "/versions/history/a?limit=0") == 400
 
 
-def test_file_rewritten_with_the_same_content_gets_its_own_history_row(call: Browser) -> None:
+def test_file_rewritten_with_the_same_content_gets_its_own_history_row(call: NodeClient) -> None:
     put(call, "/a", b"1", mtime="5")
     snapshot(call, "one")
     put(call, "/a", b"2", mtime="5")

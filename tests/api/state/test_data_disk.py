@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.api.cluster import status
 from aeorsync.api.state.data_disk import disk_status, disk_used_fraction
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support.mounts import mounted
 
 
@@ -29,7 +29,7 @@ def test_read_only_disk_is_unhealthy(tmp_path: Path) -> None:
     ("used", "words"), [(0.90, None), (0.957, "is 95 % full"), (1.0, "is full, read-only or gone")]
 )
 def test_the_status_says_when_the_disk_is_nearly_full(
-    call: Browser, monkeypatch: pytest.MonkeyPatch, used: float, words: str | None
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch, used: float, words: str | None
 ) -> None:
     monkeypatch.setattr(status, "disk_used_fraction", lambda _: used)
     told = call.json("GET", "/sync/status")["full_disk"]

@@ -4,12 +4,12 @@ import msgspec
 import pytest
 
 from aeorsync.storage.records.accounts import Accounts
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 from tests.support.repositories import entry_at
 
 
 def test_the_keys_are_read_again_when_one_changes_and_not_for_each_login(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node, reads = call.here.node, []
     read = Accounts.all

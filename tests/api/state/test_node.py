@@ -1,10 +1,10 @@
 """A node's resources are created once, whichever revisions of its tree are requested."""
 
 from tests.api.asking import put, snapshot
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 
 
-def test_reading_a_snapshot_or_fork_leaks_no_listeners(call: Browser) -> None:
+def test_reading_a_snapshot_or_fork_leaks_no_listeners(call: NodeClient) -> None:
     put(call, "/a", b"a")
     snapshot(call, "old")
     assert call.status("POST", "/versions/forks", json={"name": "draft"}) == 201

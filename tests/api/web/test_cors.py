@@ -11,29 +11,29 @@ from aeorsync.api.web.cors import Cors
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.server.endpoints import ENDPOINTS
 from tests.api.asking import basic_auth_header, status_and_code
-from tests.api.conftest import Browser, browsing
+from tests.api.conftest import NodeClient, browsing
 
 APP = "https://app.example"
 
 
 @pytest.fixture(scope="module")
-def open_call(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
+def open_call(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeClient]:
     """A node that pages of one origin may call."""
     with asyncio.Runner() as loop, browsing(loop, tmp_path_factory.mktemp("cors")) as call:
         gate = StartupGate(call.here.node.wall)
         gate.open(call.here.node)
         call.here.app = App(gate, ENDPOINTS, cors=Cors(frozenset({APP})))
-        yield Browser(loop, call.here)
+        yield NodeClient(loop, call.here)
 
 
-def send_preflight(call: Browser, origin: str = APP, method: str = "PUT", names: str = "") -> httpx.Response:
+def send_preflight(call: NodeClient, origin: str = APP, method: str = "PUT", names: str = "") -> httpx.Response:
     headers = {"origin": origin, "access-control-request-method": method}
     if names:
         headers["access-control-request-headers"] = names
     return call("OPTIONS", "/files/a", headers=headers, token="")
 
 
-def test_preflight_from_an_allowed_origin_lists_methods_and_headers(open_call: Browser) -> None:
+def test_preflight_from_an_allowed_origin_lists_methods_and_headers(open_call: NodeClient) -> None:
     reply = send_preflight(open_call, names="authorization,x-aeorsync-base")
     assert (reply.status_code, reply.content) == (204, b"")
     assert reply.headers["access-control-allow-origin"] == APP
@@ -44,13 +44,13 @@ def test_preflight_from_an_allowed_origin_lists_methods_and_headers(open_call: B
     assert "x-request-id" in reply.headers
 
 
-def test_preflight_allows_headers_that_libraries_add(open_call: Browser) -> None:
+def test_preflight_allows_headers_that_libraries_add(open_call: NodeClient) -> None:
     reply = send_preflight(open_call, names="cache-control, traceparent,x-requested-with,authorization")
     allowed = reply.headers["access-control-allow-headers"].lower().split(", ")
     assert {"cache-control", "traceparent", "x-requested-with", "authorization"} <= set(allowed)
 
 
-def test_other_pages_methods_and_headers_are_refused(open_call: Browser) -> None:
+def test_other_pages_methods_and_headers_are_refused(open_call: NodeClient) -> None:
     for reply in (
         send_preflight(open_call, origin="https://evil.example"),
         send_preflight(open_call, method="TRACE"),
@@ -60,7 +60,7 @@ def test_other_pages_methods_and_headers_are_refused(open_call: Browser) -> None
     assert "access-control-allow-origin" not in send_preflight(open_call, origin="null").headers
 
 
-def test_allowed_origin_may_read_responses_including_errors(open_call: Browser) -> None:
+def test_allowed_origin_may_read_responses_including_errors(open_call: NodeClient) -> None:
     open_call("PUT", "/files/a", content=b"1")
     for url in ("/files/a", "/files/none"):
         reply = open_call("GET", url, headers={"origin": APP})
@@ -73,7 +73,7 @@ def test_allowed_origin_may_read_responses_including_errors(open_call: Browser) 
     assert open_call.status("GET", "/files/a", headers={"origin": APP}, token="") == 401
 
 
-def test_no_cors_headers_are_sent_without_configured_origins(still: Browser) -> None:
+def test_no_cors_headers_are_sent_without_configured_origins(still: NodeClient) -> None:
     assert send_preflight(still).status_code == 405
     reply = still("GET", "/files/a", headers={"origin": APP})
     assert not {"vary", "access-control-allow-origin"} & set(reply.headers)
@@ -85,7 +85,7 @@ def test_wildcard_allows_every_origin() -> None:
     assert (b"access-control-allow-origin", b"*") in cors.response_headers(scope)
 
 
-def test_an_allowed_page_may_use_webdav_with_a_password(open_call: Browser) -> None:
+def test_an_allowed_page_may_use_webdav_with_a_password(open_call: NodeClient) -> None:
     """KeeWeb is such a page."""
     reply = send_preflight(open_call, method="PROPFIND", names="authorization,depth")
     assert "PROPFIND" in reply.headers["access-control-allow-methods"]

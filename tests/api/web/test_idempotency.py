@@ -15,18 +15,18 @@ from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.wire.headers import RETRY_HEADER
 from tests.api.asking import status_and_code, put
 from tests.api.conflicted import create_conflict, conflict_paths
-from tests.api.conftest import EACH_STORE, Browser
+from tests.api.conftest import EACH_STORE, NodeClient
 from tests.support.repositories import files
 
 ID = "8e03978e-40d5-43e8-bc93-6894a57f9324"
 
 
-def send_idempotent(call: Browser, method: str, url: str, name: str = ID, **said: Any) -> httpx.Response:
+def send_idempotent(call: NodeClient, method: str, url: str, name: str = ID, **said: Any) -> httpx.Response:
     headers = {"Idempotency-Key": f'"{name}"', **said.pop("headers", {})}
     return call(method, url, headers=headers, **said)
 
 
-def assert_same_on_retry(call: Browser, method: str, url: str, **said: Any) -> httpx.Response:
+def assert_same_on_retry(call: NodeClient, method: str, url: str, **said: Any) -> httpx.Response:
     """Send a request twice and check that both responses are the same."""
     first = send_idempotent(call, method, url, **said)
     assert first.is_success, first.text
@@ -40,7 +40,7 @@ def assert_same_on_retry(call: Browser, method: str, url: str, **said: Any) -> h
 
 
 def test_retried_lock_file_creation_succeeds_and_errors_are_not_stored(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     lock = {"content": b"me", "headers": {"If-None-Match": "*"}}
     assert_same_on_retry(call, "PUT", "/files/lock", **lock)
@@ -49,7 +49,7 @@ def test_retried_lock_file_creation_succeeds_and_errors_are_not_stored(
     assert send_idempotent(call, "PUT", "/files/lock", "other", **lock).status_code == 201
 
 
-def test_retry_does_not_overwrite_a_later_write(call: Browser) -> None:
+def test_retry_does_not_overwrite_a_later_write(call: NodeClient) -> None:
     send_idempotent(call, "PUT", "/files/a", content=b"mine")
     put(call, "/a", b"theirs")
     assert send_idempotent(call, "PUT", "/files/a", content=b"mine").status_code == 201
@@ -57,7 +57,7 @@ def test_retry_does_not_overwrite_a_later_write(call: Browser) -> None:
 
 
 @EACH_STORE
-def test_every_change_can_be_retried(call: Browser) -> None:
+def test_every_change_can_be_retried(call: NodeClient) -> None:
     put(call, "/a", b"a")
     large, merge = b"x" * 100_000, {"Content-Type": "application/merge-patch+json"}
     steps: list[tuple[str, str, dict[str, Any]]] = [
@@ -113,7 +113,7 @@ def test_routes_without_an_idempotency_key_are_read_only_or_safe_to_repeat() -> 
 
 
 @EACH_STORE
-def test_new_key_is_replayed_but_not_stored_in_plain_text(call: Browser) -> None:
+def test_new_key_is_replayed_but_not_stored_in_plain_text(call: NodeClient) -> None:
     told = assert_same_on_retry(call, "POST", "/auth/keys", json={"rules": [{"**": "-r--l---"}]}).json()
     assert call.status("GET", "/files", token=told["key"]) == 200
     here = call.here.node.folder
@@ -123,7 +123,7 @@ def test_new_key_is_replayed_but_not_stored_in_plain_text(call: Browser) -> None
 
 
 @EACH_STORE
-def test_idempotency_key_reused_for_another_request_is_rejected(call: Browser) -> None:
+def test_idempotency_key_reused_for_another_request_is_rejected(call: NodeClient) -> None:
     send_idempotent(call, "PUT", "/files/a", content=b"one")
     for other, (url, said) in {
         "body": ("/files/a", {"content": b"other"}),
@@ -135,7 +135,7 @@ def test_idempotency_key_reused_for_another_request_is_rejected(call: Browser) -
     assert files(call.repository) == {"/a": b"one"}
 
 
-def test_idempotency_key_is_scoped_to_its_api_key(call: Browser) -> None:
+def test_idempotency_key_is_scoped_to_its_api_key(call: NodeClient) -> None:
     send_idempotent(call, "PUT", "/files/a", content=b"one")
     text, _ = call.here.make_key()
     mine = send_idempotent(call, "PUT", "/files/a", content=b"two", token=text)
@@ -143,7 +143,7 @@ def test_idempotency_key_is_scoped_to_its_api_key(call: Browser) -> None:
     assert call.read("/a") == b"two"
 
 
-def test_invalid_idempotency_key_or_commit_op_is_rejected(still: Browser) -> None:
+def test_invalid_idempotency_key_or_commit_op_is_rejected(still: NodeClient) -> None:
     for text in ("", '""', "x" * 256, "\t\x01"):
         assert still.status("PUT", "/files/new", headers={"Idempotency-Key": text}) == 400, text
     body = {"op": "x" * 65, "files": [{"path": "/new", "chunks": []}]}
@@ -151,7 +151,7 @@ def test_invalid_idempotency_key_or_commit_op_is_rejected(still: Browser) -> Non
 
 
 @EACH_STORE
-def test_idempotency_key_expires_after_a_day(call: Browser) -> None:
+def test_idempotency_key_expires_after_a_day(call: NodeClient) -> None:
     send_idempotent(call, "PUT", "/files/a", content=b"one")
     call.here.wait(RETENTION_MS + 60_000)
     assert send_idempotent(call, "PUT", "/files/a", content=b"two").status_code == 201
@@ -160,7 +160,7 @@ def test_idempotency_key_expires_after_a_day(call: Browser) -> None:
 
 @EACH_STORE
 def test_oldest_stored_responses_are_evicted(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for module in ("store.tables", "shared.records"):
         monkeypatch.setattr(f"aeorsync.storage.{module}.MAX_RESPONSE_BYTES", 2_500)
@@ -175,7 +175,7 @@ def test_oldest_stored_responses_are_evicted(
 
 
 @EACH_STORE
-def test_concurrent_retries_are_executed_once(call: Browser) -> None:
+def test_concurrent_retries_are_executed_once(call: NodeClient) -> None:
     async def main() -> list[httpx.Response]:
         said = {"json": {"label": "once"}, "headers": {"Idempotency-Key": ID}}
         return await asyncio.gather(*(call.client.post("/auth/keys", **said) for _ in range(10)))
@@ -190,7 +190,7 @@ def test_concurrent_retries_are_executed_once(call: Browser) -> None:
 
 
 def test_commit_result_is_replayed_after_its_file_was_deleted(
-    call: Browser,
+    call: NodeClient,
 ) -> None:
     body = {"op": "mine", "files": [{"path": "/a", "base": "", "chunks": []}]}
     answer = call("POST", "/blobs/commit", json=body)
@@ -203,7 +203,7 @@ def test_commit_result_is_replayed_after_its_file_was_deleted(
     assert call.json("POST", "/sync/seen", json={"versions": seen})["past"] == ["/a"]
 
 
-def test_failed_unnamed_or_foreign_commit_is_not_found(call: Browser) -> None:
+def test_failed_unnamed_or_foreign_commit_is_not_found(call: NodeClient) -> None:
     body = {"op": "bad", "files": [{"path": "/a", "chunks": ["0" * 64]}]}
     assert call.status("POST", "/blobs/commit", json=body) == 400
     good = {"files": [{"path": "/a", "chunks": []}]}
@@ -226,7 +226,7 @@ def killed(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @EACH_STORE
 @pytest.mark.usefixtures("killed")
-def test_forks_and_users_are_made_once_wherever_the_node_is_killed(call: Browser) -> None:
+def test_forks_and_users_are_made_once_wherever_the_node_is_killed(call: NodeClient) -> None:
     assert assert_same_on_retry(call, "POST", "/versions/forks", name="a", json={"name": "f"}).json()["available"]
     made = assert_same_on_retry(call, "POST", "/system/users", name="b", json={"username": "ann"})
     url = f"/system/users/{made.json()['user_id']}"
@@ -239,7 +239,7 @@ def test_forks_and_users_are_made_once_wherever_the_node_is_killed(call: Browser
 
 @pytest.mark.usefixtures("killed")
 @pytest.mark.parametrize("query", ["", "?fork=f"])
-def test_retried_copy_makes_only_the_remaining_copies(call: Browser, query: str) -> None:
+def test_retried_copy_makes_only_the_remaining_copies(call: NodeClient, query: str) -> None:
     call("POST", "/versions/forks", json={"name": "f"})
     put(call, f"/a{query}", b"a")
     body = {"paths": ["/a", "/b"], "destination": "/to"}
@@ -254,7 +254,7 @@ def test_retried_copy_makes_only_the_remaining_copies(call: Browser, query: str)
 @pytest.mark.usefixtures("killed")
 @pytest.mark.parametrize("which", [{"prefix": "/c"}, {"paths": ["/c/a", "/c/b"]}])
 def test_retried_resolution_does_not_resolve_newer_conflicts(
-    call: Browser, which: dict[str, object]
+    call: NodeClient, which: dict[str, object]
 ) -> None:
     create_conflict(call, "/c/a", "/c/b")
     body = {"pick": "loser", **which}
@@ -269,7 +269,7 @@ def test_retried_resolution_does_not_resolve_newer_conflicts(
 
 @pytest.mark.parametrize("trouble", ["full", "read-only"])
 def test_stored_upload_is_replayed_on_a_full_or_read_only_node(
-    call: Browser, monkeypatch: pytest.MonkeyPatch, trouble: str
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch, trouble: str
 ) -> None:
     body = random.Random(1).randbytes(3_000_000)
     first = send_idempotent(call, "PUT", "/files/a", content=body)

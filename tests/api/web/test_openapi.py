@@ -12,11 +12,11 @@ from aeorsync.api.web import cors
 from aeorsync.api.web.endpoint import Access, Call, Endpoint, Parameter, json_response
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.server.endpoints import ENDPOINTS
-from tests.api.conftest import Browser
+from tests.api.conftest import NodeClient
 
 
 @pytest.fixture(scope="module")
-def document(furnished: Browser) -> Any:
+def document(furnished: NodeClient) -> Any:
     return furnished.json("GET", "/openapi.json", token="")
 
 
@@ -35,7 +35,7 @@ def test_every_reference_resolves_and_schema_names_are_identifiers(document: Any
     assert [name for name in schemas if not name.isidentifier()] == []
 
 
-def test_a_handler_gets_no_header_that_the_document_does_not_name(still: Browser) -> None:
+def test_a_handler_gets_no_header_that_the_document_does_not_name(still: NodeClient) -> None:
     heard: list[str] = []
 
     async def listen(one: Call) -> Response:
