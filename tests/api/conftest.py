@@ -412,7 +412,7 @@ def client_of(app: App, address: str = "127.0.0.1") -> httpx.AsyncClient:
 
 
 @contextmanager
-def browsing(runner: asyncio.Runner, folder: Path, **changes: Any) -> Iterator[NodeClient]:
+def run_node_with_client(runner: asyncio.Runner, folder: Path, **changes: Any) -> Iterator[NodeClient]:
     """The synchronous version of `running`."""
     context = running(folder, **changes)
     here = runner.run(context.__aenter__())
@@ -429,13 +429,13 @@ Start = Callable[..., NodeClient]
 def start(loop: asyncio.Runner, tmp_path: Path) -> Iterator[Start]:
     """Return a function that starts a custom node. It takes the arguments of `running`."""
     with ExitStack() as stack:
-        yield lambda folder=tmp_path, **more: stack.enter_context(browsing(loop, folder, **more))
+        yield lambda folder=tmp_path, **more: stack.enter_context(run_node_with_client(loop, folder, **more))
 
 
 @pytest.fixture
 def call(loop: asyncio.Runner, tmp_path: Path) -> Iterator[NodeClient]:
     """A node of its own, called as root: ``call("GET", "/files/a.txt")``."""
-    with browsing(loop, tmp_path) as browser:
+    with run_node_with_client(loop, tmp_path) as browser:
         yield browser
 
 
@@ -450,7 +450,7 @@ def few_tries(start: Start) -> NodeClient:
 
 @pytest.fixture(scope="module")
 def _node_of_module(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeClient]:
-    with asyncio.Runner() as runner, browsing(runner, tmp_path_factory.mktemp("node")) as browser:
+    with asyncio.Runner() as runner, run_node_with_client(runner, tmp_path_factory.mktemp("node")) as browser:
         yield browser
 
 
@@ -482,7 +482,7 @@ def furnished(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeClient]:
     folder = tmp_path_factory.mktemp("still")
     with (
         asyncio.Runner(loop_factory=asyncio.new_event_loop) as loop,
-        browsing(loop, folder) as call,
+        run_node_with_client(loop, folder) as call,
     ):
         yield _furnish(call)
 

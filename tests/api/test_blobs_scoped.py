@@ -21,7 +21,7 @@ from tests.api.blob_calls import (
     hex_ids,
     upload,
 )
-from tests.api.conftest import NodeClient, browsing
+from tests.api.conftest import NodeClient, run_node_with_client
 from tests.support.clock import FakeClock
 from tests.support.repositories import put, put_many
 
@@ -110,10 +110,10 @@ def test_chunk_uploads_of_a_key_are_remembered_across_a_restart_for_a_day(
     loop: asyncio.Runner, tmp_path: Path
 ) -> None:
     wall = FakeClock()
-    with browsing(loop, tmp_path, wall=wall) as call:
+    with run_node_with_client(loop, tmp_path, wall=wall) as call:
         token = call.here.key(WRITER)
         upload(call, b"one", token=token)
-    with browsing(loop, tmp_path, wall=wall) as call:
+    with run_node_with_client(loop, tmp_path, wall=wall) as call:
         assert check(call, b"one", token=token) == (hex_ids(b"one"), [])
         wall.now += DAY_MS
         assert check(call, b"one", token=token) == ([], hex_ids(b"one"))

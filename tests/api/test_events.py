@@ -30,7 +30,7 @@ from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.changes import operations
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.wire.headers import HEARTBEAT_HEADER
-from tests.api.conftest import NodeClient, RunningNode, Start, browsing
+from tests.api.conftest import NodeClient, RunningNode, Start, run_node_with_client
 from tests.api.streams import Event, ServedNode, Stream, serve_node
 from tests.support.clock import FakeClock
 from tests.support.loops import until
@@ -328,7 +328,7 @@ async def test_gap_in_the_feed_causes_a_reset(there: ServedNode) -> None:
 def test_last_parameter_replays_recent_events_with_their_timestamps(
     loop: asyncio.Runner, tmp_path: Path, start: Start
 ) -> None:
-    with browsing(loop, tmp_path) as before:
+    with run_node_with_client(loop, tmp_path) as before:
         for number, path in enumerate(("/a", "/b", "/c", "/b")):
             put(before.repository, path, b"%d" % number)
         before("DELETE", "/files/a")

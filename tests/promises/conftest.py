@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.runtime.concurrency import threads
-from tests.api.conftest import NodeClient, browsing, loop
+from tests.api.conftest import NodeClient, run_node_with_client, loop
 from tests.support.repositories import memory_repository
 from tests.tools.crashes.stories import scratch
 from tests.tools.simulation.crew import InlineCrew
@@ -25,7 +25,7 @@ def one_thread() -> Iterator[None]:
 @pytest.fixture
 def call(one_thread: None, loop: asyncio.Runner, tmp_path: Path) -> Iterator[NodeClient]:  # noqa: ARG001
     """A client with the root key for an in-memory node."""
-    with browsing(loop, tmp_path, repository=memory_repository()) as browser:
+    with run_node_with_client(loop, tmp_path, repository=memory_repository()) as browser:
         yield browser
 
 

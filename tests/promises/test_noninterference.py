@@ -25,7 +25,7 @@ from hypothesis import strategies as st
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import encode_entry
-from tests.api.conftest import NodeClient, browsing
+from tests.api.conftest import NodeClient, run_node_with_client
 from tests.support.repositories import memory_repository
 from tests.tools.length import TIMES
 
@@ -126,8 +126,8 @@ def _plain(reply: httpx.Response) -> tuple[bytes, dict[str, str]]:
 def paired(folder: Path) -> Iterator[Pair]:
     with (
         asyncio.Runner() as runner,
-        browsing(runner, folder / "with", repository=memory_repository()) as with_it,
-        browsing(runner, folder / "without", repository=memory_repository()) as without,
+        run_node_with_client(runner, folder / "with", repository=memory_repository()) as with_it,
+        run_node_with_client(runner, folder / "without", repository=memory_repository()) as without,
     ):
         yield Pair(with_it, without)
 

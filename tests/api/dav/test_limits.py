@@ -18,7 +18,7 @@ from aeorsync.api.state import caller_limits
 from aeorsync.core.paths import TreePath
 from aeorsync.wire.limits import KIB, MIB
 from tests.api.asking import put_files, put
-from tests.api.conftest import EACH_STORE, NodeClient, browsing
+from tests.api.conftest import EACH_STORE, NodeClient, run_node_with_client
 from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
 from tests.api.dav.test_proppatch import COLOR, COLOR_PROPFIND, proppatch_body, read_color
 
@@ -194,12 +194,12 @@ def test_the_property_quota_is_per_caller_and_survives_a_restart(
     loop: Runner, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(dead_properties, "MAX_BYTES_PER_CALLER", 2000)
-    with browsing(loop, tmp_path) as call:
+    with run_node_with_client(loop, tmp_path) as call:
         put_files(call, "/a", "/b")
         key = call.here.key(WRITER_RULE)
         assert call.status("PROPPATCH", "/dav/a", content=SET_LARGE_COLOR, token=key) == 207
         assert call.status("MOVE", "/dav/a", headers={"destination": "/dav/moved"}) == 201
-    with browsing(loop, tmp_path) as call:
+    with run_node_with_client(loop, tmp_path) as call:
         assert call.status("PROPPATCH", "/dav/b", content=SET_LARGE_COLOR, token=key) == 507
         assert call.status("PROPPATCH", "/dav/b", content=SET_LARGE_COLOR) == 207
         # A smaller value is accepted even from a caller whose quota is used up.
@@ -235,7 +235,7 @@ def test_a_refused_move_leaves_no_copies_of_properties(call: NodeClient, dav: Da
 def test_properties_and_locks_in_the_released_format_are_read(
     loop: Runner, tmp_path: Path
 ) -> None:
-    with browsing(loop, tmp_path) as call:
+    with run_node_with_client(loop, tmp_path) as call:
         put(call, "/d/a", b"1")
         with call.repository.view() as view:
             sight = view.visible_at(TreePath("/d/a"))
@@ -245,7 +245,7 @@ def test_properties_and_locks_in_the_released_format_are_read(
         lock = {"token": "urn:x", "path": "/d/a", "holder": bytes(16), "owner": ""}
         lock |= {"is_shared": False, "is_deep": False, "timeout_s": 60, "until_ms": 1 << 50}
         call.repository.set_record("webdav locks", "urn:x", msgspec.msgpack.encode(lock))
-    with browsing(loop, tmp_path) as call:
+    with run_node_with_client(loop, tmp_path) as call:
         assert (
             properties_by_path(call("PROPFIND", "/dav/d/a", content=COLOR_PROPFIND))["/dav/d/a"][
                 COLOR

@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.api.dav import locks
 from tests.api.asking import put_files, advance_clock, put
-from tests.api.conftest import EACH_STORE, NodeClient, browsing
+from tests.api.conftest import EACH_STORE, NodeClient, run_node_with_client
 from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
 
 SHARED_LOCK_BODY = LOCK_BODY.replace("exclusive", "shared")
@@ -101,9 +101,9 @@ def test_lockdiscovery_reports_active_locks(dav: Dav) -> None:
 
 @EACH_STORE
 def test_a_lock_survives_a_restart_and_goes_with_its_file(loop: Runner, tmp_path: Path) -> None:
-    with browsing(loop, tmp_path) as call:
+    with run_node_with_client(loop, tmp_path) as call:
         token = call("LOCK", "/dav/a", content=LOCK_BODY).headers["lock-token"]
-    with browsing(loop, tmp_path) as call:
+    with run_node_with_client(loop, tmp_path) as call:
         assert call.status("PUT", "/dav/a", content=b"2") == 423
         assert call.status("DELETE", "/dav/a", headers={"if": f"({token})"}) == 204
         assert call.status("PUT", "/dav/a", content=b"3") == 201

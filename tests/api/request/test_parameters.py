@@ -15,7 +15,7 @@ from aeorsync.api.web.openapi import build_document
 from aeorsync.errors import BadRequestError
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.wire.headers import FROM_HEADER
-from tests.api.conftest import NodeClient, browsing
+from tests.api.conftest import NodeClient, run_node_with_client
 from tests.api.desk import AccessHarness
 from tests.promises.test_matrix import ROWS, fill
 
@@ -100,7 +100,7 @@ def send_rejected(desk: AccessHarness, method: str, url: str, body: Any) -> tupl
 
 @pytest.fixture(scope="module")
 def desk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AccessHarness]:
-    with asyncio.Runner() as runner, browsing(runner, tmp_path_factory.mktemp("said")) as call:
+    with asyncio.Runner() as runner, run_node_with_client(runner, tmp_path_factory.mktemp("said")) as call:
         yield AccessHarness(runner, call.here)
 
 

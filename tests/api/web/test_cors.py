@@ -11,7 +11,7 @@ from aeorsync.api.web.cors import Cors
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.server.endpoints import ENDPOINTS
 from tests.api.asking import basic_auth_header, status_and_code
-from tests.api.conftest import NodeClient, browsing
+from tests.api.conftest import NodeClient, run_node_with_client
 
 APP = "https://app.example"
 
@@ -19,7 +19,7 @@ APP = "https://app.example"
 @pytest.fixture(scope="module")
 def open_call(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeClient]:
     """A node that pages of one origin may call."""
-    with asyncio.Runner() as loop, browsing(loop, tmp_path_factory.mktemp("cors")) as call:
+    with asyncio.Runner() as loop, run_node_with_client(loop, tmp_path_factory.mktemp("cors")) as call:
         gate = StartupGate(call.here.node.wall)
         gate.open(call.here.node)
         call.here.app = App(gate, ENDPOINTS, cors=Cors(frozenset({APP})))
