@@ -47,7 +47,9 @@ def framed_body(*chunks: bytes, header: object = None, squeezed: bool = False) -
 
 def upload(call: NodeClient, *chunks: bytes, **fields: Any) -> dict[str, int]:
     """Send chunks in one batch."""
-    return call.json("POST", "/blobs/chunks", content=framed_body(*chunks), headers=FRAMES, **fields)
+    return call.json(
+        "POST", "/blobs/chunks", content=framed_body(*chunks), headers=FRAMES, **fields
+    )
 
 
 def check(call: NodeClient, *chunks: bytes, **fields: Any) -> tuple[list[str], list[str]]:
@@ -69,7 +71,9 @@ def commit(call: NodeClient, *files: dict[str, object], **fields: Any) -> httpx.
     return call("POST", "/blobs/commit", json={"files": list(files), **fields}, token=token)
 
 
-def commit_files(call: NodeClient, *files: dict[str, object], **fields: Any) -> list[dict[str, Any]]:
+def commit_files(
+    call: NodeClient, *files: dict[str, object], **fields: Any
+) -> list[dict[str, Any]]:
     """Commit successfully and return the result for each file."""
     reply = commit(call, *files, **fields)
     assert reply.status_code == 200, reply.text
@@ -94,7 +98,9 @@ def frames_of(reply: httpx.Response) -> list[Frame]:
     return frames
 
 
-def fetch_chunks_json(call: NodeClient, hashes: list[str], **fields: object) -> list[tuple[str, bytes]]:
+def fetch_chunks_json(
+    call: NodeClient, hashes: list[str], **fields: object
+) -> list[tuple[str, bytes]]:
     """Fetch chunks as AeorDB does."""
     chunks = call.json("POST", "/sync/chunks", json={"hashes": hashes}, **fields)["chunks"]
     assert all(set(chunk) == {"hash", "data", "size"} for chunk in chunks)

@@ -9,7 +9,9 @@ from tests.api.conftest import NodeClient
 from tests.support.repositories import put
 
 
-def create_conflict(call: NodeClient, *paths: str, texts: Sequence[bytes] = (b"loser", b"winner")) -> None:
+def create_conflict(
+    call: NodeClient, *paths: str, texts: Sequence[bytes] = (b"loser", b"winner")
+) -> None:
     """Write concurrent versions at /a or at the given paths. The last version wins."""
     for path in paths or ["/a"]:
         for text in texts:

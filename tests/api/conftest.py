@@ -61,7 +61,7 @@ from aeorsync.storage.records.policies import Policies
 from aeorsync.storage.records.roles import Roles
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.holdings import HoldingReply
-from tests.api.asking import put_files, put_symlink, snapshot, assert_no_commits
+from tests.api.asking import assert_no_commits, put_files, put_symlink, snapshot
 from tests.api.streams import ServedNode, serve_node
 from tests.support import repositories
 from tests.support.clock import FakeClock
@@ -412,7 +412,9 @@ def client_of(app: App, address: str = "127.0.0.1") -> httpx.AsyncClient:
 
 
 @contextmanager
-def run_node_with_client(runner: asyncio.Runner, folder: Path, **changes: Any) -> Iterator[NodeClient]:
+def run_node_with_client(
+    runner: asyncio.Runner, folder: Path, **changes: Any
+) -> Iterator[NodeClient]:
     """The synchronous version of `running`."""
     context = running(folder, **changes)
     here = runner.run(context.__aenter__())
@@ -429,7 +431,9 @@ Start = Callable[..., NodeClient]
 def start(loop: asyncio.Runner, tmp_path: Path) -> Iterator[Start]:
     """Return a function that starts a custom node. It takes the arguments of `running`."""
     with ExitStack() as stack:
-        yield lambda folder=tmp_path, **more: stack.enter_context(run_node_with_client(loop, folder, **more))
+        yield lambda folder=tmp_path, **more: stack.enter_context(
+            run_node_with_client(loop, folder, **more)
+        )
 
 
 @pytest.fixture
@@ -450,7 +454,10 @@ def few_tries(start: Start) -> NodeClient:
 
 @pytest.fixture(scope="module")
 def _node_of_module(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeClient]:
-    with asyncio.Runner() as runner, run_node_with_client(runner, tmp_path_factory.mktemp("node")) as browser:
+    with (
+        asyncio.Runner() as runner,
+        run_node_with_client(runner, tmp_path_factory.mktemp("node")) as browser,
+    ):
         yield browser
 
 
@@ -468,7 +475,7 @@ def there(call: NodeClient) -> Iterator[ServedNode]:
     call.run(context.__aexit__(None, None, None))
 
 
-def _furnish(call: NodeClient) -> NodeClient:
+def _add_sample_tree(call: NodeClient) -> NodeClient:
     put_files(call, "/a", "/d/e")
     put_symlink(call, "/l", "a")
     snapshot(call, "kept")
@@ -484,7 +491,7 @@ def furnished(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeClient]:
         asyncio.Runner(loop_factory=asyncio.new_event_loop) as loop,
         run_node_with_client(loop, folder) as call,
     ):
-        yield _furnish(call)
+        yield _add_sample_tree(call)
 
 
 @pytest.fixture
@@ -495,6 +502,6 @@ def still(request: pytest.FixtureRequest, kept_in: str) -> Iterator[NodeClient]:
     from before ``/b``, and a fork ``apart``.
     """
     find = request.getfixturevalue
-    call = find("furnished") if kept_in == "embedded" else _furnish(find("call"))
+    call = find("furnished") if kept_in == "embedded" else _add_sample_tree(find("call"))
     with assert_no_commits(call):
         yield call

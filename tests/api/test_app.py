@@ -58,7 +58,9 @@ def test_wrong_method_returns_405_with_an_allow_header(
     assert reply.headers["allow"] == allow
 
 
-def test_leading_slashes_collapse_and_a_file_may_be_named_like_an_endpoint(call: NodeClient) -> None:
+def test_leading_slashes_collapse_and_a_file_may_be_named_like_an_endpoint(
+    call: NodeClient,
+) -> None:
     assert call.status("PUT", "/files/copy", content=b"1") == 201
     for path in (b"//files/copy", b"///files///copy"):
         assert call.raw("GET", path).content == b"1"

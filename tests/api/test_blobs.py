@@ -22,8 +22,8 @@ from tests.api.blob_calls import (
     FRAMES,
     check,
     commit,
-    commit_framed,
     commit_files,
+    commit_framed,
     file_entry,
     framed_body,
     frames_of,
@@ -85,7 +85,9 @@ def test_malformed_hash_is_rejected(common: NodeClient, name: str) -> None:
     assert commit(common, {"path": "/a", "chunks": [name]}).status_code == 400
 
 
-def test_raw_chunk_ids_are_accepted_unless_truncated_or_mixed_with_hashes(call: NodeClient) -> None:
+def test_raw_chunk_ids_are_accepted_unless_truncated_or_mixed_with_hashes(
+    call: NodeClient,
+) -> None:
     one, two = chunk_id(b"one"), chunk_id(b"two")
     upload(call, b"one")
     asked = call("POST", "/blobs/check", content=two + one + two, headers=IDS)
@@ -288,7 +290,10 @@ def test_recipes_hide_unreadable_chunks_and_need_write_permission(held: NodeClie
     tries = recipe(SECRET + b"!", SECRET), recipe(OLD + SECRET, OLD, SECRET), unknown
     told = post_recipes(held, *tries, token=token).json()
     assert told == {"made": 0, "refused": [one.id.hex() for one in tries]}
-    assert post_recipes(held, recipe(NEW, OLD), token=held.here.key(("**", "-r--l---"))).status_code == 403
+    assert (
+        post_recipes(held, recipe(NEW, OLD), token=held.here.key(("**", "-r--l---"))).status_code
+        == 403
+    )
 
 
 def test_invalid_recipe_is_rejected_and_stores_nothing(held: NodeClient) -> None:
@@ -303,7 +308,10 @@ def test_invalid_recipe_is_rejected_and_stores_nothing(held: NodeClient) -> None
         good._replace(stored=b""),
         good._replace(stored=good.stored[:-1] + b"\0"),
     ]
-    assert post_recipes(held, *hostile).json() == {"made": 0, "refused": [one.id.hex() for one in hostile]}
+    assert post_recipes(held, *hostile).json() == {
+        "made": 0,
+        "refused": [one.id.hex() for one in hostile],
+    }
     assert held.repository.missing_chunks([good.id])
     assert post_recipes(held, good).json() == {"made": 1, "refused": []}
 

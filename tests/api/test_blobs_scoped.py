@@ -13,11 +13,11 @@ from aeorsync.wire.sync import IDS_TYPE
 from tests.api.blob_calls import (
     check,
     commit,
-    commit_framed,
     commit_files,
-    file_entry,
+    commit_framed,
     fetch_chunks_framed,
     fetch_chunks_json,
+    file_entry,
     hex_ids,
     upload,
 )
@@ -39,7 +39,9 @@ def call(call: NodeClient) -> NodeClient:
 def readable(call: NodeClient, token: str, *chunks: bytes) -> list[bytes]:
     """Return the chunks that the token can download. JSON and frames must agree."""
     sent = fetch_chunks_json(call, hex_ids(*chunks), token=token)
-    framed_chunks, missing = fetch_chunks_framed(call, [chunk_id(data) for data in chunks], token=token)
+    framed_chunks, missing = fetch_chunks_framed(
+        call, [chunk_id(data) for data in chunks], token=token
+    )
     assert sorted(data for _, data in sent) == sorted(data for _, data in framed_chunks)
     assert {name for name, _ in framed_chunks} | set(missing) == {chunk_id(c) for c in chunks}
     return [data for _, data in sent]
@@ -72,7 +74,9 @@ def test_restricted_key_can_diff_and_fetch_a_file_with_many_chunks(call: NodeCli
     assert [found[name] for name in diff["changes"]["files_added"][0]["chunk_hashes"]] == parts
 
 
-def test_chunks_listed_in_a_diff_can_be_fetched_after_the_file_is_replaced(call: NodeClient) -> None:
+def test_chunks_listed_in_a_diff_can_be_fetched_after_the_file_is_replaced(
+    call: NodeClient,
+) -> None:
     token = call.here.key(READER)
     call("POST", "/sync/diff", json={}, token=token)
     put(call.repository, "/open/a", b"two")
@@ -103,7 +107,9 @@ def test_key_commits_readable_previously_uploaded_or_attached_chunks(call: NodeC
     assert call.read("/open/b", token=token) == b"onetwo"
     assert commit_files(call, {**moved, "base": told["etag"]}, token=token) == [told]
     with patch.dict(call.client.headers, {"authorization": f"Bearer {token}"}):
-        assert commit_framed(call, [file_entry("/open/c", b"three")], [b"three"]).status_code == 200
+        assert (
+            commit_framed(call, [file_entry("/open/c", b"three")], [b"three"]).status_code == 200
+        )
 
 
 def test_chunk_uploads_of_a_key_are_remembered_across_a_restart_for_a_day(
@@ -139,7 +145,9 @@ def test_knowing_a_hash_gives_no_access_to_the_chunk(call: NodeClient) -> None:
     assert call.read("/open/b") is None
 
 
-def test_uploader_may_commit_a_chunk_and_learns_nothing_of_other_uploaders(call: NodeClient) -> None:
+def test_uploader_may_commit_a_chunk_and_learns_nothing_of_other_uploaders(
+    call: NodeClient,
+) -> None:
     token, other = call.here.key(WRITER), call.here.key(WRITER)
     for status in (201, 200):
         url = f"/blobs/chunks/{hex_ids(b'hidden')[0]}"

@@ -18,7 +18,15 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.content.files import FileReader
 from aeorsync.wire import limits
 from aeorsync.wire.headers import format_etag
-from tests.api.blob_calls import check, commit, commit_framed, commit_files, file_entry, hex_ids, upload
+from tests.api.blob_calls import (
+    check,
+    commit,
+    commit_files,
+    commit_framed,
+    file_entry,
+    hex_ids,
+    upload,
+)
 from tests.api.conftest import NodeClient
 from tests.support.loops import until
 from tests.support.repositories import entry_at, put
@@ -71,12 +79,16 @@ def test_empty_or_oversized_commit_or_a_duplicate_path_is_rejected(call: NodeCli
     upload(call, b"one", b"two")
     twice = commit(call, file_entry("/a", b"one"), file_entry("/a", b"two"))
     assert (twice.status_code, twice.json()["path"]) == (400, "/a")
-    assert commit(call, file_entry("/a"), links=[{"path": "/a", "target": "/b"}]).status_code == 400
+    assert (
+        commit(call, file_entry("/a"), links=[{"path": "/a", "target": "/b"}]).status_code == 400
+    )
     assert commit(call, file_entry("/a"), folders=[{"path": "/a"}]).status_code == 400
     assert commit(call, deletes=[{"path": "/a"}] * 2).status_code == 400
     assert commit(call).status_code == 400
     with patch.object(limits, "MAX_COMMIT", 2):
-        assert commit(call, file_entry("/a"), file_entry("/b"), file_entry("/c")).status_code == 413
+        assert (
+            commit(call, file_entry("/a"), file_entry("/b"), file_entry("/c")).status_code == 413
+        )
         assert call.read("/a") is None
         commit_files(call, file_entry("/a"), file_entry("/b"))
 
@@ -105,7 +117,9 @@ def test_out_of_range_mtime_is_clamped(common: NodeClient) -> None:
     upload(common, b"one")
     far = {"mtime_ns": (1 << 63) - 1}
     links = [{"path": "/link", "target": "late", **far}]
-    commit_files(common, file_entry("/late", b"one", **far), folders=[{"path": "/d", **far}], links=links)
+    commit_files(
+        common, file_entry("/late", b"one", **far), folders=[{"path": "/d", **far}], links=links
+    )
     assert common("HEAD", "/files/late").headers["x-aeorsync-mtime"] == "4611686018427.387903"
 
 
@@ -253,7 +267,9 @@ def test_commit_returns_no_cursor_for_an_outdated_or_invalid_cursor(sender: Send
     for where in ("/d/two", "/hidden"):
         begin = sender.place()
         put(sender.call.repository, where, b"meanwhile")
-        assert sender.commit(begin, file_entry(f"/d/after{where}", b"one"))["root_hash"] == "", where
+        assert sender.commit(begin, file_entry(f"/d/after{where}", b"one"))["root_hash"] == "", (
+            where
+        )
     for at, since in enumerate((None, "", "00" * 32, "no place", "x" * 100_000)):
         assert sender.commit(since, file_entry(f"/d/{at}", b"one"))["root_hash"] == "", at
 
@@ -268,7 +284,9 @@ def test_commit_returns_no_cursor_after_a_conflict_or_overwritten_deletion(sende
 
 
 def test_commit_returns_no_cursor_if_an_implicit_folder_replaces_a_file(sender: Sender) -> None:
-    reply = sender.commit(sender.place(), file_entry("/d/one/in", b"one"), deletes=[{"path": "/d/one"}])
+    reply = sender.commit(
+        sender.place(), file_entry("/d/one/in", b"one"), deletes=[{"path": "/d/one"}]
+    )
     assert reply["root_hash"] == ""
     begin, named = sender.place(), [{"path": "/d/two"}]
     reply = sender.commit(begin, file_entry("/d/two/in", b"one"), deletes=named, folders=named)

@@ -14,8 +14,8 @@ from aeorsync.core.paths import TreePath, parse
 from aeorsync.storage.changes import operations
 from aeorsync.storage.commit.replaced_versions import MAX_BASE_SIZE
 from aeorsync.storage.repository import Repository
-from tests.api.blob_calls import commit, commit_framed, commit_files, file_entry, hex_ids, upload
-from tests.api.conflicted import create_conflict, conflict_paths, resolve_conflict, get_conflict
+from tests.api.blob_calls import commit, commit_files, commit_framed, file_entry, hex_ids, upload
+from tests.api.conflicted import conflict_paths, create_conflict, get_conflict, resolve_conflict
 from tests.api.conftest import NodeClient
 from tests.support.clock import FakeClock
 from tests.support.no_history import keep_no_versions
@@ -108,7 +108,9 @@ def test_truncated_conflict_list_sets_more(call: NodeClient) -> None:
     assert get_conflict(call)["base"] is None, "files made by two have no common base"
 
 
-def test_a_file_and_a_folder_of_one_name_are_both_kept(call: NodeClient, other: Repository) -> None:
+def test_a_file_and_a_folder_of_one_name_are_both_kept(
+    call: NodeClient, other: Repository
+) -> None:
     put(other, "/x/y", b"inside")
     put(call.repository, "/x", b"file")
     exchange(call.repository, other)
@@ -137,7 +139,9 @@ def test_a_file_that_lost_to_a_folder_can_be_read(call: NodeClient, other: Repos
 
 # Picking
 @pytest.mark.parametrize("route", ["conflicts", "resolve"])
-def test_resolution_replicates_to_all_nodes(call: NodeClient, other: Repository, route: str) -> None:
+def test_resolution_replicates_to_all_nodes(
+    call: NodeClient, other: Repository, route: str
+) -> None:
     picks = {"/winner": 0, "/loser": 1, "/first id": 0, "/second id": 1}
     write_concurrently(call, other, *picks)
     wanted = {}
@@ -269,7 +273,9 @@ def test_keep_both_needs_permission_to_read_and_to_create_the_copy(
     assert resolve_conflict(call, "/d/a", narrow).status_code == 200
 
 
-def test_versions_are_discarded_one_by_one_until_the_conflict_is_resolved(call: NodeClient) -> None:
+def test_versions_are_discarded_one_by_one_until_the_conflict_is_resolved(
+    call: NodeClient,
+) -> None:
     create_conflict(call, texts=[b"%d" % number for number in range(6)])
     for given in (2, 1, 3, 1, 1):
         versions = get_conflict(call)["versions"]
@@ -291,7 +297,9 @@ def resolved(items: list[dict[str, Any]]) -> list[tuple[str, bool]]:
 def test_batch_resolves_each_conflict_independently_by_path_or_prefix(call: NodeClient) -> None:
     create_conflict(call, "/a", "/b", "/d/a.txt", "/d/e/b.txt", "/dd", "/e")
     put(call.repository, "/fine", b"1")
-    items = resolve_conflict(call, "", paths=["/a", "/b", "/fine", "/none"], pick="loser").json()["items"]
+    items = resolve_conflict(call, "", paths=["/a", "/b", "/fine", "/none"], pick="loser").json()[
+        "items"
+    ]
     assert resolved(items) == [("/a", True), ("/b", True), ("/fine", False), ("/none", False)]
     assert (items[2]["code"], items[2]["error"]) == ("NOT_FOUND", "no conflict at /fine")
     assert call.read("/a") == call.read("/b") == b"loser"
@@ -306,7 +314,9 @@ def test_batch_resolves_each_conflict_independently_by_path_or_prefix(call: Node
     assert ([one["path"] for one in items], conflict_paths(call)) == (["/dd", "/e"], [])
 
 
-def test_resolving_needs_update_permission_and_reveals_no_hidden_conflict(call: NodeClient) -> None:
+def test_resolving_needs_update_permission_and_reveals_no_hidden_conflict(
+    call: NodeClient,
+) -> None:
     create_conflict(call, "/open/a", "/readonly/b", "/hidden/c")
     token = call.here.key(("/open/**", "crudl---"), ("/readonly/**", "-r--l---"))
     items = resolve_conflict(call, "", token, prefix="/", pick="winner").json()["items"]
@@ -314,7 +324,9 @@ def test_resolving_needs_update_permission_and_reveals_no_hidden_conflict(call: 
     paths = ["/hidden/c", "/hidden/none"]
     items = resolve_conflict(call, "", token, paths=paths, pick="winner").json()["items"]
     assert [one["error"] for one in items] == [f"no conflict at {path}" for path in paths]
-    reply = resolve_conflict(call, "/hidden/c", token, give_up=get_conflict(call, "/hidden/c")["versions"][1]["id"])
+    reply = resolve_conflict(
+        call, "/hidden/c", token, give_up=get_conflict(call, "/hidden/c")["versions"][1]["id"]
+    )
     assert (reply.status_code, reply.json()["error"]) == (404, "no conflict at /hidden/c")
 
 
@@ -354,7 +366,9 @@ def test_undo_needs_the_same_permission_as_resolving(call: NodeClient) -> None:
     missing = resolve_conflict(call, "/d/b", undo=settled)
     assert (denied.status_code, missing.status_code) == (404, 404)
     assert denied.json()["error"] == missing.json()["error"].replace("/d/b", "/d/a")
-    resolve_conflict(call, "/d/a", call.here.key(("/d/a", "-ru-----")), undo=settled).raise_for_status()
+    resolve_conflict(
+        call, "/d/a", call.here.key(("/d/a", "-ru-----")), undo=settled
+    ).raise_for_status()
     assert conflict_paths(call) == ["/d/a"]
 
 
@@ -377,7 +391,10 @@ def test_batch_undo_is_per_path_and_never_overwrites_a_later_write(
     told = resolve_conflict(call, "", pick="both", prefix="/").json()["items"]
     settled = {one["path"]: one["version"] for one in told} | {"/none": "1-1"}
     call("PUT", "/files/b", content=b"since")
-    codes = {one["path"]: one["code"] for one in resolve_conflict(call, "", undo=settled).json()["items"]}
+    codes = {
+        one["path"]: one["code"]
+        for one in resolve_conflict(call, "", undo=settled).json()["items"]
+    }
     assert codes == {"/a": None, "/b": "ALREADY_EXISTS", "/c": None, "/none": "NOT_FOUND"}
     assert resolve_conflict(call, "/b", undo=settled["/b"]).status_code == 409
     assert (conflict_paths(call), call.read("/b")) == (["/a", "/c"], b"since")
@@ -472,7 +489,9 @@ def test_a_loser_of_the_same_bytes_and_another_mode_is_not_dropped_by_an_edit(
         put(call.repository, "/a", b"same", base=(), executable=executable)
     assert len(only_file(call)["losers"]) == 1
     upload(call, b"edited")
-    assert commit_files(call, file_entry("/a", b"edited", base=only_file(call)["base"]))[0]["conflict"]
+    assert commit_files(call, file_entry("/a", b"edited", base=only_file(call)["base"]))[0][
+        "conflict"
+    ]
 
 
 # The "newest" policy: the newest version wins, and the others can be restored

@@ -113,7 +113,10 @@ async def test_overwrites_deletions_folders_symlinks_and_conflicts_emit_events(
         write(there, "/d/a", data=b"22")
         assert await read_reported_paths(stream, 1) == [(CREATED, ["/d/a"])]
         await there.call("PUT", "/links/l", json={"target": "d/a"})
-        assert (await read_reported_paths(stream, 1), types()) == ([(CREATED, ["/l"])], ["symlink"])
+        assert (await read_reported_paths(stream, 1), types()) == (
+            [(CREATED, ["/l"])],
+            ["symlink"],
+        )
         delete(there, "/d")
         assert await read_reported_paths(stream, 2) == [(DELETED, ["/d/a", "/d"])]
         write(there, "/x")
@@ -122,7 +125,10 @@ async def test_overwrites_deletions_folders_symlinks_and_conflicts_emit_events(
         with closing(memory_repository(9)) as other:
             put(other, "/x", b"theirs")
             pull(there.repository, other)
-        assert await read_reported_paths(stream, 2) == [("conflicts_created", ["/x"]), (CREATED, ["/x"])]
+        assert await read_reported_paths(stream, 2) == [
+            ("conflicts_created", ["/x"]),
+            (CREATED, ["/x"]),
+        ]
         assert [event.id for event in stream.seen[-2:]] == [before, before + 1]
 
 
@@ -343,7 +349,11 @@ def test_last_parameter_replays_recent_events_with_their_timestamps(
             assert changed.id + 1 == gone.id == there.repository.head.seq
             async with there.listen(f"{EVENTS}?last=2", **{"Last-Event-ID": gone.mark}) as again:
                 write(there, "/d")
-                assert await read_reported_paths(stream, 1) == await read_reported_paths(again, 1) == [(CREATED, ["/d"])]
+                assert (
+                    await read_reported_paths(stream, 1)
+                    == await read_reported_paths(again, 1)
+                    == [(CREATED, ["/d"])]
+                )
 
     loop.run(listen(start().here))
 
@@ -364,7 +374,12 @@ async def test_replay_searches_only_the_end_of_the_feed(there: ServedNode) -> No
     write(there, "/a", "/b", "/c", "/d", "/e", "/f")
     with patch.multiple(file_events, PAGE_ROWS=2, MAX_PAST_ROWS=4):
         async with there.listen(f"{EVENTS}?last=9") as stream:
-            assert [path for _, [path] in await read_reported_paths(stream, 4)] == ["/c", "/d", "/e", "/f"]
+            assert [path for _, [path] in await read_reported_paths(stream, 4)] == [
+                "/c",
+                "/d",
+                "/e",
+                "/f",
+            ]
             write(there, "/g")
             assert await read_reported_paths(stream, 1) == [(CREATED, ["/g"])]
 
@@ -398,7 +413,9 @@ async def test_shared_page_cache_is_bounded(rows: int, held: int) -> None:
 
 
 # The end of a stream
-async def test_stream_ends_when_the_client_disconnects_or_the_node_stops(there: ServedNode) -> None:
+async def test_stream_ends_when_the_client_disconnects_or_the_node_stops(
+    there: ServedNode,
+) -> None:
     bus = there.here.node.bus
     async with there.listen(EVENTS) as stream:
         await stream.event()

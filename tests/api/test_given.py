@@ -156,7 +156,10 @@ def test_restricted_peer_gets_no_tree_nodes_snapshots_or_forks(call: NodeClient)
         call.json("POST", f"/versions/{kind}", json={"name": kind})
     call("PUT", "/files/public/a?fork=forks", content=b"2")
     kept = {b".aeordb-system\0snapshots", b".aeordb-system\0forks"}
-    for asker, status, sees in ((PeerClient(call, EDGE), 404, False), (PeerClient(call, OTHER), 200, True)):
+    for asker, status, sees in (
+        (PeerClient(call, EDGE), 404, False),
+        (PeerClient(call, OTHER), 200, True),
+    ):
         assert asker.post_ids("/sync/nodes", content=b"").status_code == status
         asker.changed_keys()
         assert bool(kept & {key.rpartition(b"\0")[0] for key in asker.keys}) is sees

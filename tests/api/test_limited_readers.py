@@ -69,7 +69,10 @@ def test_cursor_is_opaque_and_valid_only_while_the_rules_are_unchanged(
     wider = (*RULES, KeyRule("/other/**", "-r--l---"))
     call.here.make_key(key_id=record.key_id, key_hash=record.key_hash, rules=wider)
     reply = diff(call, key, first)
-    assert (reply["full"], paths_by_change(reply)) == (True, {"files_added": ["/open/a", "/other/c"]})
+    assert (reply["full"], paths_by_change(reply)) == (
+        True,
+        {"files_added": ["/open/a", "/other/c"]},
+    )
 
 
 def test_hidden_paths_do_not_cause_empty_pages(call: NodeClient, key: str) -> None:

@@ -117,7 +117,9 @@ def test_zip_archive_includes_only_readable_files(call: NodeClient) -> None:
     assert sorted(archive.namelist()) == ["d/", "d/old", "desk/", "desk/a"]
 
 
-def test_merge_patch_of_an_existing_file_needs_read_and_update_permission(call: NodeClient) -> None:
+def test_merge_patch_of_an_existing_file_needs_read_and_update_permission(
+    call: NodeClient,
+) -> None:
     def merge(path: str) -> Response:
         fields = {"content-type": "application/merge-patch+json"}
         return call("PATCH", f"/files{path}", content=b'{"b":2}', headers=fields, token=mine)

@@ -7,7 +7,7 @@ import httpx
 import pytest
 
 from tests.api.blob_calls import commit, commit_framed, file_entry
-from tests.api.conflicted import create_conflict, resolve_conflict, get_conflict
+from tests.api.conflicted import create_conflict, get_conflict, resolve_conflict
 from tests.api.conftest import NodeClient
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import entry_at, memory_repository, pull, put
@@ -56,7 +56,9 @@ WAYS: dict[str, tuple[Callable[[NodeClient], httpx.Response], list[int] | None]]
 
 
 @pytest.mark.parametrize("way", WAYS)
-def test_discarded_version_is_in_the_history_and_can_be_restored(call: NodeClient, way: str) -> None:
+def test_discarded_version_is_in_the_history_and_can_be_restored(
+    call: NodeClient, way: str
+) -> None:
     create_conflict(call)
     act, sizes = WAYS[way]
     told = act(call).raise_for_status().json()

@@ -226,7 +226,9 @@ def test_a_name_alone_makes_no_folder_private(dav: Dav) -> None:
     assert dav("PUT", "/notes", "plain").status_code == 201
 
 
-def test_upload_link_cannot_write_into_a_private_folder(call: NodeClient, share: CreateLink) -> None:
+def test_upload_link_cannot_write_into_a_private_folder(
+    call: NodeClient, share: CreateLink
+) -> None:
     post(call, "/files/mkdir", path=STORE)
     url = share(STORE, hand_in=True)["url"]  # no link can be created once the folder is private
     create_private_folder(call)

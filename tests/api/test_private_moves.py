@@ -56,7 +56,10 @@ def test_private_folders_of_one_name_keep_their_stores_when_both_parents_are_ren
     moves = [("/a/diary", "/z/diary", 1), ("/b/diary", "/y/diary", 2)]
     for old, _, mtime in moves:
         commit_files(
-            call, file_entry(old, layout.MARKER_CONTENT, content_type=layout.MARKER_TYPE, mtime_ns=mtime)
+            call,
+            file_entry(
+                old, layout.MARKER_CONTENT, content_type=layout.MARKER_TYPE, mtime_ns=mtime
+            ),
         )
         put(call, f"{old}.private/{layout.KDF_FILE}", old.encode())
     moved = (file_entry(new, layout.MARKER_CONTENT, mtime_ns=mtime) for _, new, mtime in moves)

@@ -27,7 +27,9 @@ def subtree_key_rules(path: str, flags: str) -> list[tuple[str, str]]:
 # Key rules
 
 
-@pytest.mark.parametrize("denied", [subtree_key_rules(ROOT, DENY), subtree_key_rules("**/diary", DENY), [(ROOT, DENY)]])
+@pytest.mark.parametrize(
+    "denied", [subtree_key_rules(ROOT, DENY), subtree_key_rules("**/diary", DENY), [(ROOT, DENY)]]
+)
 def test_a_denial_hides_the_store(call: NodeClient, denied: list[tuple[str, str]]) -> None:
     create_private_folder(call)
     token = key(call, *denied, ("**", WRITE))

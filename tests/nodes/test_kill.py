@@ -257,7 +257,9 @@ def test_crash_loses_only_volatile_chunks(node: NodeProcess) -> None:
     kept, gone = [b"kept one", b"kept two"], [b"gone one", b"gone two"]
     with node.client() as client:
         for query, chunks in (("", kept), ("?volatile=true", gone)):
-            reply = client.post(f"/blobs/chunks{query}", content=framed_body(*chunks), headers=FRAMES)
+            reply = client.post(
+                f"/blobs/chunks{query}", content=framed_body(*chunks), headers=FRAMES
+            )
             assert reply.json() == {"created": 2, "exists": 0}
         assert needed(client, kept) == []
     node.kill()
@@ -276,7 +278,9 @@ def test_crash_loses_only_volatile_chunks(node: NodeProcess) -> None:
     node.kill()
     node.start()
     assert node.read("/f") == b"".join([*kept, *gone])
-    wrong = node.request("POST", "/blobs/chunks?volatile=2", content=framed_body(*gone), headers=FRAMES)
+    wrong = node.request(
+        "POST", "/blobs/chunks?volatile=2", content=framed_body(*gone), headers=FRAMES
+    )
     assert wrong.status_code == 400
 
 

@@ -69,7 +69,9 @@ BODIES: Final[tuple[tuple[str, str, Callable[[str], Any], bool], ...]] = (
 
 
 @pytest.mark.parametrize("prefix", URLS)
-def test_names_in_urls_are_accepted_or_rejected_as_specified(call: NodeClient, prefix: str) -> None:
+def test_names_in_urls_are_accepted_or_rejected_as_specified(
+    call: NodeClient, prefix: str
+) -> None:
     told = []
     for name in NAMES:
         if name.verdict is Verdict.TIDIED:

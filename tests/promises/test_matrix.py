@@ -28,7 +28,7 @@ from aeorsync.core.paths import parse, to_key
 from aeorsync.core.versions import Kind
 from aeorsync.server.endpoints import ENDPOINTS
 from tests.api.conftest import run_node_with_client
-from tests.api.desk import STRANGERS, Caller, AccessHarness
+from tests.api.desk import STRANGERS, AccessHarness, Caller
 from tests.support.ports import REFUSING_URL
 from tests.tools.crashes.stories import scratch
 
@@ -422,7 +422,11 @@ def expected(caller: Caller, row: Row, top: str, *, in_sync: bool) -> int:
 
 @pytest.fixture(scope="module")
 def desk(one_thread: None) -> Iterator[AccessHarness]:  # noqa: ARG001
-    with scratch() as folder, asyncio.Runner() as runner, run_node_with_client(runner, folder) as node:
+    with (
+        scratch() as folder,
+        asyncio.Runner() as runner,
+        run_node_with_client(runner, folder) as node,
+    ):
         made = AccessHarness(runner, node.here)
         made.run = node.run  # which does not set up signals for each request
         yield made

@@ -127,7 +127,9 @@ def paired(folder: Path) -> Iterator[Pair]:
     with (
         asyncio.Runner() as runner,
         run_node_with_client(runner, folder / "with", repository=memory_repository()) as with_it,
-        run_node_with_client(runner, folder / "without", repository=memory_repository()) as without,
+        run_node_with_client(
+            runner, folder / "without", repository=memory_repository()
+        ) as without,
     ):
         yield Pair(with_it, without)
 

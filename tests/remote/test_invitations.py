@@ -17,7 +17,9 @@ from tests.api.streams import ServedNode, serve_node
 LAPTOP = Invitee("laptop")
 
 
-def run_against_node(folder: Path, conversation: Callable[[ServedNode, str], Awaitable[None]]) -> None:
+def run_against_node(
+    folder: Path, conversation: Callable[[ServedNode, str], Awaitable[None]]
+) -> None:
     async def whole() -> None:
         async with running(folder) as here, serve_node(here) as node, here.client() as client:
             made = await client.post("/invitations", json={"path": "/notes"})

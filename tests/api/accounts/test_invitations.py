@@ -95,7 +95,10 @@ def test_invited_machine_learns_the_effective_permissions_of_its_key(
 ) -> None:
     put(call.repository, "/notes/a", b"x")
     rules = (KeyRule("/notes", "-r--l---"), KeyRule("/notes/**", flags))
-    assert invite_and_accept(call, call.here.make_key(rules=rules)[0], path="/notes")["may_write"] is may_write
+    assert (
+        invite_and_accept(call, call.here.make_key(rules=rules)[0], path="/notes")["may_write"]
+        is may_write
+    )
     user = str(call.here.make_user(rules=rules).user_id)
     got = invite_and_accept(call, path="/notes", user_id=user)
     keys = call.json("GET", "/auth/keys/admin")["items"]
@@ -121,7 +124,9 @@ def test_three_wrong_codes_cancel_an_invitation_and_retries_count_once(call: Nod
     assert left == [2, 2, 1, 1, 0, 0]
     assert Guest(call, text).hello.status_code == 401
     assert call.json("GET", f"/invitations/{text[0]}")["state"] == "ended"
-    assert invite_and_accept(call, path="/notes")["label"] == "laptop", "the next one is as good as new"
+    assert invite_and_accept(call, path="/notes")["label"] == "laptop", (
+        "the next one is as good as new"
+    )
 
 
 def test_code_expires_after_15_minutes_or_when_its_key_is_revoked(
@@ -143,15 +148,25 @@ def test_another_node_says_that_it_has_no_such_code(common: NodeClient) -> None:
 
 
 def test_machines_of_one_name_get_keys_of_different_names(call: NodeClient) -> None:
-    assert [invite_and_accept(call, path="/")["label"] for _ in range(3)] == ["laptop", "laptop 2", "laptop 3"]
-    assert Guest(call, invite(call)["code"]).accept_invitation(b'{"name": "\\u001b[2J "}')["label"] == "[2J"
+    assert [invite_and_accept(call, path="/")["label"] for _ in range(3)] == [
+        "laptop",
+        "laptop 2",
+        "laptop 3",
+    ]
+    assert (
+        Guest(call, invite(call)["code"]).accept_invitation(b'{"name": "\\u001b[2J "}')["label"]
+        == "[2J"
+    )
 
 
 def test_machine_label_reveals_no_key_hidden_from_the_inviter(call: NodeClient) -> None:
     invite_and_accept(call, path="/")
     ada = call.here.make_user(rules=(KeyRule("**", "crudl---"),))
     for key in (call.here.key(("**", "crudl---")), call.here.make_key(user_id=ada.user_id)[0]):
-        assert [invite_and_accept(call, key, path="/")["label"] for _ in range(2)] == ["laptop", "laptop 2"]
+        assert [invite_and_accept(call, key, path="/")["label"] for _ in range(2)] == [
+            "laptop",
+            "laptop 2",
+        ]
 
 
 def test_restricted_key_cannot_invite_beyond_its_rules_or_a_user_or_node(

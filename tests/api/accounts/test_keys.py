@@ -95,7 +95,11 @@ def test_invalid_request_creates_no_key(
 
 def test_the_list_is_a_bare_array_of_own_keys_those_revoked_too(call: NodeClient) -> None:
     ada = create_user(call, rules=READ)
-    key, other, revoked = create_key(call, user_id=ada), create_key(call), create_key(call, user_id=ada)
+    key, other, revoked = (
+        create_key(call, user_id=ada),
+        create_key(call),
+        create_key(call, user_id=ada),
+    )
     call.json("DELETE", f"/auth/keys/{revoked['key_id']}")
     listed = call.json("GET", "/auth/keys", token=key["key"])
     assert [(one["key_id"], one["is_revoked"], one["is_current"]) for one in listed] == [
@@ -116,7 +120,10 @@ def test_revocation_is_immediate_and_covers_derived_keys_only_on_request(call: N
         told = call.json("DELETE", f"/auth/keys/{maker['key_id']}")
         assert told == {"revoked": True, "key_id": maker["key_id"], "others": 0}
         assert not is_authenticated(call, maker["key"])
-        assert (is_authenticated(call, login), is_authenticated(call, child["key"])) == (False, True)
+        assert (is_authenticated(call, login), is_authenticated(call, child["key"])) == (
+            False,
+            True,
+        )
     assert call.json("DELETE", f"/auth/keys/{child['key_id']}?with_made=true")["others"] == 2
     assert not any(is_authenticated(call, one["key"]) for one in (child, grandchild, last))
 
@@ -195,7 +202,11 @@ def test_restricted_key_sees_only_itself_and_its_derived_keys(
     guest = create_key(call, whole["key"], rules=[{"/docs/secret/**": "--------"}, *READ])
     child = create_key(call, guest["key"])
     assert visible_key_ids(call, guest["key"]) == {guest["key_id"], child["key_id"]}
-    assert visible_key_ids(call, whole["key"]) == {guest["key_id"], child["key_id"], whole["key_id"]}
+    assert visible_key_ids(call, whole["key"]) == {
+        guest["key_id"],
+        child["key_id"],
+        whole["key_id"],
+    }
     shown = call("GET", "/auth/keys", token=child["key"]).text
     assert ("secret" in shown, guest["key_id"] in shown) == (False, False)
     assert "secret" in call("GET", "/auth/keys/admin").text

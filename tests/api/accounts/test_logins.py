@@ -139,7 +139,9 @@ def test_failed_refreshes_are_rate_limited(few_tries: NodeClient) -> None:
     token = first_refresh_token(few_tries, few_tries.here.make_key()[0])
     codes = [post_refresh(few_tries, f"{token[:-32]}{n:032x}").status_code for n in range(4)]
     assert codes == [401] * 3 + [429]
-    codes = [post_refresh(few_tries, f"aeor_r_{uuid4().hex}{0:032}").status_code for _ in range(10)]
+    codes = [
+        post_refresh(few_tries, f"aeor_r_{uuid4().hex}{0:032}").status_code for _ in range(10)
+    ]
     assert (codes[0], codes[-1]) == (401, 429)
 
 
@@ -175,12 +177,16 @@ def test_refresh_may_be_retried_for_a_minute_and_later_revokes_the_chain(
     assert [post_refresh(call, token).status_code for token in (before, shared)] == [401, 401]
 
 
-def test_chain_expires_with_its_key_or_after_30_days_without_use(call: NodeClient, key: str) -> None:
+def test_chain_expires_with_its_key_or_after_30_days_without_use(
+    call: NodeClient, key: str
+) -> None:
     text, record = call.here.make_key()
     revoked, token = first_refresh_token(call, text), first_refresh_token(call, key)
     call("DELETE", f"/auth/keys/{record.key_id}")
     assert post_refresh(call, revoked).status_code == 401
-    brief = first_refresh_token(call, call.here.make_key(expires_at=call.here.node.wall.now_ms() + DAY_MS)[0])
+    brief = first_refresh_token(
+        call, call.here.make_key(expires_at=call.here.node.wall.now_ms() + DAY_MS)[0]
+    )
     call.here.wait(DAY_MS + 1)
     assert post_refresh(call, brief).status_code == 401
     for days in (28, 29, 29):

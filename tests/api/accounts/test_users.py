@@ -90,7 +90,11 @@ def test_deactivated_user_is_rejected_on_the_next_request(call: NodeClient) -> N
 
 def test_deleting_a_user_revokes_their_keys(call: NodeClient) -> None:
     ada, bob = create_user(call, rules=READ), create_user(call, "bob", rules=READ)
-    key, other, url = create_key_for(call, ada), create_key_for(call, bob), f"/system/users/{ada['user_id']}"
+    key, other, url = (
+        create_key_for(call, ada),
+        create_key_for(call, bob),
+        f"/system/users/{ada['user_id']}",
+    )
     assert call.json("DELETE", url) == {"deleted": True, "user_id": ada["user_id"]}
     assert (status(call, key), status(call, other), call.status("GET", url)) == (401, 200, 404)
     listed = call.json("GET", "/auth/keys/admin")["items"]

@@ -81,7 +81,9 @@ def test_damaged_chunk_is_repaired_from_a_peer_during_a_read(
     assert len(helper.asked) == 1
 
 
-def test_read_fails_with_corrupt_if_no_peer_has_the_chunk(call: NodeClient, helper: FakeChunkFetcher) -> None:
+def test_read_fails_with_corrupt_if_no_peer_has_the_chunk(
+    call: NodeClient, helper: FakeChunkFetcher
+) -> None:
     helper.holds = False
     reply = call("GET", "/files/a")
     assert status_and_code(reply) == (500, "CORRUPT")
@@ -91,20 +93,26 @@ def test_read_fails_with_corrupt_if_no_peer_has_the_chunk(call: NodeClient, help
     assert call.read("/a") == b"precious"
 
 
-def test_ineffective_repair_is_not_retried_within_a_request(call: NodeClient, helper: FakeChunkFetcher) -> None:
+def test_ineffective_repair_is_not_retried_within_a_request(
+    call: NodeClient, helper: FakeChunkFetcher
+) -> None:
     helper.repository = None
     assert call.status("GET", "/files/a") == 500
     assert helper.asked == [{NAME}]
 
 
-def test_checked_request_returns_a_repaired_chunk(call: NodeClient, helper: FakeChunkFetcher) -> None:
+def test_checked_request_returns_a_repaired_chunk(
+    call: NodeClient, helper: FakeChunkFetcher
+) -> None:
     assert request_chunk(call)[0] == [b"precioux"]
     assert request_chunk(call, "checked") == ([b"precious"], [])
     assert helper.asked == [{NAME}]
     assert request_chunk(call) == ([b"precious"], [])
 
 
-def test_held_only_request_starts_no_search_on_peers(call: NodeClient, helper: FakeChunkFetcher) -> None:
+def test_held_only_request_starts_no_search_on_peers(
+    call: NodeClient, helper: FakeChunkFetcher
+) -> None:
     assert request_chunk(call, "held") == ([], [NAME])
     assert helper.asked == []
     # The chunk is now known to be lost, so an ordinary request starts a search.

@@ -23,7 +23,14 @@ from aeorsync.wire import framing
 from aeorsync.wire.deltas import WANTS_TYPE, Delta, encode_wants, parse_delta
 from aeorsync.wire.framing import Chunk, Kind
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
-from tests.api.blob_calls import commit_framed, file_entry, frames_of, fetch_chunks_framed, fetch_chunks_json, hex_ids
+from tests.api.blob_calls import (
+    commit_framed,
+    fetch_chunks_framed,
+    fetch_chunks_json,
+    file_entry,
+    frames_of,
+    hex_ids,
+)
 from tests.api.conftest import NodeClient
 from tests.support.clock import FakeClock
 from tests.support.fake_placement import FakePlacement
@@ -79,7 +86,10 @@ def test_more_hashes_than_aeordb_takes_are_accepted_and_read_a_batch_at_a_time(
     strangers = [chunk_id(b"no %d" % number) for number in range(10_001)]
     found = fetch_chunks_json(call, [name.hex() for name in (*strangers, *ids)])
     assert found == list(zip(hex_ids(*texts), texts, strict=True))
-    assert fetch_chunks_framed(call, [*strangers, *ids]) == (list(zip(ids, texts, strict=True)), strangers)
+    assert fetch_chunks_framed(call, [*strangers, *ids]) == (
+        list(zip(ids, texts, strict=True)),
+        strangers,
+    )
     with patch.object(
         call.repository, "stored_chunks", wraps=call.repository.stored_chunks
     ) as read:
@@ -168,7 +178,9 @@ def test_chunks_of_the_system_are_for_peers_only(call: NodeClient, *, is_deleted
     hashes = [name.hex() for name in (*secret, shown)]
     assert fetch_chunks_json(call, hashes) == [(shown.hex(), b"open")]
     assert fetch_chunks_framed(call, [*secret, shown]) == ([(shown, b"open")], secret)
-    assert len(fetch_chunks_json(call, hashes, token=call.here.mint(scope=SYNC_SCOPE))) == len(hashes)
+    assert len(fetch_chunks_json(call, hashes, token=call.here.mint(scope=SYNC_SCOPE))) == len(
+        hashes
+    )
 
 
 def test_file_on_unreachable_nodes_is_unavailable_not_corrupt(call: NodeClient) -> None:
@@ -231,7 +243,9 @@ def test_unreadable_base_is_ignored(held: NodeClient) -> None:
     assert [type(one) for one in request_chunk(held, NEW, OLD, token=token)] == [Delta]
     for bases in ([OLD[::-1]], [OLD[::-1], OLD]):
         assert [type(one) for one in request_chunk(held, half, *bases, token=token)] == [Chunk]
-    assert request_chunk(held, NEW[::-1], OLD, token=token) == [], "nor does such a chunk come as a delta"
+    assert request_chunk(held, NEW[::-1], OLD, token=token) == [], (
+        "nor does such a chunk come as a delta"
+    )
 
 
 def test_many_chunks_that_are_elsewhere_do_not_hold_up_the_node(call: NodeClient) -> None:

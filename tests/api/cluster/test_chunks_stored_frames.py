@@ -37,7 +37,9 @@ class ChunkServer:
 
     def __init__(self, repository: Repository, elsewhere: Collection[bytes] = ()) -> None:
         self.repository = repository
-        self.member = SimpleNamespace(content_fetcher=SimpleNamespace(fetch_chunks=self._fetch_from_peers))
+        self.member = SimpleNamespace(
+            content_fetcher=SimpleNamespace(fetch_chunks=self._fetch_from_peers)
+        )
         self.elsewhere = elsewhere
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:

@@ -31,7 +31,13 @@ def test_response_has_the_roots_the_requested_nodes_and_the_missing_ids(call: No
     call("DELETE", "/files/gone")
     head = call.repository.head
     roots = {"root_hash": head.root.hex(), "graves_hash": head.graves.hex(), "seq": head.seq}
-    assert request_tree_nodes(call) == {**roots, "node_id": head.node, "nodes": [], "missing": [], "more": False}
+    assert request_tree_nodes(call) == {
+        **roots,
+        "node_id": head.node,
+        "nodes": [],
+        "missing": [],
+        "more": False,
+    }
     assert head.graves != EMPTY_ROOT
     told = request_tree_nodes(call, head.root.hex(), "ab" * 32)
     [node] = told["nodes"]

@@ -20,7 +20,7 @@ from aeorsync.wire.framing import Frame, Kind
 from aeorsync.wire.sync import FRAMES_TYPE, NODE_HEADER, DiffEnd, DiffHeader, KeyedEntry
 from tests.api.blob_calls import commit_framed, file_entry, frames_of, hex_ids
 from tests.api.conftest import NodeClient
-from tests.api.readers import read_frames, paths_by_change
+from tests.api.readers import paths_by_change, read_frames
 from tests.support.repositories import memory_repository, pull, put, put_many
 
 KINDS = {
@@ -80,7 +80,11 @@ def test_diff_from_a_known_root_lists_only_changes(call: NodeClient) -> None:
     root = diff(call)["root_hash"]
     with patch.object(type(call.repository), "view", side_effect=AssertionError("a read")):
         same = diff(call, since_root_hash=root)
-    assert (same["root_hash"], paths_by_change(same), same["chunk_hashes_needed"]) == (root, {}, [])
+    assert (same["root_hash"], paths_by_change(same), same["chunk_hashes_needed"]) == (
+        root,
+        {},
+        [],
+    )
     for path in ("/changed", "/new", "/passing"):
         put(call.repository, path, path.encode())
     for path in ("/gone", "/passing", "/turned", "/old", "/l"):
@@ -160,7 +164,10 @@ def test_system_namespace_is_sent_to_peers_and_to_root_on_request(call: NodeClie
         token = call.here.mint(scope=scope)
         assert (b".aeordb-system\0k" in keys(call, token, **body)) is sees, (scope, body)
         answer = diff(call, token, **body)
-        assert ("/.aeordb-system/k" in paths_by_change(answer).get("files_added", ())) is sees, (scope, body)
+        assert ("/.aeordb-system/k" in paths_by_change(answer).get("files_added", ())) is sees, (
+            scope,
+            body,
+        )
         assert (chunk_id(b"secret").hex() in answer["chunk_hashes_needed"]) is sees, (scope, body)
 
 
@@ -172,7 +179,10 @@ def test_aeordb_peer_receives_no_system_config_permission_or_log_paths(
     put(call.repository, "/.aeordb-logs/old/x", b"x")
     as_aeordb = {"current_root_hash": "ab" * 32, "node_id": 2**64 - 1, "virtual_time": 5}
     answer = diff(call, call.here.mint(scope=SYNC_SCOPE), **as_aeordb)
-    assert (paths_by_change(answer), answer["chunk_hashes_needed"]) == ({"files_added": ["/a"]}, hex_ids(b"1"))
+    assert (paths_by_change(answer), answer["chunk_hashes_needed"]) == (
+        {"files_added": ["/a"]},
+        hex_ids(b"1"),
+    )
 
 
 def test_pages_follow_the_cursor_and_fit_the_chunk_limit_of_a_peer(call: NodeClient) -> None:
@@ -266,7 +276,9 @@ def test_what_came_from_the_asking_node_is_left_out(call: NodeClient) -> None:
         assert keys(call, peer, cursor=cursor) == wanted, node_id
 
 
-def test_knowledge_is_sent_only_on_request_to_an_unfiltered_caught_up_peer(call: NodeClient) -> None:
+def test_knowledge_is_sent_only_on_request_to_an_unfiltered_caught_up_peer(
+    call: NodeClient,
+) -> None:
     put_many(call.repository, ["/a", "/b", "/c"])
     peer = call.here.mint(scope=SYNC_SCOPE)
     known = framed_diff(call, peer, knowledge=True)[2].knowledge

@@ -61,7 +61,9 @@ def test_json_pages_lead_every_reader_to_the_tree(
 ) -> None:
     repository, sieve = memory_repository(), ReaderFilter(shows_system=system)
     with patch.object(limits, "MAX_PAGE", page), patch.object(feed, "MAX_ROWS_PER_PAGE", scan):
-        for reader in read_during_writes(history, repository, lambda: JsonReader(repository, sieve)):
+        for reader in read_during_writes(
+            history, repository, lambda: JsonReader(repository, sieve)
+        ):
             assert reader.tree == Tree.from_repository(repository, system=system)
             assert reader.token == repository.head.root.hex()
     repository.close()

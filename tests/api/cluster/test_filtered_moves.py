@@ -16,7 +16,9 @@ def test_a_move_record_passes_a_filter_only_if_both_paths_do(
 ) -> None:
     def pull(cursor: str | None) -> tuple[bytes, str]:
         body = {"cursor": cursor, "paths": paths, "knowledge": True}
-        _, items, end = read_frames(PeerClient(call, node_id).post("/sync/diff", json=body).content)
+        _, items, end = read_frames(
+            PeerClient(call, node_id).post("/sync/diff", json=body).content
+        )
         return b"".join(key + data for key, data in items), end.cursor
 
     put_many(call.repository, ["/public/a", "/public/old", "/private/layoffs"])

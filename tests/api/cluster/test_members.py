@@ -17,13 +17,17 @@ from tests.api.readers import read_frames
 def call(call: NodeClient) -> NodeClient:
     """A node whose fake member provides little more than the roster."""
     member = SimpleNamespace(
-        roster=call.here.node.member.roster, absence=StandaloneMember.absence, links=StandaloneMember.links
+        roster=call.here.node.member.roster,
+        absence=StandaloneMember.absence,
+        links=StandaloneMember.links,
     )
     object.__setattr__(call.here.node, "member", member)
     return call
 
 
-def call_as_node(call: NodeClient, fields: dict[str, str], path: str = "/sync/diff") -> httpx.Response:
+def call_as_node(
+    call: NodeClient, fields: dict[str, str], path: str = "/sync/diff"
+) -> httpx.Response:
     """Call as node 42, unless the fields say otherwise."""
     headers = {"Accept": FRAMES_TYPE, FROM_HEADER: "42", **fields}
     body = {} if path == "/sync/diff" else {"t0": 1, "node_id": 42}
@@ -52,7 +56,11 @@ def test_a_node_whose_certificate_was_revoked_is_refused_until_it_has_a_new_key(
     call.here.node.member.roster.revocations.add([parse_serial(old)])
     for refused in (call_as_node(call, {CERTIFICATE_HEADER: old}), call_as_node(call, {})):
         assert (refused.status_code, refused.json()["code"]) == (403, "REVOKED")
-    assert call_as_node(call, {CERTIFICATE_HEADER: new}).status_code == call_as_node(call, {}).status_code == 200
+    assert (
+        call_as_node(call, {CERTIFICATE_HEADER: new}).status_code
+        == call_as_node(call, {}).status_code
+        == 200
+    )
     assert call_as_node(call, {CERTIFICATE_HEADER: "x"}).status_code == 400
 
 

@@ -61,7 +61,10 @@ async def test_peer_receives_the_root_and_its_changes_but_no_echo(
         assert (await others.next_of_kind("root")).data["seq"] == repository.head.seq
         put(repository, "/ours", b"2")
         head = repository.head
-        assert (await theirs.next_of_kind("root")).data == {"root_hash": head.root.hex(), "seq": head.seq}
+        assert (await theirs.next_of_kind("root")).data == {
+            "root_hash": head.root.hex(),
+            "seq": head.seq,
+        }
 
 
 async def test_changes_a_peer_pulls_itself_are_reported_with_the_next_heartbeat(
@@ -96,7 +99,9 @@ async def test_changes_a_peer_pulls_itself_are_reported_with_the_next_heartbeat(
     source.close()
 
 
-async def test_many_commits_are_one_event_and_a_stream_ends_with_its_node(there: ServedNode) -> None:
+async def test_many_commits_are_one_event_and_a_stream_ends_with_its_node(
+    there: ServedNode,
+) -> None:
     async with there.listen("/sync/events") as stream:
         await stream.event()
         for _ in range(2000):

@@ -41,7 +41,11 @@ def test_a_policy_is_made_changed_and_removed(call: NodeClient) -> None:
     assert set_policy(call, "/photos", writers=["nas", 7]) == unsaid | said
     made = set_policy(call, "photos/**", consistency=2, conflicts="global_lww")
     assert (made["consistency"], made["conflicts"], made["writers"]) == ("2", "newest", [7, 8])
-    assert set_policy(call, "/photos/", writers=None) == {**made, "writers": None, "writer_names": None}
+    assert set_policy(call, "/photos/", writers=None) == {
+        **made,
+        "writers": None,
+        "writer_names": None,
+    }
     assert policies(call) == ["/photos/**"]
     removed = call.json("DELETE", "/sync/policies?path=/photos")
     assert removed == {"removed": True, "path": "/photos/**"}
@@ -88,7 +92,9 @@ def test_placement_policy_warns_about_a_single_copy_or_an_unknown_zone(call: Nod
     assert (made["copies"], made["zones"], made["warnings"]) == (None, None, [])
 
 
-def test_removed_writer_is_distinguished_from_a_new_node_of_the_same_name(call: NodeClient) -> None:
+def test_removed_writer_is_distinguished_from_a_new_node_of_the_same_name(
+    call: NodeClient,
+) -> None:
     call.repository.policies.update("/old", {"writers": (GONE,)}).result()
     assert set_policy(call, "/new", writers=["nas"])["writers"] == [8]
     assert policies(call, "writer_names") == [["nas"], ["nas (removed)"]]

@@ -30,7 +30,9 @@ END = encode(Frame.END, pack({}))
 @pytest.fixture
 def node(call: NodeClient) -> NodeClient:
     """A node whose push policy the test controls."""
-    member = Mock(node_id=7, absence=StandaloneMember.absence, guarantees=call.here.node.member.guarantees)
+    member = Mock(
+        node_id=7, absence=StandaloneMember.absence, guarantees=call.here.node.member.guarantees
+    )
     member.links.record_peer_filters, member.push_policy.return_value = AsyncMock(), PushPolicy()
     object.__setattr__(call.here.node, "member", member)
     return call
@@ -129,7 +131,11 @@ def test_corrupt_or_missing_chunk_rejects_only_the_affected_file(
     offer(node, BOTH)
     reply = push_chunks(node, chunk(b"lie", chunk_id(b"one")), chunk(b"two")).json()
     assert reply == {"stored": 1, "refused": hex_ids(b"one")}
-    assert (has_chunk(node, b"one"), has_chunk(node, b"lie"), has_chunk(node, b"two")) == (False, False, True)
+    assert (has_chunk(node, b"one"), has_chunk(node, b"lie"), has_chunk(node, b"two")) == (
+        False,
+        False,
+        True,
+    )
     reply = offer(node, BOTH, encode(Frame.MISSING, chunk_id(b"one"))).json()
     assert (reply["applied"], reply["problem_count"]) == (1, 1)
     assert files(node.repository) == {"/b": b"two"}

@@ -35,7 +35,10 @@ def test_version_is_current_until_replaced_or_deleted_even_in_a_conflict(
     call.json("DELETE", "/files/b")
     assert query_seen(call, a=a, b=b) == {"stands": [], "past": ["/a", "/b"]}
     write(call, "/a", "3", **{"X-AeorSync-Base": a["etag"]})
-    assert (query_seen(call, a=second)["stands"], query_seen(call, a=a)["past"]) == (["/a"], ["/a"])
+    assert (query_seen(call, a=second)["stands"], query_seen(call, a=a)["past"]) == (
+        ["/a"],
+        ["/a"],
+    )
 
 
 def test_forged_versions_are_unseen_and_hidden_paths_are_reported_as_hidden(
@@ -125,4 +128,7 @@ def test_later_confirmation_skips_live_and_hidden_files(
     body = {"versions": {f"/{name}": one for name, one in held.items()}, "confirm": True}
     reply = call.json("POST", "/sync/deletions", json=body, token=token)
     call.json("DELETE", "/files/live")
-    assert (list(reply["deleted_at"]), query_seen(call, **held)["confirmed"]) == (["/gone"], ["/gone"])
+    assert (list(reply["deleted_at"]), query_seen(call, **held)["confirmed"]) == (
+        ["/gone"],
+        ["/gone"],
+    )

@@ -5,7 +5,7 @@ import hashlib
 import pytest
 
 from aeorsync.core.versions import Kind
-from tests.api.asking import put_files, put_symlink, listed_paths, put
+from tests.api.asking import listed_paths, put, put_files, put_symlink
 from tests.api.conflicted import conflict_paths
 from tests.api.conftest import NodeClient
 from tests.api.dav.conftest import LOCK_BODY, Dav, create_as_other_node, properties_by_path
@@ -71,7 +71,9 @@ def test_body_shorter_than_finder_announced_is_rejected(call: NodeClient, dav: D
     assert call.read("/a") == b"1"
 
 
-def test_concurrent_write_by_another_client_is_kept_as_a_conflict(call: NodeClient, dav: Dav) -> None:
+def test_concurrent_write_by_another_client_is_kept_as_a_conflict(
+    call: NodeClient, dav: Dav
+) -> None:
     dav("PUT", "/a", b"base", agent="Ada")
     dav("GET", "/a", agent="Bob")
     dav("PUT", "/a", b"Ada's", agent="Ada")
@@ -242,7 +244,9 @@ def test_move_and_copy_honor_if_match(call: NodeClient, dav: Dav, method: str) -
 
 
 @pytest.mark.parametrize("may", ["c-------", "c-ud----"])
-def test_no_condition_confirms_a_guess_at_a_hidden_file(call: NodeClient, dav: Dav, may: str) -> None:
+def test_no_condition_confirms_a_guess_at_a_hidden_file(
+    call: NodeClient, dav: Dav, may: str
+) -> None:
     put_files(call, "/box/other")
     wrong, right = (dav("PUT", "/box/vote", text).headers["etag"] for text in (b"no", b"yes"))
     key = call.here.key(("/box/**", may))

@@ -77,7 +77,11 @@ def test_editing_a_copy_makes_it_a_file(call: NodeClient, dav: Dav, copy: str) -
     reply = dav("LOCK", copy, LOCK_BODY)
     assert (reply.status_code, dav("GET", copy).content) == (200, b"ada")
     assert dav("PUT", copy, b"ada 2", holds=reply.headers["lock-token"]).status_code == 204
-    assert (call.read(copy), call.read("/safe.kdbx"), conflict_paths(call)) == (b"ada 2", b"bob", [])
+    assert (call.read(copy), call.read("/safe.kdbx"), conflict_paths(call)) == (
+        b"ada 2",
+        b"bob",
+        [],
+    )
 
 
 @pytest.mark.parametrize("flags", ["--------", "----l---", "-r-dl---"])

@@ -69,7 +69,9 @@ def test_explorer_copies_makes_renames_and_deletes(call: NodeClient, dav: Dav) -
 
 
 @pytest.mark.parametrize("has_colleague", [False, True])
-def test_word_saves_a_document_on_a_drive(call: NodeClient, dav: Dav, *, has_colleague: bool) -> None:
+def test_word_saves_a_document_on_a_drive(
+    call: NodeClient, dav: Dav, *, has_colleague: bool
+) -> None:
     word = Program(dav, EXPLORER)
     copy_like_explorer(word, "/doc.docx", b"first")
     word(200, "GET", "/doc.docx")
@@ -82,7 +84,10 @@ def test_word_saves_a_document_on_a_drive(call: NodeClient, dav: Dav, *, has_col
     word(204, "DELETE", "/4D5E6F.tmp")
     word(204, "DELETE", "/~$doc.docx")
     assert call.read("/doc.docx") == b"second"
-    assert (listed_paths(call), conflict_paths(call)) == (["/doc.docx"], ["/doc.docx"] * has_colleague)
+    assert (listed_paths(call), conflict_paths(call)) == (
+        ["/doc.docx"],
+        ["/doc.docx"] * has_colleague,
+    )
 
 
 def test_office_opens_and_saves_a_url(call: NodeClient, dav: Dav) -> None:

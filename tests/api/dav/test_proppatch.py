@@ -119,7 +119,9 @@ def test_all_properties_are_set_or_none(dav: Dav) -> None:
         "<lastmodified>1700000000</lastmodified>",
     ],
 )
-def test_mtime_can_be_set_through_each_date_property(call: NodeClient, dav: Dav, told: str) -> None:
+def test_mtime_can_be_set_through_each_date_property(
+    call: NodeClient, dav: Dav, told: str
+) -> None:
     dav("MKCOL", "/d")
     dav("PUT", "/d/a", b"1")
     for path in ("/d/a", "/d/"):

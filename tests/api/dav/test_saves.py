@@ -104,7 +104,9 @@ def test_a_discarded_side_does_not_come_back_with_the_next_save(
     send_save_steps(dav, steps)
     call.json("POST", "/sync/conflicts/doc", json={"pick": "winner"})
     send_save_steps(dav, steps)
-    assert {text for path in listed_paths(call) for text in conflict_contents(call, path)} == {b"bob"}
+    assert {text for path in listed_paths(call) for text in conflict_contents(call, path)} == {
+        b"bob"
+    }
 
 
 @each_save
@@ -115,7 +117,11 @@ def test_saves_of_what_was_read_cause_no_conflict_and_keep_the_mode(
     dav("GET", "/doc")
     for _ in range(2):
         send_save_steps(dav, steps)
-    assert (conflict_contents(call), listed_paths(call), conflict_paths(call)) == ([b"bob"], ["/doc"], [])
+    assert (conflict_contents(call), listed_paths(call), conflict_paths(call)) == (
+        [b"bob"],
+        ["/doc"],
+        [],
+    )
     assert call("HEAD", "/files/doc").headers["x-aeorsync-mode"] == "700"
 
 

@@ -88,7 +88,9 @@ def test_repeated_copies_of_a_large_directory_stay_out_of_the_writer_thread(
     assert {is_in_writer for _, is_in_writer in walks} == {False}
 
 
-def test_parallel_changes_of_large_directories_obey_the_concurrency_limit(call: NodeClient) -> None:
+def test_parallel_changes_of_large_directories_obey_the_concurrency_limit(
+    call: NodeClient,
+) -> None:
     make_directory(call, "/d", LARGE)
     running, counts, run_apart = [], [], call.repository.run_detached
 
@@ -117,7 +119,9 @@ def test_a_change_of_a_large_directory_is_charged_to_its_callers_memory(call: No
     assert call.read("/d/0") == b"x"
 
 
-def test_directories_that_moves_create_count_towards_the_size_of_a_commit(call: NodeClient) -> None:
+def test_directories_that_moves_create_count_towards_the_size_of_a_commit(
+    call: NodeClient,
+) -> None:
     make_directory(call, "/d", 3)
     moves = [{"op": "move", "path": f"/d/{n}", "to": f"/{n}" + "/a" * 600} for n in range(3)]
     sizes: list[int] = []

@@ -2,7 +2,14 @@
 
 import pytest
 
-from tests.api.asking import put_files, advance_clock, put_symlink, listed_paths, put, assert_no_commits
+from tests.api.asking import (
+    advance_clock,
+    assert_no_commits,
+    listed_paths,
+    put,
+    put_files,
+    put_symlink,
+)
 from tests.api.conftest import NodeClient
 
 

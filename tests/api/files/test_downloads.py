@@ -5,7 +5,7 @@ from urllib.parse import unquote
 import pytest
 
 from aeorsync.api.bodies import streaming
-from tests.api.asking import put_symlink, listed_paths, status_and_code, put
+from tests.api.asking import listed_paths, put, put_symlink, status_and_code
 from tests.api.conftest import NodeClient
 
 
@@ -171,7 +171,9 @@ def test_a_symlink_is_followed(call: NodeClient) -> None:
         assert reply.headers["x-aeordb-link-target"] == "/d/real.txt"
         assert call("HEAD", f"/files{path}").headers["x-aeordb-type"] == "file"
     put_symlink(call, "/folder", "d")
-    assert listed_paths(call, "/folder") == listed_paths(call, "/folder/") == ["/d/l", "/d/real.txt"]
+    assert (
+        listed_paths(call, "/folder") == listed_paths(call, "/folder/") == ["/d/l", "/d/real.txt"]
+    )
 
 
 def test_nofollow_returns_the_symlink_itself(call: NodeClient) -> None:

@@ -15,7 +15,15 @@ from aeorsync.core import paths
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.hashing import symlink_identity
 from aeorsync.wire.limits import MIB
-from tests.api.asking import put_files, put_symlink, listed_paths, pages, status_and_code, put, snapshot
+from tests.api.asking import (
+    listed_paths,
+    pages,
+    put,
+    put_files,
+    put_symlink,
+    snapshot,
+    status_and_code,
+)
 from tests.api.conftest import NodeClient
 from tests.support import repositories
 from tests.support.repositories import memory_repository, put_many
@@ -78,7 +86,11 @@ def test_glob_filters_the_listing(call: NodeClient) -> None:
     assert listed_paths(call, glob="*.txt", depth=0) == texts[:2]
     assert listed_paths(call, glob="[!a]*") == ["/d", "/b.txt"]
     assert listed_paths(call, glob="") == ["/d", "/a.txt", "/b.txt"]
-    assert listed_paths(call, glob="*.txt", depth=-1) == listed_paths(call, glob="/**", depth=-1) == texts
+    assert (
+        listed_paths(call, glob="*.txt", depth=-1)
+        == listed_paths(call, glob="/**", depth=-1)
+        == texts
+    )
     assert listed_paths(call, glob="/d/*", depth=-1) == ["/d/c.txt"]
     assert listed_paths(call, glob="nothing", depth=-1) == []
 
@@ -133,7 +145,9 @@ def find_by_name(call: NodeClient, folder: str, name: str, limit: int, **fields:
 
 
 def test_files_and_folders_are_found_at_any_depth(call: NodeClient) -> None:
-    put_files(call, "/Photos/2024/beach.jpg", "/Photos/photo.txt", "/a/b/c/My PHOTOS.zip", "/other/x")
+    put_files(
+        call, "/Photos/2024/beach.jpg", "/Photos/photo.txt", "/a/b/c/My PHOTOS.zip", "/other/x"
+    )
     found = ["/Photos", "/Photos/photo.txt", "/a/b/c/My PHOTOS.zip"]
     for limit in (1, 2, 3, 100):
         assert find_by_name(call, "", "photo", limit) == found
@@ -153,7 +167,9 @@ def test_name_search_ignores_case_and_unicode_normalization(call: NodeClient) ->
 
 
 def test_words_match_in_any_order_and_support_wildcards(call: NodeClient) -> None:
-    put_files(call, "/2026/beach.JPG", "/2026/Beach/1.jpg", "/old/beach 2026.png", "/old/a.jpg.txt")
+    put_files(
+        call, "/2026/beach.JPG", "/2026/Beach/1.jpg", "/old/beach 2026.png", "/old/a.jpg.txt"
+    )
     for words, found in {
         "2026 beach": ["/2026/Beach", "/2026/beach.JPG", "/old/beach 2026.png"],
         "*.jpg": ["/2026/Beach/1.jpg", "/2026/beach.JPG"],
@@ -175,7 +191,9 @@ def test_name_search_combines_with_glob_and_snapshot(call: NodeClient) -> None:
 
 
 def test_name_search_omits_hidden_paths(call: NodeClient) -> None:
-    put_files(call, "/open/secret plan", "/closed/secret/x", "/secret/way/to", "/secret/other/secret")
+    put_files(
+        call, "/open/secret plan", "/closed/secret/x", "/secret/way/to", "/secret/other/secret"
+    )
     rules = (KeyRule("/open/**", "-r--l---"), KeyRule("/secret/way/**", "-r--l---"))
     user = call.here.make_user(rules=rules)
     text, _ = call.here.make_key(user_id=user.user_id)

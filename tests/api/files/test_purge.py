@@ -90,5 +90,7 @@ def test_purge_removes_only_the_chunks_of_purged_files(call: NodeClient) -> None
 @pytest.mark.parametrize(
     ("path", "status"), [("/", 400), ("/no", 404), ("/.aeordb-system/x", 404)]
 )
-def test_root_unknown_or_system_path_is_rejected(still: NodeClient, path: str, status: int) -> None:
+def test_root_unknown_or_system_path_is_rejected(
+    still: NodeClient, path: str, status: int
+) -> None:
     assert still.status("POST", "/system/purges", json={"path": path}) == status

@@ -44,7 +44,9 @@ def test_a_symlink_can_be_pointed_elsewhere_and_deleted(call: NodeClient) -> Non
     ],
     ids=lambda value: repr(value)[:30],
 )
-def test_invalid_symlink_target_is_rejected(still: NodeClient, target: object, status: int) -> None:
+def test_invalid_symlink_target_is_rejected(
+    still: NodeClient, target: object, status: int
+) -> None:
     assert still.status("PUT", "/links/d/l", json={"target": target}) == status
 
 

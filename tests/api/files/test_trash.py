@@ -11,7 +11,13 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError
 from aeorsync.runtime import blocking
 from aeorsync.storage.changes import operations
-from tests.api.asking import put_files, advance_clock, listed_paths, status_and_code, assert_no_commits
+from tests.api.asking import (
+    advance_clock,
+    assert_no_commits,
+    listed_paths,
+    put_files,
+    status_and_code,
+)
 from tests.api.conftest import NodeClient
 from tests.storage.stores import lose
 from tests.support.repositories import files, put
@@ -77,7 +83,10 @@ def test_file_with_a_wrong_content_hash_is_not_restored(call: NodeClient) -> Non
     delete(call, "/a")
     lie = CorruptError("the chunks of a file do not match its content hash")
     with assert_no_commits(call), patch.object(call.repository, "check_content", side_effect=lie):
-        assert status_and_code(call("POST", "/files/restore", json={"path": "/a"})) == (500, "CORRUPT")
+        assert status_and_code(call("POST", "/files/restore", json={"path": "/a"})) == (
+            500,
+            "CORRUPT",
+        )
 
 
 def test_restore_is_stale_if_the_path_changes_concurrently(

@@ -16,7 +16,7 @@ from aeorsync.api.state import caller_limits
 from aeorsync.core import etags
 from aeorsync.core.hashing import chunk_id, file_identity
 from aeorsync.wire import limits
-from tests.api.asking import listed_paths, status_and_code, put, assert_no_commits
+from tests.api.asking import assert_no_commits, listed_paths, put, status_and_code
 from tests.api.conftest import NodeClient
 from tests.support.repositories import entry_at
 
@@ -174,7 +174,10 @@ def test_a_path_that_names_a_folder_cannot_be_stored_at(still: NodeClient, path:
 def test_a_file_that_is_too_large_is_refused_before_it_is_read(still: NodeClient) -> None:
     fields = {"Content-Length": str(limits.MAX_BODY + 1)}
     reply = still("PUT", "/files/new", content=unread_body(), headers=fields)
-    assert (status_and_code(reply), reply.headers["connection"]) == ((413, "PAYLOAD_TOO_LARGE"), "close")
+    assert (status_and_code(reply), reply.headers["connection"]) == (
+        (413, "PAYLOAD_TOO_LARGE"),
+        "close",
+    )
 
 
 @pytest.mark.parametrize("fields", [{"Content-Length": "100000"}, {"Expect": "100-continue"}])
@@ -263,7 +266,10 @@ def test_body_is_stored_only_if_it_matches_its_checksum(call: NodeClient, size: 
         put(call, "/a", data, **{field: value})
         with assert_no_commits(call):
             other = call("PUT", "/files/a", content=data[:-1] + b"!", headers={field: value})
-        assert (status_and_code(other), field in other.json()["error"]) == ((400, "INVALID_INPUT"), True)
+        assert (status_and_code(other), field in other.json()["error"]) == (
+            (400, "INVALID_INPUT"),
+            True,
+        )
 
 
 def test_upload_continues_in_small_pieces_when_memory_is_short(call: NodeClient) -> None:

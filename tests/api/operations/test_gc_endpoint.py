@@ -9,7 +9,9 @@ from tests.support.no_history import keep_no_versions
 pytestmark = EACH_STORE
 
 
-def test_dry_run_reports_garbage_and_gc_frees_it_without_waiting_for_peers(call: NodeClient) -> None:
+def test_dry_run_reports_garbage_and_gc_frees_it_without_waiting_for_peers(
+    call: NodeClient,
+) -> None:
     keep_no_versions(call.repository)
     for body in (b"old " * 100, b"new " * 100):
         call.json("PUT", "/files/a.txt", content=body)

@@ -96,7 +96,9 @@ def value(samples: Samples, name: str, /, **labels: str) -> float | None:
     return samples.get((f"aeorsync_{name}", frozenset(labels.items())))
 
 
-def test_scrape_parses_and_has_the_expected_metrics(call: NodeClient, links: FakePeerMember) -> None:
+def test_scrape_parses_and_has_the_expected_metrics(
+    call: NodeClient, links: FakePeerMember
+) -> None:
     links.states = [PEER, replace(PEER, node_id=3, behind_since=NOW - 90_000, state="honeymoon")]
     for peer in (2, 4):
         call.here.node.sync_stats.sums[peer, "pull"] = CycleTotals(

@@ -247,7 +247,9 @@ async def test_low_disk_space_triggers_gc_with_increasing_backoff(
     assert (counts[0], counts[-1]) in {(1, 3), (1, 4)}
 
 
-async def test_idle_memory_is_released_every_two_minutes(call: NodeClient, passing: Passing) -> None:
+async def test_idle_memory_is_released_every_two_minutes(
+    call: NodeClient, passing: Passing
+) -> None:
     with patch.object(type(call.repository), "trim_node_cache") as rest:
         await passing(60_000)
         assert rest.call_count == 0

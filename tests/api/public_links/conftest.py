@@ -35,7 +35,11 @@ def request_as_visitor(
     """Send a request without a key."""
     call.client.cookies.clear()
     password = fields.pop("password", None)
-    headers = {**kind, **fields.pop("headers", {}), **(basic_auth_header(password) if password else {})}
+    headers = {
+        **kind,
+        **fields.pop("headers", {}),
+        **(basic_auth_header(password) if password else {}),
+    }
     token = None if password else ""  # the password replaces the bearer of root
     return call(fields.pop("method", "GET"), url, token=token, headers=headers, **fields)
 

@@ -12,7 +12,15 @@ from aeorsync.api.state.node import PublicLinkSettings
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.paths import parse
 from aeorsync.storage.changes.operations import FileState, put_file
-from tests.api.asking import put_files, advance_clock, put_symlink, pages, status_and_code, put, assert_no_commits
+from tests.api.asking import (
+    advance_clock,
+    assert_no_commits,
+    pages,
+    put,
+    put_files,
+    put_symlink,
+    status_and_code,
+)
 from tests.api.conftest import NodeClient, Start
 from tests.api.public_links.conftest import (
     BROWSER_HEADERS,
@@ -37,7 +45,9 @@ def create_reader_key(call: NodeClient, *rules: dict[str, str]) -> dict[str, str
     return {**call.json("POST", "/auth/keys", json={"user_id": user}), "user_id": user}
 
 
-def test_a_link_shows_what_was_shared_and_nothing_else(call: NodeClient, share: CreateLink) -> None:
+def test_a_link_shows_what_was_shared_and_nothing_else(
+    call: NodeClient, share: CreateLink
+) -> None:
     put(call, "/private/photos/a.jpg", b"12345")
     put(call, "/private/photos/Trip/b.jpg", b"123")
     put(call, "/private/letter.txt", b"secret")
@@ -78,7 +88,9 @@ def test_a_program_gets_the_bytes_of_a_file_or_an_archive(
     assert zipfile.ZipFile(io.BytesIO(reply.content)).read("deep/b") == b"b"
 
 
-def test_a_browser_gets_a_file_unless_it_has_it_already(call: NodeClient, share: CreateLink) -> None:
+def test_a_browser_gets_a_file_unless_it_has_it_already(
+    call: NodeClient, share: CreateLink
+) -> None:
     put(call, "/a.txt", b"hello")
     url = share("/a.txt")["url"]
     for way in ("preview", "download"):
@@ -141,7 +153,9 @@ def test_names_with_special_characters_are_preserved(call: NodeClient, share: Cr
     )
 
 
-def test_file_recreated_at_a_shared_path_is_not_served(call: NodeClient, share: CreateLink) -> None:
+def test_file_recreated_at_a_shared_path_is_not_served(
+    call: NodeClient, share: CreateLink
+) -> None:
     for path in ("/d/a.txt", "/d"):
         put(call, "/d/a.txt", b"old")
         url = share(path)["url"]

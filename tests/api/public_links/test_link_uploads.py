@@ -68,7 +68,9 @@ def test_upload_link_does_not_reveal_uploaded_files(call: NodeClient, share: Cre
     assert "Photos" in request_as_visitor(call, url, BROWSER_HEADERS).text
 
 
-def test_leading_dots_are_stripped_from_uploaded_names(call: NodeClient, share: CreateLink) -> None:
+def test_leading_dots_are_stripped_from_uploaded_names(
+    call: NodeClient, share: CreateLink
+) -> None:
     url = share(INBOX, hand_in=True)["url"]
     # The first name could stop a synced folder from receiving files. The second could run
     # commands.
@@ -127,7 +129,9 @@ def test_a_file_without_a_length_is_refused_as_soon_as_it_is_too_long(
     assert len(sent) < 20
 
 
-def test_upload_follows_a_folder_that_is_moved_meanwhile(call: NodeClient, share: CreateLink) -> None:
+def test_upload_follows_a_folder_that_is_moved_meanwhile(
+    call: NodeClient, share: CreateLink
+) -> None:
     url = share(INBOX, hand_in=True)["url"]
 
     async def body() -> AsyncIterator[bytes]:

@@ -29,7 +29,9 @@ def test_an_upload_link_names_the_links_and_keys_that_can_read(
     ]
 
 
-def test_a_download_link_names_the_upload_links_below_it(call: NodeClient, share: CreateLink) -> None:
+def test_a_download_link_names_the_upload_links_below_it(
+    call: NodeClient, share: CreateLink
+) -> None:
     put_files(call, "/docs/inbox/a", "/photos/a")
     share("/docs/inbox", hand_in=True)
     assert "warnings" not in share("/photos")

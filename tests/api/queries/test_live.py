@@ -264,7 +264,9 @@ async def test_key_receives_no_events_for_hidden_paths(there: ServedNode) -> Non
         assert all(event.mark[:16] not in root for event in stream.seen)
 
 
-async def test_what_becomes_hidden_leaves_and_what_becomes_visible_enters(there: ServedNode) -> None:
+async def test_what_becomes_hidden_leaves_and_what_becomes_visible_enters(
+    there: ServedNode,
+) -> None:
     here = there.here
     for path in ("/a/1", "/b/2", "/c/3"):
         await write(there, path)

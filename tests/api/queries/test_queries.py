@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.api.queries import queries
 from aeorsync.storage.tree.views import View
-from tests.api.asking import put_symlink, pages, put, snapshot
+from tests.api.asking import pages, put, put_symlink, snapshot
 from tests.api.conftest import NodeClient
 
 FILES = {
@@ -37,7 +37,9 @@ def post_query(call: NodeClient, token: str | None = None, **query_fields: objec
     return call.json("POST", "/query", json=query_fields, token=token)
 
 
-def matching_paths(call: NodeClient, token: str | None = None, **query_fields: object) -> list[str]:
+def matching_paths(
+    call: NodeClient, token: str | None = None, **query_fields: object
+) -> list[str]:
     return [item["path"] for item in post_query(call, token, **query_fields)["items"]]
 
 

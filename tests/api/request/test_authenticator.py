@@ -8,7 +8,7 @@ from aeorsync.api.request import authenticator as auth
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import SYNC_SCOPE
-from tests.api.asking import advance_clock, status_and_code, put
+from tests.api.asking import advance_clock, put, status_and_code
 from tests.api.conftest import NodeClient, Start
 
 
@@ -27,7 +27,9 @@ def now(call: NodeClient) -> int:
         *(f"Basic{rest}" for rest in ("", " ", " !", " OmE", " YQ==", " Og==", " OmE=")),
     ],
 )
-def test_missing_or_malformed_credentials_return_401(still: NodeClient, header: str | bytes) -> None:
+def test_missing_or_malformed_credentials_return_401(
+    still: NodeClient, header: str | bytes
+) -> None:
     reply = still("GET", "/files", headers={"Authorization": header})
     assert status_and_code(reply) == (401, "AUTH_REQUIRED")
     assert reply.headers["www-authenticate"] == 'Bearer, Basic realm="aeorsync"'

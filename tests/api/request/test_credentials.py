@@ -15,7 +15,9 @@ def test_any_user_name_goes_with_an_api_key_or_a_token(call: NodeClient) -> None
     key, _ = call.here.make_key()
     for user in (b"", b"root", "Zoë新".encode(), b"Zo\xeb", b"a b\0\xff"):
         assert call.status("GET", "/sync/peers", headers=basic_auth_header(key, user)) == 200, user
-        assert call.status("GET", "/files", headers=basic_auth_header(call.here.token, user)) == 200, user
+        assert (
+            call.status("GET", "/files", headers=basic_auth_header(call.here.token, user)) == 200
+        ), user
 
 
 def test_browsers_are_not_asked_for_a_password(still: NodeClient) -> None:

@@ -52,7 +52,9 @@ def test_pages_list_each_name_once_whatever_its_characters(call: NodeClient) -> 
 
 
 @pytest.mark.parametrize("limit", [1, 3, 100])
-def test_folder_and_names_with_the_same_prefix_are_listed_once(call: NodeClient, limit: int) -> None:
+def test_folder_and_names_with_the_same_prefix_are_listed_once(
+    call: NodeClient, limit: int
+) -> None:
     fill(call, "/a/b", "/a/c/d", "/a-b", "/a.x/y", "/a b", "/ab", "/b")
     assert paths(call, "/files", limit=limit) == ["/a", "/a b", "/a-b", "/a.x", "/ab", "/b"]
     below = ["/a/b", "/a/c/d", "/a b", "/a-b", "/a.x/y", "/ab", "/b"]
@@ -85,7 +87,9 @@ def test_page_reports_limit_and_next_and_after_must_be_in_the_folder(still: Node
     assert (reply.status_code, "/d" in reply.json()["error"]) == (400, True)
 
 
-def test_pages_respect_globs_and_key_rules(call: NodeClient, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_pages_respect_globs_and_key_rules(
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
     fill(call, *(f"/d/{at:02d}.{'txt' if at % 9 == 0 else 'jpg'}" for at in range(60)), "/e/x")
     token, _ = call.here.make_key(rules=read_rules([{"/d/*5.jpg": "-r--l---"}]))
     texts = [f"/d/{at:02d}.txt" for at in range(0, 60, 9)]

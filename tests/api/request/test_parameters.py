@@ -100,7 +100,10 @@ def send_rejected(desk: AccessHarness, method: str, url: str, body: Any) -> tupl
 
 @pytest.fixture(scope="module")
 def desk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AccessHarness]:
-    with asyncio.Runner() as runner, run_node_with_client(runner, tmp_path_factory.mktemp("said")) as call:
+    with (
+        asyncio.Runner() as runner,
+        run_node_with_client(runner, tmp_path_factory.mktemp("said")) as call,
+    ):
         yield AccessHarness(runner, call.here)
 
 
@@ -114,7 +117,9 @@ def test_unknown_body_field_is_rejected_on_every_route(desk: AccessHarness) -> N
 
 def test_body_is_rejected_on_routes_that_take_none(desk: AccessHarness) -> None:
     for row in DEAF:
-        status, text = send_rejected(desk, row.method, valid_request(row.method, row.path)[0], {"dry_run": True})
+        status, text = send_rejected(
+            desk, row.method, valid_request(row.method, row.path)[0], {"dry_run": True}
+        )
         assert (status, "INVALID_FIELD" in text) == (422, True), (row.method, row.path)
         assert "takes no body" in text, (row.method, row.path)
 
@@ -185,5 +190,7 @@ def test_unescaped_question_mark_in_a_file_name_is_rejected(still: NodeClient) -
 
 
 @pytest.mark.parametrize("body", [b"", b"{}", b" null "])
-def test_empty_body_is_accepted_on_a_route_that_takes_none(common: NodeClient, body: bytes) -> None:
+def test_empty_body_is_accepted_on_a_route_that_takes_none(
+    common: NodeClient, body: bytes
+) -> None:
     assert common.status("POST", "/system/tasks/cleanup", content=body) == 200

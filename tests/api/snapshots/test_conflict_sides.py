@@ -1,11 +1,13 @@
 """Both sides of a conflict are in the history, and come back with a restore to their time."""
 
 from tests.api.asking import advance_clock
-from tests.api.conflicted import create_conflict, conflict_paths, resolve_conflict
+from tests.api.conflicted import conflict_paths, create_conflict, resolve_conflict
 from tests.api.conftest import NodeClient
 
 
-def test_history_lists_the_other_side_of_a_conflict_and_it_can_be_restored(call: NodeClient) -> None:
+def test_history_lists_the_other_side_of_a_conflict_and_it_can_be_restored(
+    call: NodeClient,
+) -> None:
     create_conflict(call)
     [other] = call.json("GET", "/versions/history/a")["kept"]
     assert other["end"] == "in conflict"

@@ -204,7 +204,9 @@ def test_a_folder_in_place_of_a_file_is_kept_beside_it(call: NodeClient) -> None
     assert call.read("/x/y") == b"inside"
 
 
-def test_a_file_in_place_of_a_folder_is_kept_beside_what_a_fork_wrote_there(call: NodeClient) -> None:
+def test_a_file_in_place_of_a_folder_is_kept_beside_what_a_fork_wrote_there(
+    call: NodeClient,
+) -> None:
     put(call, "/d/a.txt?fork=f", b"inside")
     call("DELETE", "/files/d?recursive=true")
     put(call, "/d", b"file")

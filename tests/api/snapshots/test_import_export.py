@@ -87,7 +87,9 @@ def test_truncated_altered_or_invalid_export_changes_nothing(call: NodeClient) -
     assert call.status("POST", "/versions/import?mode=other", content=sent) == 400
 
 
-def test_keys_are_imported_only_with_the_system_option(call: NodeClient, other: NodeClient) -> None:
+def test_keys_are_imported_only_with_the_system_option(
+    call: NodeClient, other: NodeClient
+) -> None:
     key, _ = call.here.make_key()
     put(call, "/a", b"1")
     sent = call("POST", "/versions/export").content

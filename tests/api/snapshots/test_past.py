@@ -48,7 +48,11 @@ def test_each_replaced_version_can_be_listed_read_and_restored(call: NodeClient)
     body = {"version": monday["version"]}
     done = call.json("POST", "/versions/restore/d/a.txt", json=body)
     assert (done["changed"], call.read("/d/a.txt")) == (1, b"monday")
-    assert [one["end"] for one in retained_versions(call, "d/a.txt")] == ["replaced", "replaced", "replaced"]
+    assert [one["end"] for one in retained_versions(call, "d/a.txt")] == [
+        "replaced",
+        "replaced",
+        "replaced",
+    ]
     call("POST", "/versions/restore/d/a.txt", json={"version": done["kept"][0]["version"]})
     assert call.read("/d/a.txt") == b"wednesday"
 
@@ -123,7 +127,9 @@ def test_file_with_missing_content_does_not_block_restoring_the_others(
     assert call.status("POST", "/versions/restore/d/a.txt", json={"at": days[0]}) == 503
 
 
-def test_restore_to_a_time_follows_a_later_folder_rename(call: NodeClient, days: list[int]) -> None:
+def test_restore_to_a_time_follows_a_later_folder_rename(
+    call: NodeClient, days: list[int]
+) -> None:
     call("PATCH", "/files/d", json={"to": "/e"})
     advance_clock(call, 5)
     put(call, "/e/a.txt", b"after the move")
@@ -180,7 +186,9 @@ def test_an_evicted_version_is_not_found_and_a_damaged_current_one_is_corrupt(
 
 @pytest.mark.usefixtures("days")
 def test_head_of_an_evicted_version_is_not_found(call: NodeClient) -> None:
-    tuesday, monday = (f"/files/d/a.txt?version={one['version']}" for one in retained_versions(call, "d/a.txt"))
+    tuesday, monday = (
+        f"/files/d/a.txt?version={one['version']}" for one in retained_versions(call, "d/a.txt")
+    )
     lose(call.repository.store, [chunk_id(b"monday")])
     assert (call.status("HEAD", monday), call.status("HEAD", tuesday)) == (404, 200)
     assert call.status("HEAD", f"{monday}&nofollow=true") == 200

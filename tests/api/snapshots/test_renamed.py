@@ -34,7 +34,9 @@ def trash(call: NodeClient, **fields: Any) -> dict[str, str | None]:
     return {item["path"]: item.get("moved_to") for item in items}
 
 
-def test_history_continues_under_earlier_names_of_a_file_and_its_directory(call: NodeClient) -> None:
+def test_history_continues_under_earlier_names_of_a_file_and_its_directory(
+    call: NodeClient,
+) -> None:
     write(call, "/d/untitled", b"1", b"2")
     move(call, "/d/untitled", "/d/plan")
     write(call, "/d/plan", b"3")

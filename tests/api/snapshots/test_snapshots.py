@@ -8,7 +8,7 @@ from aeorsync.api.request import revision
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import SYSTEM
 from aeorsync.storage.snapshots.revisions import PastRevision
-from tests.api.asking import advance_clock, put_symlink, put, snapshot
+from tests.api.asking import advance_clock, put, put_symlink, snapshot
 from tests.api.conflicted import create_conflict, get_conflict
 from tests.api.conftest import EACH_STORE, NodeClient
 from tests.storage.stores import lose
@@ -131,7 +131,9 @@ def test_current_root_stays_readable_during_concurrent_writes(
         "GET /files/a?snapshot=kept&version=" + "ab" * 32,
     ],
 )
-def test_snapshot_writes_and_ambiguous_revisions_are_rejected(still: NodeClient, line: str) -> None:
+def test_snapshot_writes_and_ambiguous_revisions_are_rejected(
+    still: NodeClient, line: str
+) -> None:
     assert still.status(*line.split(), content=b"{}") == 400
 
 
@@ -256,7 +258,9 @@ def test_version_found_only_in_a_snapshot_can_be_read_and_restored(call: NodeCli
 
 
 @pytest.mark.usefixtures("old")
-def test_restore_recreates_parents_and_replaces_a_folder_but_no_parent_file(call: NodeClient) -> None:
+def test_restore_recreates_parents_and_replaces_a_folder_but_no_parent_file(
+    call: NodeClient,
+) -> None:
     call("DELETE", "/files/d?recursive=true")
     call("POST", "/versions/restore/d/a.txt", json={"snapshot": "one"})
     assert call.read("/d/a.txt") == b"first"

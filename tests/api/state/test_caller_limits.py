@@ -49,7 +49,9 @@ async def test_a_walk_ends_when_its_client_leaves() -> None:
 
     for _ in range(MAX_CONCURRENT_WALKS + 1):
         begun = threading.Event()
-        walk = asyncio.create_task(limit.run(lambda begun=begun: endless_walk(begun), b"", receive))
+        walk = asyncio.create_task(
+            limit.run(lambda begun=begun: endless_walk(begun), b"", receive)
+        )
         await asyncio.to_thread(begun.wait)
         leaves.set()
         with pytest.raises(ClientDisconnect):

@@ -19,14 +19,19 @@ APP = "https://app.example"
 @pytest.fixture(scope="module")
 def open_call(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeClient]:
     """A node that pages of one origin may call."""
-    with asyncio.Runner() as loop, run_node_with_client(loop, tmp_path_factory.mktemp("cors")) as call:
+    with (
+        asyncio.Runner() as loop,
+        run_node_with_client(loop, tmp_path_factory.mktemp("cors")) as call,
+    ):
         gate = StartupGate(call.here.node.wall)
         gate.open(call.here.node)
         call.here.app = App(gate, ENDPOINTS, cors=Cors(frozenset({APP})))
         yield NodeClient(loop, call.here)
 
 
-def send_preflight(call: NodeClient, origin: str = APP, method: str = "PUT", names: str = "") -> httpx.Response:
+def send_preflight(
+    call: NodeClient, origin: str = APP, method: str = "PUT", names: str = ""
+) -> httpx.Response:
     headers = {"origin": origin, "access-control-request-method": method}
     if names:
         headers["access-control-request-headers"] = names
@@ -45,7 +50,9 @@ def test_preflight_from_an_allowed_origin_lists_methods_and_headers(open_call: N
 
 
 def test_preflight_allows_headers_that_libraries_add(open_call: NodeClient) -> None:
-    reply = send_preflight(open_call, names="cache-control, traceparent,x-requested-with,authorization")
+    reply = send_preflight(
+        open_call, names="cache-control, traceparent,x-requested-with,authorization"
+    )
     allowed = reply.headers["access-control-allow-headers"].lower().split(", ")
     assert {"cache-control", "traceparent", "x-requested-with", "authorization"} <= set(allowed)
 

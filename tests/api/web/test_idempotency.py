@@ -13,15 +13,17 @@ from aeorsync.api.web.idempotency import IdempotentRequest
 from aeorsync.core.stored_responses import RETENTION_MS
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.wire.headers import RETRY_HEADER
-from tests.api.asking import status_and_code, put
-from tests.api.conflicted import create_conflict, conflict_paths
+from tests.api.asking import put, status_and_code
+from tests.api.conflicted import conflict_paths, create_conflict
 from tests.api.conftest import EACH_STORE, NodeClient
 from tests.support.repositories import files
 
 ID = "8e03978e-40d5-43e8-bc93-6894a57f9324"
 
 
-def send_idempotent(call: NodeClient, method: str, url: str, name: str = ID, **said: Any) -> httpx.Response:
+def send_idempotent(
+    call: NodeClient, method: str, url: str, name: str = ID, **said: Any
+) -> httpx.Response:
     headers = {"Idempotency-Key": f'"{name}"', **said.pop("headers", {})}
     return call(method, url, headers=headers, **said)
 
@@ -114,7 +116,9 @@ def test_routes_without_an_idempotency_key_are_read_only_or_safe_to_repeat() -> 
 
 @EACH_STORE
 def test_new_key_is_replayed_but_not_stored_in_plain_text(call: NodeClient) -> None:
-    told = assert_same_on_retry(call, "POST", "/auth/keys", json={"rules": [{"**": "-r--l---"}]}).json()
+    told = assert_same_on_retry(
+        call, "POST", "/auth/keys", json={"rules": [{"**": "-r--l---"}]}
+    ).json()
     assert call.status("GET", "/files", token=told["key"]) == 200
     here = call.here.node.folder
     assert here is not None
@@ -131,7 +135,9 @@ def test_idempotency_key_reused_for_another_request_is_rejected(call: NodeClient
         "condition": ("/files/a", {"content": b"one", "headers": {"If-Match": "*"}}),
         "length": ("/files/a", {"content": b"one" * 100_000}),
     }.items():
-        assert status_and_code(send_idempotent(call, "PUT", url, **said)) == (422, "ID_REUSED"), other
+        assert status_and_code(send_idempotent(call, "PUT", url, **said)) == (422, "ID_REUSED"), (
+            other
+        )
     assert files(call.repository) == {"/a": b"one"}
 
 
@@ -165,7 +171,9 @@ def test_oldest_stored_responses_are_evicted(
     for module in ("store.tables", "shared.records"):
         monkeypatch.setattr(f"aeorsync.storage.{module}.MAX_RESPONSE_BYTES", 2_500)
     for number in range(10):
-        assert send_idempotent(call, "PUT", f"/files/{number}", f"{number}", content=b"").is_success
+        assert send_idempotent(
+            call, "PUT", f"/files/{number}", f"{number}", content=b""
+        ).is_success
     call("DELETE", "/files/0")
     call("DELETE", "/files/9")
     send_idempotent(call, "PUT", "/files/0", "0", content=b"")
@@ -227,7 +235,9 @@ def killed(monkeypatch: pytest.MonkeyPatch) -> None:
 @EACH_STORE
 @pytest.mark.usefixtures("killed")
 def test_forks_and_users_are_made_once_wherever_the_node_is_killed(call: NodeClient) -> None:
-    assert assert_same_on_retry(call, "POST", "/versions/forks", name="a", json={"name": "f"}).json()["available"]
+    assert assert_same_on_retry(
+        call, "POST", "/versions/forks", name="a", json={"name": "f"}
+    ).json()["available"]
     made = assert_same_on_retry(call, "POST", "/system/users", name="b", json={"username": "ann"})
     url = f"/system/users/{made.json()['user_id']}"
     send_idempotent(call, "PATCH", url, "c", json={"is_active": True})
@@ -243,7 +253,9 @@ def test_retried_copy_makes_only_the_remaining_copies(call: NodeClient, query: s
     call("POST", "/versions/forks", json={"name": "f"})
     put(call, f"/a{query}", b"a")
     body = {"paths": ["/a", "/b"], "destination": "/to"}
-    assert send_idempotent(call, "POST", f"/files/copy{query}", json=body).json()["copied"] == ["/to/a"]
+    assert send_idempotent(call, "POST", f"/files/copy{query}", json=body).json()["copied"] == [
+        "/to/a"
+    ]
     call("DELETE", f"/files/to/a{query}")
     put(call, f"/b{query}", b"b")
     told = send_idempotent(call, "POST", f"/files/copy{query}", json=body).json()
@@ -264,7 +276,9 @@ def test_retried_resolution_does_not_resolve_newer_conflicts(
     assert send_idempotent(call, "POST", "/sync/conflicts", json=body).content == first.content
     assert conflict_paths(call) == ["/c/a", "/c/new"]
     undo = {"undo": {"/c/b": first.json()["items"][1]["version"]}}
-    assert assert_same_on_retry(call, "POST", "/sync/conflicts", name="u", json=undo).json()["items"][0]["version"]
+    assert assert_same_on_retry(call, "POST", "/sync/conflicts", name="u", json=undo).json()[
+        "items"
+    ][0]["version"]
 
 
 @pytest.mark.parametrize("trouble", ["full", "read-only"])
@@ -281,5 +295,7 @@ def test_stored_upload_is_replayed_on_a_full_or_read_only_node(
         call.here.node.member.write_rejection_reason = AsyncMock(return_value="it takes nothing")
     assert send_idempotent(call, "PUT", "/files/a", content=body).content == first.content
     for headers in ({}, {RETRY_HEADER: "true"}):
-        other = send_idempotent(call, "PUT", "/files/b", "other", content=body[::-1], headers=headers)
+        other = send_idempotent(
+            call, "PUT", "/files/b", "other", content=body[::-1], headers=headers
+        )
         assert other.status_code == (507 if trouble == "full" else 403)

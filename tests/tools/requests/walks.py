@@ -30,7 +30,7 @@ from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.tree.views import PinnedViews
 from tests.api.conftest import RunningNode, running
-from tests.api.desk import STRANGERS, Caller, AccessHarness, callers
+from tests.api.desk import STRANGERS, AccessHarness, Caller, callers
 from tests.promises.test_matrix import DAV, ROWS, fill
 from tests.support.versionless import versionless_peers
 from tests.tools.requests.strangers import Judge, Maker, Request, may_succeed
