@@ -61,7 +61,7 @@ from aeorsync.storage.records.policies import Policies
 from aeorsync.storage.records.roles import Roles
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.holdings import HoldingReply
-from tests.api.asking import assert_no_commits, put_files, put_symlink, snapshot
+from tests.api.api_requests import assert_no_commits, put_files, put_symlink, snapshot
 from tests.api.streams import ServedNode, serve_node
 from tests.support import repositories
 from tests.support.clock import FakeClock

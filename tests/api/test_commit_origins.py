@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tests.api.asking import put
+from tests.api.api_requests import put
 from tests.api.conftest import NodeClient
 
 

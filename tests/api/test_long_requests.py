@@ -4,7 +4,7 @@ from unittest.mock import patch
 
 from aeorsync.api.files import change_groups
 from aeorsync.api.state import caller_limits
-from tests.api.asking import advance_clock, put_files
+from tests.api.api_requests import advance_clock, put_files
 from tests.api.conftest import NodeClient
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.core.private import layout
 from aeorsync.search.formats import extractor_for
-from tests.api.asking import advance_clock
+from tests.api.api_requests import advance_clock
 from tests.api.conftest import NodeClient
 from tests.api.dav.conftest import LOCK_BODY, Dav, dav
 from tests.api.files.test_search import Searcher, _in_this_process, node

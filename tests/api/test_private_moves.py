@@ -3,7 +3,7 @@
 from httpx import Response
 
 from aeorsync.core.private import layout
-from tests.api.asking import listed_paths
+from tests.api.api_requests import listed_paths
 from tests.api.blob_calls import commit, commit_files, file_entry, upload
 from tests.api.conftest import NodeClient
 from tests.api.test_limited_writers import key

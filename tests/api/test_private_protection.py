@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.core.paths import parse
 from aeorsync.core.private import layout
-from tests.api.asking import put_symlink
+from tests.api.api_requests import put_symlink
 from tests.api.conftest import NodeClient
 from tests.api.public_links.conftest import JSON, CreateLink, request_as_visitor, share
 from tests.api.test_limited_writers import key

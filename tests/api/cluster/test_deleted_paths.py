@@ -6,7 +6,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.core.hashing import content_hash
-from tests.api.asking import put
+from tests.api.api_requests import put
 from tests.api.conftest import NodeClient
 
 

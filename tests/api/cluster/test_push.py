@@ -17,7 +17,7 @@ from aeorsync.wire.framing import Codec, encode, encode_chunk
 from aeorsync.wire.framing import Kind as Frame
 from aeorsync.wire.push import OfferHeader
 from aeorsync.wire.sync import KeyedEntry, pack
-from tests.api.asking import status_and_code
+from tests.api.api_requests import status_and_code
 from tests.api.blob_calls import hex_ids
 from tests.api.conftest import NodeClient, StandaloneMember
 from tests.support.repositories import files

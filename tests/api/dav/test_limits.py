@@ -17,7 +17,7 @@ from aeorsync.api.dav import dead_properties, propfind
 from aeorsync.api.state import caller_limits
 from aeorsync.core.paths import TreePath
 from aeorsync.wire.limits import KIB, MIB
-from tests.api.asking import put, put_files
+from tests.api.api_requests import put, put_files
 from tests.api.conftest import EACH_STORE, NodeClient, run_node_with_client
 from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
 from tests.api.dav.test_proppatch import COLOR, COLOR_PROPFIND, proppatch_body, read_color

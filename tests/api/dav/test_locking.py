@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.api.dav import locks
-from tests.api.asking import advance_clock, put, put_files
+from tests.api.api_requests import advance_clock, put, put_files
 from tests.api.conftest import EACH_STORE, NodeClient, run_node_with_client
 from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
 

@@ -8,7 +8,7 @@ from aeorsync.api.app import API_ENDPOINTS, App
 from aeorsync.api.dav import propfind
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.runtime.clock import SystemClock
-from tests.api.asking import basic_auth_header, put, put_files, put_symlink
+from tests.api.api_requests import basic_auth_header, put, put_files, put_symlink
 from tests.api.conftest import NodeClient
 from tests.api.dav.conftest import DAV, Dav, properties_by_path
 from tests.server.site import serving, statuses

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.api.asking import put_files, put_symlink
+from tests.api.api_requests import put_files, put_symlink
 from tests.api.conftest import NodeClient
 from tests.api.dav.conftest import Dav, properties_by_path
 

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from aeorsync.wire import limits
-from tests.api.asking import listed_paths, put_files
+from tests.api.api_requests import listed_paths, put_files
 from tests.api.conftest import NodeClient
 
 

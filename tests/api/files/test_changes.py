@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.api.asking import (
+from tests.api.api_requests import (
     advance_clock,
     assert_no_commits,
     listed_paths,

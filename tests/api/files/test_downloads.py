@@ -5,7 +5,7 @@ from urllib.parse import unquote
 import pytest
 
 from aeorsync.api.bodies import streaming
-from tests.api.asking import listed_paths, put, put_symlink, status_and_code
+from tests.api.api_requests import listed_paths, put, put_symlink, status_and_code
 from tests.api.conftest import NodeClient
 
 

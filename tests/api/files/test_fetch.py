@@ -8,7 +8,7 @@ import pytest
 from httpx import Response
 
 from aeorsync.wire import limits
-from tests.api.asking import put, put_symlink, snapshot
+from tests.api.api_requests import put, put_symlink, snapshot
 from tests.api.conftest import NodeClient
 
 TEXT = "one\ntwo\nthré\nfour"

@@ -7,7 +7,7 @@ from httpx import Response
 
 from aeorsync.api.files import json_patch
 from aeorsync.wire import limits
-from tests.api.asking import put
+from tests.api.api_requests import put
 from tests.api.conftest import NodeClient
 from tests.support import repositories
 

@@ -15,7 +15,7 @@ from aeorsync.core import paths
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.hashing import symlink_identity
 from aeorsync.wire.limits import MIB
-from tests.api.asking import (
+from tests.api.api_requests import (
     listed_paths,
     pages,
     put,

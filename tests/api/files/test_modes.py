@@ -5,7 +5,7 @@ import zipfile
 
 import pytest
 
-from tests.api.asking import put, put_symlink
+from tests.api.api_requests import put, put_symlink
 from tests.api.conftest import NodeClient
 
 MODES = {

@@ -5,7 +5,7 @@ import pytest
 from aeorsync.core.hashing import chunk_id
 from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.maintenance.purging import PurgeWorker
-from tests.api.asking import put, snapshot
+from tests.api.api_requests import put, snapshot
 from tests.api.conftest import EACH_STORE, NodeClient
 
 

@@ -11,7 +11,7 @@ import pytest
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.search import finder, service
 from aeorsync.search.service import SearchService
-from tests.api.asking import put
+from tests.api.api_requests import put
 from tests.api.conftest import NodeClient, running
 from tests.search.conftest import InProcessIndexer
 

@@ -11,7 +11,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError
 from aeorsync.runtime import blocking
 from aeorsync.storage.changes import operations
-from tests.api.asking import (
+from tests.api.api_requests import (
     advance_clock,
     assert_no_commits,
     listed_paths,

@@ -7,7 +7,7 @@ import pytest
 from httpx import Response
 from nacl.pwhash import argon2id
 
-from tests.api.asking import basic_auth_header
+from tests.api.api_requests import basic_auth_header
 from tests.api.conftest import NodeClient
 
 CreateLink = Callable[..., dict[str, Any]]

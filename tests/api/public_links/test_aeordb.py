@@ -3,7 +3,7 @@
 from typing import Any
 from uuid import uuid4
 
-from tests.api.asking import put
+from tests.api.api_requests import put
 from tests.api.conftest import NodeClient
 from tests.api.public_links.conftest import CreateLink, request_as_visitor
 

@@ -12,7 +12,7 @@ from aeorsync.api.state.node import PublicLinkSettings
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.paths import parse
 from aeorsync.storage.changes.operations import FileState, put_file
-from tests.api.asking import (
+from tests.api.api_requests import (
     advance_clock,
     assert_no_commits,
     pages,

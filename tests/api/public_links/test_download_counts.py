@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 from aeorsync.api.state.link_usage import LinkUsageBuffer
 from aeorsync.errors import DiskFullError
 from aeorsync.storage.records.public_links import LinkUsage, PublicLinks
-from tests.api.asking import advance_clock, put
+from tests.api.api_requests import advance_clock, put
 from tests.api.conftest import NodeClient
 from tests.api.public_links.conftest import (
     BROWSER_HEADERS,

@@ -8,7 +8,7 @@ import pytest
 from aeorsync.core.paths import TreePath
 from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.records.public_links import LinkUsage
-from tests.api.asking import put
+from tests.api.api_requests import put
 from tests.api.conftest import NodeClient
 from tests.api.public_links.conftest import (
     BROWSER_HEADERS,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.api.asking import advance_clock, put
+from tests.api.api_requests import advance_clock, put
 from tests.api.conftest import NodeClient
 from tests.api.public_links.conftest import CreateLink, newest_link, request_as_visitor
 from tests.support.repositories import put_many

@@ -5,7 +5,7 @@ from zipfile import ZipFile
 
 import pytest
 
-from tests.api.asking import put
+from tests.api.api_requests import put
 from tests.api.conftest import NodeClient
 from tests.api.public_links.conftest import JSON, CreateLink, request_as_visitor
 

@@ -1,6 +1,6 @@
 """The creator of a public link is warned about who else can read the uploaded files."""
 
-from tests.api.asking import put_files
+from tests.api.api_requests import put_files
 from tests.api.conftest import NodeClient
 from tests.api.public_links.conftest import CreateLink
 

@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.api.queries import queries
 from aeorsync.storage.tree.views import View
-from tests.api.asking import pages, put, put_symlink, snapshot
+from tests.api.api_requests import pages, put, put_symlink, snapshot
 from tests.api.conftest import NodeClient
 
 FILES = {

@@ -8,7 +8,7 @@ from aeorsync.api.request import authenticator as auth
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import SYNC_SCOPE
-from tests.api.asking import advance_clock, put, status_and_code
+from tests.api.api_requests import advance_clock, put, status_and_code
 from tests.api.conftest import NodeClient, Start
 
 

@@ -16,7 +16,7 @@ from aeorsync.cluster.acknowledgements.guarantees import ConsistencySettings
 from aeorsync.core.replication.cursors import Cursor, format_cursor
 from aeorsync.storage.records.members import Members
 from aeorsync.wire.peers import SyncAcknowledgement, VotingStatus
-from tests.api.asking import assert_no_commits, put, status_and_code
+from tests.api.api_requests import assert_no_commits, put, status_and_code
 from tests.api.conftest import NodeClient
 
 QUORUM, READ = {"X-Consistency": "quorum"}, {"X-Read": "quorum"}

@@ -5,7 +5,7 @@ import pytest
 from aeorsync.api.request.credentials import MAX_HOSTS, record_host
 from aeorsync.runtime.redact import redact
 from aeorsync.wire import limits
-from tests.api.asking import basic_auth_header
+from tests.api.api_requests import basic_auth_header
 from tests.api.conftest import NodeClient, Start
 
 PAGE = {"Origin": "http://evil.example", "Sec-Fetch-Site": "cross-site"}

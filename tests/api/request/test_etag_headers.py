@@ -1,6 +1,6 @@
 """Last-Modified, and conditional reads and writes by date."""
 
-from tests.api.asking import advance_clock, put
+from tests.api.api_requests import advance_clock, put
 from tests.api.conftest import NodeClient
 
 OLD = "Sun, 06 Nov 1994 08:49:37 GMT"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.api.asking import pages, put, put_files
+from tests.api.api_requests import pages, put, put_files
 from tests.api.conftest import NodeClient
 
 

@@ -12,7 +12,7 @@ from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.snapshots.revisions import ForkRevision, Revision
 from aeorsync.storage.snapshots.snapshots import forks
-from tests.api.asking import listed_paths, put, snapshot
+from tests.api.api_requests import listed_paths, put, snapshot
 from tests.api.conftest import NodeClient
 from tests.support import repositories
 from tests.support.repositories import files

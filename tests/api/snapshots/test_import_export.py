@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.storage.transfer.archive import MAGIC
-from tests.api.asking import put, snapshot
+from tests.api.api_requests import put, snapshot
 from tests.api.conftest import NodeClient, Start
 
 FULL = Path("/dev/full")

@@ -3,7 +3,7 @@
 from typing import Any
 
 from aeorsync.storage.changes import moves
-from tests.api.asking import advance_clock, put
+from tests.api.api_requests import advance_clock, put
 from tests.api.conftest import NodeClient
 from tests.api.streams import ServedNode
 from tests.support.repositories import put_many

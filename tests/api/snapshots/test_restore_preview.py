@@ -3,7 +3,7 @@
 from typing import Any
 
 from aeorsync.core.hashing import chunk_id
-from tests.api.asking import advance_clock, put
+from tests.api.api_requests import advance_clock, put
 from tests.api.conftest import NodeClient
 from tests.storage.stores import lose
 

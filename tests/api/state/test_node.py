@@ -1,6 +1,6 @@
 """A node's resources are created once, whichever revisions of its tree are requested."""
 
-from tests.api.asking import put, snapshot
+from tests.api.api_requests import put, snapshot
 from tests.api.conftest import NodeClient
 
 

@@ -10,7 +10,7 @@ from aeorsync.api.app import App
 from aeorsync.api.web.cors import Cors
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.server.endpoints import ENDPOINTS
-from tests.api.asking import basic_auth_header, status_and_code
+from tests.api.api_requests import basic_auth_header, status_and_code
 from tests.api.conftest import NodeClient, run_node_with_client
 
 APP = "https://app.example"
