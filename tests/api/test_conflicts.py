@@ -15,7 +15,12 @@ from aeorsync.storage.changes import operations
 from aeorsync.storage.commit.replaced_versions import MAX_BASE_SIZE
 from aeorsync.storage.repository import Repository
 from tests.api.blob_calls import commit, commit_files, commit_framed, file_entry, hex_ids, upload
-from tests.api.conflicted import conflict_paths, create_conflict, get_conflict, resolve_conflict
+from tests.api.conflict_requests import (
+    conflict_paths,
+    create_conflict,
+    get_conflict,
+    resolve_conflict,
+)
 from tests.api.conftest import NodeClient
 from tests.support.clock import FakeClock
 from tests.support.no_history import keep_no_versions

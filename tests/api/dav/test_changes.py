@@ -6,7 +6,7 @@ import pytest
 
 from aeorsync.core.versions import Kind
 from tests.api.api_requests import listed_paths, put, put_files, put_symlink
-from tests.api.conflicted import conflict_paths
+from tests.api.conflict_requests import conflict_paths
 from tests.api.conftest import NodeClient
 from tests.api.dav.conftest import LOCK_BODY, Dav, create_as_other_node, properties_by_path
 

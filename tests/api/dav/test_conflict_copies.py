@@ -5,7 +5,7 @@ from urllib.parse import quote
 import pytest
 
 from tests.api.api_requests import listed_paths, put
-from tests.api.conflicted import conflict_paths
+from tests.api.conflict_requests import conflict_paths
 from tests.api.conftest import NodeClient
 from tests.api.dav.conftest import LOCK_BODY, Dav, properties_by_path
 

@@ -11,7 +11,7 @@ import httpx
 import pytest
 
 from tests.api.api_requests import listed_paths, put
-from tests.api.conflicted import conflict_paths
+from tests.api.conflict_requests import conflict_paths
 from tests.api.conftest import NodeClient
 from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
 

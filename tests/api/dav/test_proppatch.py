@@ -8,7 +8,7 @@ import pytest
 from aeorsync.api.dav import changes, dead_properties
 from aeorsync.core.versions import Kind
 from tests.api.api_requests import put
-from tests.api.conflicted import conflict_paths
+from tests.api.conflict_requests import conflict_paths
 from tests.api.conftest import NodeClient
 from tests.api.dav.conftest import DAV, Dav, create_as_other_node, properties_by_path
 

@@ -12,7 +12,7 @@ from aeorsync.core.versions import decode_entry
 from aeorsync.storage.records.dav_reads import digest, parse_slot
 from aeorsync.storage.tree.snapshot_records import DAV_READS
 from tests.api.api_requests import listed_paths, put
-from tests.api.conflicted import conflict_paths
+from tests.api.conflict_requests import conflict_paths
 from tests.api.conftest import NodeClient, client_of
 from tests.api.dav.conftest import LOCK_BODY, Dav
 

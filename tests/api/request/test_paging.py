@@ -10,7 +10,7 @@ import pytest
 from aeorsync.api.files import listing
 from aeorsync.core.auth.api_keys import read_rules
 from tests.api.api_requests import listed_paths, pages, snapshot
-from tests.api.conflicted import create_conflict
+from tests.api.conflict_requests import create_conflict
 from tests.api.conftest import NodeClient
 from tests.support.repositories import put_many
 

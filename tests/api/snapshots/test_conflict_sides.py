@@ -1,7 +1,7 @@
 """Both sides of a conflict are in the history, and come back with a restore to their time."""
 
 from tests.api.api_requests import advance_clock
-from tests.api.conflicted import conflict_paths, create_conflict, resolve_conflict
+from tests.api.conflict_requests import conflict_paths, create_conflict, resolve_conflict
 from tests.api.conftest import NodeClient
 
 

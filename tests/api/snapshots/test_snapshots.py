@@ -9,7 +9,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import SYSTEM
 from aeorsync.storage.snapshots.revisions import PastRevision
 from tests.api.api_requests import advance_clock, put, put_symlink, snapshot
-from tests.api.conflicted import create_conflict, get_conflict
+from tests.api.conflict_requests import create_conflict, get_conflict
 from tests.api.conftest import EACH_STORE, NodeClient
 from tests.storage.stores import lose
 from tests.support import repositories

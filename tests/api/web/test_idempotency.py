@@ -14,7 +14,7 @@ from aeorsync.core.stored_responses import RETENTION_MS
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.wire.headers import RETRY_HEADER
 from tests.api.api_requests import put, status_and_code
-from tests.api.conflicted import conflict_paths, create_conflict
+from tests.api.conflict_requests import conflict_paths, create_conflict
 from tests.api.conftest import EACH_STORE, NodeClient
 from tests.support.repositories import files
 
