@@ -27,8 +27,8 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.versions import Kind
 from aeorsync.server.endpoints import ENDPOINTS
+from tests.api.access_harness import STRANGERS, AccessHarness, Caller
 from tests.api.conftest import run_node_with_client
-from tests.api.desk import STRANGERS, AccessHarness, Caller
 from tests.support.ports import REFUSING_URL
 from tests.tools.crashes.stories import scratch
 

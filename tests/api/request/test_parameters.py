@@ -15,8 +15,8 @@ from aeorsync.api.web.openapi import build_document
 from aeorsync.errors import BadRequestError
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.wire.headers import FROM_HEADER
+from tests.api.access_harness import AccessHarness
 from tests.api.conftest import NodeClient, run_node_with_client
-from tests.api.desk import AccessHarness
 from tests.promises.test_matrix import ROWS, fill
 
 
