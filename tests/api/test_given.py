@@ -27,7 +27,7 @@ from aeorsync.wire.headers import FROM_HEADER
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from tests.api.blob_calls import commit_framed, file_entry, frames_of
 from tests.api.conftest import NodeClient, StandaloneMember, Start
-from tests.api.readers import read_frames
+from tests.api.diff_readers import read_frames
 from tests.support.clock import FakeClock
 from tests.support.repositories import entry_at, open_repository, put, put_many
 from tests.support.versionless import versionless_peers

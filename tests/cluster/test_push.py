@@ -19,7 +19,7 @@ from aeorsync.core.replication.knowledge import Knowledge
 from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.storage.repository import Repository
 from aeorsync.wire import limits
-from tests.api.readers import Operation, operations, perform
+from tests.api.diff_readers import Operation, operations, perform
 from tests.cluster.pairs import MIB, put_each, versions_in_conflict
 from tests.support.cycles import context, cycle, put_large, random_bytes, remove
 from tests.support.loops import run

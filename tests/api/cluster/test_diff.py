@@ -20,7 +20,7 @@ from aeorsync.wire.framing import Frame, Kind
 from aeorsync.wire.sync import FRAMES_TYPE, NODE_HEADER, DiffEnd, DiffHeader, KeyedEntry
 from tests.api.blob_calls import commit_framed, file_entry, frames_of, hex_ids
 from tests.api.conftest import NodeClient
-from tests.api.readers import paths_by_change, read_frames
+from tests.api.diff_readers import paths_by_change, read_frames
 from tests.support.repositories import memory_repository, pull, put, put_many
 
 KINDS = {

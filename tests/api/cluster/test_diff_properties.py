@@ -14,7 +14,7 @@ from aeorsync.storage.commit.resolved_conflicts import is_history_key
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change
 from aeorsync.wire import limits
-from tests.api.readers import (
+from tests.api.diff_readers import (
     FrameReader,
     JsonReader,
     Operation,

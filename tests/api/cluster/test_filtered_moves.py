@@ -3,7 +3,7 @@
 import pytest
 
 from tests.api.conftest import NodeClient
-from tests.api.readers import read_frames
+from tests.api.diff_readers import read_frames
 from tests.api.test_given import EDGE, OTHER, PeerClient
 from tests.api.test_given import call as call  # noqa: PLC0414  # a node with a filtered link
 from tests.support.repositories import put_many

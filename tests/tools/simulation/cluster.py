@@ -31,7 +31,7 @@ from aeorsync.wire.compression import Encoding
 from aeorsync.wire.deltas import DeltaBases
 from aeorsync.wire.framing import Chunk, Codec, Decoder, Kind, encode, parse_chunk
 from aeorsync.wire.sync import pack
-from tests.api.readers import read_frames
+from tests.api.diff_readers import read_frames
 from tests.support.clock import FakeClock
 from tests.support.memory_store import MemoryStore
 from tests.support.repositories import put
