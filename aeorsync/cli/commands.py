@@ -1,18 +1,18 @@
-"""Declares commands as functions; options that several of them have are the fields of a dataclass.
+"""Declares commands as functions, and their shared options as dataclass fields.
 
     commands = Commands()
 
     @commands.group("users", EPILOG)
     def users() -> None:
-        '''Make, change and remove users.'''
+        '''Create, change and remove users.'''
 
     @users.command("remove")
-    def remove(user: UserArgument, *, yes: YesOption = False, caller: Caller) -> None:
+    def remove(user: UserArgument, *, yes: YesOption = False, caller: RequestOptions) -> None:
         '''Delete a user.'''
 
-The help shows the fields at the place of the parameter. So ``caller`` above is ``--url``,
+The help shows the fields at the position of the parameter. So ``caller`` above is ``--url``,
 ``--key``, ``--profile`` and ``--json``. Lists of commands show the first paragraph of a docstring.
-What goes wrong is a `CommandError` with an exit code.
+A command reports a failure by raising `CommandError` with an exit code.
 """
 
 import inspect
@@ -117,7 +117,7 @@ class ServerOptions:
         return settings.resolve_target(given.url, self.key or given.key, profile=given.profile)
 
 
-shell_server_options: ContextVar[ServerOptions] = ContextVar("usual", default=ServerOptions())  # noqa: B039  # it is frozen
+shell_server_options: ContextVar[ServerOptions] = ContextVar("shell", default=ServerOptions())  # noqa: B039  # it is frozen
 """The options given to `aeorsync shell`, used by commands that specify no server."""
 
 

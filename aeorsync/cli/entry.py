@@ -50,5 +50,5 @@ def _reexec_if_stream_closed() -> None:
 def _reexec_in_utf8_mode() -> None:
     """Re-execute this process in UTF-8 mode if its locale uses another encoding."""
     if sys.getfilesystemencoding() != "utf-8" and not sys.flags.utf8_mode and sys.executable:
-        # The locale that decoded these words encodes them again: the new process gets their bytes.
+        # The arguments are encoded with the same locale, so the new process gets the same bytes.
         os.execv(sys.executable, [sys.executable, *_UTF_8_MODE, *sys.orig_argv[1:]])  # noqa: S606

@@ -1,11 +1,11 @@
-"""Runs the work of a command on a server: finds the path, handles errors and Ctrl-C.
+"""Parses server paths, and runs a command with a client, handling errors and Ctrl-C.
 
     /a/b, a/b                     a path on the server of the options or the login
     http://host:6830/a/b          a path on the server in the URL
     ., ./b, ~/a/b                 a path in a synced folder of this machine (`cli.local_paths`)
 
-Errors become a sentence and an exit code; Ctrl-C exits with 130. If the work hangs in a read that
-cannot be cancelled (standard input, a dead disk), the process exits after a moment all the same.
+Errors become a message and an exit code; Ctrl-C exits with 130. If the work hangs in a read that
+cannot be cancelled (standard input, a dead disk), the process still exits after a grace period.
 """
 
 import os
@@ -140,7 +140,7 @@ def parse_server_path(text: str, server: ServerOptions) -> ServerPath:
     """Return the server and path of an argument that is a path on a server, or a URL.
 
     Raises:
-        CommandError: The path cannot be one.
+        CommandError: The argument is not a valid path.
         StartupError: The URL, the key or the profile cannot be used, or the argument is a local
             path in a private folder.
     """
@@ -194,7 +194,7 @@ def run_with_client(
     Raises:
         CommandError: The work failed. See the module docstring.
     """
-    # Imported here: HTTP takes a while to load, and help and refusals need not wait for it.
+    # Imported here: HTTP takes a while to load, and help and usage errors do not need it.
     import asyncio  # noqa: PLC0415
 
     from aeorsync.client import AsyncClient  # noqa: PLC0415

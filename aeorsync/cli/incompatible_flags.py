@@ -1,4 +1,4 @@
-"""Refuses flags that have no effect together with the others of a command."""
+"""Rejects flags that have no effect in combination with a command's other flags."""
 
 from collections.abc import Mapping
 
@@ -7,7 +7,7 @@ from aeorsync.errors import StartupError
 
 
 def reject_incompatible_flags(what: str, others: Mapping[str, object]) -> None:
-    """Refuse flags without effect, because the user expects one.
+    """Reject flags that would be ignored, because the user expects them to have an effect.
 
     ``others`` are the values of the flags that ``what`` ignores.
 

@@ -144,7 +144,7 @@ def send_request(
     Raises:
         CommandError: The node is unreachable, or it rejects the key or the request.
     """
-    # Imported here: HTTP takes a while to load, and help and refusals need not wait for it.
+    # Imported here: HTTP takes a while to load, and help and usage errors do not need it.
     import asyncio  # noqa: PLC0415
 
     from aeorsync.remote import admin  # noqa: PLC0415
@@ -174,7 +174,7 @@ def print_response(
 ) -> None:
     """Print a response as rendered by ``render``, or as one line of JSON."""
     if as_json:
-        print(json.dumps(response), flush=True)  # noqa: T201 - this line is the product
+        print(json.dumps(response), flush=True)  # noqa: T201 - this is the command's output
         return
     # Imported here: `aeorsync sync` without a terminal does not need it.
     from aeorsync.cli.output.text import print_lines  # noqa: PLC0415

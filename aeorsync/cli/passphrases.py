@@ -29,7 +29,7 @@ def ask_passphrase(root: str, *, is_new: bool = False) -> str:
 
 
 def ask_new_passphrase(root: str) -> str:
-    """Return the passphrase that is to replace that of `ask_passphrase`, in the same way."""
+    """Return the replacement passphrase from the environment, or prompt for it twice."""
     return read_secret(NEW_PASSPHRASE_VARIABLE) or _prompt_passphrase(
         root, NEW_PASSPHRASE_VARIABLE, is_new=True
     )

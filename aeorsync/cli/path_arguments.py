@@ -55,7 +55,7 @@ def resolve_paths(texts: Sequence[str], server: ServerOptions) -> list[ServerPat
     """Return the server and paths that several arguments mean.
 
     Raises:
-        CommandError: They are on several servers, or one cannot be a path.
+        CommandError: The paths are on several servers, or an argument is not a valid path.
     """
     found = [resolve_path(text, server) for text in texts]
     if len({one.node for one in found}) > 1:

@@ -14,7 +14,7 @@ _PLAIN_TYPES: Final = (str, bool, int, list[str])
 
 
 class _PassThroughConverter:
-    """Converts the values of one parameter, and leaves to typer what is not plain."""
+    """Passes plain values of one parameter through, and lets typer convert all others."""
 
     def __init__(self, parameter: Any, default_converter: Callable[[Any], Any]) -> None:  # noqa: ANN401
         self._parameter = parameter

@@ -78,7 +78,7 @@ def _report_error(error: Exception, *, as_json: bool) -> int:
 def _print_json_error(message: str, code: int) -> None:
     problem = {"message": redact(message), "code": Exit(code).name, "exit_code": code}
     try:
-        print(json.dumps({"error": problem}), flush=True)  # noqa: T201 - this line is the product
+        print(json.dumps({"error": problem}), flush=True)  # noqa: T201 - this is the command's output
     except OSError:
         discard_stdout()
 

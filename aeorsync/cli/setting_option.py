@@ -14,7 +14,7 @@ DataFolderOption = Annotated[
 _SETTINGS: Final = {setting.name: setting for setting in SETTINGS}
 
 
-def setting_option(name: str) -> Any:  # noqa: ANN401  # typer hides what an option is, too
+def setting_option(name: str) -> Any:  # noqa: ANN401  # typer.Option also returns Any
     """Return the option for a setting, by its name in the table."""
     setting = _SETTINGS[name]
     default = f", default {setting.default}" if setting.default else ""

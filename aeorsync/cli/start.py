@@ -105,7 +105,7 @@ def start(  # noqa: PLR0913  # one flag per setting; a test compares them with t
     """
     flags = locals()
     settings = msgspec.structs.replace(load(flags), merge=merge)
-    # Imported here: the server takes a while to load, and help and refusals need not wait for it.
+    # Imported here: the server takes a while to load, and help and usage errors do not need it.
     from aeorsync.runtime import resources  # noqa: PLC0415
 
     resources.reduce_gc_frequency()  # imported modules are never freed

@@ -91,7 +91,7 @@ def find_local_path(text: str) -> ResolvedLocalPath | None:
     """Return the server path of a path of this machine; None if it is in no synced folder.
 
     Raises:
-        StartupError: It cannot be a path.
+        StartupError: The text is not a valid path.
     """
     found = find_synced_paths(text)
     if not found:
@@ -107,7 +107,7 @@ def find_local_path(text: str) -> ResolvedLocalPath | None:
 
 
 def _conflict_original_path(inside: str, status: StatusRecord) -> str | None:
-    """Return the path that a conflict copy belongs to, by the status note or by its name."""
+    """Return the path that a conflict copy belongs to, by the status file or by its name."""
     for conflict in status.conflicts:
         if inside in conflict.copies:
             return conflict.path

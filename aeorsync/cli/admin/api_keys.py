@@ -271,5 +271,5 @@ def _render_revoked_key(reply: JsonResponse) -> list[RenderableType]:
     return [Text(f"key {reply['key_id']} is revoked{more}")]
 
 
-def _format_date(ms: Any) -> str:  # noqa: ANN401 - what a node told
+def _format_date(ms: Any) -> str:  # noqa: ANN401 - a value from a JSON response
     return datetime.fromtimestamp(int(ms) / 1000, UTC).strftime("%Y-%m-%d")

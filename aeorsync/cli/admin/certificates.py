@@ -46,7 +46,7 @@ def list_certificates(*, caller: RequestOptions) -> None:
 def authority(*, url: UrlOption = None, as_json: JsonOption = False) -> None:
     """Print the CA certificate (PEM) for programs that need to trust the nodes."""
     node = ServerOptions(url).node
-    # Imported here: HTTP takes a while to load, and help and refusals need not wait for it.
+    # Imported here: HTTP takes a while to load, and help and usage errors do not need it.
     from aeorsync.remote.ca_bootstrap import fetch_trusted_ca  # noqa: PLC0415
 
     try:

@@ -13,7 +13,7 @@ from aeorsync.config.settings import TargetNode
 def warn_of_disconnected_peers(node: TargetNode, *, besides: int | None = None) -> None:
     """Name the peers that are disconnected or paused, if the caller may list them.
 
-    ``besides`` is the id of a node that the change shuts out.
+    ``besides`` is the id of a node that the change excludes from the cluster.
     """
     # The change itself has succeeded, so a failed check must not fail the command.
     with suppress(CommandError):

@@ -3,8 +3,8 @@
 A node that joins a cluster gets its signing key automatically. ``aeorsync key`` is for keeping a
 copy in a safe place, for nodes that cannot reach each other when they are set up, and for
 replacing a key that leaked. The key is a secret: it is written to a file of mode 0600, or to
-standard output if the user says so, and appears in no log and no message. A *fingerprint* tells
-keys apart.
+standard output if the user requests it, and appears in no log and no message. A *fingerprint*
+identifies a key.
 """
 
 import json
@@ -67,7 +67,7 @@ def export_key(
 
     The node may be running. Anyone who has the key can read and write everything in the cluster.
     """
-    # Imported here: help and refusals need not wait for it.
+    # Imported here: help and usage errors do not need it.
     from aeorsync.runtime.disk.durable import write_atomically  # noqa: PLC0415
     from aeorsync.storage.data_folder import DataFolder  # noqa: PLC0415
 
@@ -133,7 +133,7 @@ def import_key(  # noqa: PLR0913  # one flag per setting
     given = {"store": store, "postgres": postgres, "s3": s3, "auth": auth, "config": config}
     settings = load({**given, "data": str(data)})
     key = _read_key(source)
-    # Imported here: help and refusals need not wait for the stores.
+    # Imported here: help and usage errors do not need the stores.
     from aeorsync.cli.admin.replace_key import replace_key  # noqa: PLC0415
 
     replace_key(settings, key, is_agreed=yes, as_json=as_json)
@@ -152,7 +152,7 @@ def _read_key(source: str) -> "SigningKey":
     except OSError as error:
         raise StartupError(f"{source} cannot be read: {error.strerror}", Exit.USAGE) from error
     except BadRequestError as error:
-        # The content is not shown, because it may be a key all the same.
+        # The content is not shown, because it may still be a key.
         raise StartupError(
             f"{source} does not contain a signing key (one line of base64)", Exit.USAGE
         ) from error
@@ -170,7 +170,7 @@ def leave(
     The node gets a new signing key and forgets its peers. The other nodes keep their data. To copy
     this node's changes to them before shutting it down, use aeorsync cluster leave instead.
     """
-    # Imported here: help and refusals need not wait for it.
+    # Imported here: help and usage errors do not need it.
     from aeorsync.cluster.members.join import count_cluster_contents  # noqa: PLC0415
     from aeorsync.cluster.members.leave import (  # noqa: PLC0415
         describe_orphans,
@@ -226,7 +226,7 @@ def emergency_reset(
     keys and their tokens. If the data folder has a root.key file, the new key is also written
     there.
     """
-    # Imported here: help and refusals need not wait for it.
+    # Imported here: help and usage errors do not need it.
     from aeorsync.runtime.clock import SystemClock  # noqa: PLC0415
     from aeorsync.runtime.disk.durable import write_atomically  # noqa: PLC0415
     from aeorsync.storage.data_folder import DataFolder, open_repository  # noqa: PLC0415

@@ -114,7 +114,7 @@ def login(
     if "://" in given.text or not given.text:  # with an invitation code, a host name is enough
         values.parse_url(given)
     secret = (_read_secret() if key is None else key).strip()
-    # Imported here: HTTP takes a while to load, and refusals need not wait for it.
+    # Imported here: HTTP takes a while to load, and usage errors do not need it.
     if looks_like_code(secret):
         others = {"--cluster-ca": cluster_ca, "--fingerprint": fingerprint}
         reject_incompatible_flags(

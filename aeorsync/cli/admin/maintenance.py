@@ -147,7 +147,7 @@ def import_(
 
 
 def _import_work_module() -> ModuleType:
-    # Imported here: help and refusals need not wait for the store.
+    # Imported here: help and usage errors do not need the store.
     from aeorsync.cli.admin import maintenance_work  # noqa: PLC0415
 
     return maintenance_work

@@ -117,7 +117,7 @@ def _require_shared_storage(settings: Settings) -> tuple[SharedStoreLocation, Pa
 
 @contextmanager
 def _map_exit_codes() -> Iterator[None]:
-    """Give each error its exit code."""
+    """Convert errors to `StartupError` with the matching exit code."""
     try:
         yield
     except StartupError:

@@ -39,7 +39,7 @@ def find_node(node: TargetNode, name: str, route: str = PEERS_ROUTE) -> JsonResp
 
 
 def _accepted_spellings(node: JsonResponse, field: str) -> tuple[str, ...]:
-    """Return how a person may write a value: an address also as ``host:port``."""
+    """Return the accepted forms of a value. An address also matches as ``host:port``."""
     value = str(node[field])
     return (value, value.partition("://")[2]) if field == "address" else (value,)
 

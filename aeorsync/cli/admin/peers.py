@@ -151,7 +151,7 @@ def add(
 
 def add_peer(caller: RequestOptions, address: str, options: PeerOptions) -> JsonResponse:
     """Add a peer connection. A bare ``host:port`` gets the scheme of the calling node."""
-    if ":" in address:  # a mere word may be the name of a node
+    if ":" in address:  # a bare word may be the name of a node
         address = expand_address(address, urlsplit(caller.node.url).scheme)
     return caller.request(
         "POST", "/sync/peers", {"address": address, **options.to_request_fields()}

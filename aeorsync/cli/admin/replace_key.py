@@ -117,8 +117,8 @@ def _describe_consequences(repository: Repository, key: SigningKey) -> str:
     if contents.is_empty or is_last_key(repository, key):
         return ""
     return (
-        f"This node has {contents}. If the new key belongs to another cluster, all files, keys and "
-        "users of both clusters are merged permanently once they connect. Nodes with the old "
+        f"This node has {contents}. If the new key belongs to another cluster, all files, keys "
+        "and users of both clusters are merged permanently once they connect. Nodes with the old "
         "key are cut off. "
     )
 

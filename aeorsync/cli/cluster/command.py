@@ -344,7 +344,7 @@ def _other_node_url(address: str, node: TargetNode) -> str:
 
 
 def _render_join_result(reply: JsonResponse, requested: str, other: str) -> list[RenderableType]:
-    """Render who joined whom: of two nodes, one that is alone joins the other."""
+    """Render which node joined which cluster. A standalone node joins the other node."""
     joined, host = (requested, other) if reply["is_restarting"] else (other, requested)
     lines: list[RenderableType] = [Text(f"{joined} is in the cluster of {host}")]
     if Profiles.for_current_user().ca_fingerprint_of(joined) not in {
@@ -368,7 +368,7 @@ def _join_cluster(
         details = cause.details if isinstance(cause, AeorError) else {}
         lines, found = details.get("lines"), details.get("fingerprint")
         if isinstance(found, str) and fingerprint is None and sys.stdin.isatty():
-            # Imported here: it loads what makes connections.
+            # Imported here: it loads the networking code.
             from aeorsync.remote.ca_bootstrap import trust_prompt  # noqa: PLC0415
 
             confirm(trust_prompt(address, found), assume_yes=False)

@@ -199,7 +199,7 @@ def display_name(node: JsonResponse) -> str:
 
 
 def name_cell(name: str) -> Text:
-    """Return a name for a table, cut so that the other columns have room."""
+    """Return a name for a table, truncated so that the other columns fit."""
     cell = Text(name, "bold")
     cell.truncate(_MAX_NAME_WIDTH, overflow="ellipsis")
     return cell

@@ -233,7 +233,7 @@ class ClusterView(App[None]):
         del parameters
         return action not in _NODE_ACTIONS or len(self.screen_stack) == 1
 
-    # -- what is shown -----------------------------------------------------------------------
+    # -- display -----------------------------------------------------------------------------
 
     async def _poll_forever(self) -> None:
         while True:
@@ -305,7 +305,7 @@ class ClusterView(App[None]):
         at = self._table.cursor_row
         return self._rows[at] if 0 <= at < len(self._rows) else None
 
-    # -- what happens ------------------------------------------------------------------------
+    # -- events ------------------------------------------------------------------------------
 
     async def _listen_for_events(self) -> None:
         kinds = {*_LOGGED_EVENTS, *_REFRESH_EVENTS, CONNECTED, DISCONNECTED}
@@ -329,7 +329,7 @@ class ClusterView(App[None]):
         if event.kind not in {"entries_created", "entries_deleted"}:
             self._refresh_needed.set()
 
-    # -- what one does there -----------------------------------------------------------------
+    # -- user actions ------------------------------------------------------------------------
 
     def _run_in_background(self, work: Callable[[], Awaitable[str]]) -> None:
         """Run an action in the background and show its outcome."""
@@ -539,7 +539,7 @@ class ConflictList(Screen[None]):
         self._run_in_background(undo)
 
     def action_back(self) -> None:
-        """Leave the versions, or the conflicts."""
+        """Return from the versions to the conflict list, or close that list."""
         if self._selected is None:
             self.dismiss()
         else:

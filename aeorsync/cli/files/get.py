@@ -273,7 +273,7 @@ async def _resolve_version_at(
     what = (
         "is unchanged since then"
         if is_same
-        else f"as it was written {format_moment(found.written_at)}"
+        else f"is read from the version written {format_moment(found.written_at)}"
     )
     print_lines(Text(f"{escape_unprintable(path)} {what}", "dim"), err=True)
     return found.path or path, ReadSource(version=found.id)

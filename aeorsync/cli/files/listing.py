@@ -340,10 +340,10 @@ def _list_deleted(where: ServerPath, *, as_json: bool) -> None:
 
 
 def parse_sort_field(word: str) -> str:
-    """Return the text of ``--sort``.
+    """Validate and return the value of ``--sort``.
 
     Raises:
-        typer.BadParameter: Nothing can be sorted by it.
+        typer.BadParameter: The value is not a sort field.
     """
     words = ("name", "size", "mtime", "created_at", "updated_at")
     if word not in words:
@@ -359,7 +359,7 @@ def entry_json(entry: "Entry") -> dict[str, object]:
 
 
 def entry_rows(entries: "Sequence[Entry]", *, full_path: bool) -> list[Text]:
-    """Return a line for each entry, with its ``full_path`` path or only its name."""
+    """Return a line for each entry, with its full path or only its name."""
     rows = (
         (
             format_size(entry.size) if entry.kind == "file" else "-",

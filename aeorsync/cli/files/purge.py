@@ -163,7 +163,7 @@ def purge(
 
 
 def _show_status(path: str | None, caller: RequestOptions) -> None:
-    """Show all purges, or those that concern a path; fail while a node has not done one."""
+    """Show all purges, or those that concern a path; fail if a node has not finished one."""
     where = None if path is None else resolve_path(path, caller)
     reply = send_request(caller.node if where is None else where.node, "GET", PURGES_ROUTE)
     if where is not None:
@@ -204,7 +204,7 @@ def _earlier_path_lines(
 
 
 def _resolve_stored_path(where: ServerPath) -> tuple[str, bool]:
-    """Return a path as nodes have it, and whether a private folder is there."""
+    """Return a path as nodes store it, and whether a private folder is there."""
     from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loads HTTP
 
     async def locate(client: "BaseClient") -> tuple[str, bool]:
@@ -410,7 +410,7 @@ def _render_purge_list(reply: JsonResponse) -> Iterable[Text]:
 
 
 def _format_pending_nodes(one: JsonResponse) -> list[Text]:
-    """Return the lines about the nodes that have not done a purge yet."""
+    """Return the lines about the nodes that have not finished a purge yet."""
     left = (describe_pending_node(node) for node in one["nodes"] if not node["done"])
     return [line for words in left for line in _wrap_indented(words, "yellow")]
 

@@ -1,6 +1,6 @@
 """``aeorsync restore --at``: previews, restores and checks a path as it was at a time.
 
-The reported result comes from comparing again afterwards, not from what the restore replied.
+The reported result comes from comparing again afterwards, not from the response to the restore.
 """
 
 import dataclasses
@@ -130,7 +130,7 @@ async def _preview_on_server(client: BaseClient, where: ServerPath, moment: int)
 async def _restore_on_server(
     client: BaseClient, path: str, moment: int
 ) -> tuple[RestoreResult, RestoreResult]:
-    """Restore on the server; return its reply, and what differs from that time afterwards."""
+    """Restore on the server; return its response, and what differs from that time afterwards."""
     plan = await _fetch_differences(client, path, moment)
     if not plan.changed:
         return plan, plan
@@ -190,7 +190,9 @@ def _preview_lines(
     if plan.changed:
         yield from preview_lines(target.where, moment, plan)
     elif not expected:
-        yield Text(f"{display_path(target.where)} is as it was {format_moment(moment)}")
+        yield Text(
+            f"{display_path(target.where)} already matches its state as of {format_moment(moment)}"
+        )
     if plan.changed and plan.unversioned:
         folders = join_printable(plan.unversioned)
         text = f"Old versions are not kept in {folders}: changes there are final."
@@ -225,14 +227,15 @@ def _format_summary(
     if target.folder is not None:
         changed += f" on the server, {target.local_change_count:,} on this disk"
     if failures:
-        return Text(f"{name} is not as it was {at}: {changed}")
+        return Text(f"{name} is not fully restored to {at}: {changed}")
     if not (done.changed or target.local_change_count):
-        return Text(f"{name} is as it was {at}")
+        return Text(f"{name} already matches its state as of {at}")
     if [one.path for one in done.changes] == [where.path] and done.changes[0].written_at:
         return Text(
-            f"{name} is restored, as it was written {format_moment(done.changes[0].written_at)}"
+            f"{name} is restored to the version written "
+            f"{format_moment(done.changes[0].written_at)}"
         )
-    return Text(f"{name} is as it was {at}: {changed}")
+    return Text(f"{name} is restored to {at}: {changed}")
 
 
 def _undo_lines(where: ServerPath, done: RestoreResult) -> list[Text]:

@@ -1,4 +1,4 @@
-"""``aeorsync restore --version`` and ``--snapshot``: restores a state that has a name."""
+"""``aeorsync restore --version`` and ``--snapshot``: restores a version or a snapshot."""
 
 from typing import Final
 

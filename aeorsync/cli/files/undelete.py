@@ -45,7 +45,7 @@ class _PathStillExists:
     """The path exists on the server.
 
     Attributes:
-        latest_deletions: What was deleted in it last, the latest first.
+        latest_deletions: The most recent deletions inside the path, newest first.
     """
 
     error: ConflictError
@@ -121,7 +121,7 @@ def preview_undelete(where: ServerPath, *, as_json: bool) -> None:
 
 
 async def _find_deleted_with_path(client: BaseClient, path: str) -> list[TrashEntry]:
-    """Return what was deleted last at a path, and with it."""
+    """Return the latest deletion of a path, and the entries deleted together with it."""
     trash = await client.trash(path, None)
     try:
         current = await client.stat(path)

@@ -31,7 +31,7 @@ def shell(*, server: ServerOptions) -> None:
     # Imported here: the help needs none of it.
     from aeorsync.cli.shell.session import Session  # noqa: PLC0415
 
-    _ = server.node  # what cannot be used is refused before anybody types
+    _ = server.node  # reject invalid options before showing the prompt
     token = shell_server_options.set(server)
     session = Session()
     try:

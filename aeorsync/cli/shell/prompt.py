@@ -27,7 +27,7 @@ _SECRET_FLAG_PATTERN: Final = re.compile(r"--[\w-]*(key|token|password|secret)\b
 
 
 def run_prompt(session: Session) -> None:
-    """Ask for lines and run them, until the user leaves."""
+    """Prompt for commands and run them until the user exits."""
     prompt_session: PromptSession[str] = PromptSession(
         history=ShellHistory(app_directory("XDG_STATE_HOME") / "shell-history"),
         completer=_Completer(session),
@@ -42,7 +42,7 @@ def run_prompt(session: Session) -> None:
             continue
         except EOFError:
             return
-        # Somebody may paste several lines at once.
+        # The user may paste several lines at once.
         for line in text.split("\n"):
             if session.run(line) == Exit.INTERRUPTED or session.should_exit:
                 break
@@ -66,7 +66,7 @@ class _Completer(Completer):
     def get_completions(
         self, document: Document, complete_event: CompleteEvent
     ) -> Iterable[Completion]:
-        """Yield what may stand at the cursor."""
+        """Yield the completions for the word at the cursor."""
         del complete_event
         typed = split_partial_line(document.text_before_cursor)
         back = typed.start - document.cursor_position
@@ -99,7 +99,7 @@ class ShellHistory(History):
         return reversed(lines[-MAX_HISTORY_LINES:])
 
     def store_string(self, string: str) -> None:
-        """Remember a line."""
+        """Append a line to the history file."""
         if not is_safe_to_store(string):
             return
         flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
@@ -114,7 +114,7 @@ class ShellHistory(History):
 
 
 def is_safe_to_store(line: str) -> bool:
-    """Whether a line may be remembered."""
+    """Whether a line may be stored in the history."""
     return (
         line.isprintable()
         and redact(line) == line

@@ -3,9 +3,9 @@
 ls -l /photos            a command, as after ``aeorsync``; nothing is expanded
 cluster                  enters a group of commands: status is then that of the cluster
 .. or exit               leaves the group; exit leaves the shell where there is none
-help ls, ls ?            explains; ? alone lists what there is
+help ls, ls ?            shows help; ? alone lists the commands
 aeorsync ls              a command of aeorsync itself, also inside a group
-# text                   nothing; also after a command, with a blank on both sides of the #
+# text                   a comment; after a command, # needs a space on both sides
 """
 
 import io
@@ -82,12 +82,12 @@ class Session:
         return self._execute_command(self._qualify_command(words))
 
     def _qualify_command(self, words: list[str]) -> list[str]:
-        """Return the words of a command as they stand after ``aeorsync``."""
+        """Return the words of a command as they would be typed after ``aeorsync``."""
         return words[1:] if words[:1] == ["aeorsync"] else [*self.current_group, *words]
 
     def _execute_command(self, words: list[str]) -> int:
         if words[:1] == ["shell"]:
-            return _report_usage_error("this is the shell already; exit leaves it")
+            return _report_usage_error("you are already in the shell; type exit to leave it")
         if not is_group(words):
             return _run_cli_command(words)
         self.current_group = tuple(words)
@@ -125,7 +125,7 @@ class _UnavailableStdin(io.RawIOBase):
         return True
 
     def readinto(self, _buffer: object) -> NoReturn:
-        """Refuse."""
+        """Raise an error that asks for a file instead."""
         raise CommandError(
             "the shell is reading its commands from standard input; specify a file instead"
         )
@@ -162,7 +162,7 @@ def is_group(words: Sequence[str]) -> bool:
 
 
 def complete(current_group: Sequence[str], typed: PartialLine) -> Iterator[Suggestion]:
-    """Yield what may stand at the cursor of a line that is typed inside a group of commands."""
+    """Yield the completions for the word at the cursor, within the current command group."""
     words = typed.words[1:] if typed.words[:1] == ["aeorsync"] else [*current_group, *typed.words]
     context, rest = resolve_command_context(words)
     if hasattr(context.command, "commands"):
@@ -205,7 +205,7 @@ def split_partial_line(text: str) -> PartialLine:
     return PartialLine(words, word, start if is_word else len(text))
 
 
-def _suggest_flags(context: Any, last: str) -> Iterator[Suggestion]:  # noqa: ANN401  # typer hides what it is
+def _suggest_flags(context: Any, last: str) -> Iterator[Suggestion]:  # noqa: ANN401  # typer's type is private
     for one in context.command.get_params(context):
         if one.param_type_name == "option" and not one.hidden:
             names = (name for name in (*one.opts, *one.secondary_opts) if name.startswith("--"))

@@ -152,7 +152,7 @@ def test_restore_after_ransomware_returns_disk_and_server_and_can_be_undone(
     assert sorted(one["change"] for one in preview["changes"]) == ["back"] * 15 + ["gone"] * 15
     assert ada.files() == damaged
     done = ada.run("restore", ".", "--at", good)
-    assert "is as it was" in done.out
+    assert "is restored to" in done.out
     assert ada.files() == FILES == laptop().files()
     ada.run("sync", "status")
     ada.run("sync", "release", ada.folder, code=None)
@@ -357,7 +357,7 @@ def test_restore_in_a_download_only_folder_lists_local_edits_and_uploads_nothing
     bob.delete("tax")
     assert "f3.txt" in bob.run("restore", ".", "--at", good, "--dry-run").out.split("cannot")[1]
     done = bob.run("restore", ".", "--at", good, code=Exit.FAILED)
-    assert "is not as it was" in done.out
+    assert "is not fully restored to" in done.out
     assert f"{bob.folder}/f3.txt" in done.out
     assert (bob.files(), laptop().files()) == (FILES | {"f3.txt": "only here"}, FILES)
     bob.delete("f3.txt")
@@ -421,7 +421,7 @@ def test_restore_lists_files_whose_content_is_gone_and_keeps_the_copy_on_this_di
 
     monkeypatch.setattr(BaseClient, "restore", without_f0)
     done = ada.run("restore", ".", "--at", good, code=Exit.FAILED)
-    assert all(words in done.out for words in ("is not as it was", "/f0.txt", "copy them"))
+    assert all(words in done.out for words in ("is not fully restored to", "/f0.txt", "copy them"))
     assert ada.files() == FILES
     reply = json.loads(ada.run("restore", ada.url, "--at", good, "--json", code=Exit.FAILED).out)
     assert (reply["complete"], len(reply["not_restored"])) == (False, 1)
