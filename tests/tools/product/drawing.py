@@ -36,7 +36,7 @@ def draw_features(source: random.Random) -> frozenset[str]:
     return frozenset(chosen if "peer" in chosen else chosen - {"placement"})
 
 
-class Drawing:
+class StepGenerator:
     """Generates short activities, such as "two people edit one file", that the features allow."""
 
     def __init__(self, world: World, source: random.Random) -> None:

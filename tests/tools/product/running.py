@@ -30,7 +30,7 @@ from tests.tools.product import (
     server_steps,
     syncing,
 )
-from tests.tools.product.drawing import Drawing, draw_features
+from tests.tools.product.drawing import StepGenerator, draw_features
 from tests.tools.product.model import InvariantError, versions_in
 from tests.tools.product.scripts import FEATURES, ROUTES, Script, Step
 from tests.tools.product.world import World, changed_paths
@@ -66,7 +66,7 @@ def run_seed(
     """Generate and run a script in a new directory. ``features`` defaults to a random set."""
     source = random.Random(seed)
     features = features or draw_features(source)
-    return _run(base, features, lambda it: itertools.islice(Drawing(it, source).steps(), length))
+    return _run(base, features, lambda it: itertools.islice(StepGenerator(it, source).steps(), length))
 
 
 def run_script(base: Path, script: Script) -> Result:
