@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.tools.folders.trees import Leaf, Seen
-from tests.tools.product.model import Contents, Link, Model
+from tests.tools.product.model import ContentRegistry, Link, Model
 from tests.tools.product.running import Result, coverage_table, run_script, run_seed
 from tests.tools.product.scripts import Script, shrink
 
@@ -58,7 +58,7 @@ def test_a_link_may_serve_its_renamed_directory_but_not_a_new_one_of_the_same_na
 
 
 def test_a_marker_is_found_among_other_bytes() -> None:
-    contents = Contents()
+    contents = ContentRegistry()
     first, second = contents.new(), contents.new()
     assert len(contents.found_in(b"pack" + first + b"\0" + second)) == 2
     assert contents.found_in(first) != contents.found_in(second)

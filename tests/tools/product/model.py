@@ -58,7 +58,7 @@ def hashes_of(versions: Iterable[Placed]) -> set[str]:
     return {content for content, _ in versions}
 
 
-class Contents:
+class ContentRegistry:
     """All contents that were ever written. Each has a unique marker."""
 
     def __init__(self) -> None:
@@ -147,7 +147,7 @@ class Model:
             must have.
     """
 
-    contents: Contents = field(default_factory=Contents)
+    contents: ContentRegistry = field(default_factory=ContentRegistry)
     required: set[Placed] = field(default_factory=set)
     secrets: dict[str, tuple[str, set[str]]] = field(default_factory=dict)
     paths_of: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
