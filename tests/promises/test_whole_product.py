@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.tools.folders.trees import Leaf, Seen
-from tests.tools.product.model import ContentRegistry, Link, Model
+from tests.tools.product.model import ContentRegistry, PublicLink, Model
 from tests.tools.product.running import Result, coverage_table, run_script, run_seed
 from tests.tools.product.scripts import Script, shrink
 
@@ -50,7 +50,7 @@ def test_a_content_may_go_once_a_writer_who_read_it_has_replaced_it() -> None:
 
 
 def test_a_link_may_serve_its_renamed_directory_but_not_a_new_one_of_the_same_name() -> None:
-    link = Link("key", "/s/x", is_directory=True, is_upload=False, paths={"a"})
+    link = PublicLink("key", "/s/x", is_directory=True, is_upload=False, paths={"a"})
     model = Model(links=[link])
     link.renamed("a", "b", is_certain=True)
     model.observe(server(("old", "b/f"), ("new", "a/f")))

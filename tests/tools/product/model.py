@@ -86,7 +86,7 @@ class ContentRegistry:
 
 
 @dataclass
-class Link:
+class PublicLink:
     """A public link, and the possible current paths of the shared file or directory.
 
     Attributes:
@@ -155,7 +155,7 @@ class Model:
     purged: set[Placed] = field(default_factory=set)
     confirmed: set[Placed] = field(default_factory=set)
     changed_at: dict[str, int] = field(default_factory=dict)
-    links: list[Link] = field(default_factory=list)
+    links: list[PublicLink] = field(default_factory=list)
     modes: dict[str, tuple[str, str]] = field(default_factory=dict)
 
     def observe(self, server: Seen) -> None:

@@ -9,7 +9,7 @@ from tests.tools.product.checks import attempt, require_versions, visible_to
 from tests.tools.product.laptop import PRIVATE_NAME
 from tests.tools.product.model import (
     InvariantError,
-    Link,
+    PublicLink,
     can_create,
     hashes_of,
     kind_at,
@@ -217,7 +217,7 @@ def share(world: World, route: Route, path: str, kind: str = "download") -> None
         return
     with suppress(RefusedError):
         key_id, url = route.share(f"{TOP}/{path}", is_upload=is_upload)
-        link = Link(key_id, urlsplit(url).path, found == "folder", is_upload, {path})
+        link = PublicLink(key_id, urlsplit(url).path, found == "folder", is_upload, {path})
         link.must_work = not route.is_limited  # such a link can do no more than its maker
         world.model.links.append(link)
         world.cover(route.name, [path], "links")

@@ -14,7 +14,7 @@ import httpx
 from tests.support.nodes import NodeProcess
 from tests.tools.folders.trees import Seen, digest
 from tests.tools.product.laptop import DEFAULT_LIMIT, Laptop
-from tests.tools.product.model import InvariantError, Link, Model, Placed, hashes_of, versions_in
+from tests.tools.product.model import InvariantError, PublicLink, Model, Placed, hashes_of, versions_in
 from tests.tools.product.routes import (
     Commands,
     Console,
@@ -228,7 +228,7 @@ class World:
             detail = f"{model.contents.name(content)} reached {reader}"
             raise InvariantError("secrecy", f"{reasons[content]} content leaked", detail)
 
-    def _visit(self, link: Link) -> None:
+    def _visit(self, link: PublicLink) -> None:
         """Download all that a link offers, through each node."""
         for node, visitor in zip(self.site.nodes, self._visitors, strict=True):
             try:
@@ -262,7 +262,7 @@ class World:
     def download_through(self, address: str) -> dict[str, bytes]:
         return _unpacked(self._visitors[0].get(address, params={"download": "1"}))
 
-    def upload_through(self, link: Link, name: str, body: bytes) -> httpx.Response:
+    def upload_through(self, link: PublicLink, name: str, body: bytes) -> httpx.Response:
         return self._visitors[0].put(f"{link.address}/{quote(name)}", content=body)
 
 
