@@ -43,7 +43,7 @@ def typed_time(at_ms: int) -> str:
     return f"{datetime.fromtimestamp(at_ms // 1000).astimezone():%Y-%m-%d %H:%M:%S}"
 
 
-class Read(NamedTuple):
+class ReadResult(NamedTuple):
     """The bytes of a file, its ETag, and whether the response said that it is in conflict."""
 
     body: bytes
@@ -86,10 +86,10 @@ class Http(Route):
     def call(self, method: str, url: str, **how: Any) -> httpx.Response:
         return accepted(self.client.request(method, quote(url), **how))
 
-    def read(self, path: str, fork: str | None = None) -> Read:
+    def read(self, path: str, fork: str | None = None) -> ReadResult:
         response = self.call("GET", f"/files{path}", params={"fork": fork} if fork else None)
         headers = response.headers
-        return Read(response.content, headers.get("etag", ""), "x-aeorsync-conflict" in headers)
+        return ReadResult(response.content, headers.get("etag", ""), "x-aeorsync-conflict" in headers)
 
     def save(self, path: str, body: bytes, base: str, fork: str | None = None) -> None:
         headers, params = {"X-AeorSync-Base": base or '""'}, {"fork": fork} if fork else None
@@ -174,9 +174,9 @@ class Library(Route):
         super().__init__(site, account, is_limited=is_limited)
         self.client = site.enter(Client(account.node.url, account.key, patience_s=1))
 
-    def read(self, path: str, fork: str | None = None) -> Read:
+    def read(self, path: str, fork: str | None = None) -> ReadResult:
         entry = _refusing(self.client.stat, path, fork=fork)
-        return Read(_refusing(self.client.read, path, fork=fork), entry.etag, entry.conflict)
+        return ReadResult(_refusing(self.client.read, path, fork=fork), entry.etag, entry.conflict)
 
     def save(self, path: str, body: bytes, base: str, fork: str | None = None) -> None:
         _refusing(self.client.put, path, body, base=base, fork=fork)
@@ -236,8 +236,8 @@ class Commands(Route):
     def start(self, words: Iterable[object], stdin: bytes) -> subprocess.CompletedProcess:
         return self.account.run(*words, stdin=stdin)
 
-    def read(self, path: str, fork: str | None = None) -> Read:
-        return Read(self.run("cat", path, *(["--fork", fork] if fork else [])))
+    def read(self, path: str, fork: str | None = None) -> ReadResult:
+        return ReadResult(self.run("cat", path, *(["--fork", fork] if fork else [])))
 
     def save(self, path: str, body: bytes, base: str, fork: str | None = None) -> None:
         del base

@@ -9,7 +9,7 @@ from xml.etree import ElementTree as ET
 import httpx
 
 from tests.tools.product.model import InvariantError
-from tests.tools.product.routes import Read, RefusedError, Route, accepted
+from tests.tools.product.routes import ReadResult, RefusedError, Route, accepted
 from tests.tools.product.site import Account, Site
 
 STYLES: Final = ("in-place", "locked", "move-over", "keepass", "delete-put", "word", "emacs")
@@ -46,8 +46,8 @@ class WebDav(Route):
         login = ("me", self.account.key)
         return accepted(self._clients[0].request(method, quote(f"/dav{path}"), auth=login, **how))
 
-    def read(self, path: str) -> Read:
-        return Read(self.call("GET", path).content, "read")
+    def read(self, path: str) -> ReadResult:
+        return ReadResult(self.call("GET", path).content, "read")
 
     def save(self, path: str, body: bytes, base: str) -> None:
         new, old, backup = temporary_names(path)
