@@ -73,7 +73,7 @@ class Route:
         self.opened: dict[str, tuple[str, set[str]]] = {}
 
 
-class Http(Route):
+class HttpRoute(Route):
     """A script that calls the HTTP API."""
 
     name = "http"
@@ -128,7 +128,7 @@ class Http(Route):
         return False
 
 
-class Console(Http):
+class Console(HttpRoute):
     """The requests that the console's pages send, with a browser's session cookie."""
 
     name = "console"
