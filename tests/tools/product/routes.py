@@ -128,7 +128,7 @@ class HttpRoute(Route):
         return False
 
 
-class Console(HttpRoute):
+class ConsoleRoute(HttpRoute):
     """The requests that the console's pages send, with a browser's session cookie."""
 
     name = "console"
