@@ -164,7 +164,7 @@ class ConsoleRoute(HttpRoute):
             raise RefusedError(result)
 
 
-class Library(Route):
+class LibraryRoute(Route):
     """A program that uses the Python library."""
 
     name = "library"

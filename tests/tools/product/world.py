@@ -19,7 +19,7 @@ from tests.tools.product.routes import (
     Commands,
     ConsoleRoute,
     HttpRoute,
-    Library,
+    LibraryRoute,
     LocalPaths,
     Route,
     typed_time,
@@ -98,7 +98,7 @@ class World:
             laptop = Laptop(name, account, is_limited, "1" if is_strict else DEFAULT_LIMIT)
             self.laptops[name] = stack.enter_context(closing(laptop))
         self.routes: dict[str, Route] = {}
-        for number, route in enumerate((HttpRoute, WebDav, ConsoleRoute, Library, Commands)):
+        for number, route in enumerate((HttpRoute, WebDav, ConsoleRoute, LibraryRoute, Commands)):
             # Which routes get the limited keys varies with the other features.
             is_limited = has_rules and (number + len(features)) % 2 == 0
             account = site.account(route.name, number, is_limited=is_limited)
