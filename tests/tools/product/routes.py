@@ -212,7 +212,7 @@ def _refusing(call: Callable[..., Any], *arguments: object, **how: object) -> An
         raise RefusedError(error) from error
 
 
-class Commands(Route):
+class CommandRoute(Route):
     """A user who runs ``aeorsync`` commands."""
 
     name = "commands"
@@ -272,11 +272,11 @@ class Commands(Route):
         return self.complete(*words, accepted={0, PROBLEMS}).returncode == 0
 
 
-class LocalPaths(Commands):
+class LocalPaths(CommandRoute):
     """A user who runs commands inside a laptop's synced folder, with local paths."""
 
     name = "local"
-    verbs = Commands.verbs - {"restore"}  # `recovery_steps` has that, as it changes the disk too
+    verbs = CommandRoute.verbs - {"restore"}  # `recovery_steps` has that, as it changes the disk too
 
     def __init__(self, site: Site, laptop: Laptop) -> None:
         super().__init__(site, laptop.account, is_limited=laptop.is_limited)

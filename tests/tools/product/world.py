@@ -16,7 +16,7 @@ from tests.tools.folders.trees import Seen, digest
 from tests.tools.product.laptop import DEFAULT_LIMIT, Laptop
 from tests.tools.product.model import InvariantError, PublicLink, Model, Placed, hashes_of, versions_in
 from tests.tools.product.routes import (
-    Commands,
+    CommandRoute,
     ConsoleRoute,
     HttpRoute,
     LibraryRoute,
@@ -98,7 +98,7 @@ class World:
             laptop = Laptop(name, account, is_limited, "1" if is_strict else DEFAULT_LIMIT)
             self.laptops[name] = stack.enter_context(closing(laptop))
         self.routes: dict[str, Route] = {}
-        for number, route in enumerate((HttpRoute, WebDav, ConsoleRoute, LibraryRoute, Commands)):
+        for number, route in enumerate((HttpRoute, WebDav, ConsoleRoute, LibraryRoute, CommandRoute)):
             # Which routes get the limited keys varies with the other features.
             is_limited = has_rules and (number + len(features)) % 2 == 0
             account = site.account(route.name, number, is_limited=is_limited)
