@@ -272,7 +272,7 @@ class CommandRoute(Route):
         return self.complete(*words, accepted={0, PROBLEMS}).returncode == 0
 
 
-class LocalPaths(CommandRoute):
+class LocalPathRoute(CommandRoute):
     """A user who runs commands inside a laptop's synced folder, with local paths."""
 
     name = "local"

@@ -20,7 +20,7 @@ from tests.tools.product.routes import (
     ConsoleRoute,
     HttpRoute,
     LibraryRoute,
-    LocalPaths,
+    LocalPathRoute,
     Route,
     typed_time,
 )
@@ -103,7 +103,7 @@ class World:
             is_limited = has_rules and (number + len(features)) % 2 == 0
             account = site.account(route.name, number, is_limited=is_limited)
             self.routes[route.name] = route(site, account, is_limited=is_limited)
-        self.routes[LocalPaths.name] = LocalPaths(site, self.laptops["ada"])
+        self.routes[LocalPathRoute.name] = LocalPathRoute(site, self.laptops["ada"])
         self._visitors = [site.http(node, None) for node in site.nodes]
         site.await_replication()
         self.trees = {node: site.tree(node) for node in site.nodes}
