@@ -9,7 +9,7 @@ from tests.tools.product.model import (
 )
 from tests.tools.product.routes import RefusedError, Route
 from tests.tools.product.scripts import DENIED, is_within
-from tests.tools.product.webdav import WebDav
+from tests.tools.product.webdav import WebDavRoute
 from tests.tools.product.world import World, changed_paths
 
 
@@ -39,7 +39,7 @@ def attempt(
         is_done = True
     after = world.site.tree(route.node)
     # A WebDAV action is several requests, of which the first ones may have succeeded.
-    allowed = paths if is_done or isinstance(route, WebDav) else ()
+    allowed = paths if is_done or isinstance(route, WebDavRoute) else ()
     changed = {
         path
         for path in changed_paths(before, after)

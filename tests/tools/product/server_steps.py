@@ -17,7 +17,7 @@ from tests.tools.product.model import (
 )
 from tests.tools.product.routes import RefusedError, Route
 from tests.tools.product.scripts import DENIED, NEWEST, TOP, is_within, moved, parent_of
-from tests.tools.product.webdav import WebDav, temporary_names
+from tests.tools.product.webdav import WebDavRoute, temporary_names
 from tests.tools.product.world import Fork, World
 
 _FORK: Final = "trial"
@@ -49,7 +49,7 @@ def save(world: World, route: Route, path: str, style: str = "in-place") -> None
             return
     base, read = route.opened.pop(path, ("", set()))
     body = world.model.contents.new()
-    is_sequence = isinstance(route, WebDav)
+    is_sequence = isinstance(route, WebDavRoute)
     helpers = _choose_style(world, route, path, style, body) if is_sequence else []
     is_done, after = attempt(
         world, route, [path, *helpers], lambda: route.save(f"{TOP}/{path}", body, base)
@@ -76,7 +76,7 @@ def save(world: World, route: Route, path: str, style: str = "in-place") -> None
         world.model.replace({(content, path) for content in read}, [written] * is_done)
 
 
-def _choose_style(world: World, route: WebDav, path: str, style: str, body: bytes) -> list[str]:
+def _choose_style(world: World, route: WebDavRoute, path: str, style: str, body: bytes) -> list[str]:
     """Set the way in which WebDAV saves; return the temporary and backup paths that it uses."""
     before = world.trees[route.node]
     helpers = [one.removeprefix(f"{TOP}/") for one in temporary_names(f"{TOP}/{path}")]
@@ -96,13 +96,13 @@ def delete(world: World, route: Route, path: str) -> None:
     left = visible_to(route, versions_in(after, path))
     if is_done:
         # WebDAV lists conflict copies as files of their own, which this person has not deleted.
-        is_one_file = isinstance(route, WebDav) and path in before.copies
+        is_one_file = isinstance(route, WebDavRoute) and path in before.copies
         copies = {(content, path) for content in before.copies[path]} if is_one_file else set()
         require_versions(world, "a deleted file is still there", left - copies, set())
         world.deleted_through.add(route.name)
         if route.confirms:
             world.model.confirmed |= versions_in(before, path) - versions_in(after, path)
-    if is_done or isinstance(route, WebDav):
+    if is_done or isinstance(route, WebDavRoute):
         world.model.replace(visible_to(route, versions_in(before, path)) - left)
         for link in world.model.links:
             for gone in link.paths & (before.tree.keys() - after.tree.keys()):
@@ -140,7 +140,7 @@ def _transfer(world: World, route: Route, verb: str, source: str, target: str) -
         found |= {one for one in new - found if world.is_overruled(route.node, one)}
         if is_within(source, NEWEST):
             found &= new
-    if isinstance(route, WebDav) and verb == "copy":
+    if isinstance(route, WebDavRoute) and verb == "copy":
         found &= new  # it also copies what symlinks lead to, and the conflict copies it lists
     require_versions(world, f"the result of {verb} is not at the target", found, new)
     if route.is_limited:
@@ -202,7 +202,7 @@ def probe(world: World, route: Route) -> None:
     world.cover(route.name, paths, *["private"] * bool(pages))
 
 
-def roam(_: World, route: WebDav) -> None:
+def roam(_: World, route: WebDavRoute) -> None:
     route.roam()
 
 

@@ -28,7 +28,7 @@ def temporary_names(path: str) -> tuple[str, str, str]:
     return f"{path}.tmp", f"{directory}/~WRL0002.tmp", f"{path}~"
 
 
-class WebDav(Route):
+class WebDavRoute(Route):
     """A phone or laptop with one key, which moves between two network addresses."""
 
     name = "webdav"

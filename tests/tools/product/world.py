@@ -35,7 +35,7 @@ from tests.tools.product.scripts import (
     touches,
 )
 from tests.tools.product.site import Site
-from tests.tools.product.webdav import WebDav
+from tests.tools.product.webdav import WebDavRoute
 
 
 @dataclass
@@ -98,7 +98,7 @@ class World:
             laptop = Laptop(name, account, is_limited, "1" if is_strict else DEFAULT_LIMIT)
             self.laptops[name] = stack.enter_context(closing(laptop))
         self.routes: dict[str, Route] = {}
-        for number, route in enumerate((HttpRoute, WebDav, ConsoleRoute, LibraryRoute, CommandRoute)):
+        for number, route in enumerate((HttpRoute, WebDavRoute, ConsoleRoute, LibraryRoute, CommandRoute)):
             # Which routes get the limited keys varies with the other features.
             is_limited = has_rules and (number + len(features)) % 2 == 0
             account = site.account(route.name, number, is_limited=is_limited)
