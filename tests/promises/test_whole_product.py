@@ -6,13 +6,13 @@ import pytest
 
 from tests.tools.folders.trees import Leaf, Seen
 from tests.tools.product.model import ContentRegistry, PublicLink, Model
-from tests.tools.product.running import Result, coverage_table, run_script, run_seed
+from tests.tools.product.running import RunResult, coverage_table, run_script, run_seed
 from tests.tools.product.scripts import Script, shrink
 
 SCRIPTS = sorted((Path(__file__).parent / "product").glob("*.txt"))
 
 
-def require_invariants(result: Result) -> None:
+def require_invariants(result: RunResult) -> None:
     assert not result.kind, "\n".join([*result.log, result.failure, str(result.script)])
 
 

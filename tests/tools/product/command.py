@@ -16,7 +16,7 @@ from pathlib import Path
 
 from tests.support import processes
 from tests.tools.crashes.stories import scratch
-from tests.tools.product.running import LENGTH, Result, coverage_table, run_script, run_seed
+from tests.tools.product.running import LENGTH, RunResult, coverage_table, run_script, run_seed
 from tests.tools.product.scripts import FEATURES, SETUP, Script, shrink
 
 
@@ -24,13 +24,13 @@ def _say(text: str) -> None:
     print(text, flush=True)
 
 
-def _report(title: str, result: Result) -> None:
+def _report(title: str, result: RunResult) -> None:
     _say(
         "\n".join([f"\n== {title}", *result.log, result.failure, "-- script", str(result.script)])
     )
 
 
-def _shrunk(base: Path, failed: Result) -> Result:
+def _shrunk(base: Path, failed: RunResult) -> RunResult:
     shortest, numbers = failed, itertools.count()
 
     def fails(script: Script) -> bool:
@@ -78,14 +78,14 @@ def main() -> int:
         ThreadPoolExecutor(options.jobs) as pool,
     ):
 
-        def run(seed: int) -> Result:
+        def run(seed: int) -> RunResult:
             if options.script:
                 return run_script(base / "script", Script.parse(options.script.read_text()))
             return run_seed(base / str(seed), seed, options.length, frozenset(options.features))
 
         seeds = range(first, first + (1 if options.script else options.runs))
         covered: set[tuple[str, str]] = set()
-        failures: list[Result] = []
+        failures: list[RunResult] = []
         for seed, result in zip(seeds, pool.map(run, seeds), strict=True):
             covered |= result.covered
             name = options.script or f"seed {seed}"

@@ -43,7 +43,7 @@ _ROUTE_STEPS: Final = server_steps.ROUTE_STEPS | history_steps.ROUTE_STEPS
 
 
 @dataclass(frozen=True)
-class Result:
+class RunResult:
     """The outcome of a run.
 
     Attributes:
@@ -62,21 +62,21 @@ class Result:
 
 def run_seed(
     base: Path, seed: int, length: int = LENGTH, features: frozenset[str] = frozenset()
-) -> Result:
+) -> RunResult:
     """Generate and run a script in a new directory. ``features`` defaults to a random set."""
     source = random.Random(seed)
     features = features or draw_features(source)
     return _run(base, features, lambda it: itertools.islice(StepGenerator(it, source).steps(), length))
 
 
-def run_script(base: Path, script: Script) -> Result:
+def run_script(base: Path, script: Script) -> RunResult:
     """Run a script in a new directory, which is removed afterwards."""
     return _run(base, script.features, lambda _: script.steps)
 
 
 def _run(
     base: Path, features: frozenset[str], steps_of: Callable[[World], Iterable[Step]]
-) -> Result:
+) -> RunResult:
     performed: list[Step] = []
     kind = failure = ""
     with ExitStack() as stack:
@@ -92,7 +92,7 @@ def _run(
             kind, failure = error.kind, str(error)
         except Exception as error:  # noqa: BLE001 - reported with the script that caused it
             kind, failure = f"error: {type(error).__name__}", traceback.format_exc()
-    return Result(Script(features, tuple(performed)), kind, failure, world.log, world.covered)
+    return RunResult(Script(features, tuple(performed)), kind, failure, world.log, world.covered)
 
 
 def _perform(world: World, step: Step) -> None:
