@@ -17,7 +17,7 @@ from aeorsync import AeorError, Client
 from tests.tools.product.laptop import PROBLEMS, Laptop
 from tests.tools.product.model import InvariantError
 from tests.tools.product.scripts import TOP, is_within
-from tests.tools.product.site import Account, Site
+from tests.tools.product.site import Account, Deployment
 
 _REFUSALS: Final = {400, 403, 404, 405, 409, 410, 412, 423, 503, 508}
 _COMMON: Final = frozenset({"open", "save", "delete", "rename", "copy", "probe"})
@@ -67,7 +67,7 @@ class Route:
     sends_base: ClassVar[bool] = True
     confirms: ClassVar[bool] = False
 
-    def __init__(self, site: Site, account: Account, *, is_limited: bool) -> None:
+    def __init__(self, site: Deployment, account: Account, *, is_limited: bool) -> None:
         self.site, self.account, self.is_limited = site, account, is_limited
         self.node = account.node
         self.opened: dict[str, tuple[str, set[str]]] = {}
@@ -79,7 +79,7 @@ class HttpRoute(Route):
     name = "http"
     verbs = _COMMON | _MANAGING | {"symlink", "purge", "fork-save"}
 
-    def __init__(self, site: Site, account: Account, *, is_limited: bool) -> None:
+    def __init__(self, site: Deployment, account: Account, *, is_limited: bool) -> None:
         super().__init__(site, account, is_limited=is_limited)
         self.client = site.http(account.node, account.key)
 
@@ -135,7 +135,7 @@ class ConsoleRoute(HttpRoute):
     confirms = True
     verbs = _COMMON | _MANAGING
 
-    def __init__(self, site: Site, account: Account, *, is_limited: bool) -> None:
+    def __init__(self, site: Deployment, account: Account, *, is_limited: bool) -> None:
         super().__init__(site, account, is_limited=is_limited)
         self.client = site.http(account.node, None)
         self.client.headers["Sec-Fetch-Site"] = "same-origin"
@@ -170,7 +170,7 @@ class LibraryRoute(Route):
     name = "library"
     verbs = _COMMON | _MANAGING | {"symlink", "fork-save"}
 
-    def __init__(self, site: Site, account: Account, *, is_limited: bool) -> None:
+    def __init__(self, site: Deployment, account: Account, *, is_limited: bool) -> None:
         super().__init__(site, account, is_limited=is_limited)
         self.client = site.enter(Client(account.node.url, account.key, patience_s=1))
 
@@ -278,7 +278,7 @@ class LocalPathRoute(CommandRoute):
     name = "local"
     verbs = CommandRoute.verbs - {"restore"}  # `recovery_steps` has that, as it changes the disk too
 
-    def __init__(self, site: Site, laptop: Laptop) -> None:
+    def __init__(self, site: Deployment, laptop: Laptop) -> None:
         super().__init__(site, laptop.account, is_limited=laptop.is_limited)
         self._laptop = laptop
 

@@ -69,7 +69,7 @@ def _root_hash(client: httpx.Client) -> str:
     return client.get("/sync/status").raise_for_status().json()["root_hash"]
 
 
-class Site:
+class Deployment:
     """One node, or two that replicate, set up with the features of a script."""
 
     def __init__(self, base: Path, features: frozenset[str], stack: ExitStack) -> None:

@@ -10,7 +10,7 @@ import httpx
 
 from tests.tools.product.model import InvariantError
 from tests.tools.product.routes import ReadResult, RefusedError, Route, accepted
-from tests.tools.product.site import Account, Site
+from tests.tools.product.site import Account, Deployment
 
 STYLES: Final = ("in-place", "locked", "move-over", "keepass", "delete-put", "word", "emacs")
 """The ways in which programs save a file."""
@@ -34,7 +34,7 @@ class WebDavRoute(Route):
     name = "webdav"
     verbs = frozenset({"open", "save", "delete", "rename", "copy", "probe", "roam"})
 
-    def __init__(self, site: Site, account: Account, *, is_limited: bool) -> None:
+    def __init__(self, site: Deployment, account: Account, *, is_limited: bool) -> None:
         super().__init__(site, account, is_limited=is_limited)
         self._clients = [site.http(account.node, None, one) for one in ("127.0.0.1", "127.0.0.2")]
         self.style = STYLES[0]

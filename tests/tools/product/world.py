@@ -34,7 +34,7 @@ from tests.tools.product.scripts import (
     parent_of,
     touches,
 )
-from tests.tools.product.site import Site
+from tests.tools.product.site import Deployment
 from tests.tools.product.webdav import WebDavRoute
 
 
@@ -77,7 +77,7 @@ class World:
 
     def __init__(self, base: Path, features: frozenset[str], stack: ExitStack) -> None:
         self.features = features
-        self.site = site = Site(base, features, stack)
+        self.site = site = Deployment(base, features, stack)
         self.model = Model()
         self.step_number = 0
         self.log: list[str] = []
