@@ -28,20 +28,20 @@ _PURGED: Final = "purged on the server"
 _REFILLING: Final = "files again that were deleted on the server"
 
 
-class Outcome(Enum):
+class SyncOutcome(Enum):
     IN_SYNC = "the disk equals the server"
     INCOMPLETE = "the client reports problems, or waits for another node"
     HELD = "the guard holds deletions"
     PARTIAL = "options have left out some changes"
 
 
-def sync(world: World, laptop: Laptop) -> Outcome:
+def sync(world: World, laptop: Laptop) -> SyncOutcome:
     """Sync once, or wake the watching client and wait for it. Confirm any mass deletion."""
     laptop.confirms = True
     return catch_up(world, laptop)
 
 
-def hold(world: World, laptop: Laptop) -> Outcome:
+def hold(world: World, laptop: Laptop) -> SyncOutcome:
     """Sync, but confirm no mass deletion until the next `sync`."""
     laptop.confirms = False
     return catch_up(world, laptop)
@@ -49,7 +49,7 @@ def hold(world: World, laptop: Laptop) -> Outcome:
 
 def release(world: World, laptop: Laptop, side: str) -> None:
     """Release the held deletions of one side, ``local`` or ``remote``. The others must wait."""
-    if hold(world, laptop) is not Outcome.HELD:
+    if hold(world, laptop) is not SyncOutcome.HELD:
         return
     before = guard.pending_deletions(world, laptop)
     known = len(world.trees[laptop.node].tree | laptop.tree().tree)
@@ -65,7 +65,7 @@ def release(world: World, laptop: Laptop, side: str) -> None:
         require_versions(world, "a release deleted on the other side", after[other], before[other])
 
 
-def catch_up(world: World, laptop: Laptop) -> Outcome:
+def catch_up(world: World, laptop: Laptop) -> SyncOutcome:
     """Let the client run, and confirm or not as in the last `sync` or `hold`."""
     return _judge(world, laptop, _await_watcher if laptop.watcher else _run_once)
 
@@ -73,9 +73,9 @@ def catch_up(world: World, laptop: Laptop) -> Outcome:
 def run_with(world: World, laptop: Laptop, options: Collection[str]) -> None:
     """Sync once with options that leave out some changes."""
 
-    def run(*_: object) -> Outcome:
+    def run(*_: object) -> SyncOutcome:
         world.log_command(laptop.sync_once(*options))
-        return Outcome.PARTIAL
+        return SyncOutcome.PARTIAL
 
     laptop.confirms, laptop.is_afresh = False, True
     _judge(world, laptop, run)
@@ -91,7 +91,7 @@ def record_partial_sync(world: World, laptop: Laptop, path: str) -> None:
     laptop.synced_at, laptop.released = -1, None
 
 
-def _judge(world: World, laptop: Laptop, run: Callable[[World, Laptop], Outcome]) -> Outcome:
+def _judge(world: World, laptop: Laptop, run: Callable[[World, Laptop], SyncOutcome]) -> SyncOutcome:
     """Run the client, and record its uploads in the model."""
     model = world.model
     new, server_before, disk_before = laptop.unsent, world.trees[laptop.node], laptop.tree()
@@ -102,7 +102,7 @@ def _judge(world: World, laptop: Laptop, run: Callable[[World, Laptop], Outcome]
     laptop.set_asleep(is_asleep=False)
     outcome = run(world, laptop)
 
-    is_partial = outcome in {Outcome.HELD, Outcome.PARTIAL}
+    is_partial = outcome in {SyncOutcome.HELD, SyncOutcome.PARTIAL}
     changed = changed_paths(server_before, world.site.tree(laptop.node))
     _apply_to_links(world, laptop, disk_before, changed if is_partial else None)
     server, disk = world.observe(laptop.node), laptop.tree()
@@ -120,9 +120,9 @@ def _judge(world: World, laptop: Laptop, run: Callable[[World, Laptop], Outcome]
     waiting = laptop.removed & on_server if is_partial else set[Placed]()
     model.replace(laptop.removed - waiting, new & on_server)
     laptop.removed, laptop.unsent = waiting, (new - on_server) & on_disk
-    laptop.held = set(laptop.differences(server) if outcome is Outcome.HELD else ())
+    laptop.held = set(laptop.differences(server) if outcome is SyncOutcome.HELD else ())
     laptop.released = None
-    if outcome is Outcome.IN_SYNC:
+    if outcome is SyncOutcome.IN_SYNC:
         laptop.synced_at, laptop.is_afresh = world.step_number, False
         laptop.unrecorded &= world.converted
     laptop.was_held &= is_partial
@@ -206,7 +206,7 @@ def _apply_to_links(world: World, laptop: Laptop, disk: Seen, partly: set[str] |
         laptop.pending.clear()
 
 
-def _run_once(world: World, laptop: Laptop) -> Outcome:
+def _run_once(world: World, laptop: Laptop) -> SyncOutcome:
     done = laptop.sync_once()
     if done.returncode == HELD:
         message = world.log_command(done)
@@ -214,7 +214,7 @@ def _run_once(world: World, laptop: Laptop) -> Outcome:
         disk, server = laptop.tree(), world.site.tree(laptop.node)
         guard.require_kept(message, {HERE: (disk, server), THERE: (server, disk)})
         if not laptop.confirms:
-            return Outcome.HELD
+            return SyncOutcome.HELD
         done = laptop.sync_once(is_confirmed=True)
         if done.returncode in IN_SYNC:
             after = laptop.tree(), world.site.tree(laptop.node)
@@ -223,14 +223,14 @@ def _run_once(world: World, laptop: Laptop) -> Outcome:
     if done.returncode not in {*IN_SYNC, PROBLEMS}:
         if not (world.site.is_placed and world.site.is_cut):
             raise InvariantError("convergence", "a sync stopped", output)
-        return Outcome.INCOMPLETE
+        return SyncOutcome.INCOMPLETE
     problems = [] if done.returncode in IN_SYNC else laptop.status()["problems"]
     paths = [problem["path"].strip("/") for problem in problems]
     # A problem with a conflict copy is reported under the name of the copy.
     return _require_equal(world, laptop, [*paths, *map(original_of, paths)])
 
 
-def _await_watcher(world: World, laptop: Laptop) -> Outcome:
+def _await_watcher(world: World, laptop: Laptop) -> SyncOutcome:
     began = calm_since = time.monotonic()
     is_released = False
     while (now := time.monotonic()) - began < _WATCH_TIMEOUT_S and laptop.watcher.poll() is None:
@@ -244,12 +244,12 @@ def _await_watcher(world: World, laptop: Laptop) -> Outcome:
         if state != "problems" or (is_held and laptop.confirms):
             calm_since = now
         if not world.differences(laptop) and state in {"in-sync", "conflicts", "problems"}:
-            return Outcome.IN_SYNC
+            return SyncOutcome.IN_SYNC
         if now - calm_since > _PROBLEMS_LAST_S:
             world.log.append(f"  {laptop.name} reports {laptop.status()['problems']}")
-            return Outcome.HELD if is_held else Outcome.INCOMPLETE
+            return SyncOutcome.HELD if is_held else SyncOutcome.INCOMPLETE
         if world.site.is_placed and world.site.is_cut and now - began > _PROBLEMS_LAST_S:
-            return Outcome.INCOMPLETE  # it waits for content whose only copy is on the other node
+            return SyncOutcome.INCOMPLETE  # it waits for content whose only copy is on the other node
         time.sleep(min(0.05 + (now - began) / 4, 1))
     status = laptop.status()
     if status["state"] in {"in-sync", "conflicts"}:
@@ -257,7 +257,7 @@ def _await_watcher(world: World, laptop: Laptop) -> Outcome:
     raise InvariantError("convergence", "a watching client never catches up", str(status))
 
 
-def _require_equal(world: World, laptop: Laptop, problems: Collection[str] = ()) -> Outcome:
+def _require_equal(world: World, laptop: Laptop, problems: Collection[str] = ()) -> SyncOutcome:
     """Require equality except where the client reports problems."""
     differences = world.differences(laptop)
     unreported = [
@@ -268,7 +268,7 @@ def _require_equal(world: World, laptop: Laptop, problems: Collection[str] = ())
     if unreported:
         detail = f"{laptop.name}: {'; '.join(unreported)}"
         raise InvariantError("convergence", '"in sync", but different', detail)
-    return Outcome.INCOMPLETE if differences else Outcome.IN_SYNC
+    return SyncOutcome.INCOMPLETE if differences else SyncOutcome.IN_SYNC
 
 
 STEPS: Final = {"sync": sync, "hold": hold, "release": release}
