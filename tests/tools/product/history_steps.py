@@ -18,7 +18,7 @@ from tests.tools.product.model import (
 from tests.tools.product.routes import Route
 from tests.tools.product.scripts import TOP, VAULT, is_within
 from tests.tools.product.site import PASSPHRASE
-from tests.tools.product.world import Mark, World
+from tests.tools.product.world import RestorePoint, World
 
 
 def mark(world: World) -> None:
@@ -26,7 +26,7 @@ def mark(world: World) -> None:
     if not world.site.is_cut:
         second = int(time.time())
         tree = world.trees[world.site.nodes[0]]
-        world.marks.append(Mark(second * 1000 + 999, tree, dict(world.diary or {})))
+        world.marks.append(RestorePoint(second * 1000 + 999, tree, dict(world.diary or {})))
         time.sleep(second + 1.01 - time.time())
 
 

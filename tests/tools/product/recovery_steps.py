@@ -17,12 +17,12 @@ from tests.tools.product.laptop import PRIVATE_NAME, Laptop
 from tests.tools.product.laptop_steps import diary_laptop
 from tests.tools.product.model import InvariantError, Placed, hashes_of, kind_at, versions_in
 from tests.tools.product.scripts import TOP, is_within, touches
-from tests.tools.product.world import Mark, World, changed_paths
+from tests.tools.product.world import RestorePoint, World, changed_paths
 
 _CHANGES: Final = ("added", "changed", "renamed", "deleted", "restored")
 
 
-def _mark_for(world: World, laptop: Laptop, path: str, age: str) -> Mark | None:
+def _mark_for(world: World, laptop: Laptop, path: str, age: str) -> RestorePoint | None:
     """Return the chosen mark, if the directory existed then and can be entered now."""
     if len(world.marks) <= int(age) or world.site.is_cut or laptop.record() is None:
         return None
@@ -107,7 +107,7 @@ def _paths(rows: list[dict[str, Any]]) -> set[str]:
 
 
 def _require_as_it_was(
-    world: World, laptop: Laptop, path: str, mark: Mark, left_out: set[str]
+    world: World, laptop: Laptop, path: str, mark: RestorePoint, left_out: set[str]
 ) -> None:
     def versions(seen: Seen) -> set[Placed]:
         links = {

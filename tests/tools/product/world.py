@@ -48,7 +48,7 @@ class Fork:
 
 
 @dataclass(frozen=True)
-class Mark:
+class RestorePoint:
     """A time in milliseconds, with the tree and the pages of the private folder at that time."""
 
     at_ms: int
@@ -81,7 +81,7 @@ class World:
         self.model = Model()
         self.step_number = 0
         self.log: list[str] = []
-        self.marks: list[Mark] = []
+        self.marks: list[RestorePoint] = []
         self.fork: Fork | None = None
         self.diary: dict[str, bytes] | None = None
         self.converted: set[Placed] = set()
