@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.tools.folders.trees import Leaf, Seen
-from tests.tools.product.model import ContentRegistry, PublicLink, Model
+from tests.tools.product.model import ContentRegistry, Model, PublicLink
 from tests.tools.product.running import RunResult, coverage_table, run_script, run_seed
 from tests.tools.product.scripts import Script, shrink
 

@@ -89,7 +89,9 @@ class HttpRoute(Route):
     def read(self, path: str, fork: str | None = None) -> ReadResult:
         response = self.call("GET", f"/files{path}", params={"fork": fork} if fork else None)
         headers = response.headers
-        return ReadResult(response.content, headers.get("etag", ""), "x-aeorsync-conflict" in headers)
+        return ReadResult(
+            response.content, headers.get("etag", ""), "x-aeorsync-conflict" in headers
+        )
 
     def save(self, path: str, body: bytes, base: str, fork: str | None = None) -> None:
         headers, params = {"X-AeorSync-Base": base or '""'}, {"fork": fork} if fork else None
@@ -276,7 +278,9 @@ class LocalPathRoute(CommandRoute):
     """A user who runs commands inside a laptop's synced folder, with local paths."""
 
     name = "local"
-    verbs = CommandRoute.verbs - {"restore"}  # `recovery_steps` has that, as it changes the disk too
+    verbs = CommandRoute.verbs - {
+        "restore"
+    }  # `recovery_steps` has that, as it changes the disk too
 
     def __init__(self, site: Deployment, laptop: Laptop) -> None:
         super().__init__(site, laptop.account, is_limited=laptop.is_limited)

@@ -66,7 +66,9 @@ def run_seed(
     """Generate and run a script in a new directory. ``features`` defaults to a random set."""
     source = random.Random(seed)
     features = features or draw_features(source)
-    return _run(base, features, lambda it: itertools.islice(StepGenerator(it, source).steps(), length))
+    return _run(
+        base, features, lambda it: itertools.islice(StepGenerator(it, source).steps(), length)
+    )
 
 
 def run_script(base: Path, script: Script) -> RunResult:

@@ -18,7 +18,7 @@ from tests.tools.product.model import (
 from tests.tools.product.routes import RefusedError, Route
 from tests.tools.product.scripts import DENIED, NEWEST, TOP, is_within, moved, parent_of
 from tests.tools.product.webdav import WebDavRoute, temporary_names
-from tests.tools.product.world import Fork, World
+from tests.tools.product.world import OpenFork, World
 
 _FORK: Final = "trial"
 _MOST_LINKS: Final = 3
@@ -76,7 +76,9 @@ def save(world: World, route: Route, path: str, style: str = "in-place") -> None
         world.model.replace({(content, path) for content in read}, [written] * is_done)
 
 
-def _choose_style(world: World, route: WebDavRoute, path: str, style: str, body: bytes) -> list[str]:
+def _choose_style(
+    world: World, route: WebDavRoute, path: str, style: str, body: bytes
+) -> list[str]:
     """Set the way in which WebDAV saves; return the temporary and backup paths that it uses."""
     before = world.trees[route.node]
     helpers = [one.removeprefix(f"{TOP}/") for one in temporary_names(f"{TOP}/{path}")]
@@ -229,7 +231,7 @@ def fork_save(world: World, route: Route, path: str) -> None:
         return
     if world.fork is None:
         world.site.observer(route.node).post("/versions/forks", json={"name": _FORK})
-        world.fork = Fork(world.trees[route.node])
+        world.fork = OpenFork(world.trees[route.node])
     fork, full = world.fork, f"{TOP}/{path}"
     if kind_at(fork.base, path) != "file" and not can_create(fork.base, path):
         return

@@ -91,7 +91,9 @@ def record_partial_sync(world: World, laptop: Laptop, path: str) -> None:
     laptop.synced_at, laptop.released = -1, None
 
 
-def _judge(world: World, laptop: Laptop, run: Callable[[World, Laptop], SyncOutcome]) -> SyncOutcome:
+def _judge(
+    world: World, laptop: Laptop, run: Callable[[World, Laptop], SyncOutcome]
+) -> SyncOutcome:
     """Run the client, and record its uploads in the model."""
     model = world.model
     new, server_before, disk_before = laptop.unsent, world.trees[laptop.node], laptop.tree()
@@ -249,7 +251,9 @@ def _await_watcher(world: World, laptop: Laptop) -> SyncOutcome:
             world.log.append(f"  {laptop.name} reports {laptop.status()['problems']}")
             return SyncOutcome.HELD if is_held else SyncOutcome.INCOMPLETE
         if world.site.is_placed and world.site.is_cut and now - began > _PROBLEMS_LAST_S:
-            return SyncOutcome.INCOMPLETE  # it waits for content whose only copy is on the other node
+            return (
+                SyncOutcome.INCOMPLETE
+            )  # it waits for content whose only copy is on the other node
         time.sleep(min(0.05 + (now - began) / 4, 1))
     status = laptop.status()
     if status["state"] in {"in-sync", "conflicts"}:

@@ -14,7 +14,14 @@ import httpx
 from tests.support.nodes import NodeProcess
 from tests.tools.folders.trees import Seen, digest
 from tests.tools.product.laptop import DEFAULT_LIMIT, Laptop
-from tests.tools.product.model import InvariantError, PublicLink, Model, Placed, hashes_of, versions_in
+from tests.tools.product.model import (
+    InvariantError,
+    Model,
+    Placed,
+    PublicLink,
+    hashes_of,
+    versions_in,
+)
 from tests.tools.product.routes import (
     CommandRoute,
     ConsoleRoute,
@@ -39,7 +46,7 @@ from tests.tools.product.webdav import WebDavRoute
 
 
 @dataclass
-class Fork:
+class OpenFork:
     """An open fork: the tree that it began with, and the versions replaced and written in it."""
 
     base: Seen
@@ -82,7 +89,7 @@ class World:
         self.step_number = 0
         self.log: list[str] = []
         self.marks: list[RestorePoint] = []
-        self.fork: Fork | None = None
+        self.fork: OpenFork | None = None
         self.diary: dict[str, bytes] | None = None
         self.converted: set[Placed] = set()
         self.covered: set[tuple[str, str]] = set()
@@ -98,7 +105,9 @@ class World:
             laptop = Laptop(name, account, is_limited, "1" if is_strict else DEFAULT_LIMIT)
             self.laptops[name] = stack.enter_context(closing(laptop))
         self.routes: dict[str, Route] = {}
-        for number, route in enumerate((HttpRoute, WebDavRoute, ConsoleRoute, LibraryRoute, CommandRoute)):
+        for number, route in enumerate(
+            (HttpRoute, WebDavRoute, ConsoleRoute, LibraryRoute, CommandRoute)
+        ):
             # Which routes get the limited keys varies with the other features.
             is_limited = has_rules and (number + len(features)) % 2 == 0
             account = site.account(route.name, number, is_limited=is_limited)
