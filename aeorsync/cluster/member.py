@@ -153,7 +153,7 @@ class Member:
         )
 
         def connections() -> Mapping[int, PeerConnection]:
-            return self.links.all
+            return self.connections.all
 
         self.guarantees = ConsistencyGuarantees(
             self._context, self.roster, connections, self.roles, terms
@@ -171,11 +171,11 @@ class Member:
             self._context, self.confirmations, self.guarantees, self.snapshot_trees
         )
         self.versionless = versionless
-        self.links = PeerConnectionRegistry(
+        self.connections = PeerConnectionRegistry(
             self._context, self.roster, self.dial_active_peers, versionless
         )
-        self.mesh = Mesh(self._context, self.links, self.roster, self.roles.leaving)
-        self._watch = PresenceWatch(self.links.all.values, wall, defaults.detector.heartbeat_s)
+        self.mesh = Mesh(self._context, self.connections, self.roster, self.roles.leaving)
+        self._watch = PresenceWatch(self.connections.all.values, wall, defaults.detector.heartbeat_s)
         self._stack = AsyncExitStack()
 
     async def start(self) -> None:
@@ -183,7 +183,7 @@ class Member:
         await self.rejection.load()
         await self.absence.load()
         supervisor = await self._stack.enter_async_context(Supervisor())
-        await self.links.start(supervisor)
+        await self.connections.start(supervisor)
         supervisor.start("vote", self.guarantees.vote.start_voting_if_ready)
         supervisor.start("role", partial(blocking.run, self.roles.publish_settings))
         supervisor.start("source", self.content_fetcher.run)
@@ -199,7 +199,7 @@ class Member:
 
     async def stop(self) -> None:
         """Stop all peer connections and background tasks, and wait until their writes are done."""
-        self.links.stop_starting_connections()
+        self.connections.stop_starting_connections()
         await self._stack.aclose()
 
     async def remove_member(self, node_id: int, by: Intent) -> Membership:
@@ -233,12 +233,12 @@ class Member:
 
     def peers(self) -> list[PeerState]:
         """Return the state of every peer connection, oldest first."""
-        return [connection.peer_state() for connection in self.links.all.values()]
+        return [connection.peer_state() for connection in self.connections.all.values()]
 
     def set_sync_interval(self, seconds: float) -> None:
         """Change the interval between pulls from a peer that reports no changes."""
         self._context.sync_interval_s = seconds
-        for connection in self.links.all.values():
+        for connection in self.connections.all.values():
             connection.wake()
 
     async def add_peer(
@@ -262,7 +262,7 @@ class Member:
         if node_id is not None:
             await self.roster.reject_if_removed(node_id)
             await blocking.run(self.roster.disconnected_nodes.remove, node_id)
-        return await self.links.add(address, {**changes, "meshed": False}, node_id)
+        return await self.connections.add(address, {**changes, "meshed": False}, node_id)
 
     async def add_peers(self, addresses: Sequence[str]) -> None:
         """Add the peers from the configuration concurrently, so that none delays another."""
@@ -289,7 +289,7 @@ class Member:
         if isinstance(address := changes.get("address"), str):
             self._reject_own_address(address)
             responder_id = await fetch_node_id(self._context, address)
-        return await self.links.change(node_id, {**changes, "meshed": False}, responder_id)
+        return await self.connections.change(node_id, {**changes, "meshed": False}, responder_id)
 
     async def fetch_node_id_at(self, address: str) -> int | None:
         """Return the id of the cluster node at an address; None if no node responds."""
@@ -302,7 +302,7 @@ class Member:
         """
         parse_peer_settings(terms, self._context.wall.now_ms())
         if isinstance(terms.direction, str):
-            remote = self._context.dial(self.links.require(node_id).record.address)
+            remote = self._context.dial(self.connections.require(node_id).record.address)
             try:
                 await set_remote_direction(remote, self.node_id, terms.direction)
             finally:
@@ -334,9 +334,9 @@ class Member:
 
         The mesh does not recreate the peer connection until a user adds it again.
         """
-        peer_id = self.links.require(node_id).record.peer_id
+        peer_id = self.connections.require(node_id).record.peer_id
         await blocking.run(self.roster.disconnected_nodes.add, peer_id, RemovalSide.HERE)
-        record = await self.links.remove_by_node_id(node_id)
+        record = await self.connections.remove_by_node_id(node_id)
         if record is None:
             raise NotFoundError(f"there is no peer {node_id}")
         return await notify_removal(self._context, record)
@@ -347,7 +347,7 @@ class Member:
         Returns its record; None when there was no peer connection to that node.
         """
         await blocking.run(self.roster.disconnected_nodes.add, node_id, RemovalSide.THERE)
-        return await self.links.remove_by_node_id(node_id)
+        return await self.connections.remove_by_node_id(node_id)
 
     async def trigger_sync(
         self,
@@ -361,19 +361,19 @@ class Member:
         With ``node_id``, only the connection to that peer is used. ``force_activate`` first
         activates inactive peer connections, even if their clocks disagree.
         """
-        connections = self.links.select(node_id)
+        connections = self.connections.select(node_id)
         return await run_cycles(connections, force_activate=force_activate, is_push=is_push)
 
     def stop_cycles(self, node_id: int | None = None) -> list[CycleStopped]:
         """Cancel the running cycles with one peer or all peers; applied changes are kept."""
-        peers = [connection.record.peer_id for connection in self.links.select(node_id)]
+        peers = [connection.record.peer_id for connection in self.connections.select(node_id)]
         return [
             CycleStopped(peer, way) for peer in peers for way in self._context.stats.stop(peer)
         ]
 
     def push_policy(self, node_id: int) -> PushPolicy:
         """Return whether this node accepts pushes from a peer, and with which filters."""
-        connection = self.links.by_node_id(node_id)
+        connection = self.connections.by_node_id(node_id)
         if connection is None:
             paths, excludes = self.rights.writable_paths(node_id)
             return PushPolicy(sync_paths=paths, excludes=excludes)
@@ -393,9 +393,9 @@ class Member:
         contain all changes. ``address`` is the peer's advertised address.
         """
         if address is not None:
-            self.links.discovery.remember_address(node_id, address)
+            self.connections.discovery.remember_address(node_id, address)
         self.mesh.record_incoming_connection(node_id)
-        for connection in self.links.all.values():
+        for connection in self.connections.all.values():
             if connection.record.node_id in {None, node_id}:
                 connection.wake()
                 if repair:
@@ -403,11 +403,11 @@ class Member:
 
     async def repair(self, node_id: int | None = None) -> RepairSummary:
         """Compare trees with every active peer, or with one, now, and wait for the results."""
-        return await repair_all(self.links.select(node_id))
+        return await repair_all(self.connections.select(node_id))
 
     def dial_restricted_peers(self) -> list[PeerClient]:
         """Return a new `PeerClient` for each active peer with restricted write access."""
-        connections = active_aeorsync_connections(self.links.all.values())
+        connections = active_aeorsync_connections(self.connections.all.values())
         limited = [
             connection
             for connection in connections
@@ -419,7 +419,7 @@ class Member:
         """Return a new `PeerClient` for each active aeorsync peer; the caller closes them."""
         return [
             self._context.dial(connection.record.address)
-            for connection in active_aeorsync_connections(self.links.all.values())
+            for connection in active_aeorsync_connections(self.connections.all.values())
         ]
 
     def active_peer_clients(self, *, is_whole: bool = False) -> list[PeerClient]:
@@ -430,7 +430,7 @@ class Member:
         return [
             connection.remote
             for connection in sorted(
-                active_aeorsync_connections(self.links.all.values()), key=_latency_sort_key
+                active_aeorsync_connections(self.connections.all.values()), key=_latency_sort_key
             )
             if connection.remote is not None
             and not (is_whole and self.rights.for_incoming(connection.record).is_filtered)

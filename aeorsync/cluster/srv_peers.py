@@ -101,8 +101,8 @@ class SrvPeerDiscovery:
         node_id = await member.fetch_node_id_at(address)
         if node_id in {None, member.node_id}:
             return node_id
-        member.links.discovery.remember_address(node_id, address)
-        if member.links.by_node_id(node_id) is None and await member.roster.auto_connectable_ids(
+        member.connections.discovery.remember_address(node_id, address)
+        if member.connections.by_node_id(node_id) is None and await member.roster.auto_connectable_ids(
             [node_id]
         ):
             try:

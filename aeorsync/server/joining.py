@@ -248,7 +248,7 @@ class Joiner:
         if terms == NO_PEER_SETTINGS:
             yield
             return
-        connections = self.member.links
+        connections = self.member.connections
         before = {
             connection.record.id: connection.record for connection in connections.all.values()
         }

@@ -56,7 +56,7 @@ async def test_node_with_a_damaged_tree_starts_because_its_peers_can_repair_it(
     monkeypatch.setattr(Draft, "live", damaged)
     monkeypatch.setattr(View, "children", damaged)
     async with network.member(facts=NodeMetadata("me")) as member:
-        await member.links.add(B, {}, 2)
+        await member.connections.add(B, {}, 2)
         await until(lambda: state(member).state != "disconnected")
 
 
@@ -139,7 +139,7 @@ async def test_wake_reaches_the_named_peer_and_unidentified_peers(
     monkeypatch.setattr(session, "BACK_OFF_S", 1000)
     monkeypatch.setattr(peer_connection_module, "MIN_RETRY_S", 0.001)
     async with network.member(B) as member:
-        await settled(member.links.by_node_id(2), peer)
+        await settled(member.connections.by_node_id(2), peer)
         put(peer.repository, "/a", b"one")
         member.wake_peer_connection(99)
         await asyncio.sleep(0.01)
@@ -273,8 +273,8 @@ async def test_trigger_pulls_from_every_active_peer_and_reports_the_results(
     ours: Repository, peer: FakePeer, third: FakePeer, network: Network
 ) -> None:
     async with network.member(B, C) as member:
-        await settled(member.links.by_node_id(2), peer)
-        await settled(member.links.by_node_id(3), third)
+        await settled(member.connections.by_node_id(2), peer)
+        await settled(member.connections.by_node_id(3), third)
         await member.add_peer(AWAY)
         put(peer.repository, "/a", b"one")
         third.status["/sync/diff"] = SORRY

@@ -87,7 +87,7 @@ async def record_cycles(call: Call) -> Json[CycleReportsReply]:
     request, peer = await call.body(CycleReports), caller_node_id(call.request.scope)
     if peer is None:
         raise BadRequestError(f"{FROM_HEADER} must name the node that ran the cycles")
-    connection = call.node.member.links.by_node_id(peer)
+    connection = call.node.member.connections.by_node_id(peer)
     address = "" if connection is None else connection.record.address
     if request.cycles:
         await blocking.run(call.node.sync_stats.record_peer_cycles, peer, address, request.cycles)

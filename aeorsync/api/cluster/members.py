@@ -149,14 +149,14 @@ def record_caller_pull(call: Call) -> None:
         and node_id is not None
         and COMPARE_ONLY_HEADER not in call.request.headers
     ):
-        call.node.member.links.record_peer_pull(node_id)
+        call.node.member.connections.record_peer_pull(node_id)
 
 
 def scope_of_caller(call: Call) -> PeerScope:
     """Return the paths that the calling node receives. Other callers receive all paths."""
     if not (call.caller.is_peer and call.is_from_node):
         return ALL_PATHS
-    return call.node.member.links.scope_for(caller_node_id(call.request.scope))
+    return call.node.member.connections.scope_for(caller_node_id(call.request.scope))
 
 
 async def require_may_sync(call: Call) -> None:

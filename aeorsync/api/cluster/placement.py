@@ -248,7 +248,7 @@ async def show_placement_progress(call: Call) -> Json[WorkReply]:
 
 async def progress_of_all_nodes(node: Node) -> list[NodeWork]:
     """Return the placement progress of all reachable nodes that support placement."""
-    connections = active_aeorsync_connections(node.member.links.all.values())
+    connections = active_aeorsync_connections(node.member.connections.all.values())
     reported = await asyncio.gather(*map(_query_peer_progress, connections))
     return [_local_progress(node), *(one for some in reported for one in some)]
 

@@ -43,9 +43,9 @@ async def accept_offer(call: Call) -> Json[OfferReply]:
     node = call.node
     sender = offer.header.node_id
     policy = node.member.push_policy(sender)
-    await node.member.links.record_peer_filters(offer.header)
+    await node.member.connections.record_peer_filters(offer.header)
     reply = await node.push_receiver.receive_offer(node.repository, offer, policy)
-    connection = node.member.links.by_node_id(sender)
+    connection = node.member.connections.by_node_id(sender)
     if connection is not None and reply.receipt is not None and not reply.problem_count:
         connection.status.record_received_push()
     return json_response(

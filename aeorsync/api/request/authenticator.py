@@ -130,7 +130,7 @@ class Authenticator:
                 roster.duplicates.record_request(node_id, run)
             # An open event stream is rechecked periodically even if its client is frozen.
             if "recheck" not in scope:
-                self.node.member.links.record_incoming_request(node_id)
+                self.node.member.connections.record_incoming_request(node_id)
         return caller
 
     async def _authenticate(self, scope: Scope, access: Access) -> Caller:

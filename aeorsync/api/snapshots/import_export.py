@@ -172,7 +172,7 @@ async def _export_response(
 
 def _require_holders_reachable(node: Node) -> None:
     """Check that every file stored only on other nodes is on a reachable node. Blocking."""
-    connections = active_aeorsync_connections(node.member.links.all.values())
+    connections = active_aeorsync_connections(node.member.connections.all.values())
     reached = {connection.record.node_id for connection in connections} | {node.member.node_id}
     with node.repository.view() as view:
         for key, data in view.walk():

@@ -160,7 +160,7 @@ async def test_star_reconnects_after_hub_removal_unless_deliberately_split(
             DisconnectedNodes(ours).add(2, RemovalSide.HERE)
         Members(ours).remove(3)
         async with network.member(facts=NodeMetadata("me")) as member:
-            await until(lambda: member.links.by_node_id(3) is None)
+            await until(lambda: member.connections.by_node_id(3) is None)
             assert [one.node_id for one in member.peers()] == ([2] if between == "nothing" else [])
 
 
@@ -194,8 +194,8 @@ async def test_mesh_connection_returns_when_the_peer_removes_its_filter(
     third.hang = {"/sync/diff"}
     async with network.member(B, facts=ME) as member:
         await wait_for_active_peers(member, {2: False, 3: True})
-        await member.links.require(3).update_record(given_excludes=("/x",))
+        await member.connections.require(3).update_record(given_excludes=("/x",))
         write_node_metadata(ours, 3, addresses=(C,), linked=(1,), limited=(1,))
-        await until(lambda: member.links.by_node_id(3) is None)
+        await until(lambda: member.connections.by_node_id(3) is None)
         write_node_metadata(ours, 3, addresses=(C,), linked=(1,))
         await wait_for_active_peers(member, {2: False, 3: True})

@@ -295,7 +295,7 @@ async def run_in_mesh(network: Network, patience_s: float) -> AsyncIterator[Memb
         patch.setattr(session, "RELAY_WAIT_S", patience_s)
         async with network.member(B, C) as member:
             for peer in network.peers.values():
-                await settled(member.links.by_node_id(peer.node_id), peer)
+                await settled(member.connections.by_node_id(peer.node_id), peer)
                 peer.requests.clear()
             yield member
 
@@ -352,7 +352,7 @@ async def test_change_from_an_indirect_source_is_pulled_immediately(
 
 async def test_closed_connection_reports_no_changes(third: FakePeer, network: Network) -> None:
     async with run_in_mesh(network, 0.1) as member:
-        connection = member.links.by_node_id(3)
+        connection = member.connections.by_node_id(3)
         third.send_event(data=UNKNOWN)
         await asyncio.sleep(0.02)
         await member.change_peer(3, PeerSettings(enabled=False))
