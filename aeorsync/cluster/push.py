@@ -122,8 +122,8 @@ async def run_push(
     and records no position, because the entries that the peer rejected must be offered again. A
     push that a user requested runs even if the peer pulls by itself.
     """
-    mark = await blocking.run(PeerConnectionStore(context.repository).push_position, context.link)
-    if mark is not None and not mark.can_resume(context.link, context.database):
+    mark = await blocking.run(PeerConnectionStore(context.repository).push_position, context.connection)
+    if mark is not None and not mark.can_resume(context.connection, context.database):
         mark = None
     push = _PushCycle(context, mark, ahead, is_asked_for=is_asked_for)
     reply: OfferReply | None = None
@@ -170,9 +170,9 @@ class _PushCycle:
         begin = ahead or (None if mark is None else mark.cursor)
         self.cursor = None if begin is None else parse_cursor(begin)  # where the next page begins
         self.reader_filter = ReaderFilter(
-            peer_scope=intersect_scopes([context.link]),
+            peer_scope=intersect_scopes([context.connection]),
             shows_system=True,
-            reader_id=0 if context.own_node_id is None else context.link.peer_id,
+            reader_id=0 if context.own_node_id is None else context.connection.peer_id,
             includes_tombstones=True,
         )
         self.report = PushReport()
@@ -187,7 +187,7 @@ class _PushCycle:
     async def offer_page(self, page: FeedPage, known: Knowledge) -> OfferReply:
         """Offer a page and send its chunks; return the last response."""
         context = self._context
-        remote, connection = context.remote, context.link
+        remote, connection = context.remote, context.connection
         header = OfferHeader(
             node_id=page.head.node,
             database=context.repository.database_id,
@@ -231,7 +231,7 @@ class _PushCycle:
         """Return the knowledge vector that the peer has after this page; None if incomplete."""
         context = self._context
         is_whole = self._records_position and not (self.report.is_partial or page.has_more)
-        is_asked = context.wants_knowledge and not context.link.has_local_filter
+        is_asked = context.wants_knowledge and not context.connection.has_local_filter
         # A peer with filters has not received everything. If it removes them, `must_restart`
         # offers everything again.
         was_narrow = any(self._peer_filters or ())
@@ -259,7 +259,7 @@ class _PushCycle:
         self._restarts += 1
         if self._restarts > _MAX_RESTARTS or self._receipt is None:
             text = (
-                f"{self._context.link.address} keeps losing track of the changes pushed to "
+                f"{self._context.connection.address} keeps losing track of the changes pushed to "
                 "it; the push will be retried"
             )
             raise UnavailableError(text)
@@ -275,7 +275,7 @@ class _PushCycle:
     async def record_page(self, page: FeedPage, reply: OfferReply) -> None:
         """Add an acknowledged page to the report, and record the peer's position."""
         if reply.receipt is None or len(reply.receipt) > _MAX_RECEIPT:
-            raise BadRequestError(f"{self._context.link.address} sent no receipt")
+            raise BadRequestError(f"{self._context.connection.address} sent no receipt")
         report, sent_count = self.report, len(page.items)
         problems = (Problem(redact(p.path), redact(p.text)) for p in reply.problems)
         self.report = msgspec.structs.replace(
@@ -380,15 +380,15 @@ def _accepted_filters(reply: OfferReply) -> Filters:
 def _save_push_position(context: PeerContext, reply: OfferReply, cursor: Cursor) -> None:
     """Store the peer's position. Blocking; durable on return."""
     mark = PushRecord(
-        node_id=context.link.peer_id,
+        node_id=context.connection.peer_id,
         database=context.database,
-        offered=(context.link.sync_paths, context.link.effective_excludes),
+        offered=(context.connection.sync_paths, context.connection.effective_excludes),
         taken=_accepted_filters(reply),
         cursor=format_cursor(cursor),
         receipt=reply.receipt,
         pushed_at=context.now_ms,
     )
-    PeerConnectionStore(context.repository).save_push_position(context.link, mark)
+    PeerConnectionStore(context.repository).save_push_position(context.connection, mark)
 
 
 class PushPolicy(msgspec.Struct, frozen=True):

@@ -172,7 +172,7 @@ class _Repair:
         head = self.context.repository.head
         report = self.report
         report.is_equal = (head.root, head.graves) == theirs
-        may_be_ahead = report.is_ahead or not self.context.link.is_filtered
+        may_be_ahead = report.is_ahead or not self.context.connection.is_filtered
         report.is_ahead = may_be_ahead and not report.is_equal
         report.merged_roots = theirs if is_whole and not self.report.pulled.is_partial else None
         return is_whole
@@ -224,13 +224,13 @@ class _Repair:
                                 descent.compare_node(name, body, tree)
                             )
                         except BadRequestError as error:
-                            text = f"{self.context.link.address} sent invalid tree data: "
+                            text = f"{self.context.connection.address} sent invalid tree data: "
                             raise BadRequestError(text + error.message) from error
         return found
 
     def _filter_differences(self, differences: Iterator[Difference]) -> list[KeyedEntry]:
         """Return the peer's entries among the differences that match the filters."""
-        wanted = self.context.link.filter
+        wanted = self.context.connection.filter
         found: list[KeyedEntry] = []
         for key, ours, theirs in differences:
             self.report.compared += 1
@@ -244,7 +244,7 @@ class _Repair:
 
     async def _apply_entries(self, items: list[KeyedEntry]) -> None:
         repository = self.context.repository
-        plan = await blocking.run(make_plan, repository, [pack(items)], self.context.link.filter)
+        plan = await blocking.run(make_plan, repository, [pack(items)], self.context.connection.filter)
         complete = await fetch_plan_contents(self.context, plan)
         applied = await apply_entries(self.context, complete.new_entries)
         self.report.pulled = self.report.pulled.with_page(complete, applied, plan.entries_sent)
@@ -254,7 +254,7 @@ class _Repair:
         response = await self._request_nodes([lost.name])
         body = response.bodies.get(lost.name)
         if body is None or self.report.refetched_nodes >= _MAX_REFETCHED_NODES:
-            text = f"{lost.message}, and {self.context.link.address} does not hold it"
+            text = f"{lost.message}, and {self.context.connection.address} does not hold it"
             raise CorruptError(text) from lost
         await blocking.run(self.context.repository.trees.repair_node, lost.name, body)
         self.report.refetched_nodes += 1
@@ -276,7 +276,7 @@ async def run_first_cycle(context: PeerContext) -> CycleReport:
     many differences, the listing is cheaper.
     """
     count = await blocking.run(_count_entries, context.repository)
-    if count < _SMALL_LISTING and not context.link.meshed:
+    if count < _SMALL_LISTING and not context.connection.meshed:
         return await run_cycle(context)
     try:
         repair = await run_repair(

@@ -145,7 +145,7 @@ def state(member: Member) -> PeerState:
 
 def recorded(ours: Repository, peer: FakePeer) -> CursorRecord | None:
     """Return the saved cursor for the peer."""
-    return PeerConnectionStore(ours).pull_position(context(ours, peer).link)
+    return PeerConnectionStore(ours).pull_position(context(ours, peer).connection)
 
 
 def put_each(repository: Repository, bodies: dict[str, bytes]) -> None:

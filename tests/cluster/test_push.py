@@ -46,7 +46,7 @@ def push_with_knowledge(
 
 
 def has_push_position(ours: Repository, peer: FakePeer) -> bool:
-    return PeerConnectionStore(ours).push_position(context(ours, peer).link) is not None
+    return PeerConnectionStore(ours).push_position(context(ours, peer).connection) is not None
 
 
 def test_push_sends_all_pages_and_the_next_push_needs_one_request(
@@ -345,7 +345,7 @@ def test_push_and_pull_converge_after_any_history(
                 case "pull":
                     cycle(ours, peer)
                 case "forget":
-                    PeerConnectionStore(ours).remove(context(ours, peer).link)
+                    PeerConnectionStore(ours).remove(context(ours, peer).connection)
                 case (here, operation):
                     perform(ours if here else theirs, operation)
         assert not push_changes(ours, peer).is_partial

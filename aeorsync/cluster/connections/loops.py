@@ -147,7 +147,7 @@ class PushLoop:
         async for batch in commits:
             if self._is_idle and not self._is_pushing:
                 continue  # the next scheduled push includes these changes
-            connection = make_context().link
+            connection = make_context().connection
             if has_relevant_changes(batch, connection.peer_id, intersect_scopes([connection])):
                 self._push_requested.set()
 
@@ -160,7 +160,7 @@ class PushLoop:
             await asyncio.sleep(DEBOUNCE_S)
             self._push_requested.clear()
             is_due = loop.time() >= self._due_at
-            may_push = self._context.defaults.auto_sync and make_context().link.pushes
+            may_push = self._context.defaults.auto_sync and make_context().connection.pushes
             if not (self._waiters or may_push):
                 self._due_at = loop.time() + self._context.sync_interval_s
             elif is_due or self._waiters or not self._is_idle:
@@ -171,12 +171,12 @@ class PushLoop:
     async def _push_once(self, peer: PeerContext, *, is_due: bool) -> None:
         waiters = self._waiters.take()
         try:
-            if not peer.link.pushes:
+            if not peer.connection.pushes:
                 raise ConflictError("this peer connection only pulls; nothing was pushed")  # noqa: TRY301
             # Changes that the peer rejected are offered again only after the sync interval.
             ahead = None if is_due or waiters else self._partial_cursor(peer)
             if self._context.roster is not None:
-                await self._context.roster.admit(peer.link.peer_id)
+                await self._context.roster.admit(peer.connection.peer_id)
             now = asyncio.get_running_loop().time()
             peer = msgspec.structs.replace(
                 peer,
@@ -186,7 +186,7 @@ class PushLoop:
             push = partial(run_push, peer, ahead, is_asked_for=bool(waiters))
             is_enquiry = self._is_idle and not waiters
             pushed = await self._context.stats.run_and_record(
-                peer.link,
+                peer.connection,
                 "push",
                 push,
                 peer.progress,
@@ -207,7 +207,7 @@ class PushLoop:
                     and self._context.record_acknowledgement is not None
                 ):
                     await self._context.record_acknowledgement(
-                        peer.link.peer_id, pushed.acknowledgement
+                        peer.connection.peer_id, pushed.acknowledgement
                     )
             finally:
                 waiters.set_result(pushed)
@@ -215,7 +215,7 @@ class PushLoop:
     def _partial_cursor(self, peer: PeerContext) -> str | None:
         """Return the cursor a partial cycle reached; None if the connection has changed since."""
         connection, cursor = self._partial_position or (None, None)
-        return cursor if connection is peer.link else None
+        return cursor if connection is peer.connection else None
 
     def _record_result(self, peer: PeerContext, pushed: PushReport, *, is_whole: bool) -> None:
         self._failures = 0
@@ -231,7 +231,7 @@ class PushLoop:
         is_behind = not is_whole or pushed.is_partial
         has_mark = is_behind and pushed.final_cursor is not None
         self._partial_position = (
-            (peer.link, pushed.final_cursor) if has_mark and pushed.final_cursor else None
+            (peer.connection, pushed.final_cursor) if has_mark and pushed.final_cursor else None
         )
         if pushed.problem_summary is not None or is_whole:
             self.error = pushed.problem_summary
@@ -240,7 +240,7 @@ class PushLoop:
         if pushed.changed or pushed.is_partial:
             _log.info(
                 "pushed",
-                peer=peer.link.address,
+                peer=peer.connection.address,
                 changed=pushed.changed,
                 chunks=pushed.chunks,
                 why=pushed.problem_summary,
@@ -254,7 +254,7 @@ class PushLoop:
             self._failures, wait = 0, self._context.sync_interval_s
         self._due_at = asyncio.get_running_loop().time() + wait
         self.error = error.message
-        _log.info("push failed", peer=peer.link.address, why=error.message)
+        _log.info("push failed", peer=peer.connection.address, why=error.message)
 
 
 class RepairLoop:
@@ -306,10 +306,10 @@ class RepairLoop:
             request, current = self._take_request(), make_context()
             if not (self._auto_sync or request.waiters or request.has_mismatch):
                 continue
-            if not current.link.pulls:
+            if not current.connection.pulls:
                 text = "this peer connection only pushes; nothing was repaired"
                 request.waiters.fail(ConflictError(text))
-            elif not (request.is_routine and current.link.is_filtered):
+            elif not (request.is_routine and current.connection.is_filtered):
                 await self._run_requested_repair(request, current)
 
     def _take_request(self) -> "_RepairRequest":
@@ -341,7 +341,7 @@ class RepairLoop:
         if report.pulled.changed or report.refetched_nodes:
             _log.info(
                 "trees repaired",
-                peer=peer.link.address,
+                peer=peer.connection.address,
                 entries=report.pulled.changed,
                 tree_nodes=report.refetched_nodes,
                 round_trips=report.round_trips,

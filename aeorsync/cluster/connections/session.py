@@ -243,7 +243,7 @@ class NodeSession:
     def _push_context(self) -> PeerContext:
         """Return the context for a new push cycle."""
         connection = self._context.rights.for_outgoing(self._connection.record)
-        return msgspec.structs.replace(self._pull_context(), link=connection)
+        return msgspec.structs.replace(self._pull_context(), connection=connection)
 
     # Node id and clock
 
@@ -384,7 +384,7 @@ class NodeSession:
         cycle = partial(run_first_cycle, peer) if is_first else partial(run_cycle, peer, ahead)
         is_awaited = self._reporter.begin_cycle()
         report = await context.stats.run_and_record(
-            peer.link, "pull", cycle, peer.progress, tell=peer.report_to_peer
+            peer.connection, "pull", cycle, peer.progress, tell=peer.report_to_peer
         )
         if ahead is None and not report.is_partial:
             self._wants_echo = False
@@ -393,12 +393,12 @@ class NodeSession:
                     asyncio.get_running_loop().time() + context.knowledge_interval_s
                 )
         if ahead is None and context.acknowledge is not None and context.defaults.auto_sync:
-            acknowledgement = await context.acknowledge(peer.link, report)
+            acknowledgement = await context.acknowledge(peer.connection, report)
             acknowledgement = msgspec.structs.replace(
                 acknowledgement, hears=sorted(context.direct_sources())
             )
             self._reporter.queue_acknowledgement(acknowledgement, is_awaited=is_awaited)
-        return msgspec.structs.replace(report, is_comparable=not peer.link.is_filtered)
+        return msgspec.structs.replace(report, is_comparable=not peer.connection.is_filtered)
 
     async def _pull_records(self) -> None:
         """Pull keys, users and other cluster records, but no files.
@@ -407,10 +407,10 @@ class NodeSession:
         """
         context, peer = self._context, self._pull_context()
         if context.roster is not None:
-            await context.roster.admit(peer.link.peer_id)
+            await context.roster.admit(peer.connection.peer_id)
         cursor = self._records_at or await recorded_cursor(peer)
-        connection = msgspec.structs.replace(peer.link, sync_paths=None, excludes=("/**",))
-        peer = msgspec.structs.replace(peer, link=connection)
+        connection = msgspec.structs.replace(peer.connection, sync_paths=None, excludes=("/**",))
+        peer = msgspec.structs.replace(peer, connection=connection)
         cycle = partial(run_cycle, peer, cursor, lists_all=cursor is None)
         report = await context.stats.run_and_record(
             connection, "pull", cycle, peer.progress, is_enquiry=True, tell=peer.report_to_peer

@@ -132,7 +132,7 @@ class PeerContext(msgspec.Struct, frozen=True):
 
     repository: Repository
     remote: PeerClient
-    link: PeerConnectionRecord  # its node id is known
+    connection: PeerConnectionRecord  # its node id is known
     # This node's id, to omit changes that the sender got from the receiver; None to include them.
     own_node_id: int | None
     database: int  # id of the peer's database
@@ -149,8 +149,8 @@ class PeerContext(msgspec.Struct, frozen=True):
 
     def check_peer(self, node_id: int, database: int) -> None:
         """Raise UnavailableError if a response is from an unexpected node or database."""
-        if (node_id, database) != (self.link.node_id, self.database):
-            raise UnavailableError(f"another node answers at {self.link.address} now")
+        if (node_id, database) != (self.connection.node_id, self.database):
+            raise UnavailableError(f"another node answers at {self.connection.address} now")
 
 
 async def run_cycle(
@@ -210,7 +210,7 @@ async def _pages_with_content(
     The page before may not be applied yet when a page is planned. Then more may be fetched and
     merged than necessary, but never less.
     """
-    wanted = context.link.filter
+    wanted = context.connection.filter
     async with aclosing(pages):
         async for page in pages:
             plan, inline = await blocking.run(_plan_page, context.repository, page, wanted)
@@ -221,7 +221,7 @@ async def _record_page(context: PeerContext, end: DiffEnd, cursor: str | None) -
     """Record the cursor of a fully applied page, and merge the peer's knowledge vector."""
     if end.cursor != cursor:
         await blocking.run(save_cursor, context, end.cursor)
-    if end.knowledge is not None and not (context.link.has_local_filter or end.more):
+    if end.knowledge is not None and not (context.connection.has_local_filter or end.more):
         # Everything the peer had when it sent the vector is in this node's trees by now.
         await blocking.run(context.repository.add_knowledge, dict(end.knowledge))
         context.state.known_at = end.cursor
@@ -230,7 +230,7 @@ async def _record_page(context: PeerContext, end: DiffEnd, cursor: str | None) -
 
 async def fetch_diff_page(context: PeerContext, cursor: str | None) -> DiffPage:
     """Request the next page of the entries that changed at the peer."""
-    remote, connection = context.remote, context.link
+    remote, connection = context.remote, context.connection
     # The vector may only be learned by a node that takes everything the peer has.
     asks = context.wants_knowledge and not connection.has_local_filter
     knowledge: bool | StateDigest = asks
@@ -299,7 +299,7 @@ async def apply_entries(context: PeerContext, new_entries: list[IncomingEntry]) 
         return MergeCounts(changed=0, conflicts=0)
     items = [(item.key, item.entry) for item in new_entries]
     applied = await blocking.await_result(
-        context.repository.merge_peer_entries(items, context.link.peer_id)
+        context.repository.merge_peer_entries(items, context.connection.peer_id)
     )
     # The same commit may have brought a policy by which files that were left out belong here.
     placement = context.repository.placement
@@ -314,14 +314,14 @@ async def apply_entries(context: PeerContext, new_entries: list[IncomingEntry]) 
 def save_cursor(context: PeerContext, cursor: str) -> None:
     """Store the cursor up to which this node has everything. Blocking; durable on return."""
     recorded = CursorRecord(
-        node_id=context.link.peer_id,
+        node_id=context.connection.peer_id,
         database=context.database,
-        sync_paths=context.link.sync_paths,
-        excludes=context.link.effective_excludes,
+        sync_paths=context.connection.sync_paths,
+        excludes=context.connection.effective_excludes,
         cursor=cursor,
         synced_at=context.now_ms,
     )
-    PeerConnectionStore(context.repository).save_cursor(context.link, recorded)
+    PeerConnectionStore(context.repository).save_cursor(context.connection, recorded)
     context.state.recorded = recorded
 
 
@@ -330,11 +330,11 @@ async def recorded_cursor(context: PeerContext) -> str | None:
     recorded = context.state.recorded
     if recorded is None:
         recorded = await blocking.run(
-            PeerConnectionStore(context.repository).pull_position, context.link
+            PeerConnectionStore(context.repository).pull_position, context.connection
         )
         context.state.recorded = recorded
     return (
         recorded.cursor
-        if recorded and recorded.can_resume(context.link, context.database)
+        if recorded and recorded.can_resume(context.connection, context.database)
         else None
     )

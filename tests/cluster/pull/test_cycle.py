@@ -26,7 +26,7 @@ WANTED = {f"/d{i % 2}/f{i:02}": random_bytes(i + 1, i) for i in range(23)}
 
 
 def forget_cursor(ours: Repository, peer: FakePeer) -> None:
-    PeerConnectionStore(ours).remove(context(ours, peer).link)
+    PeerConnectionStore(ours).remove(context(ours, peer).connection)
 
 
 def test_everything_a_peer_has_arrives_page_by_page(
