@@ -82,7 +82,7 @@ class AeordbContext:
     repository: Repository
     state_store: AeordbStateStore
     remote: AeordbRemote
-    link: PeerConnectionRecord
+    connection: PeerConnectionRecord
     node: str  # the peer's node id, as text; another id means another database
     now_ms: int  # milliseconds since the Unix epoch
     is_first: bool = False  # whether this is the first cycle of the connection
@@ -95,7 +95,7 @@ class AeordbContext:
     @property
     def filters(self) -> str:
         """The filters of the peer connection, as comparable text."""
-        return repr((self.link.sync_paths, self.link.excludes))
+        return repr((self.connection.sync_paths, self.connection.excludes))
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,13 +132,13 @@ class AeordbBatch:
 
 async def run_aeordb_cycle(context: AeordbContext) -> CycleReport:
     """Pull and apply all changes since the last cycle."""
-    if context.link.start_time is not None:
+    if context.connection.start_time is not None:
         text = "an AeorDB node does not report when its files were written"
         raise ConflictError(f"{text}; remove the start_time from this peer connection")
     progress = await blocking.run(_load_progress, context)
     # Read before the request, so that the response reflects everything acknowledged so far.
     context.acked = await blocking.run(
-        context.state_store.last_acknowledged_response, context.link.id
+        context.state_store.last_acknowledged_response, context.connection.id
     )
     response, is_listing = await request_changes(context, progress)
     if is_listing:
@@ -149,7 +149,7 @@ async def run_aeordb_cycle(context: AeordbContext) -> CycleReport:
     change, problems = merge_changes(response)
     report = CycleReport(entries_sent=len(change), root=response.root_hash, is_comparable=False)
     report = _with_problems(report, problems)
-    wanted = context.link.filter
+    wanted = context.connection.filter
     for group in split_into_batches(
         ((one, _file_size(one)) for one in change), MAX_BATCH_FILE_BYTES, MAX_BATCH_PATHS
     ):
@@ -192,7 +192,7 @@ async def _apply_unlisted_deletions(
     context: AeordbContext, wanted: Filter, progress: PullProgress, report: CycleReport
 ) -> CycleReport:
     """Apply deletions for known paths that are missing from a full listing."""
-    after, connection_id = b"", context.link.id
+    after, connection_id = b"", context.connection.id
     listing = progress.listing
     while keys := await blocking.run(
         context.state_store.keys_missing_from_listing,
@@ -222,7 +222,7 @@ async def _apply_unreported_deletions(
     changes = response.changes
     live = {*_added_paths(response), *(x.path for x in changes.files_modified)}
     live.update(x.path for x in changes.symlinks_modified)
-    after, book, connection_id = b"", context.state_store, context.link.id
+    after, book, connection_id = b"", context.state_store, context.connection.id
     while keys := await blocking.run(
         book.keys_sent_up_to, connection_id, context.acked, after, MAX_BATCH_PATHS
     ):
@@ -248,15 +248,15 @@ async def request_changes(
             return response, False
         response = _validate_response(context, await context.remote.diff(None, current))
     if progress.listing and not await blocking.run(_lists_known_path, context, response):
-        _log.warning("peer has lost its data; sending it again", peer=context.link.address)
-        await blocking.run(context.state_store.reset_peer, context.link.id)
+        _log.warning("peer has lost its data; sending it again", peer=context.connection.address)
+        await blocking.run(context.state_store.reset_peer, context.connection.id)
     return response, True
 
 
 def _validate_response(context: AeordbContext, response: AeordbDiff) -> AeordbDiff:
     root = response.root_hash
     if len(root) > _MAX_ROOT or not root.isascii() or not root.isalnum():
-        raise BadRequestError(f"{context.link.address} sent an invalid root hash")
+        raise BadRequestError(f"{context.connection.address} sent an invalid root hash")
     return response
 
 
@@ -310,7 +310,7 @@ async def _is_listing(
         return True
     is_odd = context.is_first or all(map(is_aeordb_internal, _added_paths(response)))
     sample = (
-        await blocking.run(context.state_store.any_observed_key, context.link.id)
+        await blocking.run(context.state_store.any_observed_key, context.connection.id)
         if is_odd
         else None
     )
@@ -335,8 +335,8 @@ def _lists_known_path(context: AeordbContext, response: AeordbDiff) -> bool:
     for at in range(0, len(paths), MAX_BATCH_PATHS):
         keys = [_raw_key(path) for path in paths[at : at + MAX_BATCH_PATHS]]
         if context.state_store.observed_states(
-            context.link.id, keys
-        ) or context.state_store.sent_states(context.link.id, keys):
+            context.connection.id, keys
+        ) or context.state_store.sent_states(context.connection.id, keys):
             return True
     return False
 
@@ -362,8 +362,8 @@ def make_batch(
             continue
         if wanted.passes(path):
             keyed[to_key(path)] = (change, path)
-    observed = context.state_store.observed_states(context.link.id, keyed)
-    sent = context.state_store.sent_states(context.link.id, keyed)
+    observed = context.state_store.observed_states(context.connection.id, keyed)
+    sent = context.state_store.sent_states(context.connection.id, keyed)
     with context.repository.view() as view:
         for key, (change, path) in keyed.items():
             try:
@@ -596,7 +596,7 @@ def _estimated_chunk_size(file: _FileChunks) -> int:
 
 def _load_progress(context: AeordbContext) -> PullProgress:
     """Return the stored pull progress, or a fresh start if it is no longer valid."""
-    book, connection, repository = context.state_store, context.link, context.repository
+    book, connection, repository = context.state_store, context.connection, context.repository
     progress = book.pull_progress(connection.id)
     if progress is not None and (
         progress.node != context.node
@@ -616,7 +616,7 @@ def _load_progress(context: AeordbContext) -> PullProgress:
 def _save_progress(context: AeordbContext, progress: PullProgress) -> None:
     repository = context.repository
     place = msgspec.structs.replace(progress, epoch=repository.epoch, seq=repository.head.seq)
-    context.state_store.save_pull_progress(context.link.id, place)
+    context.state_store.save_pull_progress(context.connection.id, place)
 
 
 def _record_states(
@@ -625,14 +625,14 @@ def _record_states(
     # The position of this node's feed is stored first. If this node is restored from an older
     # copy, `_load_progress` then detects that the recorded states are invalid.
     _save_progress(context, progress)
-    context.state_store.record_observed_states(context.link.id, seen, progress.listing)
+    context.state_store.record_observed_states(context.connection.id, seen, progress.listing)
 
 
 def _record_listed_paths(
     context: AeordbContext, group: Sequence[AeordbChange], listing: int
 ) -> None:
     keys = [_raw_key(change.path) for change in group]
-    context.state_store.record_listed_keys(context.link.id, keys, listing)
+    context.state_store.record_listed_keys(context.connection.id, keys, listing)
 
 
 def _file_size(change: AeordbChange) -> int:
