@@ -209,12 +209,12 @@ class AeordbPeers:
             head = self._repository.head
             root = since or format_token(0, 0, initial_cursor(self._repository, head))
             return DiffReply(root_hash=root, changes=Changes())
-        if puller.link is None:
+        if puller.connection is None:
             wanted = msgspec.structs.replace(reader_filter.wanted, excluded=INTERNAL_PATHS)
             reader_filter = msgspec.structs.replace(reader_filter, wanted=wanted)
             return replace(request, since=_cursor_in_token(since), reader_filter=reader_filter)
         reader_filter = msgspec.structs.replace(reader_filter, includes_tombstones=True)
-        reply = await blocking.run(self.read_page, puller.link.record.id, since, reader_filter)
+        reply = await blocking.run(self.read_page, puller.connection.record.id, since, reader_filter)
         if reply.changes != Changes():
             puller.schedule_follow_up()
         return reply
@@ -322,14 +322,14 @@ class _PageFiller:
 class AeordbPuller:
     """The AeorDB node that sent a request."""
 
-    link: PeerConnection | None  # the peer connection, or None if it is not a peer
+    connection: PeerConnection | None  # the peer connection, or None if it is not a peer
     is_ready: bool  # whether it may get changes now
     scope: PeerScope  # the paths whose changes it may receive
 
     def schedule_follow_up(self) -> None:
         """Schedule a pull in `FOLLOW_UP_PULL_S`, to check that the node applied the changes."""
-        if self.link is not None:
-            asyncio.get_running_loop().call_later(FOLLOW_UP_PULL_S, self.link.wake)
+        if self.connection is not None:
+            asyncio.get_running_loop().call_later(FOLLOW_UP_PULL_S, self.connection.wake)
 
 
 @dataclass(frozen=True, slots=True)
