@@ -336,16 +336,16 @@ class AeordbPuller:
 class AeordbPullerResolver:
     """Identifies the AeorDB nodes that pull from this node. Belongs to one event loop."""
 
-    links: Mapping[int, PeerConnection]
+    connections: Mapping[int, PeerConnection]
     rights: WriteRights
     state_store: AeordbStateStore
     connection_store: PeerConnectionStore
 
     async def identify(self, request: VersionlessPullRequest) -> AeordbPuller:
         """Identify the AeorDB node that sent a request, and pull from it if it is a peer."""
-        connections, since = list(self.links.values()), request.since
+        connections, since = list(self.connections.values()), request.since
         token = None if since is None else parse_token(since)
-        known = None if token is None else self.links.get(token.link)
+        known = None if token is None else self.connections.get(token.link)
         if token is not None and known is not None:
             # The node saves a token only after processing the response that carried it, so it has
             # all changes of that response.
