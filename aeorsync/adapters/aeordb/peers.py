@@ -345,11 +345,11 @@ class AeordbPullerResolver:
         """Identify the AeorDB node that sent a request, and pull from it if it is a peer."""
         connections, since = list(self.connections.values()), request.since
         token = None if since is None else parse_token(since)
-        known = None if token is None else self.connections.get(token.link)
+        known = None if token is None else self.connections.get(token.connection_id)
         if token is not None and known is not None:
             # The node saves a token only after processing the response that carried it, so it has
             # all changes of that response.
-            await blocking.run(self.state_store.record_acknowledgement, token.link, token.turn)
+            await blocking.run(self.state_store.record_acknowledgement, token.connection_id, token.turn)
             return await self._pull_and_describe(known)
         connected = [
             connection

@@ -62,7 +62,7 @@ class KnownState(msgspec.Struct, frozen=True, array_like=True, gc=False):
 class PullToken(NamedTuple):
     """The token that an AeorDB node receives as a root and returns in its next request."""
 
-    link: int  # ID of the peer connection
+    connection_id: int  # ID of the peer connection
     turn: int  # number of the response that contained the token
     since: str  # its cursor in our feed, as `cursors.format_hex` prints it
     # 16 hex digits that identify the peer's filter, or empty if there is no filter.
