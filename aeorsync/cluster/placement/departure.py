@@ -292,7 +292,7 @@ class Departure:
         """Return the reachable nodes that replicate everything and are not leaving."""
         voters = await self._guarantees.voters()
         leaving = {node for node, role in self._placement.roles.all().items() if role.leaving}
-        connections = active_aeorsync_connections(self._holdings.links().values())
+        connections = active_aeorsync_connections(self._holdings.connections().values())
         reached = frozenset(
             connection.record.node_id for connection in connections if connection.record.node_id
         )
@@ -456,7 +456,7 @@ class FileHandover:
         holders = self._placement.holders(path) or ()
         if share is not None and len(holders) < (share.copies or 1):
             return f"too few nodes are left that could store {path}"
-        reached = {one.record.node_id for one in self._holdings.links().values() if one.is_active}
+        reached = {one.record.node_id for one in self._holdings.connections().values() if one.is_active}
         away = next((node for node in holders if node not in reached), None)
         return None if away is None else f"node {away} must receive {path}, but cannot be reached"
 

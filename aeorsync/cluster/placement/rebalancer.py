@@ -102,7 +102,7 @@ class Rebalancer:
     ) -> None:
         """After ``replace_after_s``, others take over the copies of a missing node."""
         self._repository, self._placement = holdings.repository, holdings.repository.placement
-        self._connections = holdings.links
+        self._connections = holdings.connections
         self._holdings = holdings
         self._source = source
         self._replace_after_s = replace_after_s
