@@ -227,7 +227,7 @@ class ClusterContents:
     users: int
     keys: int
     snapshots: int
-    linked: tuple[str, ...]  # addresses of the nodes it is connected to
+    peer_addresses: tuple[str, ...]  # addresses of the nodes it is connected to
 
     @property
     def is_empty(self) -> bool:
@@ -258,7 +258,7 @@ def count_cluster_contents(repository: Repository) -> ClusterContents:
         users=len(accounts.users.all()),
         keys=sum(not key.is_revoked for key in accounts.all()),
         snapshots=len(snapshots(repository)),
-        linked=tuple(
+        peer_addresses=tuple(
             connection.address for connection in PeerConnectionStore(repository).load_all()
         ),
     )
@@ -342,11 +342,11 @@ def _describe_merge(contents: ClusterContents, ours: str, target: str, theirs: s
         ),
         keys,
     ]
-    if contents.other_members or contents.linked:
-        known = ", ".join(contents.linked[:_MAX_LISTED_PEERS]) or "the other nodes"
+    if contents.other_members or contents.peer_addresses:
+        known = ", ".join(contents.peer_addresses[:_MAX_LISTED_PEERS]) or "the other nodes"
         more = (
-            f" and {len(contents.linked) - _MAX_LISTED_PEERS} more"
-            if contents.linked[_MAX_LISTED_PEERS:]
+            f" and {len(contents.peer_addresses) - _MAX_LISTED_PEERS} more"
+            if contents.peer_addresses[_MAX_LISTED_PEERS:]
             else ""
         )
         lines.append(
