@@ -347,7 +347,7 @@ def read_page(
         head = view.head
         if cursor is None or not can_resume_from(cursor, head, repository):
             cursor = initial_cursor(repository, head)
-            if held == (head.root.hex(), head.graves.hex()):
+            if held == (head.root.hex(), head.tombstone_root.hex()):
                 cursor = Cursor(repository.epoch, head.seq)
         for step in iter_changes(repository, view, cursor, reader_filter):
             if max_content is not None:

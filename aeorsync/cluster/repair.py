@@ -171,7 +171,7 @@ class _Repair:
         is_whole = is_whole and not self._exceeds_limit()
         head = self.context.repository.head
         report = self.report
-        report.is_equal = (head.root, head.graves) == theirs
+        report.is_equal = (head.root, head.tombstone_root) == theirs
         may_be_ahead = report.is_ahead or not self.context.connection.is_filtered
         report.is_ahead = may_be_ahead and not report.is_equal
         report.merged_roots = theirs if is_whole and not self.report.pulled.is_partial else None

@@ -148,7 +148,7 @@ class AccessHarness:
     def state(self) -> tuple[bytes, bytes, int]:
         """Return the state that a rejected request must not change."""
         head = self.here.node.repository.head
-        return head.root, head.graves, head.seq
+        return head.root, head.tombstone_root, head.seq
 
     def ask(
         self,

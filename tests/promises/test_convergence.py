@@ -67,7 +67,7 @@ def test_nodes_converge_without_losing_writes_and_repeated_pulls_change_nothing(
                 written.append((step[2], view.visible_at(parse(step[2])).winner.dot))
     exchange(*nodes)
     assert len({node.head.root for node in nodes}) == 1
-    assert len({node.head.graves for node in nodes}) == 1
+    assert len({node.head.tombstone_root for node in nodes}) == 1
     assert files(nodes[0]) == files(nodes[1]) == files(nodes[2])
     conflicts = [[conflict.path for conflict in node.conflicts()] for node in nodes]
     assert conflicts[0] == conflicts[1] == conflicts[2]

@@ -38,7 +38,7 @@ def test_dropping_a_tombstone_changes_only_the_tombstone_tree(tmp_path: Path) ->
         before = node.head
         assert node.remove_tombstones([grave]).result(30) == 1
         assert (node.head.root, node.head.seq, node.head.n) == (before.root, before.seq, before.n)
-        assert (node.head.graves, told) == (EMPTY_ROOT, [])
+        assert (node.head.tombstone_root, told) == (EMPTY_ROOT, [])
     with closing(open_repository(tmp_path)) as again:
         assert (entry_at(again, "/a"), files(again)) == (None, {"/kept": b"1"})
 

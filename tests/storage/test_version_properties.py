@@ -120,7 +120,7 @@ class World:
         """Delete every tree node that no retained root refers to."""
         node = self.node
         node.recheck_trees().result(30)
-        roots = (node.head.root, node.head.graves, *retained_roots(node))
+        roots = (node.head.root, node.head.tombstone_root, *retained_roots(node))
         needed = set().union(*(tree_nodes(node, root) for root in roots))
         node.store.sweep(set(node.store.node_names(b"", 100_000)) - needed, [], 0)
         node._cache.clear()

@@ -258,7 +258,7 @@ class FakePeer(httpx.AsyncBaseTransport):
             self.node_id,
             self.repository.database_id,
             (self.root or head.root).hex(),
-            head.graves.hex(),
+            head.tombstone_root.hex(),
             head.seq,
         )
         bodies = [self.node(body) for body in found.found.values()]

@@ -138,7 +138,7 @@ def take_snapshot(repository: Repository, name: str) -> bytes:
     """Take a snapshot like the endpoint: retain the current tree's nodes and record its root."""
     head = repository.head
     repository.store.retain_nodes_up_to(head.seq)
-    root, graves = head.root.hex(), head.graves.hex()
+    root, graves = head.root.hex(), head.tombstone_root.hex()
     record = Snapshot(id=name, name=name, root=root, graves=graves, created_at=1, node=head.node)
     content = repository.store_bytes(msgspec.json.encode(record))
     commit_operation(repository, put_file, record.path, FileState(content, "application/json"))

@@ -100,7 +100,7 @@ async def download_tree_nodes(call: Call) -> Json[NodesReply] | Response:
         NodesReply(
             node_id=head.node,
             root_hash=head.root.hex(),
-            graves_hash=head.graves.hex(),
+            graves_hash=head.tombstone_root.hex(),
             seq=head.seq,
             nodes=[NodeData(name.hex(), body) for name, body in found.found.items()],
             missing=[name.hex() for name in found.missing],
@@ -139,7 +139,7 @@ def _encode_node_frames(node: Node, head: Head, found: NodeBodies) -> bytes:
         head.node,
         node.repository.database_id,
         head.root.hex(),
-        head.graves.hex(),
+        head.tombstone_root.hex(),
         head.seq,
         __version__,
         away=not node.member.absence.may_sync,

@@ -98,7 +98,7 @@ async def _generate_peer_events(
             if is_new:
                 head, tombstones_hash = node.repository.head, ""
                 if via:
-                    tombstones_hash = head.graves.hex()
+                    tombstones_hash = head.tombstone_root.hex()
                 moved = RootChangedEvent(
                     head.root.hex(), head.seq, writers.has_waiting_clients, via, tombstones_hash
                 )

@@ -119,7 +119,7 @@ def find_root(
     if root == view.head.root:
         # Retain the view, because the tree may change before it is read.
         node.files.paging_views.put(view)
-        return view.head.root, view.head.graves
+        return view.head.root, view.head.tombstone_root
     view.close()
     for snapshot in snapshots(node.repository):
         if snapshot.trees[0] == root:

@@ -510,7 +510,7 @@ async def _compare_once(
 ) -> MissedDeletions:
     header = (await remote.fetch_tree_nodes([])).header
     head = repository.head
-    if (head.root, head.graves) == _roots_from_header(header):
+    if (head.root, head.tombstone_root) == _roots_from_header(header):
         return MissedDeletions(is_reliable=not header.away)
     known = await _fetch_peer_knowledge(remote, _roots_from_header(header))
     if known is None:

@@ -52,11 +52,11 @@ async def process_purges_periodically(repository: Repository, purging: PurgeWork
     failures = 0
     while True:
         head, pause_s = repository.head, MIN_PURGE_PAUSE_S
-        if (head.root, head.graves) != done:
+        if (head.root, head.tombstone_root) != done:
             began, done = loop.time(), None
             try:
                 if await blocking.run(purging.process_purges):
-                    done = head.root, head.graves
+                    done = head.root, head.tombstone_root
             except AeorError as error:
                 _log.warning("purge failed; will retry", reason=error.message)
                 failures += 1

@@ -53,7 +53,7 @@ def scan_placement(
     reported only with ``find_missing``.
     """
     with repository.view() as view:
-        roots = [view.head.root, view.head.graves, *retained_roots(repository)]
+        roots = [view.head.root, view.head.tombstone_root, *retained_roots(repository)]
         for entries in _iter_entry_batches(repository, roots):
             yield _find_missing_and_surplus(repository, entries, find_missing=find_missing)
 
@@ -90,7 +90,7 @@ def iter_stored_old_versions(repository: Repository) -> Generator[list[SurplusFi
     """
     placement = repository.placement
     with repository.view() as view:
-        for entries in _iter_entry_batches(repository, [view.head.root, view.head.graves]):
+        for entries in _iter_entry_batches(repository, [view.head.root, view.head.tombstone_root]):
             files = [
                 SurplusFile(history_owner_key(key), version.content, is_past=True)
                 for key, data in entries
@@ -115,7 +115,7 @@ def iter_missing_old_versions(
     placement, since = repository.placement, read_cutoffs(repository)
     with repository.view() as view:
         # A live path also holds a deleted file, if another version was written concurrently.
-        for entries in _iter_entry_batches(repository, [view.head.root, view.head.graves]):
+        for entries in _iter_entry_batches(repository, [view.head.root, view.head.tombstone_root]):
             wanted = {
                 version.content: key
                 for key, data in entries

@@ -286,7 +286,7 @@ class HistoryFetcher:
         now = asyncio.get_running_loop().time
         if not digest or (digest == self._digest and now() < self._again_at):
             return
-        tombstone_root = self._repository.head.graves
+        tombstone_root = self._repository.head.tombstone_root
         if (digest, tombstone_root) == (self._digest, self._scanned_tombstone_root):
             return
         lacking = await blocking.run(self._find_missing_contents)

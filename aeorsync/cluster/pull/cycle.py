@@ -243,7 +243,7 @@ async def fetch_diff_page(context: PeerContext, cursor: str | None) -> DiffPage:
         context.own_node_id,
         connection.effective_excludes,
         knowledge=knowledge,
-        held=context.merged_roots or (head.root, head.graves),
+        held=context.merged_roots or (head.root, head.tombstone_root),
     )
     context.check_peer(page.header.node_id, page.header.database)
     if len(page.end.cursor) > _MAX_CURSOR or (page.end.more and page.end.cursor == cursor):

@@ -180,7 +180,7 @@ def related_entries(root: bytes, read: Reader, path: TreePath) -> Iterator[Keyed
 
 def related_entries_in_view(view: View, path: TreePath) -> Iterator[KeyedEntry]:
     """Yield the entries that relate to a path from both trees of a view."""
-    for root in (view.head.root, view.head.graves):
+    for root in (view.head.root, view.head.tombstone_root):
         yield from related_entries(root, view.cache.read, path)
 
 

@@ -57,7 +57,7 @@ class ArrivalReader:
     """Reads the arrival records of one view. Not thread-safe."""
 
     def __init__(self, view: View) -> None:
-        self._tombstones = KeyFinder(view.head.graves, view.cache.read)
+        self._tombstones = KeyFinder(view.head.tombstone_root, view.cache.read)
         self._last: tuple[bytes, bytes, ArrivalTime] | None = None
 
     def find(self, key: bytes, dot: Dot) -> ArrivalTime | None:

@@ -46,7 +46,7 @@ class ConfirmationReader:
     """Reads the confirmations of one view. Not thread-safe."""
 
     def __init__(self, view: View) -> None:
-        self._tombstones = KeyFinder(view.head.graves, view.cache.read)
+        self._tombstones = KeyFinder(view.head.tombstone_root, view.cache.read)
 
     def is_confirmed(self, key: bytes, deletion: Dot) -> bool:
         """Whether a deletion of a path was confirmed."""

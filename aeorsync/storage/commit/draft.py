@@ -94,7 +94,7 @@ class Draft:
         """
         self.view = view  # the head this is built on, without any edits
         self._live = KeyFinder(view.head.root, view.cache.read)
-        self._dead = KeyFinder(view.head.graves, view.cache.read)
+        self._dead = KeyFinder(view.head.tombstone_root, view.cache.read)
         self.now_ms = now_ms
         self._incarnation = view.head.incarnation
         # Whether this process began the current incarnation.
@@ -556,13 +556,13 @@ class Draft:
         if not changes and not tombstones and self.node == before.node:
             return None
         live = merkle.edit(before.root, cache.read, visible, self._live_leaves)
-        dead = merkle.edit(before.graves, cache.read, tombstones, self._dead_leaves)
+        dead = merkle.edit(before.tombstone_root, cache.read, tombstones, self._dead_leaves)
         cache.add(live)
         cache.add(dead)
         after = msgspec.structs.replace(
             before,
             root=live.root,
-            graves=dead.root,
+            tombstone_root=dead.root,
             seq=changes[-1].seq if changes else before.seq,
             stamp=self._stamp,
             incarnation=self._incarnation,

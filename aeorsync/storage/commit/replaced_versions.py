@@ -179,7 +179,7 @@ def _is_in_burst(draft: Draft, key: bytes, version: Version) -> bool:
     """Whether the path has `MAX_PER_MINUTE` retained versions from the preceding minute."""
     since = make_stamp(max(0, version.updated - _MINUTE_MS))
     start, stop = (REPLACED + key + b"\0%016x" % stamp for stamp in (since, version.stamp))
-    kept = merkle.scan(draft.view.head.graves, draft.view.cache.read, start, stop)
+    kept = merkle.scan(draft.view.head.tombstone_root, draft.view.cache.read, start, stop)
     return next(islice(kept, MAX_PER_MINUTE - 1, None), None) is not None
 
 

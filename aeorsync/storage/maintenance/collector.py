@@ -323,7 +323,7 @@ class _CollectionRun:
         with self.repository.view() as view:
             if view.head != self._marked:
                 self._marking.add_head_tree(view.head.root)
-                self._marking.add_head_tree(view.head.graves)
+                self._marking.add_head_tree(view.head.tombstone_root)
                 self._absent = retained_roots(self.repository)
                 self._marked = view.head
         # The tree of a snapshot may arrive from a peer without a change of the head.

@@ -205,7 +205,7 @@ def _unused_bytes(repository: Repository, marks: GarbageMarker, check: Callable[
     """Return the stored size of unreferenced chunks. ``marks`` covers all but the trash."""
     repository.store.flush()
     with repository.view() as view:
-        marks.add_head_tree(view.head.graves)
+        marks.add_head_tree(view.head.tombstone_root)
     after, unused = b"", 0
     while rows := repository.store.chunk_rows(after, BATCH):
         check()

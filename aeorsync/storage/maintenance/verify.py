@@ -173,7 +173,7 @@ class _VerificationRun:
             if self._current_entry(key) is None:
                 text = "is listed as a conflict but does not exist"
                 self.found.add("conflict", format_tree_key(key), text)
-        for key, data in self._walk(head.graves, DELETED):
+        for key, data in self._walk(head.tombstone_root, DELETED):
             self._check_entry(key, data, DELETED, is_tombstone=True)
         self._skipped_snapshots = self._has_unreadable_snapshot
         if not self._skipped_snapshots:

@@ -79,7 +79,7 @@ class ChangeReader:
         self._view, self._before_ms = view, before_ms
         self._history_reader = PathHistoryReader(view, before_ms)
         self._live = KeyFinder(view.head.root, view.cache.read)
-        self._tombstones = KeyFinder(view.head.graves, view.cache.read)
+        self._tombstones = KeyFinder(view.head.tombstone_root, view.cache.read)
         self._keys: list[bytes] = []  # keys of all included paths
         self._last: list[FileChange] = []  # each is valid only until its path's history is read
         self._past: list[FileChange] = []  # changes of the paths whose history was read

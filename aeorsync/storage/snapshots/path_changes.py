@@ -53,7 +53,7 @@ class PathHistoryReader:
         self._view, self._before_ms = view, before_ms
         self._first_late_name = _STAMP % min(make_stamp(before_ms), MAX_STAMP)
         self._arrivals = ArrivalReader(view)
-        self._records = KeyFinder(view.head.graves, view.cache.read)
+        self._records = KeyFinder(view.head.tombstone_root, view.cache.read)
         self._directory, self._has_arrivals = b"", False
 
     def read(self, key: bytes, entry: Entry) -> PathHistory:
@@ -94,7 +94,7 @@ class PathHistoryReader:
     def _replaced_version_rows(self, key: bytes) -> list[_Row]:
         """Return the tombstones that store the replaced versions of a path, oldest first."""
         view, prefix = self._view, REPLACED + key + b"\0"
-        rows = merkle.scan(view.head.graves, view.cache.read, prefix + b"0", prefix + b"1")
+        rows = merkle.scan(view.head.tombstone_root, view.cache.read, prefix + b"0", prefix + b"1")
         start = len(prefix)
         return [
             (name, data)

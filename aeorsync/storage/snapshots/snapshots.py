@@ -199,7 +199,7 @@ def make_fork(repository: Repository, draft: Draft, name: str, base: str) -> For
     if any(known.name == name for known in read_forks(draft.view, repository.read)):
         raise ConflictError(f"a fork named {name} already exists")
     head = draft.view.head
-    root, tombstone_root, based_on = head.root.hex(), head.graves.hex(), ""
+    root, tombstone_root, based_on = head.root.hex(), head.tombstone_root.hex(), ""
     if base:
         snapshot = find_record(read_snapshots(draft.view, repository.read), base, "snapshot")
         root, tombstone_root, based_on = snapshot.root, snapshot.graves, snapshot.name
@@ -308,7 +308,7 @@ def _write_snapshot(repository: Repository, draft: Draft, **fields: Any) -> Snap
     snapshot = Snapshot(
         id=randomness.token_hex(16),
         root=draft.view.head.root.hex(),
-        graves=draft.view.head.graves.hex(),
+        graves=draft.view.head.tombstone_root.hex(),
         created_at=draft.now_ms,
         node=draft.node,
         **fields,

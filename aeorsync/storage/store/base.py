@@ -87,7 +87,7 @@ class Head(msgspec.Struct, frozen=True, array_like=True):
     """The current replicated state; each commit replaces it as a whole."""
 
     root: bytes  # root of the tree of live entries
-    graves: bytes  # root of the tree of tombstones
+    tombstone_root: bytes  # root of the tree of tombstones
     seq: int  # number of the last change in the feed
     stamp: int  # last hybrid logical stamp issued or seen
     incarnation: int  # first half of every dot this database makes; random, never reused

@@ -206,7 +206,7 @@ class View:
 
     def for_trees(self, root: bytes, tombstone_root: bytes = EMPTY_ROOT) -> "View":
         """Return a view of historical trees. Close either that view or this one, not both."""
-        head = msgspec.structs.replace(self.head, root=root, graves=tombstone_root)
+        head = msgspec.structs.replace(self.head, root=root, tombstone_root=tombstone_root)
         return View(head, self.cache, self._release)
 
     def live_data(self, key: bytes) -> bytes | None:
@@ -231,8 +231,8 @@ class View:
     def entry(self, key: bytes) -> Entry | None:
         """Return the entry at a key, live or deleted, or None."""
         data = self.live_data(key)
-        if data is None and self.head.graves != EMPTY_ROOT:
-            data = merkle.get(self.head.graves, self._read, key)
+        if data is None and self.head.tombstone_root != EMPTY_ROOT:
+            data = merkle.get(self.head.tombstone_root, self._read, key)
         return None if data is None else decode_entry(data)
 
     def visible_at(self, path: TreePath) -> VisibleVersions | None:
@@ -299,7 +299,7 @@ class View:
         self, folder: TreePath = ROOT, *, system: bool = False, after: bytes = b""
     ) -> Iterator[tuple[bytes, bytes]]:
         """Yield the (key, encoded entry) pairs of tombstones, as `walk` does of live entries."""
-        root, ranges = self.head.graves, _key_ranges_in_folder(folder, after, system=system)
+        root, ranges = self.head.tombstone_root, _key_ranges_in_folder(folder, after, system=system)
         return chain.from_iterable(
             merkle.scan(root, self.cache.reader(), *part) for part in ranges
         )
@@ -311,7 +311,7 @@ class View:
         """
         return chain.from_iterable(
             merkle.scan(root, self.cache.reader(once=True), *part)
-            for root in (self.head.root, self.head.graves)
+            for root in (self.head.root, self.head.tombstone_root)
             for part in _key_ranges_in_folder(folder, b"", system=False)
         )
 

@@ -256,7 +256,7 @@ def test_frames_identify_the_node_and_carry_the_next_cursor(call: NodeClient) ->
 def test_caller_with_identical_trees_skips_the_full_listing(call: NodeClient) -> None:
     put_many(call.repository, ["/a", "/gone"])
     call("DELETE", "/files/gone")
-    root, graves = call.repository.head.root.hex(), call.repository.head.graves.hex()
+    root, graves = call.repository.head.root.hex(), call.repository.head.tombstone_root.hex()
     _, items, end = framed_diff(call, current_root_hash=root, current_graves_hash=graves)
     assert items == []
     assert keys(call, current_root_hash=root, current_graves_hash=root) == [b"a", b"gone"]

@@ -328,9 +328,9 @@ def test_key_is_the_same_client_as_a_password_and_as_a_bearer_token(
 
 def test_new_files_share_one_commit_for_their_records(call: NodeClient, dav: Dav) -> None:
     dav("PUT", "/first", b"1")
-    before = call.repository.head.graves
+    before = call.repository.head.tombstone_root
     dav("PUT", "/doc", b"first")
-    assert call.repository.head.graves == before
+    assert call.repository.head.tombstone_root == before
     put(call, "/doc", b"ada")
     send_save_steps(dav, [WRITE])
     assert conflict_contents(call) == [b"bob", b"ada"]

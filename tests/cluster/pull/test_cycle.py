@@ -36,7 +36,7 @@ def test_everything_a_peer_has_arrives_page_by_page(
     peer.page_size = 10
     report = cycle(ours, peer)
     assert files(ours) == WANTED
-    assert (ours.head.root, ours.head.graves) == (theirs.head.root, theirs.head.graves)
+    assert (ours.head.root, ours.head.tombstone_root) == (theirs.head.root, theirs.head.tombstone_root)
     assert (report.entries_sent, report.changed, report.chunks, report.is_partial) == (
         25,
         25,
@@ -71,7 +71,7 @@ def test_report_counts_files_bytes_and_skipped_or_rejected_entries(
     remove(theirs, "/d/a")
     report = cycle(ours, peer)
     assert (report.changed, report.files, report.bytes) == (1, 1, 0)
-    assert (list(files(ours)), ours.head.graves) == (["/d/b"], theirs.head.graves)
+    assert (list(files(ours)), ours.head.tombstone_root) == (["/d/b"], theirs.head.tombstone_root)
     forget_cursor(ours, peer)
     put(theirs, "/d/c", b"c")
     report = cycle(ours, peer)

@@ -51,7 +51,7 @@ def remove_and_restore(node: Repository, what: str) -> None:
     with node.view() as before:
         remove_paths(node, "/d/x/y", "/d/x")
         assert conflicts(node) == []
-        trees = (before.head.root, before.head.graves)
+        trees = (before.head.root, before.head.tombstone_root)
         node.commit(lambda draft: restore_path(node, draft, what, trees), alone=True).result(30)
 
 

@@ -160,7 +160,7 @@ def test_receiving_edits_page_by_page_does_not_duplicate_history(node, other, cl
         with node.view() as view:
             other.merge_peer_entries([(row.key, view.entry(row.key))], 7).result()
     assert past_contents(other, "/5") == {b"one": "replaced"}
-    assert (other.head.n, other.head.graves) == (written, node.head.graves)
+    assert (other.head.n, other.head.tombstone_root) == (written, node.head.tombstone_root)
 
 
 def test_overwriting_renews_a_history_entry_received_from_a_peer(node, other, clock) -> None:

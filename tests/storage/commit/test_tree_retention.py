@@ -150,7 +150,7 @@ def test_a_disk_that_is_full_when_a_record_comes_stops_no_later_write(
 def test_full_disk_does_not_drop_retained_tree_nodes(tmp_path: Path) -> None:
     with closing(open_repository(tmp_path)) as node:
         replace_all_tree_nodes(node)
-        expected, trees = files(node), (node.head.root, node.head.graves)
+        expected, trees = files(node), (node.head.root, node.head.tombstone_root)
         with (
             patch.object(node.store._database, "transaction", side_effect=FULL),
             pytest.raises(UnavailableError),

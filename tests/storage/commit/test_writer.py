@@ -50,7 +50,7 @@ def test_a_dry_run_leaves_no_trace_and_refuses_what_would_be_refused(node: Repos
     with pytest.raises(ReadOnlyError, match="leaving"):
         node.dry_run(put_operation("/b"), Intent(write_check=lambda _: "this node is leaving"))
     with pytest.raises(BadRequestError, match="a past state"):
-        PastRevision(node, (node.head.root, node.head.graves)).dry_run(put_operation("/b"))
+        PastRevision(node, (node.head.root, node.head.tombstone_root)).dry_run(put_operation("/b"))
 
 
 def test_write_is_rejected_if_the_node_became_read_only_before_its_commit(

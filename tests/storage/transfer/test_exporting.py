@@ -75,7 +75,7 @@ def test_import_is_complete_and_idempotent_and_the_nodes_can_then_sync(
     file = write(source, tmp_path)
     done, head = import_archive(other, file), other.head
     assert (files(other), conflicts(other)) == (files(source), ["/both"])
-    assert (head.root, head.graves) == (source.head.root, source.head.graves)
+    assert (head.root, head.tombstone_root) == (source.head.root, source.head.tombstone_root)
     assert (done.changed, verify(other).findings) == (done.entries, [])
     assert file.stat().st_mode & 0o777 == 0o600
     assert import_archive(other, file).changed == import_archive(source, file).changed == 0

@@ -34,11 +34,11 @@ def check(run: "Small") -> None:
         entries = node.entries()
         # Equal trees are right or wrong together; that each has all of it was seen just now.
         head = node.disk.head()
-        sights = looked_at.get((head.root, head.graves))
+        sights = looked_at.get((head.root, head.tombstone_root))
         if sights is None:
             run.history.check_tree(node.id, entries, held)
             sights = {key: visible_versions(entry) for key, entry in entries.items()}
-            looked_at[head.root, head.graves] = sights
+            looked_at[head.root, head.tombstone_root] = sights
         _check_files(run, node, entries)
         _check_feed(node, sights)
         _check_conflicts(node, sights)

@@ -168,7 +168,7 @@ class Node:
 
     def heard(self, commit: Commit) -> None:
         """Take in what became durable."""
-        self.history.trace.update(b"%d " % self.id + commit.after.root + commit.after.graves)
+        self.history.trace.update(b"%d " % self.id + commit.after.root + commit.after.tombstone_root)
         try:
             self._note(commit)
         except BrokenError as error:
@@ -190,17 +190,17 @@ class Node:
             self.commits += 1
             if any(is_within(change.key, to_key(MEMBERS)) for change in commit.changes):
                 self._roster = None
-        if self.is_tending and commit.before.graves != commit.after.graves:
+        if self.is_tending and commit.before.tombstone_root != commit.after.tombstone_root:
             told = {change.key for change in commit.changes}
-            kept = dict(merkle.scan(commit.after.graves, self._read, b"", None))
-            for key, data in merkle.scan(commit.before.graves, self._read, b"", None):
+            kept = dict(merkle.scan(commit.after.tombstone_root, self._read, b"", None))
+            for key, data in merkle.scan(commit.before.tombstone_root, self._read, b"", None):
                 if key not in kept and key not in told:
                     self.history.forget(decode_entry(data))
 
     def _entry(self, head: Head, key: bytes) -> Entry | None:
         data = merkle.get(head.root, self._read, key)
-        if data is None and head.graves != EMPTY_ROOT:
-            data = merkle.get(head.graves, self._read, key)
+        if data is None and head.tombstone_root != EMPTY_ROOT:
+            data = merkle.get(head.tombstone_root, self._read, key)
         return None if data is None else decode_entry(data)
 
     @property
@@ -214,7 +214,7 @@ class Node:
     def entries(self) -> dict[bytes, Entry]:
         """Everything, deletions and records included."""
         head = self.disk.head()
-        roots = (head.root, head.graves)
+        roots = (head.root, head.tombstone_root)
         pairs = [pair for root in roots for pair in merkle.scan(root, self._read, b"", None)]
         return {key: decode_entry(data) for key, data in pairs}
 

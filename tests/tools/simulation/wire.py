@@ -169,7 +169,7 @@ class Wire:
                 head.node,
                 self._server.database_id,
                 head.root.hex(),
-                head.graves.hex(),
+                head.tombstone_root.hex(),
                 head.seq,
             )
             bodies = list(found.found.values())
