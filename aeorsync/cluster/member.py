@@ -175,7 +175,9 @@ class Member:
             self._context, self.roster, self.dial_active_peers, versionless
         )
         self.mesh = Mesh(self._context, self.connections, self.roster, self.roles.leaving)
-        self._watch = PresenceWatch(self.connections.all.values, wall, defaults.detector.heartbeat_s)
+        self._watch = PresenceWatch(
+            self.connections.all.values, wall, defaults.detector.heartbeat_s
+        )
         self._stack = AsyncExitStack()
 
     async def start(self) -> None:

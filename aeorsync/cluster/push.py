@@ -122,7 +122,9 @@ async def run_push(
     and records no position, because the entries that the peer rejected must be offered again. A
     push that a user requested runs even if the peer pulls by itself.
     """
-    mark = await blocking.run(PeerConnectionStore(context.repository).push_position, context.connection)
+    mark = await blocking.run(
+        PeerConnectionStore(context.repository).push_position, context.connection
+    )
     if mark is not None and not mark.can_resume(context.connection, context.database):
         mark = None
     push = _PushCycle(context, mark, ahead, is_asked_for=is_asked_for)

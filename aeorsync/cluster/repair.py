@@ -244,7 +244,9 @@ class _Repair:
 
     async def _apply_entries(self, items: list[KeyedEntry]) -> None:
         repository = self.context.repository
-        plan = await blocking.run(make_plan, repository, [pack(items)], self.context.connection.filter)
+        plan = await blocking.run(
+            make_plan, repository, [pack(items)], self.context.connection.filter
+        )
         complete = await fetch_plan_contents(self.context, plan)
         applied = await apply_entries(self.context, complete.new_entries)
         self.report.pulled = self.report.pulled.with_page(complete, applied, plan.entries_sent)

@@ -102,9 +102,9 @@ class SrvPeerDiscovery:
         if node_id in {None, member.node_id}:
             return node_id
         member.connections.discovery.remember_address(node_id, address)
-        if member.connections.by_node_id(node_id) is None and await member.roster.auto_connectable_ids(
-            [node_id]
-        ):
+        if member.connections.by_node_id(
+            node_id
+        ) is None and await member.roster.auto_connectable_ids([node_id]):
             try:
                 await member.add_peer(address, node_id=node_id)
             except AeorError as error:

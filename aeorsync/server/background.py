@@ -124,7 +124,9 @@ class BackgroundServices:
         remove_search_index = partial(database.remove, search_index)
 
         def passes(node_id: int, path: str) -> bool:
-            connections = tuple(node.member.connections.all.values())  # the event loop may change them
+            connections = tuple(
+                node.member.connections.all.values()
+            )  # the event loop may change them
             return filters_allow_path_from(
                 node_id, path, [connection.record for connection in connections]
             )

@@ -58,7 +58,10 @@ def test_push_sends_all_pages_and_the_next_push_needs_one_request(
     remove(ours, "/gone")
     report = push_changes(ours, peer)
     assert files(theirs) == wanted
-    assert (theirs.head.root, theirs.head.tombstone_root) == (ours.head.root, ours.head.tombstone_root)
+    assert (theirs.head.root, theirs.head.tombstone_root) == (
+        ours.head.root,
+        ours.head.tombstone_root,
+    )
     assert (report.changed, report.chunks, report.is_partial) == (29, 25, False)
     seq, asked = theirs.head.seq, len(peer.requests)
     report = push_changes(ours, peer)
@@ -351,5 +354,8 @@ def test_push_and_pull_converge_after_any_history(
         assert not push_changes(ours, peer).is_partial
         assert files(ours) == files(theirs)
         cycle(ours, peer)  # the receiver may have kept a version that the push replaced
-        assert (ours.head.root, ours.head.tombstone_root) == (theirs.head.root, theirs.head.tombstone_root)
+        assert (ours.head.root, ours.head.tombstone_root) == (
+            theirs.head.root,
+            theirs.head.tombstone_root,
+        )
         assert push_changes(ours, peer).changed == 0

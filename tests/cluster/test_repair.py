@@ -54,7 +54,10 @@ def test_repair_pulls_all_missing_entries_and_the_next_needs_one_round_trip(
     remove(theirs, "/gone")
     report = repair(ours, peer)
     assert (report.pulled.changed, report.is_equal) == (4, True)
-    assert (ours.head.root, ours.head.tombstone_root) == (theirs.head.root, theirs.head.tombstone_root)
+    assert (ours.head.root, ours.head.tombstone_root) == (
+        theirs.head.root,
+        theirs.head.tombstone_root,
+    )
     assert files(ours) == {"/kept": b"changed", "/new": b"new", "/large": random_bytes(300_000)}
     before, report = ours.head, repair(ours, peer)
     assert (report.round_trips, report.nodes, report.pulled.changed) == (1, 0, 0)

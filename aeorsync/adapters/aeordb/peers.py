@@ -214,7 +214,9 @@ class AeordbPeers:
             reader_filter = msgspec.structs.replace(reader_filter, wanted=wanted)
             return replace(request, since=_cursor_in_token(since), reader_filter=reader_filter)
         reader_filter = msgspec.structs.replace(reader_filter, includes_tombstones=True)
-        reply = await blocking.run(self.read_page, puller.connection.record.id, since, reader_filter)
+        reply = await blocking.run(
+            self.read_page, puller.connection.record.id, since, reader_filter
+        )
         if reply.changes != Changes():
             puller.schedule_follow_up()
         return reply
@@ -349,7 +351,9 @@ class AeordbPullerResolver:
         if token is not None and known is not None:
             # The node saves a token only after processing the response that carried it, so it has
             # all changes of that response.
-            await blocking.run(self.state_store.record_acknowledgement, token.connection_id, token.turn)
+            await blocking.run(
+                self.state_store.record_acknowledgement, token.connection_id, token.turn
+            )
             return await self._pull_and_describe(known)
         connected = [
             connection

@@ -263,7 +263,9 @@ class RemoteAdmin:
             return []
         member = self._node.member
         others = await member.roster.current_ids() - {member.node_id}
-        located = await asyncio.gather(*map(member.connections.discovery.find_member_address, others))
+        located = await asyncio.gather(
+            *map(member.connections.discovery.find_member_address, others)
+        )
         urls = [*(one.address for one in member.peers()), *filter(None, located)]
         known = {urlsplit(url).netloc: url for url in urls}
         unknown_addresses = [one for one in addresses if urlsplit(one).netloc not in known]

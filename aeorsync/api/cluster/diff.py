@@ -160,7 +160,9 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         public = msgspec.structs.replace(reader_filter, shows_system=False)
         states = VersionlessPullRequest(since, request.current_root_hash, host, public)
         member = call.node.member
-        outcome = await member.versionless.respond_to_pull(member.connections.all, member.rights, states)
+        outcome = await member.versionless.respond_to_pull(
+            member.connections.all, member.rights, states
+        )
         if isinstance(outcome, DiffReply):
             return json_response(outcome)
         since, reader_filter = outcome.since, outcome.reader_filter

@@ -352,7 +352,10 @@ class NodeSession:
     def _has_same_roots(self, reported: RootChangedEvent) -> bool:
         """Return whether this node's trees equal those that the peer reported."""
         head = self._context.repository.head
-        return (head.root.hex(), head.tombstone_root.hex()) == (reported.root_hash, reported.graves_hash)
+        return (head.root.hex(), head.tombstone_root.hex()) == (
+            reported.root_hash,
+            reported.graves_hash,
+        )
 
     async def _announce_online(self) -> None:
         """Notify the peer that this node is online, because the peer may be backing off.

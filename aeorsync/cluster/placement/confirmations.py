@@ -218,7 +218,9 @@ class StorageConfirmations:
 
     def connection_to(self, node_id: int) -> PeerConnection | None:
         """Return the peer connection that leads to a node, active or not."""
-        return next((one for one in self.connections().values() if one.record.node_id == node_id), None)
+        return next(
+            (one for one in self.connections().values() if one.record.node_id == node_id), None
+        )
 
     async def request_confirmation(
         self, node_id: int, request: HoldingRequest

@@ -456,7 +456,9 @@ class FileHandover:
         holders = self._placement.holders(path) or ()
         if share is not None and len(holders) < (share.copies or 1):
             return f"too few nodes are left that could store {path}"
-        reached = {one.record.node_id for one in self._holdings.connections().values() if one.is_active}
+        reached = {
+            one.record.node_id for one in self._holdings.connections().values() if one.is_active
+        }
         away = next((node for node in holders if node not in reached), None)
         return None if away is None else f"node {away} must receive {path}, but cannot be reached"
 

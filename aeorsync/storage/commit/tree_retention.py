@@ -123,7 +123,9 @@ class TreeRetention:
                 root == EMPTY_ROOT
                 or _HAS_ALL_NODES.at(root.hex()).read(self._store)
                 or self._can_read_all_nodes(here, root)
-                for here, root in zip((view.head.root, view.head.tombstone_root), trees, strict=True)
+                for here, root in zip(
+                    (view.head.root, view.head.tombstone_root), trees, strict=True
+                )
             )
 
     def _check_trees_complete(

@@ -63,7 +63,7 @@ class ExportResult:
 class _ExportedTree:
     name: str
     root: bytes
-    graves: bytes = EMPTY_ROOT  # root of a snapshot's tombstones
+    tombstone_root: bytes = EMPTY_ROOT  # root of a snapshot's tombstones
     is_now: bool = False
 
 
@@ -200,7 +200,7 @@ class _ExportSource:
         read = self._cache.read
         for key, _, new in diff(base, tree.root, read, read):
             # The path may have been written again since a snapshot, which has its own tombstones.
-            data = new or merkle.get(tree.graves, read, key) or self._tombstone(key)
+            data = new or merkle.get(tree.tombstone_root, read, key) or self._tombstone(key)
             if data is not None:
                 yield key, data
             elif self.view.entry(key) is None:

@@ -50,7 +50,9 @@ class TreeNodeStore:
 
     def local_trees(self, head: Head) -> tuple[LocalTree, LocalTree]:
         """Return a head's live tree and its tree of tombstones, for comparing with a peer's."""
-        return LocalTree(head.root, self._cache.read), LocalTree(head.tombstone_root, self._cache.read)
+        return LocalTree(head.root, self._cache.read), LocalTree(
+            head.tombstone_root, self._cache.read
+        )
 
     def missing(self, names: Collection[bytes]) -> set[bytes]:
         """Return the ids of tree nodes that this node does not hold."""

@@ -299,7 +299,10 @@ class View:
         self, folder: TreePath = ROOT, *, system: bool = False, after: bytes = b""
     ) -> Iterator[tuple[bytes, bytes]]:
         """Yield the (key, encoded entry) pairs of tombstones, as `walk` does of live entries."""
-        root, ranges = self.head.tombstone_root, _key_ranges_in_folder(folder, after, system=system)
+        root, ranges = (
+            self.head.tombstone_root,
+            _key_ranges_in_folder(folder, after, system=system),
+        )
         return chain.from_iterable(
             merkle.scan(root, self.cache.reader(), *part) for part in ranges
         )

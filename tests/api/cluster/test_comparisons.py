@@ -30,7 +30,11 @@ def test_response_has_the_roots_the_requested_nodes_and_the_missing_ids(call: No
     put_many(call.repository, ["/a", "/gone"])
     call("DELETE", "/files/gone")
     head = call.repository.head
-    roots = {"root_hash": head.root.hex(), "graves_hash": head.tombstone_root.hex(), "seq": head.seq}
+    roots = {
+        "root_hash": head.root.hex(),
+        "graves_hash": head.tombstone_root.hex(),
+        "seq": head.seq,
+    }
     assert request_tree_nodes(call) == {
         **roots,
         "node_id": head.node,

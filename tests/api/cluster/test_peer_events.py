@@ -92,7 +92,10 @@ async def test_changes_a_peer_pulls_itself_are_reported_with_the_next_heartbeat(
         while (moved := (await soon.next_of_kind("root")).data)["seq"] != head.seq:
             pass
         assert moved["via"] == [5]
-        assert (moved["root_hash"], moved["graves_hash"]) == (head.root.hex(), head.tombstone_root.hex())
+        assert (moved["root_hash"], moved["graves_hash"]) == (
+            head.root.hex(),
+            head.tombstone_root.hex(),
+        )
         # A local write is reported immediately.
         put(node.repository, "/ours", b"2")
         assert "via" not in (await late.next_of_kind("root")).data

@@ -178,7 +178,10 @@ def test_entries_excluded_by_the_push_policy_are_skipped(
     reply = offer(node, ONE).json()
     assert (reply["takes"], reply["lacking"], reply["applied"]) == (stance.accepts_changes, [], 0)
     assert files(node.repository) == {}
-    assert member.connections.by_node_id().status.record_received_push.called == stance.accepts_changes
+    assert (
+        member.connections.by_node_id().status.record_received_push.called
+        == stance.accepts_changes
+    )
 
 
 def test_malformed_offer_or_an_offer_from_the_node_itself_is_rejected(

@@ -304,7 +304,9 @@ UNKNOWN = RootChangedEvent("01", 1, via=(2,), graves_hash="02")
 
 
 def event_with_same_roots(ours: Repository) -> RootChangedEvent:
-    return RootChangedEvent(ours.head.root.hex(), 1, via=(2,), graves_hash=ours.head.tombstone_root.hex())
+    return RootChangedEvent(
+        ours.head.root.hex(), 1, via=(2,), graves_hash=ours.head.tombstone_root.hex()
+    )
 
 
 async def test_change_delivered_by_its_writer_is_not_pulled_from_other_peers(

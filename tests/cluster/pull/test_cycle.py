@@ -36,7 +36,10 @@ def test_everything_a_peer_has_arrives_page_by_page(
     peer.page_size = 10
     report = cycle(ours, peer)
     assert files(ours) == WANTED
-    assert (ours.head.root, ours.head.tombstone_root) == (theirs.head.root, theirs.head.tombstone_root)
+    assert (ours.head.root, ours.head.tombstone_root) == (
+        theirs.head.root,
+        theirs.head.tombstone_root,
+    )
     assert (report.entries_sent, report.changed, report.chunks, report.is_partial) == (
         25,
         25,

@@ -467,7 +467,9 @@ class World:
         raise AssertionError(f"it never settles: {outcomes}")
 
     def _trees(self) -> set[tuple[bytes, bytes]]:
-        return {(host.repository.head.root, host.repository.head.tombstone_root) for host in self.hosts}
+        return {
+            (host.repository.head.root, host.repository.head.tombstone_root) for host in self.hosts
+        }
 
     def wrong(self) -> list[str]:
         """What is not as it must be, when all is quiet."""

@@ -168,7 +168,9 @@ class Node:
 
     def heard(self, commit: Commit) -> None:
         """Take in what became durable."""
-        self.history.trace.update(b"%d " % self.id + commit.after.root + commit.after.tombstone_root)
+        self.history.trace.update(
+            b"%d " % self.id + commit.after.root + commit.after.tombstone_root
+        )
         try:
             self._note(commit)
         except BrokenError as error:
