@@ -31,7 +31,7 @@ resources.reduce_gc_frequency()
 
 _TESTS: Final = Path(__file__).parent
 
-_LONGEST: Final = ("test_ring.py", "test_folders.py", "test_kill.py", "test_watching.py")
+_LONGEST: Final = ("test_ring.py", "test_folders.py", "test_kill.py", "test_monitoring.py")
 """Modules of more than twenty seconds, longest first."""
 
 _LONG: Final = ("promises", "nodes", "folder", "client")
