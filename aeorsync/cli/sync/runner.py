@@ -231,7 +231,7 @@ class FolderRunner:
             if not isinstance(error, AeorError):
                 raise
         else:
-            self._screen.show_ended(self._name, self._status.note.state.value, code, "")
+            self._screen.show_ended(self._name, self._status.status_record.state.value, code, "")
         return code
 
     def record_interruption(self) -> None:
@@ -294,14 +294,14 @@ class FolderRunner:
                 await blocking.run(stack.enter_context, self._record.mark_running())
                 await blocking.run(self._refuse_overlaps)
                 await blocking.run(
-                    write_sync_marker, self._folder, self._record, self._status.note
+                    write_sync_marker, self._folder, self._record, self._status.status_record
                 )
-                server = self._status.note.cluster or self._folder.remote.url
+                server = self._status.status_record.cluster or self._folder.remote.url
                 lock = await blocking.run(
                     FolderLock, root, f"{server}\0{self._folder.remote.path}"
                 )
                 stack.callback(lock.release)
-                await blocking.run(self._registry.remove_obsolete, self._record, self._status.note)
+                await blocking.run(self._registry.remove_obsolete, self._record, self._status.status_record)
 
             outputs = (
                 [] if self._watcher is None else await blocking.run(_own_output_patterns, root)
@@ -335,7 +335,7 @@ class FolderRunner:
         """Return the private folder that is synced; None for a plain one."""
         folder, record = self._folder, self._record
         notes = [note for _, note in self._registry.records_for(folder.local, folder.remote.path)]
-        was_private = any(note.is_private for note in (self._status.note, *notes))
+        was_private = any(note.is_private for note in (self._status.status_record, *notes))
         enclosing = await blocking.run(self._private_folders.find_enclosing, folder.local)
         is_plain = not (folder.private or was_private or enclosing or read_key(record.folder))
         if is_plain and (
@@ -389,12 +389,12 @@ class FolderRunner:
             await blocking.run(self._refuse_other_users_overlaps)
 
     def _refuse_overlaps(self) -> None:
-        refuse_overlaps(self._registry, self._folder, self._record, self._status.note)
+        refuse_overlaps(self._registry, self._folder, self._record, self._status.status_record)
         self._refuse_other_users_overlaps()
 
     def _refuse_other_users_overlaps(self) -> None:
         own = {record.folder.name for record, _ in self._registry.all()}
-        refuse_other_users_overlaps(self._folder, self._status.note, own)
+        refuse_other_users_overlaps(self._folder, self._status.status_record, own)
 
     def _create_folder_and_record(self) -> None:
         """Create the folder and its record before the first sync."""
@@ -434,7 +434,7 @@ class FolderRunner:
                 )
                 self._reported_problems |= problems
                 if has_news or not self._sync_options.watch:
-                    count = self._status.note.conflict_count
+                    count = self._status.status_record.conflict_count
                     self._screen.show_summary(self._name, outcome, count)
             case _:
                 pass

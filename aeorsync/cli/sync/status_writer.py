@@ -57,7 +57,7 @@ class StatusWriter:
         )
         with self._lock:
             self.record = record
-            self.note = msgspec.structs.replace(
+            self.status_record = msgspec.structs.replace(
                 last.with_address(folder.remote.url, cluster),
                 local=str(folder.local),
                 profile=folder.profile,
@@ -80,15 +80,15 @@ class StatusWriter:
         if failure is not None:
             self._record_failure(failure)
         else:
-            self.note = self.note.without_failure()
-            self._update(state=FolderState.WAITING if self.note.last_pass else FolderState.NEW)
+            self.status_record = self.status_record.without_failure()
+            self._update(state=FolderState.WAITING if self.status_record.last_pass else FolderState.NEW)
         self._update(is_starting=True, started_at=started_at, pid=pid, command=command)
         self._write()
 
     def record_stop(self, reason: str, exit_code: int, *, is_offline: bool) -> None:
         """Note that an error has ended the sync."""
-        offline_since = self.note.offline_since or self._clock.now_ms()
-        self.note = self.note.without_failure()
+        offline_since = self.status_record.offline_since or self._clock.now_ms()
+        self.status_record = self.status_record.without_failure()
         self.set_fields(
             state=FolderState.OFFLINE if is_offline else FolderState.STOPPED,
             reason=reason,
@@ -151,14 +151,14 @@ class StatusWriter:
             case events.Offline() | events.Blocked():
                 self._record_failure(event)
                 self._changed.set()
-            case events.Online() | events.Resumed() if self.note.cause:
-                self.note = self.note.without_failure()
+            case events.Online() | events.Resumed() if self.status_record.cause:
+                self.status_record = self.status_record.without_failure()
                 self._update_status(is_starting=True)
             case _:
                 pass
 
     def _record_failure(self, failure: Failure) -> None:
-        status_record, now = self.note, self._clock.now_ms()
+        status_record, now = self.status_record, self._clock.now_ms()
         is_offline = isinstance(failure, events.Offline)
         self._update(
             state=FolderState.OFFLINE if is_offline else FolderState.STOPPED,
@@ -183,7 +183,7 @@ class StatusWriter:
         self._changed.set()
 
     def _update(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `StatusRecord`
-        self.note = msgspec.structs.replace(self.note, **fields)
+        self.status_record = msgspec.structs.replace(self.status_record, **fields)
 
     async def write(self) -> None:
         """Write the note now."""
@@ -192,7 +192,7 @@ class StatusWriter:
     def _write(self) -> None:
         # Under a lock, so that an older note never replaces a newer one.
         with self._lock:
-            status_record = self.note
+            status_record = self.status_record
             if not self._is_real or (status_record == self._stored and not self._is_unsaved):
                 return
             try:
@@ -210,7 +210,7 @@ class StatusWriter:
             self._load_ledger_status()
         self._problems.update((problem.path, problem) for problem in outcome.problems)
         listed = sorted(self._conflicts.items())[:MAX_LISTED]
-        self.note = self.note.without_failure()
+        self.status_record = self.status_record.without_failure()
         self._update_status(
             is_starting=False,
             last_pass=self._clock.now_ms(),
@@ -234,16 +234,16 @@ class StatusWriter:
 
     def _update_status(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `StatusRecord`
         """Change fields of the note and derive the state; a new state is written at once."""
-        was = self.note.state
+        was = self.status_record.state
         self.set_fields(**fields)
-        if self.note.offline_since or self.note.cause:
+        if self.status_record.offline_since or self.status_record.cause:
             return
         failures = [
             one for one in self._problems.values() if one.why not in events.EXPECTED_REASONS
         ]
         if any(problem.why is not events.ProblemReason.CHANGING for problem in failures):
             state = FolderState.PROBLEMS
-        elif failures or self._waiting or self.note.is_starting:
+        elif failures or self._waiting or self.status_record.is_starting:
             state = FolderState.WAITING
         else:
             state = FolderState.CONFLICTS if self._conflicts else FolderState.SYNCED

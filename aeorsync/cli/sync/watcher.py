@@ -96,7 +96,7 @@ class Watcher:
 
     async def on_pass_ended(self) -> None:
         """Remember which folder and cluster were synced."""
-        await blocking.run(self._pair.update_from_record, self._status.record, self._status.note)
+        await blocking.run(self._pair.update_from_record, self._status.record, self._status.status_record)
 
     # Attempts
 
@@ -139,7 +139,7 @@ class Watcher:
         self._status.switch_record(
             self._registry.find_or_new(self._folder.local, remote.url, remote.path)
         )
-        self._pair.update_from_record(self._status.record, self._status.note)
+        self._pair.update_from_record(self._status.record, self._status.status_record)
 
     def _current_node(self) -> TargetNode:
         """Return the server and the key. A login that existed at the start may come back."""

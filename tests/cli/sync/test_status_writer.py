@@ -57,7 +57,7 @@ async def test_an_older_status_never_overwrites_a_newer_one(
             problems = (PROBLEM,) if number % 2 else ()
             keeping.handle_event(PassEnded(Outcome(problems=problems)))
             await keeping.write()
-            assert stored_state(place) is keeping.note.state
+            assert stored_state(place) is keeping.status_record.state
 
 
 async def test_a_disk_problem_of_the_whole_folder_is_not_listed_after_it_has_passed(
@@ -70,7 +70,7 @@ async def test_a_disk_problem_of_the_whole_folder_is_not_listed_after_it_has_pas
         for event in (limited, unreadable, PassEnded(Outcome(problems=(unreadable,)))):
             keeping.handle_event(event)
         keeping.handle_event(PassEnded(Outcome()))
-        assert [problem.message for problem in keeping.note.problems] == [limited.message]
+        assert [problem.message for problem in keeping.status_record.problems] == [limited.message]
 
 
 async def test_finished_transfers_are_no_longer_pending(place: FolderRecord) -> None:
@@ -80,8 +80,8 @@ async def test_finished_transfers_are_no_longer_pending(place: FolderRecord) -> 
     async with keeping.write_in_background(lambda: standing):
         keeping.handle_event(PassStarted("start", is_full=True))
         keeping.handle_event(PassEnded(Outcome(problems=(PROBLEM,))))
-        assert keeping.note.waiting == 3
+        assert keeping.status_record.waiting == 3
         standing = Status()
         keeping.handle_event(PassStarted("retry", is_full=False))
         keeping.handle_event(PassEnded(Outcome(downloaded=3)))
-        assert keeping.note.waiting == 0
+        assert keeping.status_record.waiting == 0
