@@ -53,7 +53,7 @@ def await_client(laptop: FolderProcess, client: ClientState, cause: str = "") ->
     def is_reached() -> bool:
         assert laptop.is_running, laptop.tail()
         seen[:] = [read_status(one) for one, _ in FolderRegistry(laptop.state / "aeorsync").all()]
-        return [(one.client, one.note.cause) for one in seen if one] == [(client, cause)]
+        return [(one.client, one.status_record.cause) for one in seen if one] == [(client, cause)]
 
     wait_until(is_reached, 60)
     return next(one for one in seen if one)
@@ -114,7 +114,7 @@ def test_a_folder_that_is_renamed_and_renamed_back_resumes(
     laptop.start()
     uploads(node, laptop, "one")
     renamed.rename(renamed.with_name("elsewhere"))
-    since = await_client(laptop, ClientState.WAITING, "folder").note.since
+    since = await_client(laptop, ClientState.WAITING, "folder").status_record.since
     assert "resumes automatically when the folder is back" in status_text(laptop, Exit.FOLDER_GONE)
     facts = laptop.status()
     assert (facts["state"], facts["client"], facts["since"]) == ("stopped", "waiting", since)
@@ -442,14 +442,14 @@ def test_a_pause_releases_the_folder_and_ends_with_a_full_pass(
     node: NodeProcess, laptop: FolderProcess
 ) -> None:
     laptop.start()
-    before = await_client(laptop, ClientState.WATCHING).note.started_at
+    before = await_client(laptop, ClientState.WATCHING).status_record.started_at
     record = record_of(laptop)
     with pause.request_pause(record.folder):
         wait_until(lambda: not record.is_running)
         assert "paused" in status_text(laptop, Exit.PROBLEMS)
         assert laptop.once().returncode == 0
         (laptop.root / "one").write_text("one")
-    assert await_client(laptop, ClientState.WATCHING).note.started_at > before
+    assert await_client(laptop, ClientState.WATCHING).status_record.started_at > before
     wait_until(lambda: on_server(node, laptop) == ["one"])
 
 

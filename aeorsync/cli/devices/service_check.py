@@ -61,7 +61,7 @@ class ServiceCheck:
                     return
                 if status is not None and manager is ServiceManager.CRON:
                     self._restart_earlier_watcher(status)
-                stored = None if status is None else status.note
+                stored = None if status is None else status.status_record
                 if stored is not None and progress != (now := _progress_counters(stored)):
                     progress, progress_at = now, self._clock.monotonic()
                     left = (
@@ -82,7 +82,7 @@ class ServiceCheck:
         Such a process may take the folder at any time, even after the new one has started.
         """
         is_watched = status.client in {ClientState.WATCHING, ClientState.WAITING}
-        is_earlier = is_watched and status.note.started_at < self._started_at
+        is_earlier = is_watched and status.status_record.started_at < self._started_at
         if is_earlier and self._clock.monotonic() >= self._may_pause_at:
             with suppress(BusyError), pause.request_pause(find_folder_record(self._folder).folder):
                 asyncio.run(asyncio.sleep(_PAUSE_S))
@@ -90,7 +90,7 @@ class ServiceCheck:
 
     def _has_synced(self, status: FolderStatus, manager: ServiceManager) -> bool:
         """Whether the service has completed a pass; raises if it has failed."""
-        stored, client = status.note, status.client
+        stored, client = status.status_record, status.client
         if stored.started_at < self._started_at:
             if (
                 client in {ClientState.WATCHING, ClientState.WAITING}
@@ -168,6 +168,6 @@ def _waiting_advice(status: FolderStatus, manager: ServiceManager) -> str:
         )
     if manager is ServiceManager.CRON:
         advice.append(
-            f"If it still uses old settings: {_replace_process_advice(status.note, manager)}"
+            f"If it still uses old settings: {_replace_process_advice(status.status_record, manager)}"
         )
     return " ".join(advice)

@@ -62,20 +62,20 @@ class FolderStatus(msgspec.Struct, frozen=True):
     """The current status of a folder.
 
     Attributes:
-        note: The status note, with the state that applies now.
+        status_record: The status note, with the state that applies now.
         advice: What the user can do or expect; empty if there is nothing to say.
     """
 
-    note: StatusRecord
+    status_record: StatusRecord
     client: ClientState
     advice: str = ""
 
     @property
     def exit_code(self) -> int:
         """The exit code of ``sync status`` for this folder."""
-        if self.note.cause in _CAUSE_CODES_AND_ADVICE:
-            return _CAUSE_CODES_AND_ADVICE[self.note.cause][0]
-        return self.note.exit_code or _EXIT_CODES_BY_STATE[self.note.state]
+        if self.status_record.cause in _CAUSE_CODES_AND_ADVICE:
+            return _CAUSE_CODES_AND_ADVICE[self.status_record.cause][0]
+        return self.status_record.exit_code or _EXIT_CODES_BY_STATE[self.status_record.state]
 
 
 def read_status(record: FolderRecord) -> FolderStatus | None:

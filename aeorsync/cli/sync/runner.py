@@ -301,7 +301,9 @@ class FolderRunner:
                     FolderLock, root, f"{server}\0{self._folder.remote.path}"
                 )
                 stack.callback(lock.release)
-                await blocking.run(self._registry.remove_obsolete, self._record, self._status.status_record)
+                await blocking.run(
+                    self._registry.remove_obsolete, self._record, self._status.status_record
+                )
 
             outputs = (
                 [] if self._watcher is None else await blocking.run(_own_output_patterns, root)

@@ -91,7 +91,7 @@ def show_status(local: str | None, *, as_json: bool) -> int:
 
 
 def _severity_rank(status: FolderStatus) -> int:
-    return _STATES_WORST_FIRST.index(status.note.state)
+    return _STATES_WORST_FIRST.index(status.status_record.state)
 
 
 def _private_state_code(record: FolderRecord) -> str:
@@ -104,17 +104,17 @@ def _private_state_code(record: FolderRecord) -> str:
 
 def _status_to_dict(status: FolderStatus, record: FolderRecord) -> dict[str, Any]:
     fields = {
-        **msgspec.to_builtins(status.note),
+        **msgspec.to_builtins(status.status_record),
         "is_running": record.is_running or status.client is not ClientState.NONE,
         "client": status.client.value,
         "advice": status.advice,
-        "held": held_deletions_json(record, status.note),
+        "held": held_deletions_json(record, status.status_record),
     }
     return {**fields, "state_code": code} if (code := _private_state_code(record)) else fields
 
 
 def _status_lines(status: FolderStatus, code: str, width: int | None) -> Iterator[Text]:
-    stored = status.note
+    stored = status.status_record
     arrow = {"pull": "<-", "push": "->"}.get(stored.direction, "<->")
     remote = redact(f"{stored.url}{stored.path}")
     yield Text.assemble((redact(stored.local), "bold"), f" {arrow} {remote}")

@@ -81,7 +81,9 @@ class StatusWriter:
             self._record_failure(failure)
         else:
             self.status_record = self.status_record.without_failure()
-            self._update(state=FolderState.WAITING if self.status_record.last_pass else FolderState.NEW)
+            self._update(
+                state=FolderState.WAITING if self.status_record.last_pass else FolderState.NEW
+            )
         self._update(is_starting=True, started_at=started_at, pid=pid, command=command)
         self._write()
 

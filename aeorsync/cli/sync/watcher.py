@@ -96,7 +96,9 @@ class Watcher:
 
     async def on_pass_ended(self) -> None:
         """Remember which folder and cluster were synced."""
-        await blocking.run(self._pair.update_from_record, self._status.record, self._status.status_record)
+        await blocking.run(
+            self._pair.update_from_record, self._status.record, self._status.status_record
+        )
 
     # Attempts
 
