@@ -199,7 +199,7 @@ class WaitingWriters:
             self.voters = await self._count_voters()
             if not self._has_enough_acknowledgements(writer):
                 raise self._make_unconfirmed_error(writer, timeout_s) from None
-        return self._holders(writer)
+        return self._voters_with_write(writer)
 
     async def release_acknowledged(self) -> None:
         """Release the requests that have enough acknowledgements, after a peer's report."""
@@ -226,7 +226,7 @@ class WaitingWriters:
             for exclusion in writer.exclusions
         )
 
-    def _holders(self, writer: WaitingWriter) -> Nodes:
+    def _voters_with_write(self, writer: WaitingWriter) -> Nodes:
         """Return the voters that hold all that a request wrote."""
         held = [
             self._positions.nodes_with_write(writer.seq, writer.filter_generation, exclusion)
@@ -235,7 +235,7 @@ class WaitingWriters:
         return (frozenset.intersection(*held) | self.voters.own_vote) & self.voters.members
 
     def _make_unconfirmed_error(self, writer: WaitingWriter, timeout_s: float) -> UnconfirmedError:
-        holders, voters = self._holders(writer), self.voters.members
+        holders, voters = self._voters_with_write(writer), self.voters.members
         error = UnconfirmedError(
             f"written, but after {timeout_s:g} s only {len(holders)} of "
             f"{_format_node_count(len(voters))} hold it, not {_format_level(writer.level)}; the "
