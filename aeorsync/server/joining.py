@@ -151,7 +151,7 @@ class Joiner:
                 may_invite = (is_host or not is_alone) and await _is_standalone(remote)
             if may_invite:
                 try:
-                    return await self._invite(remote, request, is_host=is_host)
+                    return await self._invite_standalone_node(remote, request, is_host=is_host)
                 except NotFoundError as error:  # the first release cannot join at run time
                     if not is_alone:
                         text = f"{address} cannot join while it is running; start it with --join"
@@ -204,7 +204,7 @@ class Joiner:
         name = tokens.SigningKey.from_text(granted.signing_key).fingerprint
         return JoiningReply(address, granted.node_id, name, is_restarting=True)
 
-    async def _invite(
+    async def _invite_standalone_node(
         self, remote: PeerClient, request: JoiningRequest, *, is_host: bool
     ) -> JoiningReply:
         """Ask the other node, which is standalone, to join this cluster.
