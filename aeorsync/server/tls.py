@@ -91,10 +91,10 @@ class NodeTls:
 
     def trust(self) -> MemberTrust:
         """Return the trust policy for peer certificates, which is created on first use."""
-        return self._trust
+        return self._build_member_trust
 
     @cached_property
-    def _trust(self) -> MemberTrust:
+    def _build_member_trust(self) -> MemberTrust:
         given = self._settings.cluster_ca
         others = system_trust() if given is None else load_trust(given)
         return MemberTrust(get_cluster_ca(self._key).certificate, others, self._reject_revoked)
