@@ -212,7 +212,7 @@ class FileReader:
         list of chunks breaks a rule of `core.chunks.manifest`.
         """
         end = content.size if stop is None else stop
-        batches = self._batches(content, start, end, _READ_BATCH)
+        batches = self._reference_batches(content, start, end, _READ_BATCH)
         for batch in batches:
             try:
                 yield from self._read_batch(batch, start, end)
@@ -260,7 +260,7 @@ class FileReader:
         """
         with BackgroundHasher() as whole:
             try:
-                for batch in self._batches(content, 0, content.size, _HASH_BATCH):
+                for batch in self._reference_batches(content, 0, content.size, _HASH_BATCH):
                     names = list(dict.fromkeys(name for _, name, _ in batch))
                     plain = {
                         chunk.id: unpack_unverified(chunk) for chunk in self._store.chunks(names)
@@ -272,7 +272,7 @@ class FileReader:
                 return False
             return whole.digest() == content.hash
 
-    def _batches(
+    def _reference_batches(
         self, content: Content, start: int, end: int, batch_bytes: int
     ) -> Iterator[list[tuple[int, bytes, int]]]:
         """Return the references to a file range, in batches of about ``batch_bytes``."""
