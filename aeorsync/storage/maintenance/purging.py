@@ -146,7 +146,7 @@ class PurgeWorker:
         written, known = purge.written, self._repository.known_versions()
         has_deletions = known.get(written.incarnation, 0) >= written.n
         with self._repository.view() as view:
-            scope = self._scope(purge, view)
+            scope = self._make_purge_scope(purge, view)
             for key, entry in related_entries_in_view(view, purge.path):
                 if not has_purged_version(
                     (key, entry), purge.seen, purge.current
@@ -195,7 +195,7 @@ class PurgeWorker:
                 awaited = _AWAITING_DELETIONS
         return stale, awaited
 
-    def _scope(self, purge: Purge, view: View) -> PurgeScope:
+    def _make_purge_scope(self, purge: Purge, view: View) -> PurgeScope:
         return PurgeScope(purge, view, partial(self._passes_from, purge.written.node))
 
     def _remove_remnants(self, purge: Purge, found: _Remnants) -> None:
@@ -210,7 +210,7 @@ class PurgeWorker:
             self._repository.commit(partial(purge_late_deletions, keys=keys)).result()
         for record in found.records if rewrites else ():
             with self._repository.view() as view:
-                applies = self._scope(purge, view).applies_to
+                applies = self._make_purge_scope(purge, view).applies_to
                 remove_purged_versions(
                     self._repository, record, purge.path, purge.seen, applies, purge.current
                 )
