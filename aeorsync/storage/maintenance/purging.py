@@ -115,7 +115,7 @@ class PurgeWorker:
         due: list[Purge] = []
         is_done = True
         for purge in purges:
-            found = self._find_remnants(purge, records)
+            found = self._find_remaining_data(purge, records)
             was_done = purge.remaining_work.get(self._node) == ""
             if found.past or found.deleted or found.records or has_missed:
                 self._remove_remnants(purge, found)
@@ -136,7 +136,7 @@ class PurgeWorker:
             found = read_purges(self._repository, view)
         return [one for one in found if any(one.remaining_work.get(node) != "" for node in nodes)]
 
-    def _find_remnants(self, purge: Purge, records: Sequence[Record]) -> _Remnants:
+    def _find_remaining_data(self, purge: Purge, records: Sequence[Record]) -> _Remnants:
         past: list[KeyedEntry] = []
         deleted: list[bytes] = []
         awaited = ""
