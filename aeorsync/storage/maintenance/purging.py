@@ -118,7 +118,7 @@ class PurgeWorker:
             found = self._find_remaining_data(purge, records)
             was_done = purge.remaining_work.get(self._node) == ""
             if found.past or found.deleted or found.records or has_missed:
-                self._remove_remnants(purge, found)
+                self._remove_remaining_data(purge, found)
                 is_done = False
             elif found.awaited:
                 # Most snapshots that other nodes create later do not contain the purged path.
@@ -198,7 +198,7 @@ class PurgeWorker:
     def _make_purge_scope(self, purge: Purge, view: View) -> PurgeScope:
         return PurgeScope(purge, view, partial(self._passes_from, purge.written.node))
 
-    def _remove_remnants(self, purge: Purge, found: _Remnants) -> None:
+    def _remove_remaining_data(self, purge: Purge, found: _Remnants) -> None:
         age_ms = self._wall.now_ms() - purge.written.updated
         rewrites = purge.written.node == self._node or age_ms >= TAKEOVER_DELAY_MS
         # Report first, so that this node is not done until it has collected garbage again.
