@@ -103,12 +103,12 @@ class ReadTable:
 
     def find(self, file: bytes) -> list[ReadRecord]:
         """Return the records of a path, one for each program."""
-        return [one for one in self._slot(_slot_number(file)) if one.file == file]
+        return [one for one in self._records_in_slot(_slot_number(file)) if one.file == file]
 
     def put(self, read: ReadRecord) -> None:
         """Add a record, unless there is a later one for its path and program."""
         number = _slot_number(read.file)
-        merged = _merge([*self._slot(number), read])
+        merged = _merge([*self._records_in_slot(number), read])
         if merged != self._slots[number]:
             self._slots[number] = merged
             self._changed.add(number)
@@ -126,7 +126,7 @@ class ReadTable:
             draft.write(self._path(number), state)
         self._changed.clear()
 
-    def _slot(self, number: int) -> list[ReadRecord]:
+    def _records_in_slot(self, number: int) -> list[ReadRecord]:
         if number not in self._slots:
             entry = self._entries.entry(to_key(self._path(number)))
             versions = sorted(entry.versions, key=lambda one: one.rank) if entry else []
