@@ -123,18 +123,18 @@ class ReadTable:
             state = PathState(
                 kind=Kind.SYMLINK, deleted=True, content=content, target=text.decode()
             )
-            draft.write(self._path(number), state)
+            draft.write(self._slot_path(number), state)
         self._changed.clear()
 
     def _records_in_slot(self, number: int) -> list[ReadRecord]:
         if number not in self._slots:
-            entry = self._entries.entry(to_key(self._path(number)))
+            entry = self._entries.entry(to_key(self._slot_path(number)))
             versions = sorted(entry.versions, key=lambda one: one.rank) if entry else []
             reads = (read for one in versions for read in parse_slot(one.target))
             self._slots[number] = _merge(reads)
         return self._slots[number]
 
-    def _path(self, number: int) -> TreePath:
+    def _slot_path(self, number: int) -> TreePath:
         return TreePath(f"{DAV_READS}/{self._owner.hex()}/{number:03x}")
 
 
