@@ -153,11 +153,11 @@ class NodeMetadataStore:
 
     def all(self) -> Mapping[int, NodeMetadata]:
         """Return the metadata by node id."""
-        return self._current().metadata
+        return self._current_metadata().metadata
 
     def names(self) -> Mapping[int, str]:
         """Return the names by node id, unique among members; see `core.labels.unique_names`."""
-        return self._current().names
+        return self._current_metadata().names
 
     def publish(self) -> None:
         """Write this node's record unless it is up to date; durable on return.
@@ -174,7 +174,7 @@ class NodeMetadataStore:
             self._repository.commit(lambda draft: put_file(draft, path, state)).result()
             self.is_published = metadata is self.own
 
-    def _current(self) -> _CachedMetadata:
+    def _current_metadata(self) -> _CachedMetadata:
         """Return the metadata of all nodes, including this node's unpublished changes."""
         stored, own, known = self._stored.current(), self.own, self._known
         if known is None or known.stored is not stored or known.own is not own:
