@@ -94,7 +94,7 @@ class DashboardData(msgspec.Struct, frozen=True):
 async def show(call: Call) -> Json[DashboardData]:
     """Return the status of this node and its peer connections, for dashboards."""
     node, peers = call.node, await peer_states(call.node)
-    role = await blocking.run(lambda: node.member.roles.own)
+    role = await blocking.run(lambda: node.member.roles.own_role)
     policy = await blocking.run(node.repository.policies.at, ROOT)
     conflicts = "global_lww" if policy.conflicts == "newest" else "causal"
     srv = (None if node.srv_peers is None else node.srv_peers.state) or SrvState("")

@@ -117,7 +117,7 @@ class Departure:
         self._verification = RemoteVerification(context.repository, holdings)
         self._history = HistoryHandover(context.repository, holdings)
         self._must_retry = False
-        self._state = LeavingState(leaving=self._placement.roles.own.leaving)
+        self._state = LeavingState(leaving=self._placement.roles.own_role.leaving)
         self._state_changed = asyncio.Event()
         self._state_changed.set()
 

@@ -97,13 +97,13 @@ class Roles:
         return frozenset(node for node, role in self.all().items() if role.leaving)
 
     @property
-    def own(self) -> Role:
+    def own_role(self) -> Role:
         """The role of this node."""
         return self.get_role(self._node_id)
 
     def write_rejection_reason(self) -> str | None:
         """Return the reason why this node rejects client writes, or None if it accepts them."""
-        role = self.own
+        role = self.own_role
         if role.leaving:
             return (
                 "this node is leaving the cluster; nothing was changed; write to another node, or"

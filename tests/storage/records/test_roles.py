@@ -18,5 +18,5 @@ def test_role_change_keeps_omitted_fields_even_if_the_record_is_damaged(
 
 def test_configured_roles_apply_before_they_are_written(node: Repository) -> None:
     node.placement.roles.apply_settings(RoleSettings(replica_only=True))
-    assert node.placement.roles.own.replica_only
-    assert node.placement.roles.own.given == ("replica_only",)
+    assert node.placement.roles.own_role.replica_only
+    assert node.placement.roles.own_role.given == ("replica_only",)
