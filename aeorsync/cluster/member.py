@@ -174,7 +174,7 @@ class Member:
         self.connections = PeerConnectionRegistry(
             self._context, self.roster, self.dial_active_peers, versionless
         )
-        self.mesh = Mesh(self._context, self.connections, self.roster, self.roles.leaving)
+        self.mesh = Mesh(self._context, self.connections, self.roster, self.roles.leaving_nodes)
         self._watch = PresenceWatch(
             self.connections.all.values, wall, defaults.detector.heartbeat_s
         )
@@ -221,7 +221,7 @@ class Member:
         """Return why clients may not change a file now. Blocking; safe from any thread."""
         reason = self.rejection.reason or self.roles.write_rejection_reason()
         writers = () if reason else self._context.repository.policies.at(path).writers
-        if not writers or has_writer(writers, self.roster.departed_ids() | self.roles.leaving()):
+        if not writers or has_writer(writers, self.roster.departed_ids() | self.roles.leaving_nodes()):
             return reason
         return (
             "no node that is allowed to write to this folder is left in the cluster, and the "

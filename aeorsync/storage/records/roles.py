@@ -92,7 +92,7 @@ class Roles:
         """Return the role of a node."""
         return self.all().get(node_id, DEFAULT_ROLE)
 
-    def leaving(self) -> frozenset[int]:
+    def leaving_nodes(self) -> frozenset[int]:
         """Return the nodes that are about to leave the cluster."""
         return frozenset(node for node, role in self.all().items() if role.leaving)
 
