@@ -279,11 +279,11 @@ class SharedChunkStore(SharedRecords):
     def flush(self) -> None:
         """See the contract."""
         is_drafting = self._holds_write_lock
-        self._index(
+        self._write_index_batch(
             self._pending.select_index_batch(self._needed) if is_drafting else self._pending.sync()
         )
 
-    def _index(self, synced: IndexBatch) -> None:
+    def _write_index_batch(self, synced: IndexBatch) -> None:
         if synced.small or synced.placed:
             now_ms = self._wall.now_ms()
             self._postgres.write(lambda db: write_chunks(db, synced, now_ms))

@@ -254,7 +254,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         # An interrupted upload leaves unindexed packs. They would be deleted as garbage while this
         # process still reports their chunks as stored to a client that retries the upload.
         if (synced := self._pending.select_index_batch(())).placed:
-            self._index(synced)
+            self._write_index_batch(synced)
         if url and found[0] is None and self._claim.is_mark_due():
             threads.worker_pool().submit(self._renew_claim)
         return found[0]
