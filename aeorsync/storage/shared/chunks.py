@@ -418,7 +418,7 @@ class PackCompactor:
             for group in self._database_chunk_groups():
                 if not should_continue():
                     break
-                self._move(group, 0)
+                self._move_chunks(group, 0)
         except DiskFullError as error:
             log.warning(
                 "compaction will continue when there is free space",
@@ -454,13 +454,13 @@ class PackCompactor:
         read, gone = self._packs.read(locations)
         intact = [read[name] for name in locations if name in read and is_intact(read[name])]
         damaged = [*gone, *(read.keys() - {chunk.id for chunk in intact})]
-        self._move(intact, number)
+        self._move_chunks(intact, number)
         if not damaged:
             query = "UPDATE packs SET dead = now() WHERE number = %s"
             self._postgres.write(lambda db: db.execute(query, (number,)))
         return damaged
 
-    def _move(self, chunks: Sequence[StoredChunk], old: int) -> None:
+    def _move_chunks(self, chunks: Sequence[StoredChunk], old: int) -> None:
         if not chunks:
             return
         locations, size = self._packs.put(chunks)
