@@ -110,9 +110,9 @@ class BucketClaim:
             names = self._list_object_names()
         except UnavailableError:
             return StorageOwnership.UNKNOWN
-        return self._ownership(names)
+        return self._determine_ownership(names)
 
-    def _ownership(self, names: Collection[str]) -> StorageOwnership:
+    def _determine_ownership(self, names: Collection[str]) -> StorageOwnership:
         marks = self._filter_node_marks(names)
         return determine_ownership(
             marks, self._recognized_marks(marks), is_named=bool(marks) or str(self._node) in names
@@ -124,7 +124,7 @@ class BucketClaim:
             names = self._list_object_names()
         except UnavailableError as error:
             return error.message
-        ownership = self._ownership(names)
+        ownership = self._determine_ownership(names)
         if is_garbage(ownership):
             self.copy_warning = None
             return None
