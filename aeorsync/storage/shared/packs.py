@@ -237,9 +237,9 @@ class ReadAhead:
         if not self._is_sequential(pack, at, size):
             return self._fetch(pack, at, size)
         first, last = at // BLOCK, (at + size - 1) // BLOCK
-        parts = [self._block(pack, number) for number in range(first, last + 1)]
+        parts = [self._get_or_fetch_block(pack, number) for number in range(first, last + 1)]
         for number in range(last + 1, last + AHEAD):
-            self._block(pack, number, is_needed=False)
+            self._get_or_fetch_block(pack, number, is_needed=False)
         start = at - first * BLOCK
         # Copy only the requested bytes, because each block is read many times.
         return b"".join(
@@ -261,7 +261,7 @@ class ReadAhead:
                 self._ends.popitem(last=False)
         return is_sequential
 
-    def _block(self, pack: int, number: int, *, is_needed: bool = True) -> "_Block":
+    def _get_or_fetch_block(self, pack: int, number: int, *, is_needed: bool = True) -> "_Block":
         with self._lock:
             found = self._blocks.get((pack, number))
             # Prefetching past the end of a pack fails, but no reader needs that block.
