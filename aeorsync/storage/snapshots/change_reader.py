@@ -91,7 +91,7 @@ class ChangeReader:
         # A heap of the incarnations in `_by_dot`, each with its negated bound.
         self._incarnations: list[tuple[int, int]] = []
         self._samples: dict[int, FileChange | None] = {}
-        self._scan(directory, access)
+        self._scan_directory(directory, access)
 
     @property
     def horizon(self) -> int:
@@ -159,7 +159,7 @@ class ChangeReader:
             self.version_count += past.versions
         return self._previous_ms[key]
 
-    def _scan(self, directory: TreePath, access: Access) -> None:
+    def _scan_directory(self, directory: TreePath, access: Access) -> None:
         is_private = private_root(self._view, directory) is not None
         keys, last, by_dot, edited = self._keys, self._last, self._by_dot, 0
         author_of = dots.author_mark
