@@ -107,7 +107,7 @@ class Compaction:
             for batch in batch_by_size(
                 self._list_indexed_chunks(number), lambda it: it[1].stored, step
             ):
-                bad += self._move(batch)
+                bad += self._copy_to_newest_pack(batch)
                 if self.disk_space.is_low and not bad:
                     self._truncate(number)
                 if not should_continue():
@@ -135,7 +135,7 @@ class Compaction:
             before = rows[-1][2]
             yield from ((row[0], Location(*row[1:])) for row in rows)
 
-    def _move(self, batch: list[tuple[bytes, Location]]) -> list[bytes]:
+    def _copy_to_newest_pack(self, batch: list[tuple[bytes, Location]]) -> list[bytes]:
         """Copy chunks to the newest pack; return the ids of damaged ones."""
         good: list[tuple[StoredChunk, Location]] = []
         bad: Locations = {}
