@@ -213,7 +213,7 @@ class Packs:
         read: dict[bytes, StoredChunk] = {}
         failed: set[bytes] = set()
         for run in group_adjacent_chunks(locations):
-            whole = self._read_run(run) if len(run) > 1 else b""
+            whole = self._read_adjacent_chunks(run) if len(run) > 1 else b""
             if whole:
                 first = run[0][1].at
                 view = memoryview(whole)
@@ -237,7 +237,7 @@ class Packs:
                 found[name] = ChunkRange(handle, at.at, at.stored, at.size, at.codec)
         return found
 
-    def _read_run(self, run: Sequence[tuple[bytes, Location]]) -> bytes:
+    def _read_adjacent_chunks(self, run: Sequence[tuple[bytes, Location]]) -> bytes:
         """Return the bytes that span a run of chunks, or empty bytes on any error."""
         first, last = run[0][1], run[-1][1]
         size = last.at + last.stored - first.at

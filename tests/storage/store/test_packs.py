@@ -110,7 +110,7 @@ def test_a_pack_stays_open_until_it_was_read_synced_or_cut(pack_store: Packs) ->
         patch.multiple(os, pread=check, ftruncate=check),
         patch.object(packs, "sync_file", check),
     ):
-        pack_store._read_run(list(places.items()))
+        pack_store._read_adjacent_chunks(list(places.items()))
         pack_store.sync()
         pack_store.truncate(1, 100)
     assert open_ones == [True] * 3
