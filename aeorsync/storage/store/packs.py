@@ -135,7 +135,7 @@ class Packs:
             self._has_appended = True
             if self._end >= SEAL_SIZE or self.missing_packs([self.newest]):
                 self._start_pack()  # data written to a removed file is lost on exit
-            handle, at = self._handle(self.newest), self._end
+            handle, at = self._get_open_pack(self.newest), self._end
             locations: list[Location] = []
             buffers: list[bytes | memoryview] = []
             for chunk in chunks:
@@ -172,7 +172,7 @@ class Packs:
             unsynced, self._unsynced = self._unsynced, set()
         for number in unsynced:
             try:
-                handle = self._handle(number)
+                handle = self._get_open_pack(number)
                 sync_file(handle.descriptor)
             except OSError as error:
                 if isinstance(error, FileNotFoundError) and number in self._removed:
@@ -187,7 +187,7 @@ class Packs:
         and `UnavailableError` if this process has too many files open, or no memory.
         """
         try:
-            handle = self._handle(location.pack)
+            handle = self._get_open_pack(location.pack)
             data = os.pread(handle.descriptor, location.stored, location.at)
         except FileNotFoundError as error:
             raise CorruptError(f"pack {location.pack} is missing") from error
@@ -233,7 +233,7 @@ class Packs:
         found: dict[bytes, ChunkRange] = {}
         for name, at in locations.items():
             with suppress(OSError):
-                handle = self._handle(at.pack)
+                handle = self._get_open_pack(at.pack)
                 found[name] = ChunkRange(handle, at.at, at.stored, at.size, at.codec)
         return found
 
@@ -242,7 +242,7 @@ class Packs:
         first, last = run[0][1], run[-1][1]
         size = last.at + last.stored - first.at
         try:
-            handle = self._handle(first.pack)
+            handle = self._get_open_pack(first.pack)
             data = os.pread(handle.descriptor, size, first.at)
         except OSError:
             return b""  # the caller then reads the chunks one by one, to find the unreadable ones
@@ -289,7 +289,7 @@ class Packs:
 
         A reader with an old location beyond ``end`` fails and looks up the new location.
         """
-        handle = self._handle(number)
+        handle = self._get_open_pack(number)
         size = os.fstat(handle.descriptor).st_size
         if size > end:
             os.ftruncate(handle.descriptor, end)
@@ -319,7 +319,7 @@ class Packs:
 
     def records(self, number: int) -> Iterator[tuple[bytes, Location]]:
         """Yield the unverified id and location of each record, up to a truncated record."""
-        handle = self._handle(number)
+        handle = self._get_open_pack(number)
         end = os.fstat(handle.descriptor).st_size
         at = len(MAGIC)
         while len(head := os.pread(handle.descriptor, RECORD_HEAD, at)) == RECORD_HEAD:
@@ -355,7 +355,7 @@ class Packs:
         self._end = len(MAGIC)
         self._begun = 0
 
-    def _handle(self, number: int) -> _OpenPack:
+    def _get_open_pack(self, number: int) -> _OpenPack:
         handle = self._handles.get(number)
         if handle is None:
             handle = self._handles.setdefault(number, _OpenPack(self._path(number)))
