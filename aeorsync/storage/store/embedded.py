@@ -148,7 +148,7 @@ class EmbeddedStore(EmbeddedRecords):
         self, ids: Collection[bytes]
     ) -> tuple[dict[bytes, int], dict[bytes, Location]]:
         """Return touch times of indexed chunks, and locations of those in missing packs."""
-        rows = list(self._rows("id, touched, pack", ids, types=(bytes, int, int)))
+        rows = list(self._select_rows_by_id("id, touched, pack", ids, types=(bytes, int, int)))
         gone = self._packs.missing_packs({pack for _, _, pack in rows})
         if not gone:
             return {name: touched for name, touched, _ in rows}, {}
@@ -259,7 +259,7 @@ class EmbeddedStore(EmbeddedRecords):
             insert_nodes(db, nodes)
 
     def missing_nodes(self, names: Collection[bytes]) -> set[bytes]:
-        return set(names) - {row[0] for row in self._rows("name", names, "nodes", types=(bytes,))}
+        return set(names) - {row[0] for row in self._select_rows_by_id("name", names, "nodes", types=(bytes,))}
 
     @may_use_reserve
     def retain_nodes_up_to(self, seq: int | None) -> None:
@@ -416,7 +416,7 @@ class EmbeddedStore(EmbeddedRecords):
 
     def _find_in_index(self, ids: Collection[bytes]) -> dict[bytes, Location]:
         """Return the locations of chunks that are in the index."""
-        rows = self._rows("id, pack, at, stored, size, codec", ids, types=_LOCATION_ROW_TYPES)
+        rows = self._select_rows_by_id("id, pack, at, stored, size, codec", ids, types=_LOCATION_ROW_TYPES)
         return {row[0]: Location(*row[1:]) for row in rows}
 
     @contextmanager

@@ -250,7 +250,7 @@ class EmbeddedRecords:
             )
         return found
 
-    def _rows(
+    def _select_rows_by_id(
         self,
         columns: str,
         names: Collection[bytes],
