@@ -73,25 +73,25 @@ class ArchiveEncoder:
     def header(self, header: Header) -> bytes:
         """Return the first bytes of the archive."""
         self._hash.update(MAGIC)
-        return MAGIC + self._frame(encode(Kind.HEADER, msgspec.msgpack.encode(header)))
+        return MAGIC + self._encode_frame(encode(Kind.HEADER, msgspec.msgpack.encode(header)))
 
     def chunk(self, chunk: StoredChunk) -> bytes:
         """Return the frame of a stored chunk."""
         self._chunks += 1
         data = bytes(chunk.data)
-        return self._frame(encode_chunk(chunk.id, Codec(chunk.codec), chunk.size, data))
+        return self._encode_frame(encode_chunk(chunk.id, Codec(chunk.codec), chunk.size, data))
 
     def entries(self, items: Items) -> bytes:
         """Return the frame for a page of entries. Their chunks must already be encoded."""
         self._entries += len(items)
-        return self._frame(encode(Kind.ENTRIES, msgspec.msgpack.encode(items)))
+        return self._encode_frame(encode(Kind.ENTRIES, msgspec.msgpack.encode(items)))
 
     def end(self) -> bytes:
         """Return the last frame; an archive without it is incomplete."""
         end = EndFrame(self._entries, self._chunks)
-        return self._frame(encode(Kind.END, msgspec.msgpack.encode(end)))
+        return self._encode_frame(encode(Kind.END, msgspec.msgpack.encode(end)))
 
-    def _frame(self, frame: bytes) -> bytes:
+    def _encode_frame(self, frame: bytes) -> bytes:
         self._hash.update(frame)
         check = self._hash.digest(length=_CHECK)
         self._hash.update(check)

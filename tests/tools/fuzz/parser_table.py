@@ -458,9 +458,9 @@ def foreign_answers(data: bytes) -> object:
 def export(header: archive.Header | None = None, items: bytes = ITEMS) -> bytes:
     made = archive.ArchiveEncoder()
     parts = [made.header(header or archive.Header(1, 5, 7, HASH, "current"))]
-    parts.append(made._frame(CHUNK))
+    parts.append(made._encode_frame(CHUNK))
     made._chunks, made._entries = 1, 2
-    parts.append(made._frame(framing.encode(framing.Kind.ENTRIES, items)))
+    parts.append(made._encode_frame(framing.encode(framing.Kind.ENTRIES, items)))
     parts.append(made.end())
     return b"".join(parts)
 
