@@ -148,7 +148,7 @@ class _Import:
                 )
                 raise BadRequestError(f"{text}; nothing was changed")
 
-    def _pages(self, doing: str) -> Iterator[list[tuple[bytes, Entry]]]:
+    def _iter_entry_pages(self, doing: str) -> Iterator[list[tuple[bytes, Entry]]]:
         purges = [*self.affected_purges.values()]
         for at, (kind, payload) in self.archive.frames():
             self.progress(doing, at, self.archive.size)
@@ -164,7 +164,7 @@ class _Import:
         """Check the content hash of every file that is new to this node."""
         reader = FileReader(_ArchiveChunkSource(self.archive, self.catalog, self.repository))
         with self.repository.view() as view:
-            for page in self._pages("reading through"):
+            for page in self._iter_entry_pages("reading through"):
                 for key, entry in page:
                     for content in _new_contents(view.entry(key), entry):
                         try:
@@ -188,7 +188,7 @@ class _Import:
     def apply(self, found: ImportResult) -> ImportResult:
         """Merge the entries, with one commit per page."""
         changed = conflicts = 0
-        for page in self._pages("applying"):
+        for page in self._iter_entry_pages("applying"):
             applied = self.repository.merge_peer_entries(page, 0).result()
             changed += applied.changed
             conflicts += applied.conflicts
