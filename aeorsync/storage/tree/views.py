@@ -446,13 +446,13 @@ class ReadAhead:
 
     def __call__(self, name: bytes) -> Node:
         """Return a node by id."""
-        node = self._read(name, partial(self._following, name))
+        node = self._read(name, partial(self._next_sibling_ids, name))
         self._done[node.level] += 1
         if node.level:
             self._parents[node.level - 1] = node
         return node
 
-    def _following(self, name: bytes) -> Sequence[bytes]:
+    def _next_sibling_ids(self, name: bytes) -> Sequence[bytes]:
         for level, parent in self._parents.items():
             names = [*map(child_id, parent.values)]
             if name in names:
