@@ -412,7 +412,7 @@ def _task_name(connection: PeerConnection) -> str:
     return f"peer connection {connection.record.id}"
 
 
-class _Member(msgspec.Struct, frozen=True):
+class _ListedMember(msgspec.Struct, frozen=True):
     """The fields that are needed here of an item of ``GET /sync/members``."""
 
     node_id: int
@@ -420,7 +420,7 @@ class _Member(msgspec.Struct, frozen=True):
 
 
 class _Members(msgspec.Struct, frozen=True):
-    items: list[_Member] = []
+    items: list[_ListedMember] = []
 
 
 class PeerDiscovery:
