@@ -419,7 +419,7 @@ class _ListedMember(msgspec.Struct, frozen=True):
     address: str | None = None
 
 
-class _Members(msgspec.Struct, frozen=True):
+class _MemberListResponse(msgspec.Struct, frozen=True):
     items: list[_ListedMember] = []
 
 
@@ -524,7 +524,7 @@ async def _query_peer_for_address(helper: PeerClient, node_id: int) -> str | Non
         response = await helper.connection.call(
             "GET", "/sync/members", deadline_s=IDENTIFY_TIMEOUT_S
         )
-        members = msgspec.json.decode(response, type=_Members).items
+        members = msgspec.json.decode(response, type=_MemberListResponse).items
         address = next((one.address for one in members if one.node_id == node_id), None)
         return (
             None
