@@ -351,7 +351,7 @@ def read_page(
                 cursor = Cursor(repository.epoch, head.seq)
         for step in iter_changes(repository, view, cursor, reader_filter):
             if max_content is not None:
-                content += sum(file.size for file in _contents(step))
+                content += sum(file.size for file in _contents_of_step(step))
                 if items and content > max_content:
                     break
             cursor = step.cursor
@@ -360,7 +360,7 @@ def read_page(
                 items.append((step.key, step.data))
                 size += len(step.key) + len(step.data)
                 if step.span is not None and not step.span.via and len(fresh) < INLINE_FILE_LIMIT:
-                    fresh += _contents(step)
+                    fresh += _contents_of_step(step)
             if len(items) >= PAGE_ITEMS or size >= PAGE_BYTES:
                 break
     return FeedPage(items, cursor, not is_caught_up(cursor, head), head, fresh, kept_back)
@@ -392,5 +392,5 @@ def contents_of(versions: Iterable[Version]) -> list[Content]:
     return [v.content for v in versions if v.kind == Kind.FILE and not v.deleted]
 
 
-def _contents(step: FeedStep) -> list[Content]:
+def _contents_of_step(step: FeedStep) -> list[Content]:
     return [] if step.entry is None else contents_of(step.entry.versions)
