@@ -97,7 +97,7 @@ class UnacknowledgedTombstone:
 
 
 @dataclass(frozen=True, slots=True)
-class _Poll:
+class _PendingPoll:
     """A query that is waiting for its replies.
 
     Attributes:
@@ -128,7 +128,7 @@ class TombstonePolls:
         self._members = Members(repository)
         self._node = repository.head.node
         self._is_quiet = is_quiet
-        self._poll: _Poll | None = None
+        self._poll: _PendingPoll | None = None
         self.retained_keys: set[bytes] = set()
 
     def read_replies(self) -> dict[int, TombstoneReplies]:
@@ -234,7 +234,7 @@ class TombstonePolls:
         tombstones = [(_hash(one.key), _hash(encode_entry(one.entry))) for one in asked]
         mark = _hash(msgspec.msgpack.encode((self._node, head.root, head.stamp, tombstones)))
         self._write_record(QUERIES_FOLDER, TombstoneQuery(self._node, mark, tombstones))
-        self._poll = _Poll(mark, asked, members, first)
+        self._poll = _PendingPoll(mark, asked, members, first)
 
     def _read_records(self, folder: TreePath, kind: type[_R]) -> dict[int, _R]:
         """Return the records in a folder, except those in conflict after a restore."""
