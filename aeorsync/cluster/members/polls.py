@@ -165,7 +165,7 @@ class TombstonePolls:
         paths = {path for path, _ in query.tombstones}
         with self._repository.view() as view:
             entries = chain(view.walk(system=True), view.tombstones(system=True))
-            here = {path: _hash(data) for key, data in entries if (path := _hash(key)) in paths}
+            here = {path: _short_hash(data) for key, data in entries if (path := _short_hash(key)) in paths}
         return bytes(
             _compare_with_tombstone(here.get(path), entry) for path, entry in query.tombstones
         )
@@ -231,8 +231,8 @@ class TombstonePolls:
                 self._write_record(QUERIES_FOLDER, TombstoneQuery(self._node, b"", []))
             return
         head = self._repository.head
-        tombstones = [(_hash(one.key), _hash(encode_entry(one.entry))) for one in asked]
-        mark = _hash(msgspec.msgpack.encode((self._node, head.root, head.stamp, tombstones)))
+        tombstones = [(_short_hash(one.key), _short_hash(encode_entry(one.entry))) for one in asked]
+        mark = _short_hash(msgspec.msgpack.encode((self._node, head.root, head.stamp, tombstones)))
         self._write_record(QUERIES_FOLDER, TombstoneQuery(self._node, mark, tombstones))
         self._poll = _PendingPoll(mark, asked, members, first)
 
@@ -272,5 +272,5 @@ def _compare_with_tombstone(here: bytes | None, tombstone: bytes) -> PathState:
     return PathState.THE_TOMBSTONE if here == tombstone else PathState.SOMETHING_ELSE
 
 
-def _hash(data: bytes) -> bytes:
+def _short_hash(data: bytes) -> bytes:
     return blake3(data).digest(length=_HASH_BYTES)
