@@ -155,7 +155,7 @@ class RepairSummary:
 async def repair_all(connections: Sequence[PeerConnection]) -> RepairSummary:
     """Compare trees over all active peer connections at the same time."""
     selected = active_aeorsync_connections(connections)
-    results = await asyncio.gather(*(_repair(connection) for connection in selected))
+    results = await asyncio.gather(*(_repair_with_peer(connection) for connection in selected))
     skipped = [connection.peer_state() for connection in connections if connection not in selected]
     return RepairSummary(
         list(results),
@@ -166,7 +166,7 @@ async def repair_all(connections: Sequence[PeerConnection]) -> RepairSummary:
     )
 
 
-async def _repair(connection: PeerConnection) -> RepairResult:
+async def _repair_with_peer(connection: PeerConnection) -> RepairResult:
     node_id = connection.record.peer_id
     try:
         async with asyncio.timeout(REPAIR_TIMEOUT_S):
