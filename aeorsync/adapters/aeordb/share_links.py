@@ -112,7 +112,7 @@ class ShareLinkRevoked(msgspec.Struct, frozen=True):
     errors=(NotFoundError, ConflictError),
     parameters=(IDEMPOTENCY_KEY,),
 )
-async def make(call: Call) -> Json[ShareLink]:
+async def create_share_link(call: Call) -> Json[ShareLink]:
     """Create a public link, using AeorDB's request format."""
     body = await call.body(ShareLinkRequest)
     if len(body.paths) != 1:
