@@ -159,7 +159,7 @@ async def list_links(call: Call) -> Json[ShareLinks]:
     parameters=changes.DELETE_PARAMETERS,
     revisions=Revisions.FORKS,
 )
-async def end(call: Call) -> Json[ShareLinkRevoked] | Json[DeletedReply]:
+async def revoke_share_link(call: Call) -> Json[ShareLinkRevoked] | Json[DeletedReply]:
     """Revoke a public link. If no link has this ID, delete the file at this path."""
     name = call.request.scope["path_params"]["key_id"]
     links = await blocking.run(_active_links, call.node, call.caller, None)
