@@ -126,7 +126,7 @@ async def create_share_link(call: Call) -> Json[ShareLink]:
         )
     link = PublicLinkRequest(path=body.paths[0], hand_in=allowed == _UPLOAD_FLAGS)
     request = KeyRequest(expires_in_days=body.expires_in_days, public_link=link)
-    base = _origin(body.base_url) or link_base_url(call)
+    base = _url_origin(body.base_url) or link_base_url(call)
     return await issue_key(
         call,
         request,
@@ -201,7 +201,7 @@ def _to_share_link(node: Node, base: str, record: KeyRecord) -> ShareLink:
     )
 
 
-def _origin(url: str | None) -> str | None:
+def _url_origin(url: str | None) -> str | None:
     """Return scheme and host of a URL; None if it has none."""
     try:
         parts = urlsplit(url or "")
