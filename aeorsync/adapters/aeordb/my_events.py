@@ -34,10 +34,10 @@ routes = Routes()
 async def listen(call: Call) -> Response:
     """Stream the caller's notifications as server-sent events."""
     reserve_stream(call)
-    return EventStream(_stream(call), keepalive_interval(call))
+    return EventStream(_iter_stream_events(call), keepalive_interval(call))
 
 
-async def _stream(call: Call) -> AsyncGenerator[bytes, None]:
+async def _iter_stream_events(call: Call) -> AsyncGenerator[bytes, None]:
     with call.node.bus.listen(limit=1) as listener:
         watch = StreamWatcher(call, listener)
         yield _PING
