@@ -91,7 +91,7 @@ class DashboardData(msgspec.Struct, frozen=True):
 
 
 @routes.add("GET", "/stats/dashboard/data")
-async def show(call: Call) -> Json[DashboardData]:
+async def show_dashboard(call: Call) -> Json[DashboardData]:
     """Return the status of this node and its peer connections, for dashboards."""
     node, peers = call.node, await peer_states(call.node)
     role = await blocking.run(lambda: node.member.roles.own_role)
