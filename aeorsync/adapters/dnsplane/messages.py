@@ -114,11 +114,11 @@ ClientMessage: TypeAlias = Auth | Ping | Pull | Snapshot | AdminChange
 ServerMessage: TypeAlias = AuthOk | AuthFail | Problem | Pong | Snapshot | AdminOk | AdminFail
 
 
-class _Type(msgspec.Struct):
+class _MessageTypeField(msgspec.Struct):
     type: str = ""
 
 
-_type_of = msgspec.json.Decoder(_Type).decode
+_type_of = msgspec.json.Decoder(_MessageTypeField).decode
 _CLIENT_MESSAGE_TYPES: Final = {"auth", "ping", "pull", "records_full", "admin_config_apply"}
 _decode = msgspec.json.Decoder(ClientMessage).decode
 
