@@ -255,12 +255,12 @@ def _to_cluster_connection(
                 lastReceivedLocalTime=_format_date(received.last_at),
                 lastSendTime=_format_date(sent.last_at),
             )
-            for database in _databases(subscriptions)
+            for database in _synced_top_level_folders(subscriptions)
         ],
     )
 
 
-def _databases(subscriptions: list[Subscription] | None) -> list[str]:
+def _synced_top_level_folders(subscriptions: list[Subscription] | None) -> list[str]:
     """Return the distinct top-level folders that are synced."""
     return [*dict.fromkeys(one.database or "*" for one in subscriptions or (Subscription(),))]
 
