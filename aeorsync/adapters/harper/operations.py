@@ -379,7 +379,7 @@ class _OperationName(msgspec.Struct, frozen=True):
     reply=(Done, ClusterConnections, RoutesSet, RoutesDeleted, list[str | Route]),
     errors=(NotFoundError, ConflictError, RemovedError),
 )
-async def operate(call: Call) -> Json[object]:
+async def run_operation(call: Call) -> Json[object]:
     """Run a Harper clustering operation."""
     data = await call.bytes(_MAX_BODY)
     name = str(call.parse(data, _OperationName).operation)
