@@ -336,15 +336,15 @@ def _host_and_port(address: str) -> tuple[str | None, int]:
 def _route_to_url(call: Call, route: AnyRoute) -> str:
     """Convert a route to a base URL."""
     if isinstance(route, str):
-        return parse_address(expand_address(route, scheme_of(call)))
+        return parse_address(expand_address(route, default_peer_scheme(call)))
     host = f"[{route.hostname}]" if ":" in route.hostname else route.hostname
-    return parse_address(f"{scheme_of(call)}://{host}:{route.port}")
+    return parse_address(f"{default_peer_scheme(call)}://{host}:{route.port}")
 
 
 def _url_to_route(call: Call, address: str) -> AnyRoute:
     parts = urlsplit(address)
     port = parts.port or _PORTS[parts.scheme]
-    if parts.scheme == scheme_of(call):
+    if parts.scheme == default_peer_scheme(call):
         return Route(parts.hostname or "", port)
     host = parts.netloc.removesuffix(f":{parts.port}")
     return f"{_WEBSOCKET_SCHEMES[parts.scheme]}://{host}:{port}"
@@ -392,7 +392,7 @@ async def run_operation(call: Call) -> Json[object]:
 # Names of nodes
 
 
-def scheme_of(call: Call) -> str:
+def default_peer_scheme(call: Call) -> str:
     """Return the default URL scheme for reaching other nodes."""
     return "https" if call.request.scope.get("scheme") == "https" else "http"
 
