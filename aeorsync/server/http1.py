@@ -76,7 +76,7 @@ BODY_FLUSH_SECONDS: Final = 0.5
 
 
 @dataclass(frozen=True, slots=True)
-class Refusal:
+class ErrorResponse:
     """The error response that is sent before a connection is closed."""
 
     status: int
@@ -84,18 +84,18 @@ class Refusal:
     text: str
 
 
-_MALFORMED = Refusal(400, BadRequestError.code, "the request is not valid HTTP")
-_TOO_LARGE = Refusal(
+_MALFORMED = ErrorResponse(400, BadRequestError.code, "the request is not valid HTTP")
+_TOO_LARGE = ErrorResponse(
     431,
     "HEAD_TOO_LARGE",
     f"the header exceeds {limits.MAX_HEAD} bytes or {limits.MAX_HEADER_FIELDS} fields",
 )
-_URL_FRAGMENT = Refusal(400, BadRequestError.code, "write # in a name as %23; nothing was changed")
-_PIPELINE_FULL = Refusal(429, "RATE_LIMITED", "too many pipelined requests on this connection")
-_TIMED_OUT = Refusal(
+_URL_FRAGMENT = ErrorResponse(400, BadRequestError.code, "write # in a name as %23; nothing was changed")
+_PIPELINE_FULL = ErrorResponse(429, "RATE_LIMITED", "too many pipelined requests on this connection")
+_TIMED_OUT = ErrorResponse(
     RequestTimeoutError.status, RequestTimeoutError.code, "the request did not arrive in time"
 )
-_SERVER_FULL = Refusal(
+_SERVER_FULL = ErrorResponse(
     503, UnavailableError.code, "too many connections are open; try again later"
 )
 
@@ -109,7 +109,7 @@ def max_connections() -> int:
 class _RefusedError(Exception):
     """Stops the parser; the client gets the error in ``refusal``."""
 
-    def __init__(self, refusal: Refusal) -> None:
+    def __init__(self, refusal: ErrorResponse) -> None:
         super().__init__(refusal.text)
         self.refusal = refusal
 
@@ -464,7 +464,7 @@ class BoundedProtocol(HttpToolsProtocol):
 
     # Refusals and deadlines
 
-    def _refuse(self, refusal: Refusal) -> None:
+    def _refuse(self, refusal: ErrorResponse) -> None:
         """Stop reading and close. Send the error unless a response is in progress."""
         self._is_refused = True
         self._cancel_deadline()
@@ -481,7 +481,7 @@ class BoundedProtocol(HttpToolsProtocol):
             self._write_refusal(refusal)
         self._linger(LINGER_SECONDS)
 
-    def _write_refusal(self, refusal: Refusal) -> None:
+    def _write_refusal(self, refusal: ErrorResponse) -> None:
         body = msgspec.json.encode(Problem(refusal.text, refusal.code))
         fields = [
             date_field(),
@@ -526,8 +526,8 @@ class BoundedProtocol(HttpToolsProtocol):
             self._close()
 
 
-def _bad_request(text: str) -> Refusal:
-    return Refusal(400, BadRequestError.code, text)
+def _bad_request(text: str) -> ErrorResponse:
+    return ErrorResponse(400, BadRequestError.code, text)
 
 
 _NO_HOST: Final = _bad_request("the request has no Host field")
@@ -539,7 +539,7 @@ _CODING_IN_HTTP_1_0: Final = _bad_request(
 )
 
 
-def find_head_error(version: str, fields: Iterable[tuple[bytes, bytes]]) -> Refusal | None:
+def find_head_error(version: str, fields: Iterable[tuple[bytes, bytes]]) -> ErrorResponse | None:
     """Return why a head is rejected, or None if valid. Field names must be lowercase."""
     hosts = []
     for name, value in fields:
