@@ -260,10 +260,10 @@ def delete(
         delete_entry(draft, one, base)
     if visible is not None:
         delete_entry(draft, path, extend_base(draft, path, conditions.base, deletes=True))
-    return _kind(visible)
+    return _kind_at_path(visible)
 
 
-def _kind(visible: VisibleVersions | None) -> Kind:
+def _kind_at_path(visible: VisibleVersions | None) -> Kind:
     """Return the kind of a path. A path without an entry is an implicit folder."""
     return Kind.DIRECTORY if visible is None else Kind(visible.winner.kind)
 
@@ -313,7 +313,7 @@ def move_entries(
     moved = {source: TreePath(to + source[len(path) :]) for source in (path, *inside)}
     for source, target in moved.items():
         require_move(draft, source, target, access)
-    _clear_destination(draft, to, _kind(visible), access, replaces=replaces)
+    _clear_destination(draft, to, _kind_at_path(visible), access, replaces=replaces)
     has_hidden = draft.has_inside(to_key(to))
     for source in inside if has_hidden else ():
         if draft.live(moved[source]) is not None:
@@ -331,7 +331,7 @@ def move_entries(
         if has_hidden or is_inside(following, move.source):
             # A path that was both a file and a folder is also both at the destination.
             draft.mark_possible_collision(move.target)
-    return _kind(visible), moves
+    return _kind_at_path(visible), moves
 
 
 def _check_source_and_destination(
@@ -402,7 +402,7 @@ def copy_as(
     """Copy a file, symlink or folder to a new path; ``replaces`` and ``seen`` as for `rename`."""
     _check_source_and_destination(path, to, "copied", replaces=replaces)
     visible, inside = _read_copy_source(draft, path, access)
-    _clear_destination(draft, to, _kind(visible), access, replaces=replaces)
+    _clear_destination(draft, to, _kind_at_path(visible), access, replaces=replaces)
     _copy_all(draft, path, to, inside if with_contents else [], access, Conditions(base=seen))
 
 
