@@ -44,7 +44,7 @@ def superseded_versions(before: Entry, after: Entry) -> list[Version]:
         if old in found or old in after.versions or old.is_purge:
             continue
         is_visible = old == visible.winner or old in visible.losers
-        continues = old in sides or any(_predecessor(before, new) == old for new in heirs)
+        continues = old in sides or any(_find_replaced_version(before, new) == old for new in heirs)
         if old.deleted or (is_visible and not continues):
             found.append(old)
     return found
@@ -114,7 +114,7 @@ class ArrivalRecorder:
         """Return the arrival that a new version inherits, or None if it is not an heir."""
         if before is None:
             return None
-        old = _predecessor(before, new)
+        old = _find_replaced_version(before, new)
         if old is None:
             return None
         if new.deleted:
@@ -172,7 +172,7 @@ def _needs_record(version: Version, arrival: ArrivalTime, before: tuple[Version,
     return is_moved_in or (version.deleted and len(before) > 1)
 
 
-def _predecessor(before: Entry, new: Version) -> Version | None:
+def _find_replaced_version(before: Entry, new: Version) -> Version | None:
     """Return the version that ``new`` is the heir of. A conflict resolution has none."""
     if len(before.versions) == 1:
         [old] = before.versions
