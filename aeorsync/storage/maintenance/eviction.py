@@ -129,7 +129,7 @@ def plan_eviction(
     if lacking > 0:
         swept = repository.store.compact(pack_garbage, lambda: True, dry_run=True).freed_bytes
         lacking = max(0, lacking - swept - _unused_bytes(repository, marks, check))
-    since = _cutoff(
+    since = _cutoff_for_budget(
         versions, min(total // VERSION_SPACE_DIVISOR, sum(one.size for one in versions) - lacking)
     )
     since = min(since, now_ms - HOUR_MS)
@@ -189,7 +189,7 @@ def _mark_and_measure_versions(
     return stored
 
 
-def _cutoff(versions: Sequence[_StoredVersion], budget: int) -> int:
+def _cutoff_for_budget(versions: Sequence[_StoredVersion], budget: int) -> int:
     """Return the earliest full hour whose later versions fit into ``budget`` bytes.
 
     ``versions`` is sorted newest first.
