@@ -214,7 +214,7 @@ def _unused_bytes(repository: Repository, marks: GarbageMarker, check: Callable[
     return unused
 
 
-class _Report(msgspec.Struct, frozen=True):
+class _EvictionReport(msgspec.Struct, frozen=True):
     """The results of recent garbage collections; times are milliseconds since the Unix epoch."""
 
     evicted: int = 0  # versions, counted until `_REPORT_MS` pass without an eviction
@@ -225,18 +225,18 @@ class _Report(msgspec.Struct, frozen=True):
     blocking_at: int = 0
 
 
-_REPORT: Final = LocalRecord(MAINTENANCE_NOTES, "eviction", as_json(_Report))
+_REPORT: Final = LocalRecord(MAINTENANCE_NOTES, "eviction", as_json(_EvictionReport))
 
 
 def record_eviction(repository: Repository, plan: EvictionPlan, now_ms: int) -> None:
     """Log and store what a collection actually evicted and what it protected. Blocking."""
     missing = repository.missing_chunks([one.chunk for one in plan.evicted])
     sizes = [one.size for one in plan.evicted if one.chunk in missing]
-    report = before = _REPORT.read(repository) or _Report()
+    report = before = _REPORT.read(repository) or _EvictionReport()
     if sizes:
         _log.warning("old versions evicted to free space", versions=len(sizes), bytes=sum(sizes))
-        recent = before if now_ms - before.evicted_at < _REPORT_MS else _Report()
-        report = _Report(recent.evicted + len(sizes), recent.evicted_bytes + sum(sizes), now_ms)
+        recent = before if now_ms - before.evicted_at < _REPORT_MS else _EvictionReport()
+        report = _EvictionReport(recent.evicted + len(sizes), recent.evicted_bytes + sum(sizes), now_ms)
     files, size = len(plan.blocking), sum(one.size for one in plan.blocking)
     if files:
         _log.warning("the disk is full; last good versions are kept", files=files, bytes=size)
@@ -249,7 +249,7 @@ def record_eviction(repository: Repository, plan: EvictionPlan, now_ms: int) -> 
 
 def describe_evictions(repository: Repository, now_ms: int) -> str | None:
     """Describe how low disk space recently affected old versions, or return None. Blocking."""
-    report, sentences = _REPORT.read(repository) or _Report(), []
+    report, sentences = _REPORT.read(repository) or _EvictionReport(), []
     disk_space = repository.store.disk_space
     is_full = disk_space.available_bytes() < disk_space.total() // _FREE_SPACE_DIVISOR
     if is_full and report.blocking and now_ms - report.blocking_at < _REPORT_MS:
