@@ -58,7 +58,7 @@ _COLLECTING: Final = "the content is being removed"
 Record: TypeAlias = Snapshot | Fork
 
 
-class _Remnants(NamedTuple):
+class _RemainingPurgedData(NamedTuple):
     """The data of a purged path that remains on this node."""
 
     past: Sequence[KeyedEntry]  # its retained history
@@ -136,7 +136,7 @@ class PurgeWorker:
             found = read_purges(self._repository, view)
         return [one for one in found if any(one.remaining_work.get(node) != "" for node in nodes)]
 
-    def _find_remaining_data(self, purge: Purge, records: Sequence[Record]) -> _Remnants:
+    def _find_remaining_data(self, purge: Purge, records: Sequence[Record]) -> _RemainingPurgedData:
         past: list[KeyedEntry] = []
         deleted: list[bytes] = []
         awaited = ""
@@ -163,7 +163,7 @@ class PurgeWorker:
             stale, awaited_trees = self._find_stale_records(
                 scope, records, has_deletions=has_deletions
             )
-        return _Remnants(past, deleted, stale, awaited_trees or awaited)
+        return _RemainingPurgedData(past, deleted, stale, awaited_trees or awaited)
 
     def _find_stale_records(
         self, scope: PurgeScope, records: Sequence[Record], *, has_deletions: bool
@@ -198,7 +198,7 @@ class PurgeWorker:
     def _make_purge_scope(self, purge: Purge, view: View) -> PurgeScope:
         return PurgeScope(purge, view, partial(self._passes_from, purge.written.node))
 
-    def _remove_remaining_data(self, purge: Purge, found: _Remnants) -> None:
+    def _remove_remaining_data(self, purge: Purge, found: _RemainingPurgedData) -> None:
         age_ms = self._wall.now_ms() - purge.written.updated
         rewrites = purge.written.node == self._node or age_ms >= TAKEOVER_DELAY_MS
         # Report first, so that this node is not done until it has collected garbage again.
