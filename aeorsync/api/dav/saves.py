@@ -47,7 +47,7 @@ from aeorsync.storage.records.dav_reads import (
     EntryReader,
     ReadRecord,
     ReadTable,
-    Reread,
+    ReadBeforeWrite,
     SeenVersion,
     digest,
 )
@@ -57,7 +57,7 @@ T = TypeVar("T")
 SAVE_WINDOW_MS: Final = 15 * 60_000
 """Longest time between the removal of a file and the write that completes its save."""
 REREAD_WINDOW_MS: Final = 60_000
-"""A write that follows a `Reread` within this time is not based on it."""
+"""A write that follows a `ReadBeforeWrite` within this time is not based on it."""
 _RECORD_REFRESH_MS: Final = 86_400_000
 """Age at which an unchanged record is written again, so that it does not expire."""
 
@@ -124,7 +124,7 @@ class ClientReads:
         if last is None:
             return self._new_record(file, seen)
         if is_reread and (before := self._version_known_to_client(last)).content != seen.content:
-            reread = Reread(self._now_ms, before)
+            reread = ReadBeforeWrite(self._now_ms, before)
         read = self._new_record(
             file, seen, reread=reread, displaced=self._displaced_versions(path)
         )

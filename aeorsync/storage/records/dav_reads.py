@@ -54,7 +54,7 @@ class SeenVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):
     context: Vector  # empty if it is unknown or too long
 
 
-class Reread(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class ReadBeforeWrite(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A read that a file system driver may have made only in order to write the file."""
 
     at_ms: int
@@ -76,7 +76,7 @@ class ReadRecord(msgspec.Struct, frozen=True, array_like=True, gc=False):
     program: bytes  # digest of the User-Agent
     at_ms: int  # orders the records of a path; never decreases
     seen: SeenVersion
-    reread: Reread | None = None
+    reread: ReadBeforeWrite | None = None
     removed_ms: int = 0  # when the client deleted the file or moved it away; 0 if it did not
     displaced: DisplacedVersions | None = None
     deletable: bytes = b""  # digest of unread contents that the client may delete nevertheless
