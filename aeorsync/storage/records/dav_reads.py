@@ -108,7 +108,7 @@ class ReadTable:
     def put(self, read: ReadRecord) -> None:
         """Add a record, unless there is a later one for its path and program."""
         number = _slot_number(read.file)
-        merged = _merge([*self._records_in_slot(number), read])
+        merged = _merge_read_records([*self._records_in_slot(number), read])
         if merged != self._slots[number]:
             self._slots[number] = merged
             self._changed.add(number)
@@ -131,7 +131,7 @@ class ReadTable:
             entry = self._entries.entry(to_key(self._slot_path(number)))
             versions = sorted(entry.versions, key=lambda one: one.rank) if entry else []
             reads = (read for one in versions for read in parse_slot(one.target))
-            self._slots[number] = _merge(reads)
+            self._slots[number] = _merge_read_records(reads)
         return self._slots[number]
 
     def _slot_path(self, number: int) -> TreePath:
@@ -142,7 +142,7 @@ def _slot_number(file: bytes) -> int:
     return int.from_bytes(file) % SLOTS
 
 
-def _merge(reads: Iterable[ReadRecord]) -> list[ReadRecord]:
+def _merge_read_records(reads: Iterable[ReadRecord]) -> list[ReadRecord]:
     """Return the latest record for each path and program, in the order of their arrival."""
     latest: dict[tuple[bytes, bytes], ReadRecord] = {}
     for read in reads:
@@ -181,7 +181,7 @@ class PendingReads:
     def add(self, owner: bytes, read: ReadRecord) -> None:
         """Hold a record until it is committed."""
         with self._lock:
-            merged = _merge([*self._reads.get((owner, read.file), ()), read])
+            merged = _merge_read_records([*self._reads.get((owner, read.file), ()), read])
             self._reads[owner, read.file] = tuple(merged[-SLOT_RECORDS:])
             if len(self._reads) > MAX_PENDING:
                 del self._reads[next(iter(self._reads))]
