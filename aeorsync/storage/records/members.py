@@ -47,7 +47,7 @@ _NAME: Final = re.compile(r"[1-9][0-9]{0,18}\.json\Z", re.ASCII)
 _MAX_ACK: Final = 1 << 23
 
 
-class _Record(msgspec.Struct, frozen=True, omit_defaults=True):
+class _MemberRecord(msgspec.Struct, frozen=True, omit_defaults=True):
     """The stored record of a member."""
 
     node_id: int
@@ -85,7 +85,7 @@ class Members:
     def add_missing(self, node_ids: Collection[int]) -> None:
         """Add the nodes that have no record yet; durable on return."""
         self._prepare_exchange(node_ids)
-        fresh = [(_path(node), self._store_record(_Record(node))) for node in node_ids]
+        fresh = [(_path(node), self._store_record(_MemberRecord(node))) for node in node_ids]
 
         def operation(draft: Draft) -> None:
             for path, state in fresh:
@@ -110,12 +110,12 @@ class Members:
 
     def _set_left_marks(self, node_ids: Collection[int], *, left: bool) -> None:
         """Set or clear the ``left`` mark of member records. Removals are not changed."""
-        states = {node: self._store_record(_Record(node, left=left)) for node in node_ids}
+        states = {node: self._store_record(_MemberRecord(node, left=left)) for node in node_ids}
 
         def operation(draft: Draft) -> None:
             for node, state in states.items():
                 entry = draft.entry(to_key(_path(node)))
-                if entry is not None and _all_versions_match(entry, _Record(node, left=not left)):
+                if entry is not None and _all_versions_match(entry, _MemberRecord(node, left=not left)):
                     put_file(draft, _path(node), state)
 
         if states:
@@ -163,7 +163,7 @@ class Members:
 
     def remove(self, node_id: int, by: Intent = NODE_INTENT) -> None:
         """Remove a node permanently; durable on return."""
-        state = self._store_record(_Record(node_id, removed=True))
+        state = self._store_record(_MemberRecord(node_id, removed=True))
         self._repository.commit(lambda draft: put_file(draft, _path(node_id), state), by).result()
 
     def acks(self, view: View) -> dict[int, Ack]:
@@ -177,7 +177,7 @@ class Members:
         path, state = join(ACKS, str(ack.node_id)), FileState(content, "application/msgpack")
         self._repository.commit(lambda draft: put_file(draft, path, state)).result()
 
-    def _store_record(self, record: _Record) -> FileState:
+    def _store_record(self, record: _MemberRecord) -> FileState:
         content = self._repository.store_bytes(msgspec.json.encode(record))
         return FileState(content, "application/json")
 
@@ -198,15 +198,15 @@ class Members:
         known without the member list.
         """
         for record in (
-            _Record(node_id),
-            _Record(node_id, removed=True),
-            _Record(node_id, left=True),
+            _MemberRecord(node_id),
+            _MemberRecord(node_id, removed=True),
+            _MemberRecord(node_id, left=True),
         ):
             if version.content.hash == _hash(record):
                 return record.removed
         data = read_record(self._repository, version.content, bytes)
         try:
-            return msgspec.json.decode(data or b"", type=_Record).removed
+            return msgspec.json.decode(data or b"", type=_MemberRecord).removed
         except DECODE_ERRORS:
             return False
 
@@ -233,16 +233,16 @@ def _find_departed_members(children: list[Child]) -> frozenset[int]:
     return frozenset(
         node
         for node, entry in entries.items()
-        if _all_versions_match(entry, _Record(node, left=True))
+        if _all_versions_match(entry, _MemberRecord(node, left=True))
     )
 
 
-def _all_versions_match(entry: Entry, record: _Record) -> bool:
+def _all_versions_match(entry: Entry, record: _MemberRecord) -> bool:
     return all(version.content.hash == _hash(record) for version in entry.versions)
 
 
 @lru_cache(4096)
-def _hash(record: _Record) -> bytes:
+def _hash(record: _MemberRecord) -> bytes:
     return content_hash(msgspec.json.encode(record))
 
 
