@@ -202,7 +202,7 @@ class Members:
             _MemberRecord(node_id, removed=True),
             _MemberRecord(node_id, left=True),
         ):
-            if version.content.hash == _hash(record):
+            if version.content.hash == _record_hash(record):
                 return record.removed
         data = read_record(self._repository, version.content, bytes)
         try:
@@ -238,11 +238,11 @@ def _find_departed_members(children: list[Child]) -> frozenset[int]:
 
 
 def _all_versions_match(entry: Entry, record: _MemberRecord) -> bool:
-    return all(version.content.hash == _hash(record) for version in entry.versions)
+    return all(version.content.hash == _record_hash(record) for version in entry.versions)
 
 
 @lru_cache(4096)
-def _hash(record: _MemberRecord) -> bytes:
+def _record_hash(record: _MemberRecord) -> bytes:
     return content_hash(msgspec.json.encode(record))
 
 
