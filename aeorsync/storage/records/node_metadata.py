@@ -48,7 +48,7 @@ class NodeMetadata(msgspec.Struct, frozen=True, omit_defaults=True):
     limited: tuple[int, ...] = ()
 
 
-class _Record(msgspec.Struct, frozen=True):
+class _MetadataRecord(msgspec.Struct, frozen=True):
     """A stored record, which is untrusted input from a peer."""
 
     name: str
@@ -66,7 +66,7 @@ def parse_facts(data: bytes) -> NodeMetadata:
     Raises `BadRequestError` if the record is unreadable or contains text that cannot be displayed.
     """
     try:
-        record = msgspec.json.decode(data, type=_Record)
+        record = msgspec.json.decode(data, type=_MetadataRecord)
     except DECODE_ERRORS as error:
         raise BadRequestError("a node's metadata cannot be read") from error
     if not record.name or not all(map(is_label, (record.name, record.version, record.zone or ""))):
