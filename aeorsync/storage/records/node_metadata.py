@@ -60,7 +60,7 @@ class _MetadataRecord(msgspec.Struct, frozen=True):
     limited: tuple[int, ...] = ()
 
 
-def parse_facts(data: bytes) -> NodeMetadata:
+def parse_node_metadata(data: bytes) -> NodeMetadata:
     """Parse the metadata in a record, dropping invalid addresses.
 
     Raises `BadRequestError` if the record is unreadable or contains text that cannot be displayed.
@@ -199,7 +199,7 @@ class NodeMetadataStore:
         file = _FILE.match(name(child.path))
         if not file or child.version is None:
             return None
-        metadata = read_record(self._repository, child.version.content, parse_facts)
+        metadata = read_record(self._repository, child.version.content, parse_node_metadata)
         return None if metadata is None else (child.version.created, int(file[1]), metadata)
 
 

@@ -1501,7 +1501,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "facts about a node",
-        node_metadata.parse_facts,
+        node_metadata.parse_node_metadata,
         lines('{"name":"nas","addresses":["http://nas:1"],"zone":"a","topology":"mesh"}'),
         ("storage.records.node_metadata:parse_facts",),
     ),
