@@ -55,7 +55,7 @@ _DIGITS: Final = 32
 _log = get_logger(__name__)
 
 
-class _Record(msgspec.Struct, frozen=True, omit_defaults=True):
+class _PolicyRecord(msgspec.Struct, frozen=True, omit_defaults=True):
     """The stored policy of a folder. A later version may write unknown values."""
 
     path: str
@@ -162,7 +162,7 @@ class Policies:
 
     def _put(self, draft: Draft, policy: Policy) -> None:
         fields = msgspec.structs.asdict(policy)
-        record = _Record(to_glob(fields.pop("folder")), **fields)
+        record = _PolicyRecord(to_glob(fields.pop("folder")), **fields)
         put_record(self._repository, draft, _path(policy.folder), msgspec.json.encode(record))
 
     def _read_all(self) -> PolicyTable:
@@ -206,7 +206,7 @@ def _path(folder: TreePath) -> TreePath:
 def parse_policy(data: bytes) -> Policy:
     """Parse the policy in a record."""
     try:
-        record = msgspec.json.decode(data, type=_Record)
+        record = msgspec.json.decode(data, type=_PolicyRecord)
     except DECODE_ERRORS as error:
         raise BadRequestError("a policy cannot be read") from error
     conflicts = record.conflicts
