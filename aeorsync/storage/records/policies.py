@@ -102,7 +102,7 @@ class Policies:
         if in_store := split_store_path(path):
             folders.append(in_store[0])
         forms = (TreePath(form) for folder in folders for form in unicode_forms(folder))
-        return any(name(_path(form)) in lost for form in forms)
+        return any(name(_policy_record_path(form)) in lost for form in forms)
 
     def retry_unreadable(self) -> None:
         """Retry unreadable records, whose content may since have arrived from a peer."""
@@ -122,7 +122,7 @@ class Policies:
         def operation(draft: Draft) -> Policy:
             table = self.table
             stated = table.configured_spelling(folder)
-            path = _path(stated)
+            path = _policy_record_path(stated)
             visible = draft.live(path)
             if visible is None and len(draft.keys_inside(POLICIES)) >= MAX_POLICIES:
                 raise ConflictError(f"{MAX_POLICIES} folders have a policy, which is the maximum")
@@ -146,7 +146,7 @@ class Policies:
         """
 
         def operation(draft: Draft) -> None:
-            path = _path(self.table.configured_spelling(folder))
+            path = _policy_record_path(self.table.configured_spelling(folder))
             if draft.live(path) is None:
                 raise NotFoundError(f"{folder} has no policy of its own")
             delete_record(draft, path)
@@ -163,7 +163,7 @@ class Policies:
     def _put(self, draft: Draft, policy: Policy) -> None:
         fields = msgspec.structs.asdict(policy)
         record = _PolicyRecord(to_glob(fields.pop("folder")), **fields)
-        put_record(self._repository, draft, _path(policy.folder), msgspec.json.encode(record))
+        put_record(self._repository, draft, _policy_record_path(policy.folder), msgspec.json.encode(record))
 
     def _read_all(self) -> PolicyTable:
         found: dict[str, Policy] = {}
@@ -177,7 +177,7 @@ class Policies:
                 unreadable.append(record)
                 _log.warning("a policy cannot be read; its previous value applies", name=record)
                 policy = self._last.get(record)
-            if policy is not None and child.path == _path(policy.folder):
+            if policy is not None and child.path == _policy_record_path(policy.folder):
                 found[record] = policy
         self._last, self.unreadable = found, tuple(unreadable)
         with self._repository.view() as view:
@@ -198,7 +198,7 @@ def _build_table(view: View, policies: Collection[Policy]) -> PolicyTable:
     return PolicyTable(policies, private)
 
 
-def _path(folder: TreePath) -> TreePath:
+def _policy_record_path(folder: TreePath) -> TreePath:
     digits = content_hash(folder.encode()).hex()[:_DIGITS]
     return join(POLICIES, f"{digits}.json")
 

@@ -52,7 +52,7 @@ def test_unreadable_policy_is_reported_and_its_last_value_still_applies(node: Re
     known.update(A, {"writers": (7,)}).result()
     assert known.at(A).writers == (7,)
     put_record(node, TreePath("/.aeordb-system/policies/other.json"), b"{")
-    put_record(node, module._path(A), b'{"path": 5}')
+    put_record(node, module._policy_record_path(A), b'{"path": 5}')
     assert known.at(A).writers == (7,)
     assert len(known.unreadable) == 2
     known.update(A, {"writers": (8,)}).result()
@@ -63,7 +63,7 @@ def test_unknown_policy_values_fall_back_to_safe_defaults(node: Repository) -> N
     record = (
         b'{"path": "/a/**", "conflicts": "by vote", "copies": "most", "to": 3, "writers": [9]}'
     )
-    put_record(node, module._path(A), record)
+    put_record(node, module._policy_record_path(A), record)
     at = Policies(node).at(A)
     assert (at.conflicts, at.writers, at.copies) == ("keep", (9,), None)
 
