@@ -127,15 +127,15 @@ class Roles:
         """
 
         def operation(draft: Draft) -> None:
-            given = self._read_settings_at(draft, _path(node_id, is_given=True))
+            given = self._read_settings_at(draft, _role_record_path(node_id, is_given=True))
             for field in settings:
                 if getattr(given, field) is not None:
                     raise ConflictError(
                         f"node {node_id} was started with --{field.replace('_', '-')}, which "
                         "takes precedence; change it there. Nothing was changed"
                     )
-            old = self._read_settings_at(draft, _path(node_id))
-            self._put(draft, _path(node_id), msgspec.structs.replace(old, **settings))
+            old = self._read_settings_at(draft, _role_record_path(node_id))
+            self._put(draft, _role_record_path(node_id), msgspec.structs.replace(old, **settings))
 
         return self._repository.commit(operation, by)
 
@@ -143,7 +143,7 @@ class Roles:
         """Store this node's role settings unless its record is current; durable on return."""
 
         def operation(draft: Draft) -> None:
-            path = _path(self._node_id, is_given=True)
+            path = _role_record_path(self._node_id, is_given=True)
             if self._read_settings_at(draft, path) != self._own_settings:
                 self._put(draft, path, self._own_settings)
 
@@ -191,7 +191,7 @@ def parse_role(data: bytes) -> RoleSettings:
         raise BadRequestError("the role of a node cannot be read") from error
 
 
-def _path(node_id: int, *, is_given: bool = False) -> TreePath:
+def _role_record_path(node_id: int, *, is_given: bool = False) -> TreePath:
     return join(ROLES, f"{node_id}{'.given' * is_given}.json")
 
 
