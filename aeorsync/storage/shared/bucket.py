@@ -267,20 +267,20 @@ def _prepare_connection(
     proxies = getproxies_environment()
     text = proxies.get(url_parts.scheme) or proxies.get("all")
     if not text or is_local(host) or proxy_bypass(host, proxies):
-        return _connection(host, url_parts.port, is_secure=is_secure), target, {}
+        return _make_http_connection(host, url_parts.port, is_secure=is_secure), target, {}
     proxy = urlsplit(text if "://" in text else f"http://{text}")
     fields = {}
     if proxy.username:
         pair = f"{unquote(proxy.username)}:{unquote(proxy.password or '')}"
         fields["Proxy-Authorization"] = f"Basic {b64encode(pair.encode()).decode()}"
-    connection = _connection(proxy.hostname or "", proxy.port, is_secure=is_secure)
+    connection = _make_http_connection(proxy.hostname or "", proxy.port, is_secure=is_secure)
     if not is_secure:
         return connection, url_parts.geturl(), fields
     connection.set_tunnel(host, url_parts.port or 443, fields)
     return connection, target, {}
 
 
-def _connection(host: str, port: int | None, *, is_secure: bool) -> http.client.HTTPConnection:
+def _make_http_connection(host: str, port: int | None, *, is_secure: bool) -> http.client.HTTPConnection:
     if is_secure:
         return http.client.HTTPSConnection(
             host, port, timeout=IDLE_TIMEOUT_S, context=_ssl_context()
