@@ -99,7 +99,7 @@ class ObjectPacks:
             index += _ROW.pack(chunk.id, chunk.codec, stored, chunk.size, len(body))
             body += chunk.data
         body += index + _END.pack(len(chunks), blake3(index).digest(16))
-        self._bucket.put(_name(number), body)
+        self._bucket.put(_pack_object_name(number), body)
         self._confirm()
         return locations, len(body)
 
@@ -170,13 +170,13 @@ class ObjectPacks:
 
     def remove(self, numbers: Sequence[int]) -> None:
         """Delete packs, ignoring those that no longer exist."""
-        self._bucket.remove([_name(number) for number in numbers])
+        self._bucket.remove([_pack_object_name(number) for number in numbers])
 
     def _fetch(self, number: int, at: int, size: int) -> bytes:
-        return self._bucket.read(_name(number), at, size)
+        return self._bucket.read(_pack_object_name(number), at, size)
 
 
-def _name(number: int) -> str:
+def _pack_object_name(number: int) -> str:
     return f"{_FOLDER}/{number:016x}"
 
 
