@@ -57,7 +57,7 @@ _STORE_RECORDS: Final = _STORE + RECORDS_DIR.encode()
 _STORE_IGNORE_FILE: Final = _STORE + IGNORE_FILE.encode()
 
 
-class _Predecessor(msgspec.Struct, frozen=True, gc=False):
+class _ReplacedVersion(msgspec.Struct, frozen=True, gc=False):
     """The version that the entry of a path replaced."""
 
     n: int  # the second component of the version's dot
@@ -87,7 +87,7 @@ class ChangeReader:
         self._dropped_ms = 0  # changes up to this time were dropped from memory
         # Unread paths, sorted by their bound, or for each incarnation by their predecessor's dot.
         self._by_time: list[tuple[int, bytes]] = []
-        self._by_dot: defaultdict[int, list[_Predecessor]] = defaultdict(list)
+        self._by_dot: defaultdict[int, list[_ReplacedVersion]] = defaultdict(list)
         # A heap of the incarnations in `_by_dot`, each with its negated bound.
         self._incarnations: list[tuple[int, int]] = []
         self._samples: dict[int, FileChange | None] = {}
@@ -182,7 +182,7 @@ class ChangeReader:
                 when, author = version.stamp >> TICK_BITS, author_of(version.n)
                 last.append(FileChange(when, key, "changed", author, "overwritten"))
                 for incarnation, n in version.vector:
-                    by_dot[incarnation].append(_Predecessor(n, key))
+                    by_dot[incarnation].append(_ReplacedVersion(n, key))
                 edited += 1
             else:
                 self._add_file(key, version)
@@ -233,7 +233,7 @@ class ChangeReader:
             self._by_time.append((when, key))
             return
         for incarnation, n in version.vector:
-            self._by_dot[incarnation].append(_Predecessor(n, key))
+            self._by_dot[incarnation].append(_ReplacedVersion(n, key))
         if base == RESTORED_BASE:
             self._last.append(arrival_change(key, version, when, "restored"))
         else:
