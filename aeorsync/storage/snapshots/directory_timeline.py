@@ -127,7 +127,7 @@ def _mark_moves_out_as_renames(
         if one.action == "deleted":
             periods[one.when // _SAMPLED_MS].append(one)
     for deletions in periods.values():
-        verdicts = set(map(is_moved, _sample(deletions)))
+        verdicts = set(map(is_moved, _sample_changes(deletions)))
         if verdicts == {False}:
             result += deletions
         else:
@@ -140,5 +140,5 @@ def _mark_moves_out_as_renames(
     return result
 
 
-def _sample(changes: Sequence[FileChange]) -> Sequence[FileChange]:
+def _sample_changes(changes: Sequence[FileChange]) -> Sequence[FileChange]:
     return changes[:: max(1, len(changes) // _SAMPLES)]
