@@ -16,13 +16,13 @@ from aeorsync.storage.tree.views import View
 
 def earlier_paths(view: View, path: TreePath) -> list[TreePath]:
     """Return the earlier paths that still hold versions, sorted; none is inside another."""
-    found = {move.source for move in _moves(view, path)} - {path}
+    found = {move.source for move in _iter_moves_into(view, path)} - {path}
     covering = {path, *found}
     outermost = (one for one in found if covering.isdisjoint(ancestors(one)))
     return sorted(one for one in outermost if _has_versions(view, one))
 
 
-def _moves(view: View, path: TreePath) -> Iterator[Move]:
+def _iter_moves_into(view: View, path: TreePath) -> Iterator[Move]:
     """Yield the direct and indirect moves whose target is a path or lies below it."""
     waiting = list(move_records.moves_into(view, path))
     if (entry := view.entry(to_key(path))) is not None:
