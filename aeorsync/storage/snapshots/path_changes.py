@@ -73,7 +73,7 @@ class PathHistoryReader:
         files = [one for one in versions if one.version.kind != Kind.DIRECTORY]
         files.sort(key=attrgetter("arrived_ms"))
         return PathHistory(
-            [one for one in _changes(key, files) if one.when < self._before_ms],
+            [one for one in _changes_between_versions(key, files) if one.when < self._before_ms],
             len(versions) + (skipped + 1 if skipped else 0),
             visible.winner.updated if skipped else _predecessor_time_ms(visible.winner, replaced),
         )
@@ -198,7 +198,7 @@ def deletion_change(key: bytes, version: Version, since: int) -> FileChange | No
     )
 
 
-def _changes(key: bytes, versions: list[PastVersion]) -> Iterator[FileChange]:
+def _changes_between_versions(key: bytes, versions: list[PastVersion]) -> Iterator[FileChange]:
     """Yield the changes between consecutive versions of a path. ``versions`` is sorted."""
     previous: PastVersion | None = None
     for one, following in zip(versions, [*versions[1:], None], strict=False):
