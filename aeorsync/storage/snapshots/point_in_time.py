@@ -129,7 +129,7 @@ def _have_same_states(was: Sequence[Version], now: Sequence[Version]) -> bool:
     return len(was) == len(now) and all(map(is_same_state, was, now))
 
 
-class _State(NamedTuple):
+class _PastAndCurrentVersions(NamedTuple):
     """The live versions of a key at a past time and now, best first; see `PathDifference`."""
 
     key: bytes
@@ -144,7 +144,7 @@ class _SubtreeState:
     """The state of a path and its descendants at a point in time."""
 
     # The state of each key that has changed since then.
-    states: dict[bytes, _State] = field(default_factory=dict)
+    states: dict[bytes, _PastAndCurrentVersions] = field(default_factory=dict)
     # The first later version of each file that did not exist then.
     firsts: dict[bytes, PastVersion] = field(default_factory=dict)
     was_empty: bool = True  # whether nothing existed at or below the path
@@ -174,27 +174,27 @@ def _read_subtree_state(
     return subtree
 
 
-def _state_at_time(key: bytes, entry: Entry, line: Timeline, trees: Iterable[View]) -> _State:
+def _state_at_time(key: bytes, entry: Entry, line: Timeline, trees: Iterable[View]) -> _PastAndCurrentVersions:
     """Return the past state of a key. ``trees`` are snapshots from about that time."""
     now = _live_versions(entry)
     if line.is_undated:
-        return _State(key, (), now, is_known=False)
+        return _PastAndCurrentVersions(key, (), now, is_known=False)
     if shown := line.visible_at_time():
-        return _State(key, tuple(one.version for one in shown), now, shown[0].arrived_ms)
+        return _PastAndCurrentVersions(key, tuple(one.version for one in shown), now, shown[0].arrived_ms)
     older, first = None if line.was_deleted else line.replaced, line.first_after
     # A version may have followed the last known version and no longer be retained.
     since = line.deleted_ms if older is None else older.until
     saved = [one for tree in trees if (one := _read_snapshot_versions(tree, key))]
     if fitting := [one for one in saved if since <= one[0].updated <= line.when_ms]:
         was = max(fitting, key=lambda one: one[0].updated)
-        return _State(key, was, now, was[0].updated)
+        return _PastAndCurrentVersions(key, was, now, was[0].updated)
     if older is not None:
-        return _State(key, (older.version,), now, older.arrived_ms)
+        return _PastAndCurrentVersions(key, (older.version,), now, older.arrived_ms)
     if line.deleted_ms or first is None:
-        return _State(key, (), now)
+        return _PastAndCurrentVersions(key, (), now)
     # If the first retained version belongs to an older file, earlier versions may have existed.
     is_first = first.arrival is not None and first.arrival.is_first
-    return _State(key, (), now, is_known=is_first or first.version.created > line.when_ms)
+    return _PastAndCurrentVersions(key, (), now, is_known=is_first or first.version.created > line.when_ms)
 
 
 def _is_estimated(entry: Entry, line: Timeline) -> bool:
@@ -223,13 +223,13 @@ def _read_snapshot_versions(tree: View, key: bytes) -> tuple[Version, ...]:
 
 def _find_snapshot_only_files(
     view: View, tree: View, path: TreePath, when_ms: int
-) -> Iterator[tuple[bytes, _State]]:
+) -> Iterator[tuple[bytes, _PastAndCurrentVersions]]:
     """Yield the files that were deleted so long ago that only a snapshot records them."""
     with suppress(CorruptError):
         for key in (to_key(path), *(key for key, _ in tree.walk(path))):
             was = _read_snapshot_versions(tree, key) if view.entry(key) is None else ()
             if was and was[0].updated <= when_ms:
-                yield key, _State(key, was, (), was[0].updated)
+                yield key, _PastAndCurrentVersions(key, was, (), was[0].updated)
 
 
 # Move detection
@@ -245,7 +245,7 @@ def _detect_unrecorded_moves(
     """
     for key, came in infer_move_times(view, deleted).items():
         if came > when_ms:
-            subtree.states[key] = _State(key, (), ())
+            subtree.states[key] = _PastAndCurrentVersions(key, (), ())
             subtree.firsts[key] = PastVersion(deleted[key], deleted[key].updated, "deleted", came)
     unsure = {
         key: first for key, first in subtree.firsts.items() if not subtree.states[key].is_known
@@ -276,7 +276,7 @@ def _map_moved_states(
     path: TreePath,
     local_state: _SubtreeState,
     access: Access,
-) -> dict[bytes, _State]:
+) -> dict[bytes, _PastAndCurrentVersions]:
     """Return the past states of a move's source, mapped to its destination ``path``."""
     old, new = to_key(source_path), to_key(path)
     states = dict(local_state.states)
