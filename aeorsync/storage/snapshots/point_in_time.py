@@ -459,12 +459,12 @@ def infer_move_times(view: View, deleted: Mapping[bytes, Version]) -> dict[bytes
     for source, data in view.tombstones(ROOT) if came else ():
         last = visible_versions(decode_entry(data)).winner
         key = came.get((last.incarnation, dots.write_count(last.n)), source)
-        if key != source and _identity(last) == _identity(deleted[key]):
+        if key != source and _file_identity(last) == _file_identity(deleted[key]):
             found[key] = last.updated
     return found
 
 
-def _identity(version: Version) -> tuple[Content, int, int]:
+def _file_identity(version: Version) -> tuple[Content, int, int]:
     return version.content, version.created, version.mtime
 
 
