@@ -58,7 +58,7 @@ class PurgePreview(msgspec.Struct, frozen=True):
     conflicts: list[TreePath] = []
 
 
-class _Findings:
+class _FoundVersions:
     """Accumulates the versions and contents of the entries that relate to a purged path."""
 
     def __init__(self, staying: set[bytes] | None) -> None:
@@ -98,7 +98,7 @@ def preview_purge(
     in_snapshots: dict[Dot, bytes] = {}
     with repository.view() as view:
         staying = live_contents(related_entries_in_view(view, path)) if old_versions else None
-        findings = _Findings(staying)
+        findings = _FoundVersions(staying)
         is_there = findings.add(related_entries_in_view(view, path), {}) or bool(
             old_versions and findings.seen
         )
