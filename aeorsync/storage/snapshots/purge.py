@@ -115,12 +115,12 @@ def preview_purge(
             raise NotFoundError(f"there is no record of {path}")
         known = findings.known
         copies = _find_duplicate_paths(view, path, {content for _, content in known})
-        conflicts = list(islice(_conflicts(view, path), MAX_COPIES)) if old_versions else []
+        conflicts = list(islice(_iter_conflicted_paths(view, path), MAX_COPIES)) if old_versions else []
     files, equal = len({key for key, _ in known}), in_snapshots if old_versions else None
     return PurgePreview(files, len(known), names, copies, findings.seen, equal, conflicts)
 
 
-def _conflicts(view: View, path: TreePath) -> Iterator[TreePath]:
+def _iter_conflicted_paths(view: View, path: TreePath) -> Iterator[TreePath]:
     for key, entry in related_entries(view.head.root, view.cache.read, path):
         if len(live_contents([(key, entry)])) > 1:
             yield path_in_fork(key) or from_key(key)
