@@ -53,7 +53,7 @@ def contents_of_tree(repository: Repository, root: bytes) -> Iterator[Content]:
     with repository.view() as view:
         for key, _, data in repository.diff_trees(view.head.root, root):
             if data is not None and not is_system_key(key):
-                yield from _contents(data)
+                yield from _live_contents(data)
 
 
 def contents_at(
@@ -62,10 +62,10 @@ def contents_at(
     """Yield the contents that `restore_path` would write, for an availability check."""
     with repository.view().for_trees(*trees) as then:
         for _, data in _live_entries_at(then, path):
-            yield from _contents(data)
+            yield from _live_contents(data)
 
 
-def _contents(data: bytes) -> Iterator[Content]:
+def _live_contents(data: bytes) -> Iterator[Content]:
     # A deletion that is one side of a conflict is restored without the deleted content.
     return (version.content for version in decode_entry(data).versions if not version.deleted)
 
