@@ -173,7 +173,7 @@ def _apply_plan(
     folder: TreePath = ROOT,
     by: Snapshot | None = None,
 ) -> RestoreResult:
-    steps = [(key, data) for key, data in plan if _differs(draft.entry(key), data)]
+    steps = [(key, data) for key, data in plan if _would_change_entry(draft.entry(key), data)]
     left, private = paths_to_skip(
         draft.view, {from_key(key): _is_folder(data) for key, data in steps}
     )
@@ -230,7 +230,7 @@ def _is_one_file(plan: _Plan) -> bool:
     )
 
 
-def _differs(entry: Entry | None, data: bytes | None) -> bool:
+def _would_change_entry(entry: Entry | None, data: bytes | None) -> bool:
     """Whether restoring an encoded entry would change the current entry."""
     return _visible_states(entry) != (
         [] if data is None else _visible_states(_entry_to_restore(data, entry))
