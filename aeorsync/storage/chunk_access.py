@@ -34,7 +34,7 @@ from aeorsync.runtime import randomness
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Store
-from aeorsync.storage.store.database import batches
+from aeorsync.storage.store.database import sql_id_batches
 from aeorsync.storage.store.local_records import RAW, LocalRecordMap
 from aeorsync.storage.tree.views import View, is_system_key
 
@@ -82,7 +82,7 @@ class ReadableChunks:
         if not rest or self._access.is_nobody:
             return found
         database = self._refresh_database()
-        for marks, batch in batches(rest):
+        for marks, batch in sql_id_batches(rest):
             rows = database.execute(f"SELECT id FROM held WHERE id IN ({marks})", batch)  # noqa: S608
             found.update(row[0] for row in rows)
         return found
@@ -223,7 +223,7 @@ class TimestampedIdSet:
         """Return those ids that are in the set and were last added at ``since_ms`` or later."""
         found: set[bytes] = set()
         with self._lock:
-            for marks, batch in batches(ids):
+            for marks, batch in sql_id_batches(ids):
                 rows = self._base.execute(
                     f"SELECT id FROM ids WHERE at >= ? AND id IN ({marks})",  # noqa: S608 - marks
                     (since_ms, *batch),

@@ -305,7 +305,7 @@ def _convert_error(error: sqlite3.Error, doing: str | None = None) -> AeorError:
 _MAX_BATCH: Final = 64
 
 
-def batches(ids: Collection[bytes]) -> Iterator[tuple[str, list[bytes]]]:
+def sql_id_batches(ids: Collection[bytes]) -> Iterator[tuple[str, list[bytes]]]:
     """Split ids for ``IN (…)``, and yield the placeholders and ids of each batch.
 
     A batch has at most `_MAX_BATCH` ids, and is padded to a power of two by repeating the last id.

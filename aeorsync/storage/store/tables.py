@@ -48,7 +48,7 @@ from aeorsync.storage.store.base import (
     begin_epoch,
     known_epochs,
 )
-from aeorsync.storage.store.database import REMEDY, Database, batches
+from aeorsync.storage.store.database import REMEDY, Database, sql_id_batches
 from aeorsync.storage.store.disk_space import DiskSpace, may_use_reserve
 from aeorsync.storage.store.local_records import DECIMAL, LocalRecord, msgpack_encoding
 from aeorsync.storage.store.movable import StoreMetadata
@@ -260,7 +260,7 @@ class EmbeddedRecords:
     ) -> Iterator[tuple[Any, ...]]:
         """Yield some columns of the rows with these ids."""
         key = "id" if table == "chunks" else "name"
-        for marks, batch in batches(names):
+        for marks, batch in sql_id_batches(names):
             query = f"SELECT {columns} FROM {table} WHERE {key} IN ({marks})"  # noqa: S608
             yield from self._database.fetch_typed_rows(types, query, batch)
 

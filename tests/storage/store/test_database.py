@@ -7,14 +7,14 @@ from pathlib import Path
 import pytest
 
 from aeorsync.errors import UnavailableError
-from aeorsync.storage.store.database import Database, batches
+from aeorsync.storage.store.database import Database, sql_id_batches
 
 
 def test_id_batches_cover_all_ids_with_few_distinct_statements() -> None:
     texts = set()
     for count in range(200):
         ids = [number.to_bytes(32) for number in range(count)]
-        found = list(batches(ids))
+        found = list(sql_id_batches(ids))
         assert [name for _, values in found for name in dict.fromkeys(values)] == ids
         assert all(marks.split(",") == ["?"] * len(values) for marks, values in found)
         texts.update(marks for marks, _ in found)
