@@ -118,7 +118,7 @@ class Packs:
         self.failures = 0  # number of times an fsync has failed
         folder.mkdir(mode=0o700, exist_ok=True)
         sync_folder(folder.parent)
-        self._folder_identity = _identity(folder)
+        self._folder_identity = _device_and_inode(folder)
         sizes = self.sizes()
         self.indexed = newest, end  # as of when the folder was opened
         # A missing pack may reappear, so its number is never reused.
@@ -258,7 +258,7 @@ class Packs:
         try:
             return (
                 StorageOwnership.OURS
-                if _identity(self._folder) == self._folder_identity
+                if _device_and_inode(self._folder) == self._folder_identity
                 else StorageOwnership.FOREIGN
             )
         except OSError:
@@ -364,7 +364,7 @@ class Packs:
         return handle
 
 
-def _identity(folder: Path) -> tuple[int, int]:
+def _device_and_inode(folder: Path) -> tuple[int, int]:
     found = folder.stat()
     return found.st_dev, found.st_ino
 
