@@ -124,7 +124,7 @@ def require_own_log(path: Path) -> None:
 
     Raises `CorruptError`, with nothing changed, if the log belongs to another database.
     """
-    log, markers = path.with_name(f"{path.name}-wal"), _markers(path)
+    log, markers = path.with_name(f"{path.name}-wal"), _list_run_marker_files(path)
     if not (markers and path.exists() and log.exists() and log.stat().st_size):
         return
     with path.open("rb") as file:
@@ -158,14 +158,14 @@ def unmark_log(database: Database, path: Path) -> None:
 
 
 def _set_application_id(database: Database, path: Path, number: int) -> None:
-    for marker in _markers(path):
+    for marker in _list_run_marker_files(path):
         marker.unlink()
     sync_folder(path.parent)
     with database.transaction() as db:
         db.execute(f"PRAGMA application_id={number}")
 
 
-def _markers(path: Path) -> list[Path]:
+def _list_run_marker_files(path: Path) -> list[Path]:
     return list(path.parent.glob(f"{path.name}-run-*"))
 
 
