@@ -132,7 +132,7 @@ def require_own_log(path: Path) -> None:
     # A power failure during a checkpoint may tear the header, which the log then repairs.
     if (
         header.startswith(SQLITE_HEADER)
-        and _marker(path, int.from_bytes(header[_NUMBER])) not in markers
+        and _run_marker_path(path, int.from_bytes(header[_NUMBER])) not in markers
     ):
         raise CorruptError(
             f"{log} does not belong to the database beside it, as when a backup is unpacked over"
@@ -148,7 +148,7 @@ def mark_log(database: Database, path: Path) -> None:
         number = randomness.nonzero(31)
         _set_application_id(database, path, number)
         if database.checkpoint_wal():
-            _marker(path, number).touch(mode=0o600)
+            _run_marker_path(path, number).touch(mode=0o600)
 
 
 def unmark_log(database: Database, path: Path) -> None:
@@ -169,7 +169,7 @@ def _list_run_marker_files(path: Path) -> list[Path]:
     return list(path.parent.glob(f"{path.name}-run-*"))
 
 
-def _marker(path: Path, number: int) -> Path:
+def _run_marker_path(path: Path, number: int) -> Path:
     return path.with_name(f"{path.name}-run-{number:08x}")
 
 
