@@ -82,7 +82,7 @@ def moved_to(entries: EntryReader, path: TreePath) -> Move | None:
     gone = _winner(entries, to_key(path))
     if gone is None or not gone.deleted or gone.is_purge:
         return None
-    for record, other, is_own in _records(entries, path, TO):
+    for record, other, is_own in _list_move_records(entries, path, TO):
         if is_own and record.created != gone.created:
             continue
         created = record.mtime // NS_PER_MS if is_own else gone.created
@@ -118,7 +118,7 @@ def moved_from(
 
     If ``before`` is given, only moves with a lower stamp count.
     """
-    for record, other, is_own in _records(entries, path, FROM):
+    for record, other, is_own in _list_move_records(entries, path, FROM):
         is_it = record.mtime // NS_PER_MS == created if is_own else created <= record.updated
         is_earlier = before is None or record.stamp < before
         if is_it and is_earlier and (is_own or entries.entry(to_key(other)) is not None):
@@ -138,7 +138,7 @@ def earlier_moves(entries: EntryReader, path: TreePath, created: int) -> Iterato
         path, created, before = move.source, move.source_created, move.stamp
 
 
-def _records(
+def _list_move_records(
     entries: EntryReader, path: TreePath, name: bytes
 ) -> list[tuple[Version, TreePath, bool]]:
     """Return the move records of a path and its ancestors, newest first.
