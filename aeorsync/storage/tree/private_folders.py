@@ -18,7 +18,7 @@ from aeorsync.storage.tree.views import View
 
 def private_root(view: View, path: TreePath) -> TreePath | None:
     """Return the root of the private folder whose marker file or store is or contains a path."""
-    return _roots(view, [path]).get(path)
+    return _private_roots_by_path(view, [path]).get(path)
 
 
 def is_in_private_store(view: View, path: TreePath) -> bool:
@@ -56,13 +56,13 @@ def paths_to_skip(
     ``changes`` maps each path that the restore would change to whether it would then be a folder.
     The ancestors of a private folder must remain folders.
     """
-    inside = _roots(view, changes)
+    inside = _private_roots_by_path(view, changes)
     roots = sorted(set(inside.values()))
     above = {path for root in roots for path in ancestors(root) if not changes.get(path, True)}
     return {*inside, *above}, roots
 
 
-def _roots(view: View, paths: Iterable[TreePath]) -> dict[TreePath, TreePath]:
+def _private_roots_by_path(view: View, paths: Iterable[TreePath]) -> dict[TreePath, TreePath]:
     root_at = cache(partial(private_root_at, view))
     return {
         path: root
