@@ -29,7 +29,7 @@ def has_all(store: Store, *chunks: StoredChunk) -> bool:
     return store.chunks(ids(chunks)) == list(chunks)
 
 
-def keep(store: Store, *chunks: StoredChunk) -> None:
+def put_durable_chunks(store: Store, *chunks: StoredChunk) -> None:
     """Put chunks and make them durable."""
     store.put_chunks(chunks)
     store.flush()

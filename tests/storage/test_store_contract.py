@@ -24,7 +24,7 @@ from aeorsync.storage.store.base import (
 )
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.movable import MovableStore, StoreMetadata
-from tests.storage.stores import HEAD, chunk, commit_once, has_all, ids, keep, later, step
+from tests.storage.stores import HEAD, chunk, commit_once, has_all, ids, put_durable_chunks, later, step
 from tests.support.clock import FakeClock
 from tests.support.memory_store import MemoryStore
 
@@ -64,7 +64,7 @@ def test_chunks_are_readable_as_soon_as_they_are_put_and_unknown_ones_left_out(
 
 def test_chunks_stay_readable_after_flush_and_commit_however_many(store: Store) -> None:
     many = [chunk(b"%d" % number) for number in range(2100)]
-    keep(store, A)
+    put_durable_chunks(store, A)
     store.put_chunks(many)
     commit_once(store)
     assert (store.missing(ids([A, *many])), has_all(store, A, *many)) == (set(), True)
@@ -82,7 +82,7 @@ def test_quarantined_chunks_are_gone_until_they_are_put_again(store: Store) -> N
 
 
 def test_chunk_stored_after_a_failed_read_is_not_quarantined(store: Store) -> None:
-    keep(store, A)
+    put_durable_chunks(store, A)
     store.put_chunks([B])
     store.quarantine([A.id, B.id])
     assert has_all(store, A, B)
@@ -93,7 +93,7 @@ def test_chunks_are_listed_in_pages_by_id_and_by_location(
     store: MovableStore, clock: FakeClock
 ) -> None:
     began, many = clock.now, [chunk(b"%d" % number * 100) for number in range(10)]
-    keep(store, *many)
+    put_durable_chunks(store, *many)
     rows, places = store.chunk_rows(b"", 99), store.chunk_positions(BEFORE_ALL, 99)
     assert [(row.id, row.stored, row.size) for row in rows] == [
         (name, 100, 100) for name in sorted(ids(many))
@@ -110,7 +110,7 @@ def test_sweep_removes_chunks_and_compaction_keeps_the_rest(
 ) -> None:
     many, (first, *rest) = [chunk(b"%d" % number * 100) for number in range(50)], sorted(NODES)
     store.put_nodes(NODES)
-    keep(store, *many)
+    put_durable_chunks(store, *many)
     store.sweep([first], [*ids(many[10:]), NONE], clock.now + 1)
     assert store.node_names(b"", 10) == rest
     assert [row.id for row in store.chunk_rows(b"", 99)] == sorted(ids(many[:10]))
@@ -122,7 +122,7 @@ def test_sweep_removes_chunks_and_compaction_keeps_the_rest(
 def test_touching_or_rewriting_protects_a_chunk_but_querying_does_not(
     store: Store, clock: FakeClock
 ) -> None:
-    keep(store, A, B, again := chunk(b"again"))
+    put_durable_chunks(store, A, B, again := chunk(b"again"))
     clock.now += 2 * TOUCH_MS
     assert store.touch([A.id, NONE]) == store.missing([A.id, B.id, NONE]) == {NONE}
     with store.write_lock():
@@ -133,7 +133,7 @@ def test_touching_or_rewriting_protects_a_chunk_but_querying_does_not(
 
 
 def test_sweep_requires_a_valid_permit(store: Store) -> None:
-    keep(store, A)
+    put_durable_chunks(store, A)
     for valid, goes in ((None, False), (b"another", False), (b"this one", True)):
         if valid is not None:
             EVICTION_PERMIT.write(store, valid)

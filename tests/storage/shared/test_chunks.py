@@ -10,7 +10,7 @@ from aeorsync.storage.shared.bucket import Bucket as Calls
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import CompactionResult, StoredChunk
 from tests.storage.shared.places import Place, many
-from tests.storage.stores import has_all, ids, keep
+from tests.storage.stores import has_all, ids, put_durable_chunks
 
 SIZE = 100_000
 FIRST, SECOND = many(15, 1), many(15, 2)
@@ -19,7 +19,7 @@ FIRST, SECOND = many(15, 1), many(15, 2)
 @pytest.fixture
 def store(place: Place) -> SharedStore:
     """A store with one pack."""
-    keep(made := place.start(), *FIRST)
+    put_durable_chunks(made := place.start(), *FIRST)
     return made
 
 
@@ -45,7 +45,7 @@ def hide_first_pack(place: Place, store: SharedStore, name: str) -> bool:
 def test_compaction_packs_small_chunks_and_rewrites_mostly_empty_packs(
     place: Place, store: SharedStore
 ) -> None:
-    keep(store, *(few := many(5, 3)))
+    put_durable_chunks(store, *(few := many(5, 3)))
     assert (len(place.objects()), has_all(store, *few, *FIRST)) == (1, True)
     compact(store)
     assert (len(place.objects()), place.count("small"), has_all(store, *few, *FIRST)) == (
@@ -66,7 +66,7 @@ def test_compaction_packs_small_chunks_and_rewrites_mostly_empty_packs(
 def test_full_bucket_is_freed_immediately_with_zero_backup_days(
     place: Place, store: SharedStore
 ) -> None:
-    keep(store, *SECOND)
+    put_durable_chunks(store, *SECOND)
     sweep_chunks(place, store, FIRST + SECOND[3:])
     assert compact(store, dry_run=True, backup_days=0).freed_bytes > 25 * SIZE
     with patch.object(Calls, "put", side_effect=DiskFullError("the bucket is full")):
@@ -92,7 +92,7 @@ def test_pack_that_becomes_unreadable_during_compaction_is_not_deleted(
     place: Place, store: SharedStore
 ) -> None:
     [name] = place.objects()
-    keep(store, *SECOND)
+    put_durable_chunks(store, *SECOND)
     sweep_chunks(place, store, SECOND[3:])
     store.compact(0.2, lambda: hide_first_pack(place, store, name), backup_days=0)
     assert store.retry_quarantined(ids(FIRST)) == set(ids(FIRST))
@@ -134,7 +134,7 @@ def test_a_file_that_is_sent_again_a_week_after_its_upload_broke_off_can_be_read
     idle.send_heartbeat()
     place.db.execute("UPDATE packs SET dead = dead - interval '8 days'")
     compact(store)
-    keep(idle, *SECOND)
+    put_durable_chunks(idle, *SECOND)
     assert has_all(store, *SECOND)
 
 
@@ -180,13 +180,13 @@ def test_damaged_database_chunk_is_removed_but_its_replacement_is_kept(
     place: Place, damage: str
 ) -> None:
     first, late, [one] = place.start(), place.start(), many(1)
-    keep(first, one)
+    put_durable_chunks(first, one)
     place.db.execute(damage)
 
     def mend() -> None:
         first.quarantine([one.id])
         assert first.missing([one.id]) == {one.id}
-        keep(first, one)
+        put_durable_chunks(first, one)
 
     with patch.object(late._packs, "clear_cache", mend):
         late.quarantine([one.id])

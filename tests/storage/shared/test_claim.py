@@ -23,7 +23,7 @@ from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.movable import MOVING_FROM
 from tests.storage.shared.places import LARGE, Place
-from tests.storage.stores import chunk, has_all, keep
+from tests.storage.stores import chunk, has_all, put_durable_chunks
 from tests.support.clock import FakeClock
 from tests.support.ports import REFUSING_URL
 
@@ -33,7 +33,7 @@ FRESH = chunk(LARGE.data[::-1])
 @pytest.fixture
 def original_store(place: Place) -> SharedStore:
     """A process of the real database, which has one large file in the bucket."""
-    keep(store := place.start(), LARGE)
+    put_durable_chunks(store := place.start(), LARGE)
     return store
 
 
@@ -41,7 +41,7 @@ def original_store(place: Place) -> SharedStore:
 def test_process_with_the_wrong_bucket_folder_does_not_start(
     place: Place, chunks: list[StoredChunk]
 ) -> None:
-    keep(place.start(), *chunks)
+    put_durable_chunks(place.start(), *chunks)
     with pytest.raises(CorruptError, match="does not belong to the node"):
         place.start(bucket=(other := Bucket()))
     assert other.list().collect() == []
@@ -67,7 +67,7 @@ def test_new_store_refuses_a_used_folder_and_leaves_its_schema_empty(
 
 
 def test_folder_without_a_node_id_is_recognized_by_its_packs(place: Place) -> None:
-    keep(place.open(), LARGE)  # as left by an older version or a bucket lifecycle rule
+    put_durable_chunks(place.open(), LARGE)  # as left by an older version or a bucket lifecycle rule
     assert "node/7" not in place.objects("node")
     with pytest.raises(CorruptError, match="of another node"):
         place.open(place.schema())
@@ -261,7 +261,7 @@ def test_packs_of_another_database_are_kept_and_the_documented_query_works(
 ) -> None:
     left, ours = copy_database(place), place.objects()
     renew_marks(original_store)
-    keep(other := place.start(left), FRESH)
+    put_durable_chunks(other := place.start(left), FRESH)
     manual = (Path(__file__).parents[3] / "docs/shared-store.md").read_text()
     query = next(line for line in manual.splitlines() if line.startswith("psql")).split('"')[3]
     known = {f"packs/{name}" for (name,) in place.db.execute(query.encode())}

@@ -23,7 +23,7 @@ from tests.storage.stores import (
     full_disk,
     has_all,
     ids,
-    keep,
+    put_durable_chunks,
     lose,
     open_files,
     pack_files,
@@ -37,7 +37,7 @@ IN_THE_FIRST = 16 + 45 + 100  # past the pack header and the first record header
 @pytest.fixture
 def store(tmp_path: Path) -> Iterator[EmbeddedStore]:
     with closing(EmbeddedStore(tmp_path, HEAD)) as made:
-        keep(made, *CHUNKS)
+        put_durable_chunks(made, *CHUNKS)
         yield made
 
 
@@ -55,7 +55,7 @@ def pack_numbers(folder: Path) -> list[int]:
 
 def test_a_pack_with_much_garbage_is_rewritten(tmp_path: Path) -> None:
     with closing(EmbeddedStore(tmp_path, HEAD)) as store:
-        keep(store, *CHUNKS)
+        put_durable_chunks(store, *CHUNKS)
         sweep_chunks(store)
         told = compact(store, dry_run=True)
         assert pack_numbers(tmp_path) == [1]
@@ -66,7 +66,7 @@ def test_a_pack_with_much_garbage_is_rewritten(tmp_path: Path) -> None:
         assert store.chunks(ids(CHUNKS)) == KEPT
     with closing(EmbeddedStore(tmp_path, HEAD)) as store:
         assert store.missing(ids(CHUNKS)) == set(ids(CHUNKS[10:]))
-        keep(store, FRESH)
+        put_durable_chunks(store, FRESH)
         assert pack_numbers(tmp_path) == [2], (
             "after a clean stop, appending goes on in the same pack"
         )
@@ -81,11 +81,11 @@ def test_unindexed_records_are_garbage_but_pending_chunks_are_kept(
     tmp_path: Path,
 ) -> None:
     with closing(EmbeddedStore(tmp_path, HEAD)) as store:
-        keep(store, *CHUNKS)
+        put_durable_chunks(store, *CHUNKS)
         with store._database.transaction() as db:
             db.execute("DELETE FROM chunks")
         assert (compact(store).packs, pack_numbers(tmp_path)) == (1, [])
-        keep(store, *CHUNKS)
+        put_durable_chunks(store, *CHUNKS)
         store.put_chunks([FRESH])
         sweep_chunks(store)
         compact(store)
@@ -204,16 +204,16 @@ def test_readers_and_writers_go_on_while_packs_are_rewritten(tmp_path: Path) -> 
 
     def write() -> None:
         while not stop.is_set():
-            keep(store, fresh := chunk(os.urandom(900)))
+            put_durable_chunks(store, fresh := chunk(os.urandom(900)))
             assert has_all(store, fresh)
 
     stop = threading.Event()
     with closing(EmbeddedStore(tmp_path, HEAD)) as store, ThreadPoolExecutor() as pool:
-        keep(store, *CHUNKS)
+        put_durable_chunks(store, *CHUNKS)
         users = [pool.submit(work) for work in (read, read, write)]
         try:
             for _ in range(8):
-                keep(store, *CHUNKS[10:])
+                put_durable_chunks(store, *CHUNKS[10:])
                 sweep_chunks(store)
                 compact(store, 0.05)
         finally:
@@ -228,7 +228,7 @@ def test_removed_packs_keep_no_file_open(store: EmbeddedStore) -> None:
     for _ in range(5):
         sweep_chunks(store, CHUNKS)
         compact(store)
-        keep(store, *CHUNKS)
+        put_durable_chunks(store, *CHUNKS)
         assert has_all(store, CHUNKS[0])
     assert open_files() <= before + 1
 

@@ -25,7 +25,7 @@ from tests.storage.stores import (
     full_disk,
     has_all,
     ids,
-    keep,
+    put_durable_chunks,
     no_space,
     open_files,
     pack_files,
@@ -107,7 +107,7 @@ def test_bytes_after_the_last_indexed_record_do_no_harm(tmp_path: Path) -> None:
     pack = fill(tmp_path, A)
     pack.write_bytes(torn := pack.read_bytes() + b"torn record")
     with open_embedded_store(tmp_path) as store:
-        keep(store, B)
+        put_durable_chunks(store, B)
         assert has_all(store, A, B)
     assert pack.read_bytes() == torn
 
@@ -137,7 +137,7 @@ def test_what_is_sent_again_after_its_pack_was_removed_can_be_read(
         assert not was_read or has_all(store, A)
         pack.unlink()
         assert store.missing([A.id]) == {A.id}
-        keep(store, A)
+        put_durable_chunks(store, A)
     with open_embedded_store(tmp_path) as store:
         assert has_all(store, A)
 
@@ -172,7 +172,7 @@ def test_temporarily_missing_disk_loses_no_chunks(tmp_path: Path) -> None:
 
 def test_unmount_during_compaction_loses_no_chunks(tmp_path: Path) -> None:
     with open_embedded_store(tmp_path) as store:
-        keep(store, A, B)
+        put_durable_chunks(store, A, B)
         store.sweep((), [B.id], 1 << 60)
     with open_embedded_store(tmp_path) as store:
         with pytest.raises(UnavailableError, match="mounted"):
@@ -260,7 +260,7 @@ def test_compaction_discards_its_copy_after_a_concurrent_fsync_failure(
         return places
 
     with open_embedded_store(tmp_path, clock) as store:
-        keep(store, B, A)
+        put_durable_chunks(store, B, A)
         store.sweep((), [A.id], clock.now_ms() + 1)
         with (
             patch.object(packs.Packs, "append", failing_meanwhile),
@@ -273,7 +273,7 @@ def test_compaction_discards_its_copy_after_a_concurrent_fsync_failure(
 
 def test_touch_survives_a_failed_commit(tmp_path: Path, clock: FakeClock) -> None:
     with open_embedded_store(tmp_path, clock) as store:
-        keep(store, A)
+        put_durable_chunks(store, A)
         clock.now += 2 * TOUCH_MS
         store.touch([A.id])
         with patch.object(embedded, "write_head", no_space), pytest.raises(OSError):
