@@ -18,7 +18,7 @@ from aeorsync.remote.invitations import redeem_invitation
 from aeorsync.wire.invitations import Invitee
 from tests.api.conftest import Start, client_of
 from tests.api.streams import NO_TRUST, ServedNode, serve_node
-from tests.storage.stores import lose
+from tests.storage.stores import lose_chunks
 from tests.support.loops import until
 
 pytestmark = pytest.mark.parametrize("kept_in", ["shared"], indirect=True)
@@ -174,7 +174,7 @@ async def test_read_of_a_lost_chunk_is_forwarded_to_the_leader_for_repair(both: 
     await node.leader.catch_up()
     store = node.repository.store
     kept = store.chunks([row.id for row in store.chunk_rows(b"", 1000)])
-    lose(store, [chunk.id for chunk in kept])
+    lose_chunks(store, [chunk.id for chunk in kept])
     lost = await both.client.get("/files/a.bin")
     assert (lost.status_code, lost.json()["code"]) == (500, "CORRUPT")
 

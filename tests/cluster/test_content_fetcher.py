@@ -18,7 +18,7 @@ from aeorsync.storage.content.files import LostChunkError
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import LOST_CHUNKS
 from aeorsync.wire.framing import Chunk, Codec, encode_chunk
-from tests.storage.stores import lose
+from tests.storage.stores import lose_chunks
 from tests.support.clock import FakeClock
 from tests.support.fake_placement import FakePlacement
 from tests.support.loops import in_background, run, until
@@ -31,7 +31,7 @@ BODIES = {chunk_id(body): body for body in (b"%d" % number for number in range(6
 
 def damaged(repository: Repository) -> Repository:
     put(repository, "/a", b"precious")
-    lose(repository._store, [NAME])
+    lose_chunks(repository._store, [NAME])
     return repository
 
 
@@ -207,7 +207,7 @@ async def test_repaired_chunk_is_stored_while_other_chunks_are_only_borrowed(
 ) -> None:
     lost, other, *_ = BODIES
     ours.store_bytes(BODIES[lost])
-    lose(ours.store, [lost])
+    lose_chunks(ours.store, [lost])
     async with partial_replica_fetcher(ours, [DisconnectingPeer(lost, other)]) as borrower:
         assert await borrower.fetch_chunks([lost, other])
     assert (ours.missing_chunks([lost, other]), ours.plain_chunk(other)) == (

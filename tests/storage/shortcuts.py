@@ -11,7 +11,7 @@ from aeorsync.storage.maintenance.marking import GarbageMarker
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
 from aeorsync.storage.store.base import StoredChunk
-from tests.storage.stores import lose
+from tests.storage.stores import lose_chunks
 from tests.support.cycles import put_large
 from tests.support.repositories import T, commit_operation, entry_at, put
 
@@ -79,7 +79,7 @@ def lose_record(node: Repository, folder: str) -> list[StoredChunk]:
         [record] = view.children(folder, system=True)
     names = [name for _, name, _ in node.references(record.version.content)]
     lost = node.store.peek(names)
-    lose(node.store, names)
+    lose_chunks(node.store, names)
     return lost
 
 

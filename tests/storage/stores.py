@@ -35,7 +35,7 @@ def put_durable_chunks(store: Store, *chunks: StoredChunk) -> None:
     store.flush()
 
 
-def lose(store: Store, names: Sequence[bytes]) -> None:
+def lose_chunks(store: Store, names: Sequence[bytes]) -> None:
     """Remove chunks and quarantine them, as if a reader had found them missing."""
     store.flush()
     store.sweep((), names, 1 << 60)

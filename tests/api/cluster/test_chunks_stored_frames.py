@@ -22,7 +22,7 @@ from aeorsync.storage.store.compression import compress_chunk, unpack
 from aeorsync.wire.framing import Chunk, Decoder, Kind, parse_chunk
 from aeorsync.wire.limits import KIB, MIB
 from tests.server.site import GET, serving
-from tests.storage.stores import lose
+from tests.storage.stores import lose_chunks
 from tests.support.repositories import open_repository
 
 pytestmark = pytest.mark.usefixtures("in_folder")
@@ -126,7 +126,7 @@ def test_chunk_lost_while_sending_comes_from_a_peer_or_aborts_the_response(
 
     def late(names: Collection[bytes]) -> object:
         found = ranges(names)
-        lose(repository.store, [NAMES[50]])
+        lose_chunks(repository.store, [NAMES[50]])
         return found
 
     with (

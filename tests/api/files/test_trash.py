@@ -19,7 +19,7 @@ from tests.api.api_requests import (
     status_and_code,
 )
 from tests.api.conftest import NodeClient
-from tests.storage.stores import lose
+from tests.storage.stores import lose_chunks
 from tests.support.repositories import files, put
 
 
@@ -160,7 +160,7 @@ def test_folder_restore_reports_files_whose_chunks_are_missing(call: NodeClient)
         call("PUT", f"/files/d/{name}", content=name.encode())
     call("DELETE", "/files/d?recursive=1")
     repository = call.repository
-    lose(repository.store, [chunk_id(b"gone")])
+    lose_chunks(repository.store, [chunk_id(b"gone")])
     reply = call.json("POST", "/files/restore", json={"path": "/d", "recursive": True})
     assert (reply["changed"], reply["missing"]) == (2, ["/d/gone"])
     assert files(repository) == {"/d/here": b"here"}

@@ -5,7 +5,7 @@ from typing import Any
 from aeorsync.core.hashing import chunk_id
 from tests.api.api_requests import advance_clock, put
 from tests.api.conftest import NodeClient
-from tests.storage.stores import lose
+from tests.storage.stores import lose_chunks
 
 URL = "/versions/restore/d"
 
@@ -29,7 +29,7 @@ def rewritten(call: NodeClient) -> int:
 
 def test_preview_does_not_promise_files_whose_content_is_gone(call: NodeClient) -> None:
     good = rewritten(call)
-    lose(call.repository.store, [chunk_id(b"good a")])
+    lose_chunks(call.repository.store, [chunk_id(b"good a")])
     looked = preview(call, good)
     assert [one["path"] for one in looked["changes"]] == ["/d/b", "/d/new"]
     assert (looked["unknown"], looked["content_checked"]) == (["/d/a"], True)
@@ -40,7 +40,7 @@ def test_preview_does_not_promise_files_whose_content_is_gone(call: NodeClient) 
 
 def test_preview_promises_no_deletion_when_no_file_can_come_back(call: NodeClient) -> None:
     good = rewritten(call)
-    lose(call.repository.store, [chunk_id(b"good a"), chunk_id(b"good b")])
+    lose_chunks(call.repository.store, [chunk_id(b"good a"), chunk_id(b"good b")])
     looked = preview(call, good)
     assert (looked["changed"], looked["unknown"]) == (0, ["/d/a", "/d/b"])
     assert call.status("POST", URL, json={"at": good}) == 503

@@ -11,7 +11,7 @@ from aeorsync.storage.snapshots.revisions import PastRevision
 from tests.api.api_requests import advance_clock, put, put_symlink, snapshot
 from tests.api.conflict_requests import create_conflict, get_conflict
 from tests.api.conftest import EACH_STORE, NodeClient
-from tests.storage.stores import lose
+from tests.storage.stores import lose_chunks
 from tests.support import repositories
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import files
@@ -54,7 +54,7 @@ def test_restore_fetches_missing_content_from_peers(
 ) -> None:
     repository = call.repository
     kept = repository.store.chunks([chunk_id(b"first"), chunk_id(b"gone")])
-    lose(repository.store, [chunk.id for chunk in kept])
+    lose_chunks(repository.store, [chunk.id for chunk in kept])
 
     def restore() -> int:
         if whole:

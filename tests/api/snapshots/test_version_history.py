@@ -9,7 +9,7 @@ from aeorsync.cli.files.history import history_lines
 from aeorsync.core.hashing import chunk_id
 from tests.api.api_requests import advance_clock, listed_paths, pages, put, snapshot
 from tests.api.conftest import NodeClient
-from tests.storage.stores import lose
+from tests.storage.stores import lose_chunks
 from tests.support.repositories import files
 
 HOUR = 3600
@@ -119,7 +119,7 @@ def test_path_without_history_for_that_time_is_reported_and_left_unchanged(
 def test_file_with_missing_content_does_not_block_restoring_the_others(
     call: NodeClient, days: list[int]
 ) -> None:
-    lose(call.repository.store, [chunk_id(b"monday")])
+    lose_chunks(call.repository.store, [chunk_id(b"monday")])
     done = call.json("POST", "/versions/restore/d", json={"at": days[0]})
     assert done["unknown"] == ["/d/a.txt"]
     assert call.read("/d/a.txt") == b"wednesday"
@@ -178,7 +178,7 @@ def test_an_evicted_version_is_not_found_and_a_damaged_current_one_is_corrupt(
 ) -> None:
     _, monday = retained_versions(call, "d/a.txt")
     current = call("HEAD", "/files/d/a.txt").headers["x-aeorsync-version"]
-    lose(call.repository.store, [chunk_id(b"monday"), chunk_id(b"wednesday")])
+    lose_chunks(call.repository.store, [chunk_id(b"monday"), chunk_id(b"wednesday")])
     reply = call("GET", f"/files/d/a.txt?version={monday['version']}")
     assert (reply.status_code, "no longer has the content" in reply.text) == (404, True)
     assert call.status("GET", f"/files/d/a.txt?version={current}") == 500
@@ -189,14 +189,14 @@ def test_head_of_an_evicted_version_is_not_found(call: NodeClient) -> None:
     tuesday, monday = (
         f"/files/d/a.txt?version={one['version']}" for one in retained_versions(call, "d/a.txt")
     )
-    lose(call.repository.store, [chunk_id(b"monday")])
+    lose_chunks(call.repository.store, [chunk_id(b"monday")])
     assert (call.status("HEAD", monday), call.status("HEAD", tuesday)) == (404, 200)
     assert call.status("HEAD", f"{monday}&nofollow=true") == 200
 
 
 @pytest.mark.usefixtures("days")
 def test_the_history_marks_an_evicted_version(call: NodeClient) -> None:
-    lose(call.repository.store, [chunk_id(b"monday")])
+    lose_chunks(call.repository.store, [chunk_id(b"monday")])
     reply = call.json("GET", "/versions/history/d/a.txt")
     assert [one.get("content_missing") for one in reply["kept"]] == [None, True]
     lines = [line.plain for line in history_lines(reply, 10)]
@@ -207,7 +207,7 @@ def test_the_history_marks_an_evicted_version(call: NodeClient) -> None:
 @pytest.mark.usefixtures("days")
 def test_restoring_an_evicted_version_says_that_it_may_be_gone(call: NodeClient) -> None:
     _, monday = retained_versions(call, "d/a.txt")
-    lose(call.repository.store, [chunk_id(b"monday")])
+    lose_chunks(call.repository.store, [chunk_id(b"monday")])
     reply = call("POST", "/versions/restore/d/a.txt", json={"version": monday["version"]})
     assert reply.status_code == 503
     assert "removed when disk space is low" in reply.text

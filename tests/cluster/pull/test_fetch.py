@@ -16,7 +16,7 @@ from aeorsync.wire.deltas import Delta, encode_delta, parse_wants
 from aeorsync.wire.framing import Codec, encode_chunk
 from aeorsync.wire.sync import IDS_TYPE
 from tests.cluster.pairs import MIB, content_of, ids_of, put_each
-from tests.storage.stores import lose
+from tests.storage.stores import lose_chunks
 from tests.support.clock import FakeClock
 from tests.support.cycles import cycle, put_large, random_bytes, remove
 from tests.support.peer import FakePeer
@@ -86,7 +86,7 @@ def test_lost_chunk_of_a_renamed_file_is_fetched_again(
     put_large(theirs, "/big", OLD)
     cycle(ours, peer)
     lost = ids_of(ours, "/big")[:1]
-    lose(ours.store, lost)
+    lose_chunks(ours.store, lost)
     theirs.commit(partial(rename, path=parse("/big"), to=parse("/moved"))).result(30)
     peer.requests.clear()
     assert cycle(ours, peer).chunks == 1

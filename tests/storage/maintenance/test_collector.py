@@ -40,7 +40,7 @@ from tests.storage.shortcuts import (
     tree_nodes,
     winner,
 )
-from tests.storage.stores import lose
+from tests.storage.stores import lose_chunks
 from tests.support.clock import AdjustableClock, FakeClock
 from tests.support.cycles import put_large, random_bytes, remove
 from tests.support.no_history import keep_no_versions
@@ -119,7 +119,7 @@ def test_large_files_stay_with_their_manifests_and_nothing_is_swept_while_one_is
     }  # the part's last chunk is in no other file
     assert get(node, "/big") == data
     overwrite(node)
-    lose(node.store, [winner(node, "/big").content.refs[:32]])
+    lose_chunks(node.store, [winner(node, "/big").content.refs[:32]])
     report = collect_garbage(node, clock)
     assert (report.chunks, "damaged" in report.held_back) == (0, True)
     assert chunk_id(OLD) in held(node)
@@ -424,7 +424,7 @@ def test_a_damaged_file_can_be_renamed_after_a_collection(
 ) -> None:
     put(node, "/a", OLD)
     collect_garbage(node, clock)
-    lose(node.store, [chunk_id(OLD)])
+    lose_chunks(node.store, [chunk_id(OLD)])
     commit_operation(node, rename, "/a", "/b")
     with pytest.raises(CorruptError):
         get(node, "/b")

@@ -17,7 +17,7 @@ from aeorsync.storage.store.base import LOST_CHUNKS
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.transfer.moving import StoreMove
 from tests.storage.shared.places import Place
-from tests.storage.stores import lose
+from tests.storage.stores import lose_chunks
 from tests.support.postgres import PostgresServer
 from tests.support.repositories import files, open_repository, put
 
@@ -36,7 +36,7 @@ def test_records_survive_a_move_and_unencodable_text_is_rejected(
                 node.set_record("links", "☾", b"far")
         else:
             node.set_record("links", "☾", notes.setdefault("☾", b"far"))
-        lose(node.store, [lost])
+        lose_chunks(node.store, [lost])
         assert (node.list_records("links"), node.lost_chunks.list_to_fetch(9)) == (notes, [lost])
     with (
         closing(SharedStore(conninfo, bucket, first_head(8), WALL)) as source,

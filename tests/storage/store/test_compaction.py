@@ -24,7 +24,7 @@ from tests.storage.stores import (
     has_all,
     ids,
     put_durable_chunks,
-    lose,
+    lose_chunks,
     open_files,
     pack_files,
 )
@@ -236,7 +236,7 @@ def test_removed_packs_keep_no_file_open(store: EmbeddedStore) -> None:
 def test_lost_rows_are_found_in_the_packs_and_wrong_bytes_are_not(
     store: EmbeddedStore, tmp_path: Path
 ) -> None:
-    lose(store, lost := ids(CHUNKS[:3]))
+    lose_chunks(store, lost := ids(CHUNKS[:3]))
     flip(*pack_files(tmp_path), IN_THE_FIRST)
     assert store.recover_from_packs([*lost, chunk_id(b"never was")]) == set(lost[1:])
     assert store.missing(lost) == {lost[0]}

@@ -30,7 +30,7 @@ from aeorsync.storage.transfer.archive import MAGIC, ArchiveEncoder, ArchiveRead
 from aeorsync.storage.transfer.exporting import export, stream_archive
 from aeorsync.storage.transfer.importing import import_archive
 from tests.storage.shortcuts import conflict, conflicts, held, put_with_manifest, texts
-from tests.storage.stores import lose
+from tests.storage.stores import lose_chunks
 from tests.support.clock import FakeClock
 from tests.support.cycles import random_bytes, remove
 from tests.support.fake_placement import FakePlacement
@@ -156,7 +156,7 @@ def test_an_export_that_fails_leaves_no_file_and_replaces_none(
 ) -> None:
     with pytest.raises(NotFoundError, match="no snapshot nobody"):
         write(source, tmp_path, snapshot="nobody")
-    lose(source.store, [chunk_id(b"7 " * 100)])
+    lose_chunks(source.store, [chunk_id(b"7 " * 100)])
     with pytest.raises(CorruptError, match="/d3/f7 cannot be exported"):
         write(source, tmp_path)
     assert (list(tmp_path.iterdir()), retained_roots(source)) == ([], {})
