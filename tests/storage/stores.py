@@ -42,7 +42,7 @@ def lose_chunks(store: Store, names: Sequence[bytes]) -> None:
     store.quarantine(names)
 
 
-def later(head: Head, **changes: object) -> Head:
+def next_head(head: Head, **changes: object) -> Head:
     return replace(head, **{"seq": head.seq + 1, **changes})
 
 
@@ -51,14 +51,14 @@ def commit_once(
 ) -> Head:
     """Commit one row of the feed."""
     before = store.head()
-    after = later(before, root=root, **changes)
+    after = next_head(before, root=root, **changes)
     store.commit(Commit(before, after, changes=[Change(after.seq, key, 0, 2)]))
     return after
 
 
 def step(store: Store, *parts: object, **named: object) -> list[bytes]:
     """Commit the next head with the given `Commit` parts. Return the deleted nodes."""
-    return list(store.commit(Commit(store.head(), later(store.head()), *parts, **named)))
+    return list(store.commit(Commit(store.head(), next_head(store.head()), *parts, **named)))
 
 
 def flip(file: Path, at: int) -> None:

@@ -24,7 +24,7 @@ from aeorsync.storage.store.base import (
 )
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.movable import MovableStore, StoreMetadata
-from tests.storage.stores import HEAD, chunk, commit_once, has_all, ids, put_durable_chunks, later, step
+from tests.storage.stores import HEAD, chunk, commit_once, has_all, ids, put_durable_chunks, next_head, step
 from tests.support.clock import FakeClock
 from tests.support.memory_store import MemoryStore
 
@@ -149,7 +149,7 @@ def test_a_new_store_has_the_first_head_and_a_commit_publishes_everything_at_onc
 ) -> None:
     assert (store.head(), store.changes(0, 10)) == (HEAD, [])
     assert (store.first_seq(), store.seq_of_root(HEAD.root)) == (1, 0)
-    after, change = later(HEAD, root=b"r" * 32, n=9, stamp=77), Change(1, b"key", 0, 2, 5)
+    after, change = next_head(HEAD, root=b"r" * 32, n=9, stamp=77), Change(1, b"key", 0, 2, 5)
     store.commit(Commit(HEAD, after, {NAME: b"body"}, (), [change], {b"key": True}))
     assert (store.head(), store.node(NAME), store.changes(0, 10)) == (after, b"body", [change])
     assert (store.seq_of_root(b"r" * 32), store.conflicts(b"", 10)) == (1, [b"key"])
@@ -157,7 +157,7 @@ def test_a_new_store_has_the_first_head_and_a_commit_publishes_everything_at_onc
 
 def test_a_commit_on_an_old_head_changes_nothing(store: Store) -> None:
     new = commit_once(store)
-    late = Commit(HEAD, later(HEAD, root=b"s" * 32), {NAME: b""}, (), [Change(1, b"z", 0, 2)])
+    late = Commit(HEAD, next_head(HEAD, root=b"s" * 32), {NAME: b""}, (), [Change(1, b"z", 0, 2)])
     with pytest.raises(StaleError):
         store.commit(late)
     assert (store.head(), [change.key for change in store.changes(0, 10)]) == (new, [b"k"])
