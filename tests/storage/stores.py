@@ -56,7 +56,7 @@ def commit_once(
     return after
 
 
-def step(store: Store, *parts: object, **named: object) -> list[bytes]:
+def commit_next_head(store: Store, *parts: object, **named: object) -> list[bytes]:
     """Commit the next head with the given `Commit` parts. Return the deleted nodes."""
     return list(store.commit(Commit(store.head(), next_head(store.head()), *parts, **named)))
 

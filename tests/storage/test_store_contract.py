@@ -24,7 +24,7 @@ from aeorsync.storage.store.base import (
 )
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.movable import MovableStore, StoreMetadata
-from tests.storage.stores import HEAD, chunk, commit_once, has_all, ids, put_durable_chunks, next_head, step
+from tests.storage.stores import HEAD, chunk, commit_once, has_all, ids, put_durable_chunks, next_head, commit_next_head
 from tests.support.clock import FakeClock
 from tests.support.memory_store import MemoryStore
 
@@ -167,11 +167,11 @@ def test_a_commit_on_an_old_head_changes_nothing(store: Store) -> None:
 
 def test_only_the_store_that_started_an_incarnation_continues_it(store: Store) -> None:
     assert store.own_incarnation is None
-    step(store)
+    commit_next_head(store)
     assert store.own_incarnation is None
     began = commit_once(store, incarnation=HEAD.incarnation + 1).incarnation
     assert store.own_incarnation == began
-    step(store)
+    commit_next_head(store)
     assert store.own_incarnation == began
 
 
@@ -190,8 +190,8 @@ def test_feed_is_paged_maps_roots_to_the_latest_seq_and_can_be_trimmed(
 
 
 def test_conflicts_are_listed_in_order_and_in_pages(store: Store) -> None:
-    step(store, conflicts={b"b": True, b"a": True, b"c": True})
-    step(store, conflicts={b"b": False, b"zz": False})
+    commit_next_head(store, conflicts={b"b": True, b"a": True, b"c": True})
+    commit_next_head(store, conflicts={b"b": False, b"zz": False})
     assert store.conflicts(b"", 10) == [b"a", b"c"]
     assert (store.conflicts(b"a", 10), store.conflicts(b"", 1)) == ([b"c"], [b"a"])
 
@@ -210,19 +210,19 @@ def test_notes_are_kept_by_space_and_name(store: Store) -> None:
 
 
 def test_dropped_nodes_go_with_the_next_commit_unless_a_view_needs_them(store: Store) -> None:
-    step(store, {NAME: b"body"})
-    assert step(store, dropped=[NAME]) == []
+    commit_next_head(store, {NAME: b"body"})
+    assert commit_next_head(store, dropped=[NAME]) == []
     assert (store.node(NAME), store.pins.dropped_nodes()) == (b"body", [NAME])
-    assert (step(store), store.pins.dropped_nodes()) == ([NAME], [])
+    assert (commit_next_head(store), store.pins.dropped_nodes()) == ([NAME], [])
     with pytest.raises(CorruptError):
         store.node(NAME)
-    step(store, {NAME: b"body"})
+    commit_next_head(store, {NAME: b"body"})
     reader = store.pins.acquire(store.head)
-    step(store, dropped=[NAME])
-    step(store)
+    commit_next_head(store, dropped=[NAME])
+    commit_next_head(store)
     assert store.node(NAME) == b"body"
     store.pins.release(reader.seq)
-    step(store)
+    commit_next_head(store)
     assert store.missing_nodes([NAME]) == {NAME}
 
 
@@ -241,8 +241,8 @@ def test_tree_nodes_born_up_to_the_kept_seq_are_retained_even_if_recreated(
 ) -> None:
     def replace_in_turn(*names: bytes) -> None:
         for old, new in pairwise(names):
-            step(store, {new: b"body"}, [old])
-            step(store)
+            commit_next_head(store, {new: b"body"}, [old])
+            commit_next_head(store)
 
     one, two, three, four, _ = NODES
     replace_in_turn(NONE, one)

@@ -16,7 +16,7 @@ from aeorsync.storage.shared.processes import DEAD_AFTER_S
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import Change, StoredChunk
 from tests.storage.shared.places import Place, many
-from tests.storage.stores import chunk, commit_once, ids, step
+from tests.storage.stores import chunk, commit_once, ids, commit_next_head
 from tests.support.clock import FakeClock
 
 pytestmark = pytest.mark.usefixtures("small_packs")
@@ -112,7 +112,7 @@ def test_a_commit_that_fails_harms_no_later_one(place: Place) -> None:
             kept += 1
         twice = [Change(store.head().seq + 1, b"bad", 0, 2)] * 2
         with pytest.raises(UnavailableError):
-            step(store, {b"n" * 32: b"body"}, changes=twice)
+            commit_next_head(store, {b"n" * 32: b"body"}, changes=twice)
     commit(store, b"last")
     assert [row.key for row in store.changes(0, 99)] == [
         *(b"%d" % n for n in range(kept)),

@@ -29,7 +29,7 @@ from tests.storage.stores import (
     no_space,
     open_files,
     pack_files,
-    step,
+    commit_next_head,
 )
 from tests.support.clock import FakeClock
 
@@ -50,15 +50,15 @@ def fill(folder: Path, *chunks: StoredChunk) -> Path:
 def test_data_and_tree_retention_survive_reopening(tmp_path: Path) -> None:
     with open_embedded_store(tmp_path) as store:
         store.put_chunks([A])
-        step(store, {NAME: b"body"}, conflicts={b"c": True})
+        commit_next_head(store, {NAME: b"body"}, conflicts={b"c": True})
         head = commit_once(store)
         store.set_record("links", "a", b"1")
         store.retain_nodes_up_to(head.seq)
     with closing(EmbeddedStore(tmp_path, first_head(99))) as store:
         assert (store.head(), has_all(store, A)) == (head, True)
         assert (store.conflicts(b"", 9), store.get_record("links", "a")) == ([b"c"], b"1")
-        step(store, dropped=[NAME])
-        step(store)
+        commit_next_head(store, dropped=[NAME])
+        commit_next_head(store)
         assert store.node(NAME) == b"body"
 
 
