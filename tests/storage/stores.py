@@ -61,7 +61,7 @@ def commit_next_head(store: Store, *parts: object, **named: object) -> list[byte
     return list(store.commit(Commit(store.head(), next_head(store.head()), *parts, **named)))
 
 
-def flip(file: Path, at: int) -> None:
+def flip_bit(file: Path, at: int) -> None:
     """Change one bit of a file."""
     body = bytearray(file.read_bytes())
     body[at] ^= 1

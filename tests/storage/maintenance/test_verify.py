@@ -18,7 +18,7 @@ from aeorsync.storage.maintenance.scrub import scrub
 from aeorsync.storage.maintenance.verify import VerificationResult, verify
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict, put_with_manifest, winner
-from tests.storage.stores import flip
+from tests.storage.stores import flip_bit
 from tests.support.clock import FakeClock
 from tests.support.cycles import random_bytes, remove
 from tests.support.no_history import keep_no_versions
@@ -69,7 +69,7 @@ def sql(folder: Path, statement: str, *values: object) -> tuple | None:
 def damage_chunk(folder: Path, name: bytes) -> None:
     """Change a byte of a chunk, on the disk."""
     number, at = sql(folder, "SELECT pack, at + stored / 2 FROM chunks WHERE id = ?", name)
-    flip(folder / "packs" / f"{number:08d}.pack", at)
+    flip_bit(folder / "packs" / f"{number:08d}.pack", at)
 
 
 def test_intact_store_has_no_findings(folder: Path) -> None:

@@ -19,7 +19,7 @@ from tests.storage.stores import (
     HEAD,
     chunk,
     commit_once,
-    flip,
+    flip_bit,
     full_disk,
     has_all,
     ids,
@@ -110,11 +110,11 @@ def test_a_pack_in_which_something_waits_to_be_indexed_is_left_alone(store: Embe
 def test_a_damaged_chunk_is_not_copied(store: EmbeddedStore, tmp_path: Path) -> None:
     sweep_chunks(store)
     [pack], first = pack_files(tmp_path), KEPT[0].id
-    flip(pack, IN_THE_FIRST)
+    flip_bit(pack, IN_THE_FIRST)
     assert compact(store).damaged == (first,)
     assert store.missing(ids(KEPT)) == {first}
     assert LOST_CHUNKS.all(store).keys() == {first.hex()}, "peers are asked for it"
-    flip(pack, IN_THE_FIRST)
+    flip_bit(pack, IN_THE_FIRST)
     assert store.retry_quarantined([first]) == {first}, "the disk may have failed for a moment"
 
 
@@ -141,7 +141,7 @@ def test_a_chunk_that_is_sent_again_stays_when_its_old_copy_is_found_damaged_onc
         return store._packs.read(name, at)
 
     sweep_chunks(store)
-    flip(*pack_files(tmp_path), IN_THE_FIRST)
+    flip_bit(*pack_files(tmp_path), IN_THE_FIRST)
     store._packs.read = send_again
     compact(store)
     commit_once(store)
@@ -237,6 +237,6 @@ def test_lost_rows_are_found_in_the_packs_and_wrong_bytes_are_not(
     store: EmbeddedStore, tmp_path: Path
 ) -> None:
     lose_chunks(store, lost := ids(CHUNKS[:3]))
-    flip(*pack_files(tmp_path), IN_THE_FIRST)
+    flip_bit(*pack_files(tmp_path), IN_THE_FIRST)
     assert store.recover_from_packs([*lost, chunk_id(b"never was")]) == set(lost[1:])
     assert store.missing(lost) == {lost[0]}

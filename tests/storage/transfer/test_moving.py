@@ -20,7 +20,7 @@ from aeorsync.storage.store.movable import MOVED_TO, MovableStore, StoreMetadata
 from aeorsync.storage.transfer.moving import StoreMove
 from tests.storage.shared.places import Place
 from tests.storage.shortcuts import snapshot
-from tests.storage.stores import flip, pack_files
+from tests.storage.stores import flip_bit, pack_files
 from tests.support.repositories import files, memory_repository, pull, put, put_many
 
 WALL = SystemClock()
@@ -217,7 +217,7 @@ def test_damaged_data_is_reported_and_not_moved(
     shared: Open, folder: Open, tmp_path: Path
 ) -> None:
     fill(folder)
-    flip(*pack_files(tmp_path / "node"), 16 + 45 + 5)  # in the first chunk
+    flip_bit(*pack_files(tmp_path / "node"), 16 + 45 + 5)  # in the first chunk
     with pytest.raises(CorruptError, match="1 chunks or tree nodes"):
         move(folder, shared)
     with open_node(folder) as node:
