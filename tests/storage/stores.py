@@ -24,7 +24,7 @@ def ids(chunks: Sequence[StoredChunk]) -> list[bytes]:
     return [one.id for one in chunks]
 
 
-def has_all(store: Store, *chunks: StoredChunk) -> bool:
+def has_all_chunks(store: Store, *chunks: StoredChunk) -> bool:
     """Whether these chunks are read back byte for byte."""
     return store.chunks(ids(chunks)) == list(chunks)
 

@@ -24,7 +24,7 @@ from aeorsync.storage.store.base import (
 )
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.movable import MovableStore, StoreMetadata
-from tests.storage.stores import HEAD, chunk, commit_once, has_all, ids, put_durable_chunks, next_head, commit_next_head
+from tests.storage.stores import HEAD, chunk, commit_once, has_all_chunks, ids, put_durable_chunks, next_head, commit_next_head
 from tests.support.clock import FakeClock
 from tests.support.memory_store import MemoryStore
 
@@ -67,7 +67,7 @@ def test_chunks_stay_readable_after_flush_and_commit_however_many(store: Store) 
     put_durable_chunks(store, A)
     store.put_chunks(many)
     commit_once(store)
-    assert (store.missing(ids([A, *many])), has_all(store, A, *many)) == (set(), True)
+    assert (store.missing(ids([A, *many])), has_all_chunks(store, A, *many)) == (set(), True)
     assert store.sizes().chunks == 2101
 
 
@@ -78,14 +78,14 @@ def test_quarantined_chunks_are_gone_until_they_are_put_again(store: Store) -> N
         store.quarantine([sound.id, NONE])
         assert store.missing([sound.id, B.id]) == {sound.id}
         store.put_chunks([sound])
-        assert has_all(store, sound)
+        assert has_all_chunks(store, sound)
 
 
 def test_chunk_stored_after_a_failed_read_is_not_quarantined(store: Store) -> None:
     put_durable_chunks(store, A)
     store.put_chunks([B])
     store.quarantine([A.id, B.id])
-    assert has_all(store, A, B)
+    assert has_all_chunks(store, A, B)
     assert not LOST_CHUNKS.all(store)
 
 

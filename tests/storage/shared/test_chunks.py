@@ -10,7 +10,7 @@ from aeorsync.storage.shared.bucket import Bucket as Calls
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import CompactionResult, StoredChunk
 from tests.storage.shared.places import Place, many
-from tests.storage.stores import has_all, ids, put_durable_chunks
+from tests.storage.stores import has_all_chunks, ids, put_durable_chunks
 
 SIZE = 100_000
 FIRST, SECOND = many(15, 1), many(15, 2)
@@ -46,9 +46,9 @@ def test_compaction_packs_small_chunks_and_rewrites_mostly_empty_packs(
     place: Place, store: SharedStore
 ) -> None:
     put_durable_chunks(store, *(few := many(5, 3)))
-    assert (len(place.objects()), has_all(store, *few, *FIRST)) == (1, True)
+    assert (len(place.objects()), has_all_chunks(store, *few, *FIRST)) == (1, True)
     compact(store)
-    assert (len(place.objects()), place.count("small"), has_all(store, *few, *FIRST)) == (
+    assert (len(place.objects()), place.count("small"), has_all_chunks(store, *few, *FIRST)) == (
         2,
         0,
         True,
@@ -57,10 +57,10 @@ def test_compaction_packs_small_chunks_and_rewrites_mostly_empty_packs(
     done = compact(store)
     assert (done.packs, done.moved_bytes) == (1, 3 * SIZE)
     # The old pack is retained for now.
-    assert (len(place.objects()), has_all(store, *few, *FIRST[:3])) == (3, True)
+    assert (len(place.objects()), has_all_chunks(store, *few, *FIRST[:3])) == (3, True)
     place.db.execute("UPDATE packs SET dead = dead - interval '8 days'")
     compact(store)
-    assert (len(place.objects()), has_all(store, *few, *FIRST[:3])) == (2, True)
+    assert (len(place.objects()), has_all_chunks(store, *few, *FIRST[:3])) == (2, True)
 
 
 def test_full_bucket_is_freed_immediately_with_zero_backup_days(
@@ -75,7 +75,7 @@ def test_full_bucket_is_freed_immediately_with_zero_backup_days(
         assert (done.freed_bytes > 15 * SIZE, len(place.objects())) == (True, 1)
         assert done.held_back, "or a purge would count as done"
     assert not compact(store, backup_days=0).held_back
-    assert (len(place.objects()), has_all(store, *SECOND[:3])) == (1, True)
+    assert (len(place.objects()), has_all_chunks(store, *SECOND[:3])) == (1, True)
 
 
 def test_pack_with_unreadable_chunks_is_never_deleted(place: Place, store: SharedStore) -> None:
@@ -85,7 +85,7 @@ def test_pack_with_unreadable_chunks_is_never_deleted(place: Place, store: Share
     place.db.execute("UPDATE packs SET dead = now() - interval '8 days'")
     compact(store)
     assert store.retry_quarantined(ids(FIRST)) == set(ids(FIRST))
-    assert has_all(store, *FIRST)
+    assert has_all_chunks(store, *FIRST)
 
 
 def test_pack_that_becomes_unreadable_during_compaction_is_not_deleted(
@@ -96,7 +96,7 @@ def test_pack_that_becomes_unreadable_during_compaction_is_not_deleted(
     sweep_chunks(place, store, SECOND[3:])
     store.compact(0.2, lambda: hide_first_pack(place, store, name), backup_days=0)
     assert store.retry_quarantined(ids(FIRST)) == set(ids(FIRST))
-    assert has_all(store, *FIRST)
+    assert has_all_chunks(store, *FIRST)
 
 
 def test_index_is_recovered_from_packs_and_those_packs_are_kept(
@@ -107,19 +107,19 @@ def test_index_is_recovered_from_packs_and_those_packs_are_kept(
     assert store.missing(ids(FIRST)) == store.recover_from_packs(ids(FIRST)) == set(ids(FIRST))
     place.db.execute("UPDATE packs SET dead = dead - interval '2 days'")
     compact(store)
-    assert has_all(store, *FIRST)
+    assert has_all_chunks(store, *FIRST)
 
 
 def test_chunks_of_a_missing_pack_can_be_uploaded_again(place: Place, store: SharedStore) -> None:
     place.bucket.delete(list(place.objects()))
     assert (store.chunks(ids(FIRST)), store.missing(ids(FIRST))) == ([], set(ids(FIRST)))
     store.put_chunks(FIRST)
-    assert has_all(store, *FIRST)
+    assert has_all_chunks(store, *FIRST)
 
 
 def test_transient_bad_read_is_not_treated_as_damage(place: Place, store: SharedStore) -> None:
     store.quarantine([FIRST[0].id])
-    assert has_all(store, FIRST[0])
+    assert has_all_chunks(store, FIRST[0])
     place.bucket.put(*place.objects(), b"x" * 2_000_000)
     store.quarantine([FIRST[0].id])
     assert store.missing(ids(FIRST[:2])) == {FIRST[0].id}
@@ -135,7 +135,7 @@ def test_a_file_that_is_sent_again_a_week_after_its_upload_broke_off_can_be_read
     place.db.execute("UPDATE packs SET dead = dead - interval '8 days'")
     compact(store)
     put_durable_chunks(idle, *SECOND)
-    assert has_all(store, *SECOND)
+    assert has_all_chunks(store, *SECOND)
 
 
 @pytest.mark.parametrize("is_same_process", [False, True])
@@ -157,7 +157,7 @@ def test_recording_a_lost_pack_keeps_chunks_uploaded_again_meanwhile(
     looking.start()
     reader.chunks(ids(FIRST[:1]))
     writer.flush()
-    assert has_all(store, FIRST[0])
+    assert has_all_chunks(store, FIRST[0])
 
 
 @pytest.mark.parametrize("sent", [many(1, 3), SECOND], ids=["to the database", "to a pack"])
@@ -170,7 +170,7 @@ def test_chunk_stored_after_a_failed_read_is_not_quarantined(
     if is_indexed:
         store.flush()
     store.quarantine(ids(sent))
-    assert has_all(store, *sent)
+    assert has_all_chunks(store, *sent)
 
 
 @pytest.mark.parametrize(
@@ -190,4 +190,4 @@ def test_damaged_database_chunk_is_removed_but_its_replacement_is_kept(
 
     with patch.object(late._packs, "clear_cache", mend):
         late.quarantine([one.id])
-    assert has_all(late, one)
+    assert has_all_chunks(late, one)

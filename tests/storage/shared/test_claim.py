@@ -23,7 +23,7 @@ from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.movable import MOVING_FROM
 from tests.storage.shared.places import LARGE, Place
-from tests.storage.stores import chunk, has_all, put_durable_chunks
+from tests.storage.stores import chunk, has_all_chunks, put_durable_chunks
 from tests.support.clock import FakeClock
 from tests.support.ports import REFUSING_URL
 
@@ -162,7 +162,7 @@ def test_stale_copy_deletes_nothing_and_does_not_affect_the_original(
     assert "another copy of this node's database" in found.held_back
     assert other.store.missing([LARGE.id]) == set()
     sweep_and_expire_pack(other.store)
-    assert (marks(place), original_store.removal_blocker(), has_all(original_store, LARGE)) == (
+    assert (marks(place), original_store.removal_blocker(), has_all_chunks(original_store, LARGE)) == (
         before,
         None,
         True,
@@ -179,7 +179,7 @@ def test_a_copy_removes_nothing_while_the_real_database_is_stopped(
     renew_marks(other)
     assert marks(place) == before
     back = place.start()
-    assert (back.removal_blocker(), has_all(back, LARGE)) == (None, True)
+    assert (back.removal_blocker(), has_all_chunks(back, LARGE)) == (None, True)
 
 
 @pytest.mark.usefixtures("original_store")
@@ -253,7 +253,7 @@ def test_database_stopped_while_a_copy_ran_keeps_its_files(place: Place) -> None
     stopped = place.start()
     assert stopped.removal_blocker() is not None
     sweep_and_expire_pack(other)
-    assert has_all(stopped, LARGE)
+    assert has_all_chunks(stopped, LARGE)
 
 
 def test_packs_of_another_database_are_kept_and_the_documented_query_works(
@@ -267,7 +267,7 @@ def test_packs_of_another_database_are_kept_and_the_documented_query_works(
     known = {f"packs/{name}" for (name,) in place.db.execute(query.encode())}
     assert known == ours < place.objects()
     sweep_and_expire_pack(original_store)
-    assert has_all(other, FRESH)
+    assert has_all_chunks(other, FRESH)
 
 
 @pytest.mark.usefixtures("original_store")
@@ -276,7 +276,7 @@ def test_a_store_of_the_first_format_opens_and_gets_its_mark(place: Place) -> No
     place.db.execute("UPDATE format SET version = 1")
     place.bucket.delete(list(marks(place)))
     store = place.start()
-    assert (len(marks(place)), store.removal_blocker(), has_all(store, LARGE)) == (1, None, True)
+    assert (len(marks(place)), store.removal_blocker(), has_all_chunks(store, LARGE)) == (1, None, True)
 
 
 def test_mark_is_due_once_per_hour(original_store: SharedStore) -> None:

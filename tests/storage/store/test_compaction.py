@@ -21,7 +21,7 @@ from tests.storage.stores import (
     commit_once,
     flip_bit,
     full_disk,
-    has_all,
+    has_all_chunks,
     ids,
     put_durable_chunks,
     lose_chunks,
@@ -89,10 +89,10 @@ def test_unindexed_records_are_garbage_but_pending_chunks_are_kept(
         store.put_chunks([FRESH])
         sweep_chunks(store)
         compact(store)
-        assert has_all(store, *KEPT, FRESH)
+        assert has_all_chunks(store, *KEPT, FRESH)
         commit_once(store)
     with closing(EmbeddedStore(tmp_path, HEAD)) as store:
-        assert has_all(store, *KEPT, FRESH)
+        assert has_all_chunks(store, *KEPT, FRESH)
 
 
 def test_a_pack_in_which_something_waits_to_be_indexed_is_left_alone(store: EmbeddedStore) -> None:
@@ -102,9 +102,9 @@ def test_a_pack_in_which_something_waits_to_be_indexed_is_left_alone(store: Embe
         patch.object(store._packs, "sealed", return_value={1, 2}),
     ):
         compact(store)
-    assert has_all(store, FRESH)
+    assert has_all_chunks(store, FRESH)
     commit_once(store)
-    assert has_all(store, FRESH)
+    assert has_all_chunks(store, FRESH)
 
 
 def test_a_damaged_chunk_is_not_copied(store: EmbeddedStore, tmp_path: Path) -> None:
@@ -145,7 +145,7 @@ def test_a_chunk_that_is_sent_again_stays_when_its_old_copy_is_found_damaged_onc
     store._packs.read = send_again
     compact(store)
     commit_once(store)
-    assert has_all(store, *KEPT)
+    assert has_all_chunks(store, *KEPT)
 
 
 @pytest.mark.parametrize("ask", [EmbeddedStore.touch, EmbeddedStore.missing])
@@ -160,25 +160,25 @@ def test_chunk_moved_during_a_lookup_is_still_reported_as_present(
     sweep_chunks(store)
     store._packs.missing_packs = late
     assert ask(store, ids(KEPT)) == set()
-    assert (has_all(store, *KEPT), LOST_CHUNKS.all(store)) == (True, {})
+    assert (has_all_chunks(store, *KEPT), LOST_CHUNKS.all(store)) == (True, {})
 
 
 def test_a_compaction_that_is_stopped_leaves_everything_readable(store: EmbeddedStore) -> None:
     sweep_chunks(store)
     asked = iter([True])
     store.compact(0.2, lambda: next(asked, False))
-    assert has_all(store, *KEPT)
+    assert has_all_chunks(store, *KEPT)
     compact(store)
-    assert has_all(store, *KEPT)
+    assert has_all_chunks(store, *KEPT)
 
 
 def test_a_full_disk_stops_a_compaction_and_loses_nothing(store: EmbeddedStore) -> None:
     sweep_chunks(store)
     with full_disk(), pytest.raises(UnavailableError, match="nothing was lost"):
         compact(store)
-    assert has_all(store, *KEPT)
+    assert has_all_chunks(store, *KEPT)
     assert compact(store).packs >= 1
-    assert has_all(store, *KEPT)
+    assert has_all_chunks(store, *KEPT)
 
 
 @pytest.mark.parametrize("stays", [KEPT, []], ids=["moves", "goes"])
@@ -200,12 +200,12 @@ def test_a_chunk_that_moves_after_it_was_looked_up_is_read_where_it_is_or_left_o
 def test_readers_and_writers_go_on_while_packs_are_rewritten(tmp_path: Path) -> None:
     def read() -> None:
         while not stop.is_set():
-            assert has_all(store, *KEPT)
+            assert has_all_chunks(store, *KEPT)
 
     def write() -> None:
         while not stop.is_set():
             put_durable_chunks(store, fresh := chunk(os.urandom(900)))
-            assert has_all(store, fresh)
+            assert has_all_chunks(store, fresh)
 
     stop = threading.Event()
     with closing(EmbeddedStore(tmp_path, HEAD)) as store, ThreadPoolExecutor() as pool:
@@ -220,7 +220,7 @@ def test_readers_and_writers_go_on_while_packs_are_rewritten(tmp_path: Path) -> 
             stop.set()
     assert [user.exception() for user in users] == [None] * 3
     with closing(EmbeddedStore(tmp_path, HEAD)) as store:
-        assert has_all(store, *KEPT)
+        assert has_all_chunks(store, *KEPT)
 
 
 def test_removed_packs_keep_no_file_open(store: EmbeddedStore) -> None:
@@ -229,7 +229,7 @@ def test_removed_packs_keep_no_file_open(store: EmbeddedStore) -> None:
         sweep_chunks(store, CHUNKS)
         compact(store)
         put_durable_chunks(store, *CHUNKS)
-        assert has_all(store, CHUNKS[0])
+        assert has_all_chunks(store, CHUNKS[0])
     assert open_files() <= before + 1
 
 

@@ -23,7 +23,7 @@ from tests.storage.stores import (
     chunk,
     commit_once,
     full_disk,
-    has_all,
+    has_all_chunks,
     ids,
     put_durable_chunks,
     no_space,
@@ -55,7 +55,7 @@ def test_data_and_tree_retention_survive_reopening(tmp_path: Path) -> None:
         store.set_record("links", "a", b"1")
         store.retain_nodes_up_to(head.seq)
     with closing(EmbeddedStore(tmp_path, first_head(99))) as store:
-        assert (store.head(), has_all(store, A)) == (head, True)
+        assert (store.head(), has_all_chunks(store, A)) == (head, True)
         assert (store.conflicts(b"", 9), store.get_record("links", "a")) == ([b"c"], b"1")
         commit_next_head(store, dropped=[NAME])
         commit_next_head(store)
@@ -108,7 +108,7 @@ def test_bytes_after_the_last_indexed_record_do_no_harm(tmp_path: Path) -> None:
     pack.write_bytes(torn := pack.read_bytes() + b"torn record")
     with open_embedded_store(tmp_path) as store:
         put_durable_chunks(store, B)
-        assert has_all(store, A, B)
+        assert has_all_chunks(store, A, B)
     assert pack.read_bytes() == torn
 
 
@@ -125,7 +125,7 @@ def test_what_a_damaged_pack_held_is_missing_and_can_be_put_again(
         assert store.chunks([A.id, B.id]) == ([B] if length else [])
         assert A.id in store.missing([A.id, B.id])
         store.put_chunks([A])
-        assert has_all(store, A)
+        assert has_all_chunks(store, A)
 
 
 @pytest.mark.parametrize("was_read", [False, True])
@@ -134,12 +134,12 @@ def test_what_is_sent_again_after_its_pack_was_removed_can_be_read(
 ) -> None:
     pack = fill(tmp_path, A)
     with open_embedded_store(tmp_path) as store:
-        assert not was_read or has_all(store, A)
+        assert not was_read or has_all_chunks(store, A)
         pack.unlink()
         assert store.missing([A.id]) == {A.id}
         put_durable_chunks(store, A)
     with open_embedded_store(tmp_path) as store:
-        assert has_all(store, A)
+        assert has_all_chunks(store, A)
 
 
 def unmount(folder: Path) -> bool:
@@ -163,7 +163,7 @@ def test_temporarily_missing_disk_loses_no_chunks(tmp_path: Path) -> None:
                 call([A.id])
         assert "mounted" in store.removal_blocker()
         mount(tmp_path)
-        assert (has_all(store, A), LOST_CHUNKS.all(store), store.removal_blocker()) == (
+        assert (has_all_chunks(store, A), LOST_CHUNKS.all(store), store.removal_blocker()) == (
             True,
             {},
             None,
@@ -178,7 +178,7 @@ def test_unmount_during_compaction_loses_no_chunks(tmp_path: Path) -> None:
         with pytest.raises(UnavailableError, match="mounted"):
             store.compact(0.0, lambda: unmount(tmp_path))
         mount(tmp_path)
-        assert has_all(store, A)
+        assert has_all_chunks(store, A)
 
 
 # Disks that fail
@@ -199,7 +199,7 @@ def test_a_failed_fsync_is_never_followed_by_an_acknowledgement(
         for call in (lambda: commit_once(store), lambda: store.put_chunks([B]), store.flush):
             with pytest.raises(UnavailableError, match="will retry automatically"):
                 call()
-        assert (store.head(), has_all(store, A)) == (HEAD, True)
+        assert (store.head(), has_all_chunks(store, A)) == (HEAD, True)
 
 
 def test_after_a_failed_fsync_nothing_depends_on_the_file_that_failed(
@@ -227,7 +227,7 @@ def test_after_a_failed_fsync_nothing_depends_on_the_file_that_failed(
         commit_once(store)
     (tmp_path / "packs" / "00000001.pack").unlink()
     with open_embedded_store(tmp_path) as store:
-        assert has_all(store, A, B)
+        assert has_all_chunks(store, A, B)
 
 
 def test_data_lost_by_a_failed_fsync_is_never_acknowledged(
@@ -268,7 +268,7 @@ def test_compaction_discards_its_copy_after_a_concurrent_fsync_failure(
         ):
             store.compact(0.1, lambda: True)
         (tmp_path / "packs" / "00000002.pack").unlink()
-        assert has_all(store, B)
+        assert has_all_chunks(store, B)
 
 
 def test_touch_survives_a_failed_commit(tmp_path: Path, clock: FakeClock) -> None:
@@ -279,7 +279,7 @@ def test_touch_survives_a_failed_commit(tmp_path: Path, clock: FakeClock) -> Non
         with patch.object(embedded, "write_head", no_space), pytest.raises(OSError):
             commit_once(store)
         store.sweep((), [A.id], clock.now - TOUCH_MS)
-        assert has_all(store, A)
+        assert has_all_chunks(store, A)
 
 
 def test_failed_writes_on_a_full_disk_leak_no_packs_or_descriptors(
@@ -294,7 +294,7 @@ def test_failed_writes_on_a_full_disk_leak_no_packs_or_descriptors(
         assert open_files() <= before + 1
         store.put_chunks([A])
         commit_once(store)
-        assert has_all(store, A)
+        assert has_all_chunks(store, A)
 
 
 @patch.object(embedded, "_FLUSH_BYTES", 2_000)
