@@ -73,7 +73,7 @@ def pack_files(folder: Path) -> list[Path]:
     return sorted((folder / "packs").glob("*.pack"))
 
 
-def open_files() -> int:
+def count_open_files() -> int:
     return len(list(Path("/proc/self/fd").iterdir()))
 
 

@@ -25,7 +25,7 @@ from tests.storage.stores import (
     ids,
     put_durable_chunks,
     lose_chunks,
-    open_files,
+    count_open_files,
     pack_files,
 )
 
@@ -224,13 +224,13 @@ def test_readers_and_writers_go_on_while_packs_are_rewritten(tmp_path: Path) -> 
 
 
 def test_removed_packs_keep_no_file_open(store: EmbeddedStore) -> None:
-    before = open_files()
+    before = count_open_files()
     for _ in range(5):
         sweep_chunks(store, CHUNKS)
         compact(store)
         put_durable_chunks(store, *CHUNKS)
         assert has_all_chunks(store, CHUNKS[0])
-    assert open_files() <= before + 1
+    assert count_open_files() <= before + 1
 
 
 def test_lost_rows_are_found_in_the_packs_and_wrong_bytes_are_not(

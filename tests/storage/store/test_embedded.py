@@ -27,7 +27,7 @@ from tests.storage.stores import (
     ids,
     put_durable_chunks,
     no_space,
-    open_files,
+    count_open_files,
     pack_files,
     commit_next_head,
 )
@@ -286,12 +286,12 @@ def test_failed_writes_on_a_full_disk_leak_no_packs_or_descriptors(
     tmp_path: Path,
 ) -> None:
     with open_embedded_store(tmp_path) as store:
-        before = open_files()
+        before = count_open_files()
         for _ in range(5):
             with full_disk(), pytest.raises(UnavailableError, match="No space left"):
                 store.put_chunks([A])
         assert list((tmp_path / "packs").iterdir()) == []
-        assert open_files() <= before + 1
+        assert count_open_files() <= before + 1
         store.put_chunks([A])
         commit_once(store)
         assert has_all_chunks(store, A)
