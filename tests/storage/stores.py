@@ -77,10 +77,10 @@ def count_open_files() -> int:
     return len(list(Path("/proc/self/fd").iterdir()))
 
 
-def no_space(*_: object) -> None:
+def raise_no_space(*_: object) -> None:
     raise OSError(errno.ENOSPC, "No space left on device")
 
 
 def full_disk() -> AbstractContextManager:
     """Make every write to a pack fail with ENOSPC."""
-    return patch.object(packs, "_write_all", no_space)
+    return patch.object(packs, "_write_all", raise_no_space)

@@ -16,7 +16,7 @@ from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store import disk_space, packs
 from aeorsync.storage.store.disk_space import DiskSpace, DiskUsage
-from tests.storage.stores import no_space, pack_files
+from tests.storage.stores import raise_no_space, pack_files
 from tests.support.clock import FakeClock
 from tests.support.cycles import put_large, random_bytes, remove
 from tests.support.repositories import files, get, open_repository, put
@@ -87,7 +87,7 @@ def test_compaction_needs_little_free_space(
 def test_failed_write_on_a_full_disk_releases_its_space(tmp_path: Path) -> None:
     def partly(handle: int, buffers: list[bytes], at: int) -> None:
         write(handle, buffers[:1], at)
-        no_space()
+        raise_no_space()
 
     with closing(open_repository(tmp_path)) as node:
         put(node, "/a", b"a")

@@ -26,7 +26,7 @@ from tests.storage.stores import (
     has_all_chunks,
     ids,
     put_durable_chunks,
-    no_space,
+    raise_no_space,
     count_open_files,
     pack_files,
     commit_next_head,
@@ -210,7 +210,7 @@ def test_after_a_failed_fsync_nothing_depends_on_the_file_that_failed(
     def full(handle: int, buffers: list[bytes | memoryview], at: int) -> None:
         write(handle, buffers, at)
         if len(buffers) > 1:
-            no_space()
+            raise_no_space()
 
     with open_embedded_store(tmp_path, clock) as store:
         store.put_chunks([A])
@@ -276,7 +276,7 @@ def test_touch_survives_a_failed_commit(tmp_path: Path, clock: FakeClock) -> Non
         put_durable_chunks(store, A)
         clock.now += 2 * TOUCH_MS
         store.touch([A.id])
-        with patch.object(embedded, "write_head", no_space), pytest.raises(OSError):
+        with patch.object(embedded, "write_head", raise_no_space), pytest.raises(OSError):
             commit_once(store)
         store.sweep((), [A.id], clock.now - TOUCH_MS)
         assert has_all_chunks(store, A)
