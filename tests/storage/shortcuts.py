@@ -22,7 +22,7 @@ def winner(node: Repository, path: str) -> Version:
         return view.visible_at(path).winner
 
 
-def sides(node: Repository, path: str = "/f") -> list[Version]:
+def conflict_versions(node: Repository, path: str = "/f") -> list[Version]:
     """The winner and the losers at a path."""
     entry = entry_at(node, path)
     if entry is None:
@@ -37,7 +37,7 @@ def text(node: Repository, version: Version) -> bytes:
 
 def texts(node: Repository, path: str = "/f") -> list[bytes]:
     """Return the contents of the winner and the losers, skipping deletions."""
-    return [text(node, one) for one in sides(node, path) if not one.deleted]
+    return [text(node, one) for one in conflict_versions(node, path) if not one.deleted]
 
 
 def conflict(node: Repository, path: str, *bodies: bytes) -> list[Version]:

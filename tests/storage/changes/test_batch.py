@@ -23,7 +23,7 @@ from aeorsync.storage.changes.batch import (
 from aeorsync.storage.changes.operations import FileState, SymlinkState
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
-from tests.storage.shortcuts import conflict, sides, text, texts, winner
+from tests.storage.shortcuts import conflict, conflict_versions, text, texts, winner
 from tests.support.repositories import (
     commit_operation,
     entry_at,
@@ -72,7 +72,7 @@ def test_edit_of_an_older_version_conflicts_with_the_newer_one(node: Repository)
     put(node, "/f", b"theirs")
     assert edit(node, b"mine", base).is_conflict
     assert sorted(texts(node)) == [b"mine", b"theirs"]
-    assert {version.base for version in sides(node)} == {content_hash(b"1")}
+    assert {version.base for version in conflict_versions(node)} == {content_hash(b"1")}
 
 
 def test_content_edit_conflicts_with_a_concurrent_mode_change(node: Repository) -> None:

@@ -13,7 +13,7 @@ from aeorsync.storage.changes.batch import Batch, DeleteChange, Done, apply_batc
 from aeorsync.storage.changes.resolve import discard_version, resolve
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.repository import Repository
-from tests.storage.shortcuts import conflict, sides, texts, winner
+from tests.storage.shortcuts import conflict, conflict_versions, texts, winner
 from tests.support.clock import FakeClock
 from tests.support.repositories import (
     commit_operation,
@@ -59,7 +59,7 @@ def test_kept_version_retains_its_author_and_the_same_user_can_delete_it(
 ) -> None:
     delete(node, winner(node, "/f"), who=5)
     exchange(node, other)
-    [kept] = sides(other)
+    [kept] = conflict_versions(other)
     assert (kept.author, kept.updated, kept.node) == (
         losing_version.author,
         losing_version.updated,
@@ -102,7 +102,7 @@ def test_of_equal_files_only_the_one_that_was_seen_is_deleted(
     delete(node, mine)
     exchange(node, other)
     assert texts(node) == texts(other) == [b"same"]
-    assert len(sides(node)) == 1
+    assert len(conflict_versions(node)) == 1
 
 
 @pytest.mark.parametrize("count", [2, 3, 4])
@@ -117,7 +117,7 @@ def test_concurrent_resolutions_never_lose_all_versions(count: int, seed: int) -
     for number, node in enumerate(nodes):
         put(node, "/f", b"by %d" % number)
     exchange(*nodes)
-    seen, todo = sides(nodes[0]), []
+    seen, todo = conflict_versions(nodes[0]), []
     for keeps in draw.choices(seen, k=count):
         how = discard_version if keeps is seen[0] else delete
         todo.append(

@@ -27,7 +27,7 @@ from aeorsync.storage.changes.operations import (
 from aeorsync.storage.changes.resolve import keep_both, resolve
 from aeorsync.storage.commit import draft
 from aeorsync.storage.repository import Repository
-from tests.storage.shortcuts import conflict, conflicts, sides, texts, winner
+from tests.storage.shortcuts import conflict, conflicts, conflict_versions, texts, winner
 from tests.support.clock import FakeClock
 from tests.support.repositories import (
     commit_operation,
@@ -229,7 +229,7 @@ def test_restored_backup_never_reuses_a_dot(tmp_path: Path, other: Repository) -
         mine = put(restored, "/f", b"after the restore")
         assert mine.dot != later.dot
         exchange(restored, other)
-        assert {version.dot for version in sides(restored)} == {mine.dot, later.dot}
+        assert {version.dot for version in conflict_versions(restored)} == {mine.dot, later.dot}
         assert restored.head.root == other.head.root
 
 

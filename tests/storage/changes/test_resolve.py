@@ -17,7 +17,7 @@ from aeorsync.storage.changes.resolve import discard_version, keep_both, resolve
 from aeorsync.storage.commit.replaced_versions import find_past_version
 from aeorsync.storage.commit.resolved_conflicts import find_resolved_conflict
 from aeorsync.storage.repository import Repository
-from tests.storage.shortcuts import conflict, conflicts, sides, text, texts, winner
+from tests.storage.shortcuts import conflict, conflicts, conflict_versions, text, texts, winner
 from tests.support.clock import FakeClock
 from tests.support.cycles import remove
 from tests.support.repositories import (
@@ -200,7 +200,7 @@ WAYS = {
     "keep both": lambda node: commit_operation(node, keep_both, "/f", "g")[0],
     "combine": lambda node: put(node, "/f", b"ours and theirs"),
     "delete": lambda node: commit_operation(node, operations.delete_entry, "/f", None),
-    "give up": lambda node: commit_operation(node, discard_version, "/f", sides(node)[1].id),
+    "give up": lambda node: commit_operation(node, discard_version, "/f", conflict_versions(node)[1].id),
 }
 
 
@@ -220,7 +220,7 @@ def nodes(clock: FakeClock) -> list[Repository]:
 
 def comparable_versions(node: Repository) -> list[Version]:
     """Return the versions of /f without their ids and version vectors."""
-    return [replace(one, incarnation=1, n=1, vector=()) for one in sides(node)]
+    return [replace(one, incarnation=1, n=1, vector=()) for one in conflict_versions(node)]
 
 
 def undo_resolution_of(node: Repository, version: Version) -> list[str]:
@@ -306,7 +306,7 @@ def test_edit_concurrent_with_an_undo_replaces_the_version_it_was_based_on(
     nodes: list[Repository], *, has_heard: bool
 ) -> None:
     if not has_heard:
-        put(nodes[2], "/f", b"theirs, edited", base=sides(nodes[2])[0].context)
+        put(nodes[2], "/f", b"theirs, edited", base=conflict_versions(nodes[2])[0].context)
     version = WAYS["winner"](nodes[0])
     if has_heard:
         exchange(*nodes)

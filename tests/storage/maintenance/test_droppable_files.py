@@ -8,7 +8,7 @@ from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.maintenance.droppable_files import DroppableFiles, file_digest
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import EVICTION_PERMIT
-from tests.storage.shortcuts import held, sides
+from tests.storage.shortcuts import held, conflict_versions
 from tests.support.clock import FakeClock
 from tests.support.fake_placement import FakePlacement
 from tests.support.repositories import commit_operation, get, put
@@ -23,7 +23,7 @@ def _has_a_file_that_belongs_elsewhere(node: Repository) -> None:
 
 
 def droppable_file(node: Repository, path: str = AWAY, permit: bytes = b"") -> DroppableFiles:
-    marks = [file_digest(to_key(path), one.content.hash) for one in sides(node, path)]
+    marks = [file_digest(to_key(path), one.content.hash) for one in conflict_versions(node, path)]
     return DroppableFiles(marks, node.placement.digest, permit=permit)
 
 
