@@ -49,7 +49,7 @@ def conflicts(node: Repository) -> list[str]:
     return [one.path for one in node.conflicts()]
 
 
-def held(node: Repository) -> set[bytes]:
+def stored_chunk_ids(node: Repository) -> set[bytes]:
     """Return the ids of all chunks in the store."""
     return {row.id for row in node.store.chunk_rows(b"", 10**6)}
 

@@ -19,7 +19,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import restore, snapshots
 from aeorsync.storage.snapshots.revisions import PastRevision
 from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, retained_roots
-from tests.storage.shortcuts import alone, held, snapshot, tree_nodes
+from tests.storage.shortcuts import alone, stored_chunk_ids, snapshot, tree_nodes
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import files, get, open_repository, pull, put, put_many
 
@@ -95,7 +95,7 @@ def test_peer_snapshot_tree_is_retained_as_soon_as_its_record_arrives(
     expected, kept = files(other), snapshot(other, "s")
     with other.view() as view:
         [(key, record)] = view.walk(SNAPSHOTS, system=True)
-    node.receive_chunks(other.stored_chunks(list(held(other))))
+    node.receive_chunks(other.stored_chunks(list(stored_chunk_ids(other))))
     busy = threading.Event()
     node.commit(lambda _: busy.wait(30))
     waiting = [node.merge_peer_entries([(key, decode_entry(record))], 8)]
@@ -129,7 +129,7 @@ def test_snapshot_tree_is_reported_missing_until_it_arrives(
     with pytest.raises(UnavailableError):
         get(PastRevision(node, kept.trees), "/0/0")
     assert node.chunks_to_fetch([*restore.contents_of_tree(node, kept.trees[0])])[0]
-    node.receive_chunks(other.stored_chunks(list(held(other))))
+    node.receive_chunks(other.stored_chunks(list(stored_chunk_ids(other))))
     node.recheck_trees().result(30)
     assert node.has_trees(kept.trees)
     replace_all_tree_nodes(node, 3)

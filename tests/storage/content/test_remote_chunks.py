@@ -7,7 +7,7 @@ from aeorsync.storage.content import remote_chunks
 from aeorsync.storage.content.files import LostChunkError
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import LOST_CHUNKS, StoredChunk
-from tests.storage.shortcuts import held
+from tests.storage.shortcuts import stored_chunk_ids
 from tests.support.cycles import random_bytes
 from tests.support.fake_placement import FakePlacement
 from tests.support.repositories import memory_repository, put
@@ -23,7 +23,7 @@ def test_read_reports_the_chunks_it_needs_and_borrowed_ones_are_not_stored(
     needed = {*lost.value.chunks, *lost.value.ahead}
     assert lost.value.chunks < needed == {name for _, name, _ in other.references(content)}
     node.chunk_source.cache_chunks(other.stored_chunks([*needed]))
-    assert (b"".join(node.read(content)), held(node), LOST_CHUNKS.all(node)) == (body, set(), {})
+    assert (b"".join(node.read(content)), stored_chunk_ids(node), LOST_CHUNKS.all(node)) == (body, set(), {})
 
 
 def test_read_chunks_are_evicted_before_unread_ones(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -32,7 +32,7 @@ from aeorsync.storage.tree import snapshot_records
 from tests.storage.shortcuts import (
     alone,
     conflict,
-    held,
+    stored_chunk_ids,
     lose_record,
     put_with_manifest,
     text,
@@ -102,7 +102,7 @@ def test_overwritten_content_is_collected_and_live_content_stays(
     report = collect_garbage(node, clock)
     assert (report.chunks, report.live_entries, report.held_back) == (1, 1, None)
     assert report.chunk_bytes > 0
-    assert (held(node), get(node, "/a")) == ({chunk_id(NEW)}, NEW)
+    assert (stored_chunk_ids(node), get(node, "/a")) == ({chunk_id(NEW)}, NEW)
     assert collect_garbage(node, clock).chunks == 0
 
 
@@ -122,7 +122,7 @@ def test_large_files_stay_with_their_manifests_and_nothing_is_swept_while_one_is
     lose_chunks(node.store, [winner(node, "/big").content.refs[:32]])
     report = collect_garbage(node, clock)
     assert (report.chunks, "damaged" in report.held_back) == (0, True)
-    assert chunk_id(OLD) in held(node)
+    assert chunk_id(OLD) in stored_chunk_ids(node)
 
 
 def test_a_deleted_file_that_is_only_partly_here_costs_no_other_file_its_chunks(
@@ -155,7 +155,7 @@ def test_purge_leaves_no_bloom_filter_false_positive(
         node, next(data for n in count() if chunk_id(data := b"secret %d" % n) in marks)
     )
     collect_garbage(node, clock, erase_all=True)
-    assert held(node) == {chunk_id(NEW)}
+    assert stored_chunk_ids(node) == {chunk_id(NEW)}
 
 
 def test_chunks_stay_for_a_day_after_they_were_put(node: Repository, clock: FakeClock) -> None:
@@ -192,9 +192,9 @@ def test_dry_run_reports_the_same_totals_and_changes_nothing(
     take_snapshot(node, "s")
     put_many(node, list(files(node)))
     drop_snapshot(node, "s")
-    before = held(node), tree_node_ids(node), node.head
+    before = stored_chunk_ids(node), tree_node_ids(node), node.head
     told = collect_garbage(node, clock, dry_run=True)
-    assert (held(node), tree_node_ids(node), node.head) == before
+    assert (stored_chunk_ids(node), tree_node_ids(node), node.head) == before
     assert (told.chunks, told.nodes > 0) == (5, True)
     done = collect_garbage(node, clock, 0)
     assert (done.chunks, done.nodes, done.chunk_bytes) == (5, told.nodes, told.chunk_bytes)
@@ -208,10 +208,10 @@ def test_a_snapshot_keeps_its_files_until_it_is_deleted(
     root = take_snapshot(node, "s")
     put(node, "/a", NEW)
     collect_garbage(node, clock)
-    assert {chunk_id(OLD), root} <= held(node) | tree_node_ids(node)
+    assert {chunk_id(OLD), root} <= stored_chunk_ids(node) | tree_node_ids(node)
     drop_snapshot(node, "s")
     collect_garbage(node, clock)
-    assert {chunk_id(OLD), root}.isdisjoint(held(node) | tree_node_ids(node))
+    assert {chunk_id(OLD), root}.isdisjoint(stored_chunk_ids(node) | tree_node_ids(node))
     assert get(node, "/a") == NEW
 
 
@@ -224,7 +224,7 @@ def test_a_fork_keeps_the_tree_it_began_with(node: Repository, clock: FakeClock)
     assert get(ForkRevision(node, fork), "/a") == OLD
     alone(node, abandon_fork, "f")
     collect_garbage(node, clock)
-    assert chunk_id(OLD) not in held(node)
+    assert chunk_id(OLD) not in stored_chunk_ids(node)
 
 
 def test_deleted_file_is_restorable_until_deleted_files_are_collected(
@@ -251,11 +251,11 @@ def test_nothing_is_swept_when_the_tree_cannot_be_read(node: Repository, clock: 
     put_many(node, [f"/f{number}" for number in range(300)])
     overwrite(node)
     leaf = min(tree_nodes(node, node.head.root) - {node.head.root})
-    body, before = node.store.node(leaf), held(node)
+    body, before = node.store.node(leaf), stored_chunk_ids(node)
     node.store.sweep([leaf], (), 0)
     with pytest.raises(CorruptError):
         collect_garbage(node, clock)
-    assert held(node) == before
+    assert stored_chunk_ids(node) == before
     node.store.put_nodes({leaf: body})
     assert collect_garbage(node, clock).chunks == 1
 
@@ -289,7 +289,7 @@ def test_nothing_is_swept_while_the_record_of_a_snapshot_is_damaged(
     node.receive_chunks(lost)  # from a peer that still had it
     assert collect_garbage(node, clock).held_back is None
     assert node.trees.missing([root]) == set()
-    assert chunk_id(OLD) in held(node)
+    assert chunk_id(OLD) in stored_chunk_ids(node)
 
 
 def test_only_one_collection_runs_at_a_time_and_none_once_the_node_stops(
@@ -525,7 +525,7 @@ def test_whatever_happens_acknowledged_content_is_readable_and_garbage_goes(
     wanted = {body for body in BODIES if chunk_id(body) in past}.union(
         expected.values(), *kept.values()
     )
-    assert {body for body in BODIES if chunk_id(body) in held(node)} == wanted
+    assert {body for body in BODIES if chunk_id(body) in stored_chunk_ids(node)} == wanted
 
 
 BODIES = [b"%d" % number * 40 for number in range(16)]

@@ -8,7 +8,7 @@ from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.maintenance.droppable_files import DroppableFiles, file_digest
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import EVICTION_PERMIT
-from tests.storage.shortcuts import held, conflict_versions
+from tests.storage.shortcuts import stored_chunk_ids, conflict_versions
 from tests.support.clock import FakeClock
 from tests.support.fake_placement import FakePlacement
 from tests.support.repositories import commit_operation, get, put
@@ -38,7 +38,7 @@ def test_confirmed_content_is_dropped_immediately(node: Repository, clock: FakeC
     found = GarbageCollector(node, clock).run(droppable=droppable_file(node))
     assert (found.chunks, found.held_back) == (1, None)
     assert get(node, "/here") == b"stays" * 100
-    assert len(held(node)) == 1
+    assert len(stored_chunk_ids(node)) == 1
 
 
 def test_content_shared_with_a_local_file_is_kept(node: Repository, clock: FakeClock) -> None:

@@ -16,7 +16,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.point_in_time import restore_to_time
 from aeorsync.storage.snapshots.restore import restore_version
 from tests.storage.maintenance.test_thinning import SIZE, FakeDisk
-from tests.storage.shortcuts import alone, held, winner
+from tests.storage.shortcuts import alone, stored_chunk_ids, winner
 from tests.support.clock import FakeClock
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import commit_operation, put
@@ -27,10 +27,10 @@ MINUTE_MS = 60_000
 
 def rewrite(node: Repository, seed: str, paths: list[str], size: int = SIZE) -> set[bytes]:
     """Write new content to each path; return the ids of its chunks."""
-    before = held(node)
+    before = stored_chunk_ids(node)
     for path in paths:
         put(node, path, Random(seed + path).randbytes(size))
-    return held(node) - before
+    return stored_chunk_ids(node) - before
 
 
 def fill_disk(node: Repository) -> None:
@@ -55,8 +55,8 @@ def test_a_flood_of_versions_does_not_evict_the_last_good_ones(
     if is_full:
         fill_disk(node)
     GarbageCollector(node, clock).run()
-    assert good <= held(node)
-    assert not outdated & held(node)
+    assert good <= stored_chunk_ids(node)
+    assert not outdated & stored_chunk_ids(node)
     status = eviction.describe_evictions(node, clock.now) or ""
     assert f"{6 * rounds} old versions" in status
     assert ("last good version of 6 files" in status) == is_full
@@ -75,12 +75,12 @@ def test_no_version_is_evicted_within_an_hour_of_its_replacement(
     fill_disk(node)
     clock.now += 59 * MINUTE_MS
     collector.run()
-    assert first <= held(node)
+    assert first <= stored_chunk_ids(node)
     clock.now += 2 * MINUTE_MS
     collector.run(dry_run=True)
     assert "evicted" not in (eviction.describe_evictions(node, clock.now) or "")
     collector.run()
-    assert not first & held(node)
+    assert not first & stored_chunk_ids(node)
     assert "1 old version " in (eviction.describe_evictions(node, clock.now) or "")
 
 
@@ -94,8 +94,8 @@ def test_one_large_file_that_is_rewritten_often_does_not_block_uploads(
     clock.now += GRACE_MS
     fill_disk(node)
     GarbageCollector(node, clock).run()
-    assert not large & held(node)
-    assert good <= held(node)
+    assert not large & stored_chunk_ids(node)
+    assert good <= stored_chunk_ids(node)
 
 
 def test_after_a_restore_the_bad_versions_are_evicted_and_the_rest_stay_protected(
@@ -112,8 +112,8 @@ def test_after_a_restore_the_bad_versions_are_evicted_and_the_rest_stay_protecte
     clock.now += GRACE_MS
     fill_disk(node)
     GarbageCollector(node, clock).run()
-    assert good <= held(node)
-    assert not bad & held(node)
+    assert good <= stored_chunk_ids(node)
+    assert not bad & stored_chunk_ids(node)
 
 
 def test_an_administrator_can_remove_protected_versions(
@@ -125,7 +125,7 @@ def test_an_administrator_can_remove_protected_versions(
     fill_disk(node)
     GarbageCollector(node, clock).run()
     GarbageCollector(node, clock).run(deleted=True)
-    assert not good & held(node)
+    assert not good & stored_chunk_ids(node)
     assert eviction.describe_evictions(node, clock.now) is None
 
 
@@ -139,7 +139,7 @@ def test_keeping_no_versions_frees_the_space_of_protected_ones(
     keep_no_versions(node)
     remove_surplus_versions(node)
     GarbageCollector(node, clock).run()
-    assert not yesterday & held(node)
+    assert not yesterday & stored_chunk_ids(node)
 
 
 def test_a_version_that_a_restore_replaced_is_not_thinned_out(

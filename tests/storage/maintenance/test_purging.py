@@ -29,7 +29,7 @@ from aeorsync.storage.store.base import CompactionResult
 from aeorsync.storage.transfer.exporting import export
 from aeorsync.storage.transfer.importing import import_archive
 from aeorsync.storage.tree.snapshot_records import PURGES
-from tests.storage.shortcuts import alone, held, snapshot, tree_nodes
+from tests.storage.shortcuts import alone, stored_chunk_ids, snapshot, tree_nodes
 from tests.support.clock import FakeClock
 from tests.support.cycles import random_bytes, remove
 from tests.support.repositories import (
@@ -248,11 +248,11 @@ def test_every_node_purges_and_rewrites_snapshots_if_the_initiator_is_gone(
         clock.now += TAKEOVER_DELAY_MS
     else:
         assert run_purge_worker(remote_node, clock)
-        assert {chunk_id(SECRET), chunk_id(OLDER)}.isdisjoint(held(remote_node))
+        assert {chunk_id(SECRET), chunk_id(OLDER)}.isdisjoint(stored_chunk_ids(remote_node))
         sync_with_snapshot_trees(local_node, remote_node)
     assert run_purge_worker(local_node, clock)
     assert remaining_purge_work(local_node) == [{1: ""} if is_gone else {1: "", 2: ""}]
-    assert {chunk_id(SECRET), chunk_id(OLDER)}.isdisjoint(held(local_node))
+    assert {chunk_id(SECRET), chunk_id(OLDER)}.isdisjoint(stored_chunk_ids(local_node))
     assert PATH not in snapshot_files(local_node)
 
 
@@ -296,7 +296,7 @@ def test_after_a_concurrent_deletion_only_an_unseen_edit_is_restorable(
     for node in (remote_node, local_node):
         assert run_purge_worker(node, clock)
         assert end_reasons(node, PATH) == ["deleted"] * is_edited
-        assert chunk_id(SECRET) not in held(node)
+        assert chunk_id(SECRET) not in stored_chunk_ids(node)
         assert node.conflict(PATH) is None
 
 

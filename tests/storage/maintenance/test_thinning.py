@@ -10,7 +10,7 @@ from aeorsync.core.thinning import HOUR_MS
 from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.repository import Repository
-from tests.storage.shortcuts import held, snapshot
+from tests.storage.shortcuts import stored_chunk_ids, snapshot
 from tests.support.clock import FakeClock
 from tests.support.repositories import get, put
 from tests.support.small_disk import FakeStorageSpace
@@ -50,7 +50,7 @@ def test_oldest_versions_are_evicted_but_stay_listed(
         clock.now += GRACE_MS
     node.store.disk_space = disk  # type: ignore[misc]
     GarbageCollector(node, clock).run()
-    assert [body for body in TEXTS if chunk_id(body) in held(node)] == stays
+    assert [body for body in TEXTS if chunk_id(body) in stored_chunk_ids(node)] == stays
     assert get(node, "/f") == TEXTS[-1]
     with node.view() as view:
         assert len(list(past_versions(view, parse("/f")))) == len(TEXTS) - 1
@@ -69,4 +69,4 @@ def test_on_a_full_disk_garbage_goes_before_history(
     clock.now += age_ms
     node.store.disk_space = FakeDisk(size=40 * SIZE, free=0)  # type: ignore[misc]
     collector.run()
-    assert [body for body in TEXTS if chunk_id(body) in held(node)] == TEXTS
+    assert [body for body in TEXTS if chunk_id(body) in stored_chunk_ids(node)] == TEXTS

@@ -5,7 +5,7 @@ import pytest
 from aeorsync.core.paths import join
 from aeorsync.storage.records.members import ACKS, MEMBERS, Members
 from aeorsync.storage.repository import Repository
-from tests.storage.shortcuts import held, put_record
+from tests.storage.shortcuts import stored_chunk_ids, put_record
 from tests.storage.stores import lose_chunks
 
 
@@ -17,7 +17,7 @@ def test_members_are_known_though_their_records_are_damaged(node: Repository) ->
     members = Members(node)
     members.add_missing([5, 6])
     members.remove(6)
-    lose_chunks(node.store, held(node))
+    lose_chunks(node.store, stored_chunk_ids(node))
     assert removed_by_node_id(node) == {5: False, 6: True}
 
 

@@ -16,7 +16,7 @@ from aeorsync.storage.records.node_metadata import (
 )
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
-from tests.storage.shortcuts import held, put_record
+from tests.storage.shortcuts import stored_chunk_ids, put_record
 from tests.storage.stores import lose_chunks
 
 NAS = NodeMetadata("nas", ("http://nas:1",), "1.0", "attic", Topology.MESH)
@@ -79,7 +79,7 @@ def test_unknown_and_excess_values_in_a_record_are_ignored(node: Repository) -> 
 
 def test_a_damaged_record_hides_only_one_node(node: Repository) -> None:
     write(node, "6.json", b'{"name": "b"}')
-    lose_chunks(node.store, held(node))
+    lose_chunks(node.store, stored_chunk_ids(node))
     write(node, "7.json", b'{"name": "c"}')
     assert NodeMetadataStore(node).names() == {7: "c"}
 

@@ -9,7 +9,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import PLAIN, ZSTD, compress_chunk, unpack
 from aeorsync.wire.limits import MAX_CHUNK
-from tests.storage.shortcuts import held
+from tests.storage.shortcuts import stored_chunk_ids
 from tests.support.cycles import random_bytes
 
 
@@ -53,6 +53,6 @@ def test_chunks_from_elsewhere_are_checked_before_any_is_stored(
     )
     with pytest.raises(CorruptError):
         node.receive_chunks([right, wrong], are_plain=are_plain)
-    assert held(node) == set()
+    assert stored_chunk_ids(node) == set()
     node.receive_chunks([right], are_plain=are_plain)
-    assert held(node) == {right.id}
+    assert stored_chunk_ids(node) == {right.id}

@@ -29,7 +29,7 @@ from aeorsync.storage.transfer import exporting, importing
 from aeorsync.storage.transfer.archive import MAGIC, ArchiveEncoder, ArchiveReader, Header
 from aeorsync.storage.transfer.exporting import export, stream_archive
 from aeorsync.storage.transfer.importing import import_archive
-from tests.storage.shortcuts import conflict, conflicts, held, put_with_manifest, texts
+from tests.storage.shortcuts import conflict, conflicts, stored_chunk_ids, put_with_manifest, texts
 from tests.storage.stores import lose_chunks
 from tests.support.clock import FakeClock
 from tests.support.cycles import random_bytes, remove
@@ -118,7 +118,7 @@ def test_a_snapshot_is_exported_as_it_was_and_a_patch_brings_what_differs_from_i
     assert difference.stat().st_size < 600_000
     with pytest.raises(CorruptError, match=r"/big.*snapshot monday: import that first"):
         import_archive(other, difference)
-    assert (other.head, held(other)) == (head, set())
+    assert (other.head, stored_chunk_ids(other)) == (head, set())
     import_archive(other, write(source, tmp_path, snapshot="monday"))
     assert files(other) == was
     import_archive(other, difference)
@@ -213,7 +213,7 @@ def test_corrupted_archive_is_rejected_and_changes_nothing(
         file.write_bytes(CHANGES[how](whole, at))
         with pytest.raises(BadRequestError, match=re.escape(str(file))):
             import_archive(other, file)
-        assert (other.head, held(other)) == (head, set()), at
+        assert (other.head, stored_chunk_ids(other)) == (head, set()), at
 
 
 def write_crafted_archive(path: Path, *items: tuple[bytes, bytes], version: int = 1) -> Path:
@@ -299,7 +299,7 @@ def test_export_borrows_remote_chunks_and_retries_damaged_ones(
 
     (tmp_path / "all").write_bytes(b"".join(stream_archive(node, now_ms=1, borrow=borrow)))
     import_archive(restored := memory_repository(), tmp_path / "all")
-    assert (get(restored, "/away/film"), held(node), len(asked[1])) == (film, set(), 1)
+    assert (get(restored, "/away/film"), stored_chunk_ids(node), len(asked[1])) == (film, set(), 1)
 
 
 def test_export_borrows_a_remote_manifest_or_reports_it_as_remote(
