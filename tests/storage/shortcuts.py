@@ -83,10 +83,10 @@ def lose_record(node: Repository, folder: str) -> list[StoredChunk]:
     return lost
 
 
-def alone(node: Repository, operation: Callable[..., T], *values: object) -> T:
+def commit_alone(node: Repository, operation: Callable[..., T], *values: object) -> T:
     """Commit an operation on snapshots or forks and wait until it is durable."""
     return snapshots.commit(node, lambda draft: operation(node, draft, *values)).result(30)
 
 
 def snapshot(node: Repository, name: str) -> snapshots.Snapshot:
-    return alone(node, snapshots.make_snapshot, name, {})[0]
+    return commit_alone(node, snapshots.make_snapshot, name, {})[0]

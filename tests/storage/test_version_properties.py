@@ -14,7 +14,7 @@ from aeorsync.storage.snapshots import restore as restoring
 from aeorsync.storage.snapshots import snapshots
 from aeorsync.storage.snapshots.revisions import ForkRevision, PastRevision
 from aeorsync.storage.snapshots.snapshots import retained_roots
-from tests.storage.shortcuts import alone, snapshot, texts, tree_nodes
+from tests.storage.shortcuts import commit_alone, snapshot, texts, tree_nodes
 from tests.support.repositories import commit_operation, entry_at, files, open_repository, put
 
 PATHS = ("/a", "/d/b", "/d/e/c", "/z")
@@ -63,19 +63,19 @@ class World:
         del self.main[path]
 
     def snapshot(self, name: str, _: str) -> None:
-        if not alone(self.node, snapshots.make_snapshot, name, {})[1]:
+        if not commit_alone(self.node, snapshots.make_snapshot, name, {})[1]:
             self.snapshots[name] = Tree(dict(self.main), dict(self.main), set())
 
     def forget(self, name: str, _: str) -> None:
-        alone(self.node, snapshots.delete_snapshot, name)
+        commit_alone(self.node, snapshots.delete_snapshot, name)
         del self.snapshots[name]
 
     def restore(self, name: str, _: str) -> None:
-        alone(self.node, restoring.restore_tree, self.chosen(name))
+        commit_alone(self.node, restoring.restore_tree, self.chosen(name))
         self.main = dict(self.snapshots[name].now)
 
     def restore_folder(self, name: str, _: str) -> None:
-        alone(self.node, restoring.restore_path, "/d", self.chosen(name).trees)
+        commit_alone(self.node, restoring.restore_path, "/d", self.chosen(name).trees)
         self.main = {path: data for path, data in self.main.items() if path[:3] != "/d/"}
         self.main |= {
             path: data for path, data in self.snapshots[name].now.items() if path[:3] == "/d/"
@@ -83,7 +83,7 @@ class World:
 
     def fork(self, name: str, _: str) -> None:
         base = self.draw.choice(["", *self.snapshots])
-        alone(self.node, snapshots.make_fork, name, base)
+        commit_alone(self.node, snapshots.make_fork, name, base)
         begins = self.snapshots.get(base) or Tree({}, self.main, set())
         self.forks[name] = Tree(dict(begins.now), dict(begins.now), set(begins.touched_main))
 
@@ -98,7 +98,7 @@ class World:
         del self.forks[name].now[path]
 
     def promote(self, name: str, _: str) -> None:
-        alone(self.node, snapshots.promote_fork, name)
+        commit_alone(self.node, snapshots.promote_fork, name)
         fork = self.forks.pop(name)
         for path in fork.touched:
             if path in fork.now:
@@ -109,7 +109,7 @@ class World:
                 del self.main[path]
 
     def abandon(self, name: str, _: str) -> None:
-        alone(self.node, snapshots.abandon_fork, name)
+        commit_alone(self.node, snapshots.abandon_fork, name)
         del self.forks[name]
 
     def reopen(self, *_: str) -> None:
@@ -156,15 +156,15 @@ def test_snapshots_and_forks_match_the_model_under_random_operations(
 
 
 def test_a_fork_that_is_gone_cannot_be_written(node: Repository) -> None:
-    fork = ForkRevision(node, alone(node, snapshots.make_fork, "f", ""))
-    alone(node, snapshots.abandon_fork, "f")
+    fork = ForkRevision(node, commit_alone(node, snapshots.make_fork, "f", ""))
+    commit_alone(node, snapshots.abandon_fork, "f")
     with pytest.raises(NotFoundError):
         put(fork, "/a", b"1", store=node)
     assert files(node) == {}
 
 
 def test_fork_rejects_merging_peer_entries(node: Repository) -> None:
-    fork = ForkRevision(node, alone(node, snapshots.make_fork, "f", ""))
+    fork = ForkRevision(node, commit_alone(node, snapshots.make_fork, "f", ""))
     put(node, "/a", b"1")
     with pytest.raises(BadRequestError, match="in a fork"):
         commit_operation(fork, lambda draft: draft.merge(b"a", entry_at(node, "/a"), 8))
@@ -173,5 +173,5 @@ def test_fork_rejects_merging_peer_entries(node: Repository) -> None:
 def test_restoring_an_unchanged_folder_writes_nothing(node: Repository) -> None:
     put(node, "/d/b", b"1")
     trees, head = snapshot(node, "s").trees, node.head
-    alone(node, restoring.restore_path, "/d", trees)
+    commit_alone(node, restoring.restore_path, "/d", trees)
     assert node.head == head

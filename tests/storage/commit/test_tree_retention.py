@@ -19,7 +19,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import restore, snapshots
 from aeorsync.storage.snapshots.revisions import PastRevision
 from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, retained_roots
-from tests.storage.shortcuts import alone, stored_chunk_ids, snapshot, tree_nodes
+from tests.storage.shortcuts import commit_alone, stored_chunk_ids, snapshot, tree_nodes
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import files, get, open_repository, pull, put, put_many
 
@@ -64,7 +64,7 @@ def test_old_tree_nodes_are_not_retained_without_a_snapshot(node: Repository) ->
     snapshot(node, "s")
     replace_all_tree_nodes(node)
     assert count_tree_nodes(node) > before
-    alone(node, snapshots.delete_snapshot, "s")
+    commit_alone(node, snapshots.delete_snapshot, "s")
     kept = count_tree_nodes(node)
     replace_all_tree_nodes(node, 6)
     put(node, "/x", b"1")
@@ -80,7 +80,7 @@ def test_an_operation_that_failed_keeps_nothing(node: Repository) -> None:
 
     put(node, "/x", b"0")
     with pytest.raises(UnavailableError):
-        alone(node, failing)
+        commit_alone(node, failing)
     before = count_tree_nodes(node)
     for number in range(4):
         put(node, "/y", b"%d" % number)

@@ -30,7 +30,7 @@ from aeorsync.storage.snapshots.revisions import ForkRevision
 from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, abandon_fork, make_fork
 from aeorsync.storage.tree import snapshot_records
 from tests.storage.shortcuts import (
-    alone,
+    commit_alone,
     conflict,
     stored_chunk_ids,
     lose_record,
@@ -218,11 +218,11 @@ def test_a_snapshot_keeps_its_files_until_it_is_deleted(
 def test_a_fork_keeps_the_tree_it_began_with(node: Repository, clock: FakeClock) -> None:
     keep_no_versions(node)
     put(node, "/a", OLD)
-    fork = alone(node, make_fork, "f", "")
+    fork = commit_alone(node, make_fork, "f", "")
     put(node, "/a", NEW)
     collect_garbage(node, clock)
     assert get(ForkRevision(node, fork), "/a") == OLD
-    alone(node, abandon_fork, "f")
+    commit_alone(node, abandon_fork, "f")
     collect_garbage(node, clock)
     assert chunk_id(OLD) not in stored_chunk_ids(node)
 

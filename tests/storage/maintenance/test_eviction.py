@@ -16,7 +16,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.point_in_time import restore_to_time
 from aeorsync.storage.snapshots.restore import restore_version
 from tests.storage.maintenance.test_thinning import SIZE, FakeDisk
-from tests.storage.shortcuts import alone, stored_chunk_ids, winner
+from tests.storage.shortcuts import commit_alone, stored_chunk_ids, winner
 from tests.support.clock import FakeClock
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import commit_operation, put
@@ -152,7 +152,7 @@ def test_a_version_that_a_restore_replaced_is_not_thinned_out(
         clock.now += 2000
         put(node, "/f", body)
         clock.now += 2000
-        alone(node, restore_version, parse("/f"), old)
+        commit_alone(node, restore_version, parse("/f"), old)
     for wait_ms, is_kept in ((2 * HOUR_MS, True), (9 * DAY_MS, True), (30 * DAY_MS, False)):
         clock.now += wait_ms
         remove_surplus_versions(node)

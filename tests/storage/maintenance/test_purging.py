@@ -29,7 +29,7 @@ from aeorsync.storage.store.base import CompactionResult
 from aeorsync.storage.transfer.exporting import export
 from aeorsync.storage.transfer.importing import import_archive
 from aeorsync.storage.tree.snapshot_records import PURGES
-from tests.storage.shortcuts import alone, stored_chunk_ids, snapshot, tree_nodes
+from tests.storage.shortcuts import commit_alone, stored_chunk_ids, snapshot, tree_nodes
 from tests.support.clock import FakeClock
 from tests.support.cycles import random_bytes, remove
 from tests.support.repositories import (
@@ -170,7 +170,7 @@ def test_file_written_after_a_purge_gets_a_new_history(
 def test_purge_also_removes_the_file_from_forks(
     local_node: Repository, clock: FakeClock, tmp_path: Path
 ) -> None:
-    fork = alone(local_node, snapshots.make_fork, "try", "")
+    fork = commit_alone(local_node, snapshots.make_fork, "try", "")
     put(ForkRevision(local_node, fork), PATH, random_bytes(5000, 3), store=local_node)
     put(ForkRevision(local_node, fork), "/docs/mine", b"stays", store=local_node)
     purge(local_node)

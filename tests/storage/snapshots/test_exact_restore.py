@@ -26,7 +26,7 @@ from aeorsync.storage.snapshots import restore, snapshots
 from aeorsync.storage.snapshots.point_in_time import differences_since, restore_to_time
 from aeorsync.storage.snapshots.revisions import ForkRevision
 from aeorsync.storage.tree.views import View
-from tests.storage.shortcuts import alone, snapshot
+from tests.storage.shortcuts import commit_alone, snapshot
 from tests.support.clock import FakeClock
 from tests.support.repositories import commit_operation, entry_at, exchange, memory_repository, put
 
@@ -173,14 +173,14 @@ class World:
 
     def do_change_in_a_fork(self, node: Repository) -> None:
         forks = snapshots.forks(node)
-        fork = ForkRevision(node, forks[0] if forks else alone(node, snapshots.make_fork, "f", ""))
+        fork = ForkRevision(node, forks[0] if forks else commit_alone(node, snapshots.make_fork, "f", ""))
         if self.random.random() < 0.7:
             put(fork, self.pick(), self.text(), store=node)
         else:
             commit_operation(fork, operations.delete, self.pick())
 
     def do_promote(self, node: Repository) -> None:
-        alone(node, snapshots.promote_fork, "f")
+        commit_alone(node, snapshots.promote_fork, "f")
 
     def do_restore_a_version(self, node: Repository) -> None:
         path = self.pick()
@@ -198,7 +198,7 @@ class World:
     def do_restore_a_snapshot(self, node: Repository) -> None:
         saved = snapshots.snapshots(node)
         if saved:
-            alone(node, restore.restore_tree, self.random.choice(saved))
+            commit_alone(node, restore.restore_tree, self.random.choice(saved))
         else:
             snapshot(node, "first")
 
