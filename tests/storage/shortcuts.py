@@ -40,7 +40,7 @@ def texts(node: Repository, path: str = "/f") -> list[bytes]:
     return [text(node, one) for one in conflict_versions(node, path) if not one.deleted]
 
 
-def conflict(node: Repository, path: str, *bodies: bytes) -> list[Version]:
+def make_conflict(node: Repository, path: str, *bodies: bytes) -> list[Version]:
     """Write concurrent versions. The last one wins."""
     return [put(node, path, body, base=()) for body in bodies or (b"loser", b"winner")]
 

@@ -23,7 +23,7 @@ from aeorsync.storage.changes.batch import (
 from aeorsync.storage.changes.operations import FileState, SymlinkState
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
-from tests.storage.shortcuts import conflict, conflict_versions, text, texts, winner
+from tests.storage.shortcuts import make_conflict, conflict_versions, text, texts, winner
 from tests.support.repositories import (
     commit_operation,
     entry_at,
@@ -97,7 +97,7 @@ def test_a_commit_sent_again_changes_nothing(node: Repository, *, refuses: bool)
 
 
 def test_an_edit_of_a_loser_leaves_the_winner_alone(node: Repository) -> None:
-    loser, shown = conflict(node, "/f")
+    loser, shown = make_conflict(node, "/f")
     both = (
         put_change(node, "/f", b"edited", loser.context),
         put_change(node, "/f", b"winner", shown.context),
@@ -111,13 +111,13 @@ def test_an_edit_of_a_loser_leaves_the_winner_alone(node: Repository) -> None:
 
 @pytest.mark.parametrize("refuses", [False, True])
 def test_an_edit_of_the_winner_leaves_the_losers_alone(node: Repository, *, refuses: bool) -> None:
-    _, shown = conflict(node, "/f")
+    _, shown = make_conflict(node, "/f")
     assert edit(node, b"edited", shown, refuses=refuses).is_conflict
     assert texts(node) == [b"edited", b"loser"]
 
 
 def test_making_both_versions_equal_resolves_the_conflict(node: Repository) -> None:
-    loser, _ = conflict(node, "/f")
+    loser, _ = make_conflict(node, "/f")
     assert not edit(node, b"winner", loser).is_conflict
     assert texts(node) == [b"winner"]
 
@@ -149,7 +149,7 @@ def test_delete_does_not_remove_an_unseen_version(node: Repository) -> None:
 def test_to_delete_one_side_does_not_drop_the_other(
     node: Repository, side: int, stays: bytes
 ) -> None:
-    commit(node, DeleteChange("/f", conflict(node, "/f")[side].context))
+    commit(node, DeleteChange("/f", make_conflict(node, "/f")[side].context))
     assert texts(node) == [stays]
 
 

@@ -13,7 +13,7 @@ from aeorsync.storage.changes.batch import Batch, DeleteChange, Done, apply_batc
 from aeorsync.storage.changes.resolve import discard_version, resolve
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.repository import Repository
-from tests.storage.shortcuts import conflict, conflict_versions, texts, winner
+from tests.storage.shortcuts import make_conflict, conflict_versions, texts, winner
 from tests.support.clock import FakeClock
 from tests.support.repositories import (
     commit_operation,
@@ -84,7 +84,7 @@ def test_old_id_of_a_kept_version_works_for_edits_but_not_others_deletions(
 
 
 def test_a_deletion_sent_again_changes_nothing(node: Repository) -> None:
-    _, shown = conflict(node, "/f")
+    _, shown = make_conflict(node, "/f")
     delete(node, shown)
     before = node.head
     assert not delete(node, shown).is_conflict

@@ -27,7 +27,7 @@ from aeorsync.storage.changes.operations import (
 from aeorsync.storage.changes.resolve import keep_both, resolve
 from aeorsync.storage.commit import draft
 from aeorsync.storage.repository import Repository
-from tests.storage.shortcuts import conflict, conflicts, conflict_versions, texts, winner
+from tests.storage.shortcuts import make_conflict, conflicts, conflict_versions, texts, winner
 from tests.support.clock import FakeClock
 from tests.support.repositories import (
     commit_operation,
@@ -191,7 +191,7 @@ def test_conditions_are_checked_before_anything_is_written(node: Repository) -> 
 
 @patch.object(draft, "MAX_OPEN_VERSIONS", 5)
 def test_number_of_conflicting_versions_per_path_is_limited(node: Repository) -> None:
-    conflict(node, "/a", b"1", b"2", b"3", b"4", b"5")
+    make_conflict(node, "/a", b"1", b"2", b"3", b"4", b"5")
     with pytest.raises(ConflictError, match="resolve them first"):
         put(node, "/a", b"one more", base=())
 

@@ -17,7 +17,7 @@ from aeorsync.storage.changes.resolve import discard_version, keep_both, resolve
 from aeorsync.storage.commit.replaced_versions import find_past_version
 from aeorsync.storage.commit.resolved_conflicts import find_resolved_conflict
 from aeorsync.storage.repository import Repository
-from tests.storage.shortcuts import conflict, conflicts, conflict_versions, text, texts, winner
+from tests.storage.shortcuts import make_conflict, conflicts, conflict_versions, text, texts, winner
 from tests.support.clock import FakeClock
 from tests.support.cycles import remove
 from tests.support.repositories import (
@@ -96,7 +96,7 @@ def test_keep_both_can_pick_a_loser_and_skips_numbers_in_use(
     node: Repository,
 ) -> None:
     put(node, "/old 2", b"other")
-    conflict(node, "/f", b"3rd", b"2nd", b"1st")
+    make_conflict(node, "/f", b"3rd", b"2nd", b"1st")
     assert keep_both_versions(node, "/f", "old", "loser") == ["/old", "/old 3"]
     assert files(node) == {"/f": b"2nd", "/old": b"1st", "/old 2": b"other", "/old 3": b"3rd"}
 
@@ -114,12 +114,12 @@ def test_keep_both_can_pick_a_loser_and_skips_numbers_in_use(
 def test_copies_are_numbered_before_the_extension_within_the_length_limit(
     node: Repository, name: str, second: str
 ) -> None:
-    conflict(node, "/f", b"3rd", b"2nd", b"1st")
+    make_conflict(node, "/f", b"3rd", b"2nd", b"1st")
     assert keep_both_versions(node, "/f", name) == [f"/{name}", f"/{second}"]
 
 
 def test_default_copy_name_matches_conflict_copies_in_synced_folders(node: Repository) -> None:
-    conflict(node, "/d/" + "n" * 255, b"3rd", b"2nd", b"1st")
+    make_conflict(node, "/d/" + "n" * 255, b"3rd", b"2nd", b"1st")
     copies = keep_both_versions(node, "/d/" + "n" * 255, "")
     assert len(set(copies)) == 2
     for path in copies:
@@ -139,7 +139,7 @@ def test_a_name_that_cannot_be_used_on_every_disk_changes_nothing(
     node: Repository, name: str, error: type[AeorError]
 ) -> None:
     put_many(node, ["/taken", "/folder/a"])
-    conflict(node, "/\u00e9f")
+    make_conflict(node, "/\u00e9f")
     before = node.head.root
     with pytest.raises(error):
         keep_both_versions(node, "/\u00e9f", name)
@@ -186,7 +186,7 @@ def test_keep_both_does_not_keep_a_deleted_version_of_the_folder(
 
 
 def test_keep_both_changes_nothing_without_permission_for_the_copy(node: Repository) -> None:
-    conflict(node, "/f")
+    make_conflict(node, "/f")
     with pytest.raises(NotFoundError, match="/g cannot be created with this API key"):
         keep_both_versions(node, "/f", "g", None, Access.from_rule_lists([[("/f", "cru-----")]]))
     assert (conflicts(node), get(node, "/g")) == (["/f"], None)

@@ -24,7 +24,7 @@ from aeorsync.storage.commit.resolved_conflicts import (
 )
 from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.repository import Repository
-from tests.storage.shortcuts import conflict, conflicts, text
+from tests.storage.shortcuts import make_conflict, conflicts, text
 from tests.support.clock import FakeClock
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import commit_operation, entry_at, exchange, files, get, put
@@ -77,7 +77,7 @@ def test_edit_is_retained_when_deleted_on_a_node_that_had_not_received_it(node, 
 
 
 def test_discarded_version_expires_at_the_same_time_as_a_deleted_file(node, clock) -> None:
-    conflict(node, "/f")
+    make_conflict(node, "/f")
     put(node, "/deleted", b"deleted")
     settled = commit_operation(node, resolve, "/f", "winner")
     commit_operation(node, delete, "/deleted")
@@ -98,7 +98,7 @@ def test_discarded_version_expires_at_the_same_time_as_a_deleted_file(node, cloc
 
 def test_conflict_at_a_very_long_path_resolves_without_retaining_the_loser(node) -> None:
     path = "/" + "/".join([*["d" * 250] * 16, "f" * 70])
-    conflict(node, path)
+    make_conflict(node, path)
     commit_operation(node, resolve, path, "winner")
     assert (get(node, path), discarded_texts(node, path)) == (b"winner", [])
 

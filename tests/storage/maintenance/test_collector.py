@@ -31,7 +31,7 @@ from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, abandon_fork, make_f
 from aeorsync.storage.tree import snapshot_records
 from tests.storage.shortcuts import (
     commit_alone,
-    conflict,
+    make_conflict,
     stored_chunk_ids,
     lose_record,
     put_with_manifest,
@@ -242,7 +242,7 @@ def test_deleted_file_is_restorable_until_deleted_files_are_collected(
 
 
 def test_the_losers_of_a_conflict_stay(node: Repository, clock: FakeClock) -> None:
-    conflict(node, "/f")
+    make_conflict(node, "/f")
     collect_garbage(node, clock)
     assert texts(node) == [b"winner", b"loser"]
 

@@ -17,7 +17,7 @@ from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.maintenance.scrub import scrub
 from aeorsync.storage.maintenance.verify import VerificationResult, verify
 from aeorsync.storage.repository import Repository
-from tests.storage.shortcuts import conflict, put_with_manifest, winner
+from tests.storage.shortcuts import make_conflict, put_with_manifest, winner
 from tests.storage.stores import flip_bit
 from tests.support.clock import FakeClock
 from tests.support.cycles import random_bytes, remove
@@ -38,7 +38,7 @@ def template_folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
         put(node, "/empty", b"")
         put(node, "/gone", b"deleted")
         remove(node, "/gone")
-        conflict(node, "/both")
+        make_conflict(node, "/both")
         take_snapshot(node, "monday")
         put(node, "/d1/f1", b"of tuesday")
         # Now only the snapshot's tombstone tree refers to the old content.

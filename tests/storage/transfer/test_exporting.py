@@ -29,7 +29,7 @@ from aeorsync.storage.transfer import exporting, importing
 from aeorsync.storage.transfer.archive import MAGIC, ArchiveEncoder, ArchiveReader, Header
 from aeorsync.storage.transfer.exporting import export, stream_archive
 from aeorsync.storage.transfer.importing import import_archive
-from tests.storage.shortcuts import conflict, conflicts, stored_chunk_ids, put_with_manifest, texts
+from tests.storage.shortcuts import make_conflict, conflicts, stored_chunk_ids, put_with_manifest, texts
 from tests.storage.stores import lose_chunks
 from tests.support.clock import FakeClock
 from tests.support.cycles import random_bytes, remove
@@ -59,7 +59,7 @@ def source(node: Repository) -> Repository:
     put(node, "/empty", b"")
     put(node, "/gone", b"deleted")
     remove(node, "/gone")
-    conflict(node, "/both")
+    make_conflict(node, "/both")
     put_with_manifest(node, "/big", BIG)
     return node
 
