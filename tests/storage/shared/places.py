@@ -18,7 +18,7 @@ LARGE = chunk(bytes(range(256)) * 4200)
 """Too large for the database: it goes into a pack."""
 
 
-def many(count: int, seed: int = 1, size: int = 100_000) -> list[StoredChunk]:
+def make_chunks(count: int, seed: int = 1, size: int = 100_000) -> list[StoredChunk]:
     return [chunk(b"%04d%04d" % (seed, number) + bytes(size - 8)) for number in range(count)]
 
 

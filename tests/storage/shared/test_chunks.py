@@ -9,11 +9,11 @@ from aeorsync.errors import DiskFullError
 from aeorsync.storage.shared.bucket import Bucket as Calls
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import CompactionResult, StoredChunk
-from tests.storage.shared.places import Place, many
+from tests.storage.shared.places import Place, make_chunks
 from tests.storage.stores import has_all_chunks, ids, put_durable_chunks
 
 SIZE = 100_000
-FIRST, SECOND = many(15, 1), many(15, 2)
+FIRST, SECOND = make_chunks(15, 1), make_chunks(15, 2)
 
 
 @pytest.fixture
@@ -45,7 +45,7 @@ def hide_first_pack(place: Place, store: SharedStore, name: str) -> bool:
 def test_compaction_packs_small_chunks_and_rewrites_mostly_empty_packs(
     place: Place, store: SharedStore
 ) -> None:
-    put_durable_chunks(store, *(few := many(5, 3)))
+    put_durable_chunks(store, *(few := make_chunks(5, 3)))
     assert (len(place.objects()), has_all_chunks(store, *few, *FIRST)) == (1, True)
     compact(store)
     assert (len(place.objects()), place.count("small"), has_all_chunks(store, *few, *FIRST)) == (
@@ -160,7 +160,7 @@ def test_recording_a_lost_pack_keeps_chunks_uploaded_again_meanwhile(
     assert has_all_chunks(store, FIRST[0])
 
 
-@pytest.mark.parametrize("sent", [many(1, 3), SECOND], ids=["to the database", "to a pack"])
+@pytest.mark.parametrize("sent", [make_chunks(1, 3), SECOND], ids=["to the database", "to a pack"])
 @pytest.mark.parametrize("is_indexed", [False, True])
 def test_chunk_stored_after_a_failed_read_is_not_quarantined(
     store: SharedStore, sent: list[StoredChunk], *, is_indexed: bool
@@ -179,7 +179,7 @@ def test_chunk_stored_after_a_failed_read_is_not_quarantined(
 def test_damaged_database_chunk_is_removed_but_its_replacement_is_kept(
     place: Place, damage: str
 ) -> None:
-    first, late, [one] = place.start(), place.start(), many(1)
+    first, late, [one] = place.start(), place.start(), make_chunks(1)
     put_durable_chunks(first, one)
     place.db.execute(damage)
 

@@ -15,7 +15,7 @@ from aeorsync.storage.shared import database, pending, processes
 from aeorsync.storage.shared.processes import DEAD_AFTER_S
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import Change, StoredChunk
-from tests.storage.shared.places import Place, many
+from tests.storage.shared.places import Place, make_chunks
 from tests.storage.stores import chunk, commit_once, ids, commit_next_head
 from tests.support.clock import FakeClock
 
@@ -55,7 +55,7 @@ def test_a_commit_indexes_its_chunks_though_another_thread_uploads_them(place: P
     with ThreadPoolExecutor() as pool:
         with store.write_lock():
             store.put_chunks([SMALL])
-            pool.submit(store.put_chunks, many(12))
+            pool.submit(store.put_chunks, make_chunks(12))
             assert began.wait(20)
             assert store.missing([SMALL.id]) == set()
             commit(store, b"a")
@@ -65,7 +65,7 @@ def test_a_commit_indexes_its_chunks_though_another_thread_uploads_them(place: P
 
 def test_a_commit_waits_for_no_bucket(place: Place) -> None:
     store = place.open()
-    store.put_chunks(large := many(6))
+    store.put_chunks(large := make_chunks(6))
     with bucket_rejecting_requests(store), store.write_lock():
         store.put_chunks([SMALL])
         commit(store, b"a")
@@ -77,7 +77,7 @@ def test_a_commit_waits_for_no_bucket(place: Place) -> None:
 def test_database_stores_chunks_that_the_bucket_rejects(
     place: Place, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    store, large = place.open(), many(30)
+    store, large = place.open(), make_chunks(30)
     with bucket_rejecting_requests(store):
         for at in range(0, len(large), 3):
             store.put_chunks(large[at : at + 3])
@@ -85,7 +85,7 @@ def test_database_stores_chunks_that_the_bucket_rejects(
         assert (indexed_chunk_ids(place), place.count("packs")) == (set(ids(large)), 0)
         monkeypatch.setattr(pending, "MAX_FALLBACK_BYTES", 0)
         with pytest.raises(UnavailableError, match="bucket"):
-            store.put_chunks(many(12, seed=2))
+            store.put_chunks(make_chunks(12, seed=2))
         with store.write_lock():
             commit(store, b"small")
     store._pending._backoff_until = 0
