@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared import packs, pending
-from tests.storage.shared.places import Place
+from tests.storage.shared.places import SharedBackend
 from tests.support.clock import FakeClock
 from tests.support.postgres import PostgresServer, running_postgres
 from tests.support.repositories import memory_repository
@@ -39,8 +39,8 @@ def postgres() -> Iterator[PostgresServer]:
 
 
 @pytest.fixture
-def place(postgres: PostgresServer) -> Iterator[Place]:
-    with Place(postgres) as made:
+def place(postgres: PostgresServer) -> Iterator[SharedBackend]:
+    with SharedBackend(postgres) as made:
         yield made
 
 

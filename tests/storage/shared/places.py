@@ -22,7 +22,7 @@ def make_chunks(count: int, seed: int = 1, size: int = 100_000) -> list[StoredCh
     return [chunk(b"%04d%04d" % (seed, number) + bytes(size - 8)) for number in range(count)]
 
 
-class Place(ExitStack):
+class SharedBackend(ExitStack):
     """A schema and a bucket. Everything opened through it closes with the ``with`` block."""
 
     def __init__(self, server: PostgresServer) -> None:

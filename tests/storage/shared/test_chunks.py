@@ -9,7 +9,7 @@ from aeorsync.errors import DiskFullError
 from aeorsync.storage.shared.bucket import Bucket as Calls
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import CompactionResult, StoredChunk
-from tests.storage.shared.places import Place, make_chunks
+from tests.storage.shared.places import SharedBackend, make_chunks
 from tests.storage.stores import has_all_chunks, ids, put_durable_chunks
 
 SIZE = 100_000
@@ -17,7 +17,7 @@ FIRST, SECOND = make_chunks(15, 1), make_chunks(15, 2)
 
 
 @pytest.fixture
-def store(place: Place) -> SharedStore:
+def store(place: SharedBackend) -> SharedStore:
     """A store with one pack."""
     put_durable_chunks(made := place.start(), *FIRST)
     return made
@@ -27,13 +27,13 @@ def compact(store: SharedStore, **how: object) -> CompactionResult:
     return store.compact(0.2, lambda: True, **how)
 
 
-def sweep_chunks(place: Place, store: SharedStore, chunks: list[StoredChunk]) -> None:
+def sweep_chunks(place: SharedBackend, store: SharedStore, chunks: list[StoredChunk]) -> None:
     """Sweep chunks as garbage, some time after their packs were made."""
     store.sweep((), ids(chunks), 1 << 60)
     place.db.execute("UPDATE packs SET made = now() - interval '2 hours'")
 
 
-def hide_first_pack(place: Place, store: SharedStore, name: str) -> bool:
+def hide_first_pack(place: SharedBackend, store: SharedStore, name: str) -> bool:
     """Make the first pack disappear for the duration of one read."""
     body = place.bucket.get(name).bytes()
     place.bucket.delete(name)
@@ -43,7 +43,7 @@ def hide_first_pack(place: Place, store: SharedStore, name: str) -> bool:
 
 
 def test_compaction_packs_small_chunks_and_rewrites_mostly_empty_packs(
-    place: Place, store: SharedStore
+    place: SharedBackend, store: SharedStore
 ) -> None:
     put_durable_chunks(store, *(few := make_chunks(5, 3)))
     assert (len(place.objects()), has_all_chunks(store, *few, *FIRST)) == (1, True)
@@ -64,7 +64,7 @@ def test_compaction_packs_small_chunks_and_rewrites_mostly_empty_packs(
 
 
 def test_full_bucket_is_freed_immediately_with_zero_backup_days(
-    place: Place, store: SharedStore
+    place: SharedBackend, store: SharedStore
 ) -> None:
     put_durable_chunks(store, *SECOND)
     sweep_chunks(place, store, FIRST + SECOND[3:])
@@ -78,7 +78,7 @@ def test_full_bucket_is_freed_immediately_with_zero_backup_days(
     assert (len(place.objects()), has_all_chunks(store, *SECOND[:3])) == (1, True)
 
 
-def test_pack_with_unreadable_chunks_is_never_deleted(place: Place, store: SharedStore) -> None:
+def test_pack_with_unreadable_chunks_is_never_deleted(place: SharedBackend, store: SharedStore) -> None:
     hide_first_pack(place, store, *place.objects())
     place.db.execute("UPDATE packs SET made = now() - interval '8 days', dead = NULL")
     compact(store, backup_days=0)
@@ -89,7 +89,7 @@ def test_pack_with_unreadable_chunks_is_never_deleted(place: Place, store: Share
 
 
 def test_pack_that_becomes_unreadable_during_compaction_is_not_deleted(
-    place: Place, store: SharedStore
+    place: SharedBackend, store: SharedStore
 ) -> None:
     [name] = place.objects()
     put_durable_chunks(store, *SECOND)
@@ -100,7 +100,7 @@ def test_pack_that_becomes_unreadable_during_compaction_is_not_deleted(
 
 
 def test_index_is_recovered_from_packs_and_those_packs_are_kept(
-    place: Place, store: SharedStore
+    place: SharedBackend, store: SharedStore
 ) -> None:
     place.db.execute("DELETE FROM chunks")
     place.db.execute("UPDATE packs SET dead = now() - interval '6 days'")
@@ -110,14 +110,14 @@ def test_index_is_recovered_from_packs_and_those_packs_are_kept(
     assert has_all_chunks(store, *FIRST)
 
 
-def test_chunks_of_a_missing_pack_can_be_uploaded_again(place: Place, store: SharedStore) -> None:
+def test_chunks_of_a_missing_pack_can_be_uploaded_again(place: SharedBackend, store: SharedStore) -> None:
     place.bucket.delete(list(place.objects()))
     assert (store.chunks(ids(FIRST)), store.missing(ids(FIRST))) == ([], set(ids(FIRST)))
     store.put_chunks(FIRST)
     assert has_all_chunks(store, *FIRST)
 
 
-def test_transient_bad_read_is_not_treated_as_damage(place: Place, store: SharedStore) -> None:
+def test_transient_bad_read_is_not_treated_as_damage(place: SharedBackend, store: SharedStore) -> None:
     store.quarantine([FIRST[0].id])
     assert has_all_chunks(store, FIRST[0])
     place.bucket.put(*place.objects(), b"x" * 2_000_000)
@@ -126,7 +126,7 @@ def test_transient_bad_read_is_not_treated_as_damage(place: Place, store: Shared
 
 
 def test_a_file_that_is_sent_again_a_week_after_its_upload_broke_off_can_be_read(
-    place: Place, store: SharedStore
+    place: SharedBackend, store: SharedStore
 ) -> None:
     idle = place.start()
     with patch("aeorsync.storage.shared.pending.PACK_BYTES", SIZE):
@@ -140,7 +140,7 @@ def test_a_file_that_is_sent_again_a_week_after_its_upload_broke_off_can_be_read
 
 @pytest.mark.parametrize("is_same_process", [False, True])
 def test_recording_a_lost_pack_keeps_chunks_uploaded_again_meanwhile(
-    place: Place, store: SharedStore, *, is_same_process: bool
+    place: SharedBackend, store: SharedStore, *, is_same_process: bool
 ) -> None:
     reader = place.start()
     writer = reader if is_same_process else place.start()
@@ -177,7 +177,7 @@ def test_chunk_stored_after_a_failed_read_is_not_quarantined(
     "damage", ["UPDATE small SET data = 'x'", "DELETE FROM small", "DELETE FROM chunks"]
 )
 def test_damaged_database_chunk_is_removed_but_its_replacement_is_kept(
-    place: Place, damage: str
+    place: SharedBackend, damage: str
 ) -> None:
     first, late, [one] = place.start(), place.start(), make_chunks(1)
     put_durable_chunks(first, one)

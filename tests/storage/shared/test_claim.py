@@ -22,7 +22,7 @@ from aeorsync.storage.shared.database import Postgres
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.movable import MOVING_FROM
-from tests.storage.shared.places import LARGE, Place
+from tests.storage.shared.places import LARGE, SharedBackend
 from tests.storage.stores import chunk, has_all_chunks, put_durable_chunks
 from tests.support.clock import FakeClock
 from tests.support.ports import REFUSING_URL
@@ -31,7 +31,7 @@ FRESH = chunk(LARGE.data[::-1])
 
 
 @pytest.fixture
-def original_store(place: Place) -> SharedStore:
+def original_store(place: SharedBackend) -> SharedStore:
     """A process of the real database, which has one large file in the bucket."""
     put_durable_chunks(store := place.start(), LARGE)
     return store
@@ -39,7 +39,7 @@ def original_store(place: Place) -> SharedStore:
 
 @pytest.mark.parametrize("chunks", [[], [LARGE]], ids=["all in the database", "with a pack"])
 def test_process_with_the_wrong_bucket_folder_does_not_start(
-    place: Place, chunks: list[StoredChunk]
+    place: SharedBackend, chunks: list[StoredChunk]
 ) -> None:
     put_durable_chunks(place.start(), *chunks)
     with pytest.raises(CorruptError, match="does not belong to the node"):
@@ -49,7 +49,7 @@ def test_process_with_the_wrong_bucket_folder_does_not_start(
 
 
 def test_process_starts_without_the_bucket_and_reports_why_it_cannot_delete(
-    place: Place,
+    place: SharedBackend,
 ) -> None:
     store = place.start()
     with patch.object(Calls, "list", side_effect=UnavailableError("the clock is wrong")):
@@ -58,7 +58,7 @@ def test_process_starts_without_the_bucket_and_reports_why_it_cannot_delete(
 
 
 def test_new_store_refuses_a_used_folder_and_leaves_its_schema_empty(
-    place: Place,
+    place: SharedBackend,
 ) -> None:
     place.start(place.schema())  # all of its data is in the database
     with pytest.raises(CorruptError, match=r"of another node.*restore that database here"):
@@ -66,7 +66,7 @@ def test_new_store_refuses_a_used_folder_and_leaves_its_schema_empty(
     assert place.count("pg_tables WHERE schemaname = current_schema") == 0
 
 
-def test_folder_without_a_node_id_is_recognized_by_its_packs(place: Place) -> None:
+def test_folder_without_a_node_id_is_recognized_by_its_packs(place: SharedBackend) -> None:
     put_durable_chunks(place.open(), LARGE)  # as left by an older version or a bucket lifecycle rule
     assert "node/7" not in place.objects("node")
     with pytest.raises(CorruptError, match="of another node"):
@@ -78,21 +78,21 @@ def test_folder_without_a_node_id_is_recognized_by_its_packs(place: Place) -> No
 
 
 @pytest.mark.usefixtures("original_store")
-def test_emptied_bucket_is_accepted_once_the_node_id_object_is_created(place: Place) -> None:
+def test_emptied_bucket_is_accepted_once_the_node_id_object_is_created(place: SharedBackend) -> None:
     with pytest.raises(CorruptError, match="empty object node/7 there"):
         place.start(bucket=(emptied := Bucket()))
     emptied.put("node/7", b"")
     place.start(bucket=emptied)
 
 
-def test_incompletely_moved_node_does_not_claim_the_bucket(place: Place) -> None:
+def test_incompletely_moved_node_does_not_claim_the_bucket(place: SharedBackend) -> None:
     MOVING_FROM.write(place.open(), "there")
     with pytest.raises(CorruptError, match="not all data"):
         place.start()
     assert place.bucket.list().collect() == []
 
 
-def test_move_refuses_the_wrong_bucket_folder(place: Place) -> None:
+def test_move_refuses_the_wrong_bucket_folder(place: SharedBackend) -> None:
     database_id(store := place.open())
     store.begin_run()
     where = SharedStoreLocation(place.conninfo, REFUSING_URL, "bucket")
@@ -105,23 +105,23 @@ def test_move_refuses_the_wrong_bucket_folder(place: Place) -> None:
 # Copies of the database
 
 
-def copy_database(place: Place) -> str:
+def copy_database(place: SharedBackend) -> str:
     """Copy the database as it is now."""
     return place.enter_context(place.server.copy_schema(place.conninfo))
 
 
-def clone_without_location(place: Place) -> str:
+def clone_without_location(place: SharedBackend) -> str:
     """Copy the database without its recorded location, like a clone with the same name."""
     with psycopg.connect(made := copy_database(place), autocommit=True) as db:
         db.execute("DELETE FROM notes WHERE name = 'home'")
     return made
 
 
-def marks(place: Place) -> set[str]:
+def marks(place: SharedBackend) -> set[str]:
     return {name for name in place.objects("node") if "-" in name}
 
 
-def remove_marks(place: Place, said: str) -> None:
+def remove_marks(place: SharedBackend, said: str) -> None:
     """Remove the marks that a message names."""
     place.bucket.delete(said.rpartition("bucket: ")[2].split(", "))
 
@@ -141,7 +141,7 @@ def sweep_and_expire_pack(store: SharedStore) -> None:
 
 
 def test_processes_and_restarts_of_one_node_are_not_treated_as_copies(
-    place: Place, original_store: SharedStore
+    place: SharedBackend, original_store: SharedStore
 ) -> None:
     for _ in range(2):
         stores = [original_store, place.start(), place.start()]
@@ -153,7 +153,7 @@ def test_processes_and_restarts_of_one_node_are_not_treated_as_copies(
 
 
 def test_stale_copy_deletes_nothing_and_does_not_affect_the_original(
-    place: Place, original_store: SharedStore
+    place: SharedBackend, original_store: SharedStore
 ) -> None:
     left = copy_database(place)
     renew_marks(original_store)
@@ -170,7 +170,7 @@ def test_stale_copy_deletes_nothing_and_does_not_affect_the_original(
 
 
 def test_a_copy_removes_nothing_while_the_real_database_is_stopped(
-    place: Place, original_store: SharedStore
+    place: SharedBackend, original_store: SharedStore
 ) -> None:
     original_store.close()
     before, other = marks(place), place.start(copy_database(place))
@@ -183,7 +183,7 @@ def test_a_copy_removes_nothing_while_the_real_database_is_stopped(
 
 
 @pytest.mark.usefixtures("original_store")
-def test_copy_takes_over_once_the_listed_marks_are_deleted(place: Place) -> None:
+def test_copy_takes_over_once_the_listed_marks_are_deleted(place: SharedBackend) -> None:
     other = place.start(copied := copy_database(place))
     remove_marks(place, other.removal_blocker())
     assert other.removal_blocker() is None
@@ -196,7 +196,7 @@ def test_copy_takes_over_once_the_listed_marks_are_deleted(place: Place) -> None
 
 
 def test_a_database_that_moves_under_a_running_process_is_no_copy(
-    place: Place, original_store: SharedStore, monkeypatch: pytest.MonkeyPatch
+    place: SharedBackend, original_store: SharedStore, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Postgres, "address", lambda _: ("db2.example", ""))
     monkeypatch.setattr(
@@ -227,7 +227,7 @@ def test_database_location_matches_by_address_or_server_start_time(
 
 
 def test_indistinguishable_copies_delete_nothing_until_marks_are_removed(
-    place: Place, original_store: SharedStore
+    place: SharedBackend, original_store: SharedStore
 ) -> None:
     assert original_store.copy_warning is None
     other = place.start(clone_without_location(place))
@@ -248,7 +248,7 @@ def test_indistinguishable_copies_delete_nothing_until_marks_are_removed(
 
 
 @pytest.mark.usefixtures("original_store")
-def test_database_stopped_while_a_copy_ran_keeps_its_files(place: Place) -> None:
+def test_database_stopped_while_a_copy_ran_keeps_its_files(place: SharedBackend) -> None:
     renew_marks(other := place.start(clone_without_location(place)))
     stopped = place.start()
     assert stopped.removal_blocker() is not None
@@ -257,7 +257,7 @@ def test_database_stopped_while_a_copy_ran_keeps_its_files(place: Place) -> None
 
 
 def test_packs_of_another_database_are_kept_and_the_documented_query_works(
-    place: Place, original_store: SharedStore
+    place: SharedBackend, original_store: SharedStore
 ) -> None:
     left, ours = copy_database(place), place.objects()
     renew_marks(original_store)
@@ -271,7 +271,7 @@ def test_packs_of_another_database_are_kept_and_the_documented_query_works(
 
 
 @pytest.mark.usefixtures("original_store")
-def test_a_store_of_the_first_format_opens_and_gets_its_mark(place: Place) -> None:
+def test_a_store_of_the_first_format_opens_and_gets_its_mark(place: SharedBackend) -> None:
     place.db.execute("DROP TABLE marks")
     place.db.execute("UPDATE format SET version = 1")
     place.bucket.delete(list(marks(place)))

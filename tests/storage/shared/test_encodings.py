@@ -16,7 +16,7 @@ from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import LOST_CHUNKS
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.transfer.moving import StoreMove
-from tests.storage.shared.places import Place
+from tests.storage.shared.places import SharedBackend
 from tests.storage.stores import lose_chunks
 from tests.support.postgres import PostgresServer
 from tests.support.repositories import files, open_repository, put
@@ -57,7 +57,7 @@ def test_records_survive_a_move_and_unencodable_text_is_rejected(
     ("default", "used"), [("off", "on"), ("local", "on"), ("remote_apply", "remote_apply")]
 )
 def test_commits_are_synchronous_regardless_of_the_database_default(
-    place: Place, default: str, used: str
+    place: SharedBackend, default: str, used: str
 ) -> None:
     place.db.execute(f"ALTER DATABASE postgres SET synchronous_commit = '{default}'")
     place.callback(place.db.execute, "ALTER DATABASE postgres RESET synchronous_commit")

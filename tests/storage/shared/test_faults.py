@@ -15,7 +15,7 @@ from aeorsync.storage.shared import database, pending, processes
 from aeorsync.storage.shared.processes import DEAD_AFTER_S
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import Change, StoredChunk
-from tests.storage.shared.places import Place, make_chunks
+from tests.storage.shared.places import SharedBackend, make_chunks
 from tests.storage.stores import chunk, commit_once, ids, commit_next_head
 from tests.support.clock import FakeClock
 
@@ -23,13 +23,13 @@ pytestmark = pytest.mark.usefixtures("small_packs")
 SMALL = chunk(b"small")
 
 
-def close_all_connections(place: Place) -> None:
+def close_all_connections(place: SharedBackend) -> None:
     """End all connections of the stores."""
     theirs = "FROM pg_stat_activity WHERE application_name = 'store'"
     place.db.execute(f"SELECT pg_terminate_backend(pid, 5000) {theirs}")
 
 
-def indexed_chunk_ids(place: Place) -> set[bytes]:
+def indexed_chunk_ids(place: SharedBackend) -> set[bytes]:
     return {name for (name,) in place.db.execute("SELECT id FROM chunks")}
 
 
@@ -42,7 +42,7 @@ def bucket_rejecting_requests(store: SharedStore) -> AbstractContextManager:
     return patch.object(store._packs, "put", side_effect=UnavailableError("no"))
 
 
-def test_a_commit_indexes_its_chunks_though_another_thread_uploads_them(place: Place) -> None:
+def test_a_commit_indexes_its_chunks_though_another_thread_uploads_them(place: SharedBackend) -> None:
     store, began, goes_on = place.open(), threading.Event(), threading.Event()
     put = store._packs.put
 
@@ -63,7 +63,7 @@ def test_a_commit_indexes_its_chunks_though_another_thread_uploads_them(place: P
         goes_on.set()
 
 
-def test_a_commit_waits_for_no_bucket(place: Place) -> None:
+def test_a_commit_waits_for_no_bucket(place: SharedBackend) -> None:
     store = place.open()
     store.put_chunks(large := make_chunks(6))
     with bucket_rejecting_requests(store), store.write_lock():
@@ -75,7 +75,7 @@ def test_a_commit_waits_for_no_bucket(place: Place) -> None:
 
 
 def test_database_stores_chunks_that_the_bucket_rejects(
-    place: Place, monkeypatch: pytest.MonkeyPatch
+    place: SharedBackend, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store, large = place.open(), make_chunks(30)
     with bucket_rejecting_requests(store):
@@ -93,7 +93,7 @@ def test_database_stores_chunks_that_the_bucket_rejects(
     assert place.count("packs") == 1
 
 
-def test_failed_write_on_another_thread_keeps_the_write_lock_held(place: Place) -> None:
+def test_failed_write_on_another_thread_keeps_the_write_lock_held(place: SharedBackend) -> None:
     store, fail = place.open(), Mock(side_effect=psycopg.errors.RaiseException)
     with store.write_lock(), ThreadPoolExecutor() as pool:
         assert isinstance(pool.submit(store._postgres.write, fail).exception(), UnavailableError)
@@ -103,7 +103,7 @@ def test_failed_write_on_another_thread_keeps_the_write_lock_held(place: Place) 
     assert store.changes(0, 9) == [Change(1, b"a", 0, 2)]
 
 
-def test_a_commit_that_fails_harms_no_later_one(place: Place) -> None:
+def test_a_commit_that_fails_harms_no_later_one(place: SharedBackend) -> None:
     store, kept = place.open(), 0
     # Statements are prepared once they were used some times, which may be in a commit that fails.
     for good in (0, 3, 5, 1, 6, 0, 9, 1):
@@ -120,7 +120,7 @@ def test_a_commit_that_fails_harms_no_later_one(place: Place) -> None:
     ]
 
 
-def test_broken_connection_is_retried_transparently(place: Place) -> None:
+def test_broken_connection_is_retried_transparently(place: SharedBackend) -> None:
     store = place.open()
     for number in range(3):
         with store.write_lock():
@@ -133,7 +133,7 @@ def test_broken_connection_is_retried_transparently(place: Place) -> None:
 
 @pytest.mark.parametrize("is_sent", [False, True])
 def test_write_with_an_unacknowledged_commit_is_reported_as_in_doubt(
-    place: Place, monkeypatch: pytest.MonkeyPatch, *, is_sent: bool
+    place: SharedBackend, monkeypatch: pytest.MonkeyPatch, *, is_sent: bool
 ) -> None:
     store = place.open()
 
@@ -148,7 +148,7 @@ def test_write_with_an_unacknowledged_commit_is_reported_as_in_doubt(
         store._postgres.write(work)
 
 
-def test_incarnation_started_across_a_reconnect_is_not_continued(place: Place) -> None:
+def test_incarnation_started_across_a_reconnect_is_not_continued(place: SharedBackend) -> None:
     store = place.open()
     commit(store, b"a", incarnation=5)
     assert store.own_incarnation == 5
@@ -159,7 +159,7 @@ def test_incarnation_started_across_a_reconnect_is_not_continued(place: Place) -
     assert store.own_incarnation is None
 
 
-def test_a_process_notices_that_the_database_lost_commits_it_knew(place: Place) -> None:
+def test_a_process_notices_that_the_database_lost_commits_it_knew(place: SharedBackend) -> None:
     one, other = place.open(), place.open()
     for number in range(3):
         one.refresh_head()
@@ -180,7 +180,7 @@ def test_a_process_notices_that_the_database_lost_commits_it_knew(place: Place) 
 
 
 def test_data_missing_after_a_long_pause_is_not_reported_as_corruption(
-    place: Place,
+    place: SharedBackend,
 ) -> None:
     store = place.open()
     store._wall = clock = FakeClock()
@@ -209,7 +209,7 @@ def wait_until_leader(store: SharedStore) -> None:
 
 
 def test_dead_leader_is_replaced_immediately(
-    place: Place, monkeypatch: pytest.MonkeyPatch
+    place: SharedBackend, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(processes, "FAILOVER_GRACE_S", 0)
     one, other = place.open(), place.open()
@@ -224,7 +224,7 @@ def test_dead_leader_is_replaced_immediately(
 
 
 def test_database_failover_does_not_change_the_leader(
-    place: Place, monkeypatch: pytest.MonkeyPatch
+    place: SharedBackend, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(processes, "FAILOVER_GRACE_S", 0)
     one, other = place.open(), place.open()
@@ -241,7 +241,7 @@ def test_database_failover_does_not_change_the_leader(
         wait_until_leader(other)
 
 
-def test_rejected_query_is_distinguished_from_an_unreachable_database(place: Place) -> None:
+def test_rejected_query_is_distinguished_from_an_unreachable_database(place: SharedBackend) -> None:
     store = place.open()
     with pytest.raises(UnavailableError) as refused:
         store._postgres.rows("SELECT nothing FROM nowhere")

@@ -15,7 +15,7 @@ from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.maintenance.scrub import scrub
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.opening import open_store
-from tests.storage.shared.places import Place
+from tests.storage.shared.places import SharedBackend
 from tests.support.buckets import S3Server
 from tests.support.cycles import random_bytes
 from tests.support.repositories import commit_operation, get
@@ -27,7 +27,7 @@ FILM = random_bytes(1_600_000)
 class World:
     """A repository in a database and a bucket that may fail."""
 
-    def __init__(self, place: Place, folder: Path) -> None:
+    def __init__(self, place: SharedBackend, folder: Path) -> None:
         self.place, self.bucket = place, place.enter_context(S3Server(folder / "bucket"))
 
     def start(self) -> Repository:
@@ -55,7 +55,7 @@ class World:
 
 
 @pytest.fixture
-def world(tmp_path: Path, place: Place) -> World:
+def world(tmp_path: Path, place: SharedBackend) -> World:
     return World(place, tmp_path)
 
 

@@ -12,7 +12,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import Intent, StoredResponse
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared import database
-from tests.storage.shared.places import Place
+from tests.storage.shared.places import SharedBackend
 from tests.support.repositories import commit_operation, files, put
 
 
@@ -20,7 +20,7 @@ def write(process: Repository, name: str) -> None:
     put(process, name, name.encode())
 
 
-def test_writes_of_all_processes_appear_once_in_a_single_feed(place: Place) -> None:
+def test_writes_of_all_processes_appear_once_in_a_single_feed(place: SharedBackend) -> None:
     processes, heard = [place.process() for _ in range(3)], list[int]()
     last = processes[-1]
     last.add_commit_listener(lambda one: heard.extend(change.seq for change in one.changes))
@@ -35,7 +35,7 @@ def test_writes_of_all_processes_appear_once_in_a_single_feed(place: Place) -> N
     assert len({process.head.incarnation for process in processes}) == 1
 
 
-def test_a_view_keeps_its_tree_whoever_commits(place: Place) -> None:
+def test_a_view_keeps_its_tree_whoever_commits(place: SharedBackend) -> None:
     reader, writer = place.process(), place.process()
     write(reader, "/first")
     with reader.view() as view:
@@ -52,7 +52,7 @@ def test_a_view_keeps_its_tree_whoever_commits(place: Place) -> None:
     assert len(writer.store.pins.dropped_nodes()) <= 4
 
 
-def test_catch_up_sees_the_commits_of_other_processes(place: Place) -> None:
+def test_catch_up_sees_the_commits_of_other_processes(place: SharedBackend) -> None:
     one, other, heard = place.process(), place.process(), list[bytes]()
     other.add_commit_listener(lambda committed: heard.extend(row.key for row in committed.changes))
     other.recheck_trees().result()  # its initial recheck would also pick up a write
@@ -66,7 +66,7 @@ def test_catch_up_sees_the_commits_of_other_processes(place: Place) -> None:
     assert other.epoch == one.epoch
 
 
-def test_catch_up_does_not_wait_for_the_write_lock(place: Place) -> None:
+def test_catch_up_does_not_wait_for_the_write_lock(place: SharedBackend) -> None:
     one, other = place.process(), place.process()
     write(one, "/a")
     with ThreadPoolExecutor(2) as pool, place.db.transaction():
@@ -78,7 +78,7 @@ def test_catch_up_does_not_wait_for_the_write_lock(place: Place) -> None:
     assert files(other).keys() == {"/a", "/b"}
 
 
-def test_files_written_in_one_commit_need_no_per_file_queries(place: Place) -> None:
+def test_files_written_in_one_commit_need_no_per_file_queries(place: SharedBackend) -> None:
     process = place.process()
     write(process, "/known")
     process.store.flush()
@@ -93,7 +93,7 @@ def test_files_written_in_one_commit_need_no_per_file_queries(place: Place) -> N
     assert list(files(process).values()) == [b"/b", b"/c", b"/known", b"/known"]
 
 
-def test_request_ids_waiting_for_the_write_lock_are_looked_up_in_one_batch(place: Place) -> None:
+def test_request_ids_waiting_for_the_write_lock_are_looked_up_in_one_batch(place: SharedBackend) -> None:
     def request(number: int) -> Future:
         kept = StoredResponse(b"%d" % number * 16, lambda _: b"done", lambda _: True)
         return process.commit(lambda _: None, Intent(stored_response=kept))
@@ -113,7 +113,7 @@ def test_request_ids_waiting_for_the_write_lock_are_looked_up_in_one_batch(place
 
 @patch.object(database, "_STUCK_MS", 200)
 def test_stalled_process_neither_blocks_others_nor_sweeps_their_data(
-    place: Place,
+    place: SharedBackend,
 ) -> None:
     one, other = place.process(), place.process()
     one.store_bytes(b"/film")
