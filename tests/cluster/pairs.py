@@ -1,6 +1,6 @@
 """Helpers for two connected nodes: a real local node and a `FakePeer`.
 
-`linked` runs a single peer connection between them. `Network.member` runs a complete cluster
+`run_peer_connection` runs a single peer connection between them. `Network.member` runs a complete cluster
 member. Helpers for single cycles are in `tests.support.cycles`.
 """
 
@@ -46,7 +46,7 @@ SORRY = (500, b'{"error":"sorry"}')
 
 
 @asynccontextmanager
-async def linked(
+async def run_peer_connection(
     ours: Repository,
     peer: FakePeer,
     *,

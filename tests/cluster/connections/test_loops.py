@@ -19,7 +19,7 @@ from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import SyncAcknowledgement
-from tests.cluster.pairs import arrived, linked, settled, status
+from tests.cluster.pairs import arrived, run_peer_connection, settled, status
 from tests.support.cycles import context
 from tests.support.loops import in_background, until
 from tests.support.peer import FakePeer
@@ -45,7 +45,7 @@ async def run_pushing_connection(
     """Run an active peer connection that is notified of local commits."""
     with closing(Bus[Committed]()) as commits:
         ours.add_commit_listener(commits.publish_threadsafe)
-        async with linked(ours, peer, commits=commits, **terms) as connection:
+        async with run_peer_connection(ours, peer, commits=commits, **terms) as connection:
             await until(lambda: connection.is_active)
             yield connection
 
@@ -231,7 +231,7 @@ async def test_repair_requested_by_a_peer_does_not_request_one_back(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(ours, "/ours", b"x")
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         connection.repairs.request_by_peer()
         await until(lambda: connection.repairs.report)
         assert (connection.repairs.report.is_ahead, connection.repairs.report.asked_peer) == (
@@ -244,7 +244,7 @@ async def test_invalid_peer_data_is_reported_in_the_connection_status(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(peer.repository, "/a", b"a")
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await settled(connection, peer)
         put(ours, "/b", b"b")
         peer.node = lambda body: body + b"\0"
@@ -258,7 +258,7 @@ async def test_caller_waiting_for_a_repair_fails_when_the_connection_is_lost(
     ours: Repository, peer: FakePeer
 ) -> None:
     peer.hang.add("/sync/nodes")
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await until(lambda: connection.is_active)
         waiting = asyncio.create_task(connection.repairs.wait_for_repair())
         await until(lambda: peer.requests_to("/sync/nodes"))

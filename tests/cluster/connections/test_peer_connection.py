@@ -18,7 +18,7 @@ from aeorsync.errors import AeorError, ConflictError, UnavailableError
 from aeorsync.storage.records.revocations import Revocations
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.compression import Encoding
-from tests.cluster.pairs import MIB, SORRY, arrived, linked, settled, status
+from tests.cluster.pairs import MIB, SORRY, arrived, run_peer_connection, settled, status
 from tests.support.cycles import context, put_large, random_bytes, remove
 from tests.support.loops import until
 from tests.support.peer import FakePeer, make_response
@@ -44,7 +44,7 @@ async def test_connection_pulls_immediately_and_saves_the_peer_id_and_sync_time(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(peer.repository, "/a", b"one")
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await until(
             lambda: connection.peer_state().last_sync_at and peer.requests_to("/sync/wake")
         )
@@ -57,7 +57,7 @@ async def test_connection_pulls_immediately_and_saves_the_peer_id_and_sync_time(
     assert peer.json_bodies("/sync/wake") == [{"node_id": 1}]
     assert PeerConnectionStore(ours).load_all()[0].node_id == 2
     peer.down = True
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await until(lambda: status(connection).total_failures)
         assert connection.peer_state().last_sync_at is not None
 
@@ -66,7 +66,7 @@ async def test_connection_pulls_immediately_and_saves_the_peer_id_and_sync_time(
 
 
 async def test_root_change_during_a_cycle_is_not_lost(ours: Repository, peer: FakePeer) -> None:
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await until(lambda: connection.peer_state().last_sync_at and peer.listeners)
         for i in range(10):
             put(peer.repository, f"/f{i}", bytes([i]))
@@ -82,7 +82,7 @@ async def test_root_change_during_a_cycle_is_not_lost(ours: Repository, peer: Fa
 async def test_wake_request_triggers_a_pull_without_an_event(
     ours: Repository, peer: FakePeer
 ) -> None:
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await settled(connection, peer)
         put(peer.repository, "/a", b"one")
         connection.wake()
@@ -102,7 +102,7 @@ async def test_burst_of_notifications_runs_few_serial_cycles_and_the_first_start
         return report
 
     monkeypatch.setattr(session, "run_cycle", counted)
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await settled(connection, peer)
         monkeypatch.setattr(peer_connection_module, "DEBOUNCE_S", 1000)
         put(peer.repository, "/a", b"1")
@@ -123,7 +123,7 @@ async def test_waiting_caller_gets_the_cycle_result_and_it_is_recorded(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(peer.repository, "/a", b"one")
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         assert (await connection.wait_for_pull()).changed == 1
         put(peer.repository, "/b", b"two")
         # Two waiting callers share one cycle, which starts after both requests.
@@ -141,7 +141,7 @@ async def test_waiting_caller_fails_when_the_peer_is_unreachable_or_the_connecti
     ours: Repository, peer: FakePeer
 ) -> None:
     peer.down = True
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         with pytest.raises(UnavailableError, match="refused"):
             await connection.wait_for_pull()
         peer.down, peer.hang = False, {"/sync/diff"}
@@ -159,7 +159,7 @@ async def test_push_only_connection_pulls_nothing_and_fails_the_waiting_caller(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(peer.repository, "/a", b"one")
-    async with linked(ours, peer, interval=0.01, direction=Direction.PUSH) as connection:
+    async with run_peer_connection(ours, peer, interval=0.01, direction=Direction.PUSH) as connection:
         await until(lambda: connection.is_active and peer.listeners)
         peer.send_event()
         with pytest.raises(ConflictError, match="only pushes"):
@@ -180,7 +180,7 @@ async def test_peer_is_asked_for_the_configured_compression(
     ours: Repository, peer: FakePeer, compression: str, asked: str
 ) -> None:
     put(peer.repository, "/a", bytes(50_000))
-    async with linked(ours, peer, compression=Encoding(compression)):
+    async with run_peer_connection(ours, peer, compression=Encoding(compression)):
         await arrived(ours, "/a")
     first = [peer.requests_to(f"/sync/{name}")[0] for name in ("diff", "chunks", "clock")]
     assert [one.headers["accept-encoding"] for one in first] == [asked, asked, "identity"]
@@ -190,7 +190,7 @@ async def test_bandwidth_limit_throttles_chunks_but_not_clock_probes(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(peer.repository, "/a", random_bytes(150_000))
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         began = time.monotonic()
         await connection.update_record(bandwidth_limit=200)
         await arrived(ours, "/a")
@@ -212,7 +212,7 @@ async def test_failed_system_record_is_retried_even_with_auto_sync_off(
 ) -> None:
     Revocations(peer.repository).add([7])
     whole, peer.chunk = peer.chunk, lambda _: None
-    async with linked(ours, peer, interval=0.01) as connection:
+    async with run_peer_connection(ours, peer, interval=0.01) as connection:
         connection.context.defaults = PeerConnectionDefaults(auto_sync=False)
         await until(lambda: peer.requests_to("/sync/chunks") and peer.count("/sync/diff") > 1)
         peer.chunk = whole
@@ -225,7 +225,7 @@ async def test_partial_cycle_is_reported_and_does_not_block_later_changes(
 ) -> None:
     put(peer.repository, "/a", b"one")
     peer.items = lambda items: [*items, BAD] if b"a" in dict(items) else items
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await settled(connection, peer)
         assert "1 rejected, first /bad" in status(connection).last_error
         peer.requests.clear()
@@ -254,7 +254,7 @@ async def test_changed_filter_restarts_the_listing_even_after_a_partial_cycle(
 ) -> None:
     put(peer.repository, "/a", b"one")
     peer.items = lambda items: [*items, BAD]
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await settled(connection, peer)
         await connection.update_record(sync_paths=("/a",))
         peer.requests.clear()
@@ -268,7 +268,7 @@ async def test_failed_entries_are_retried_while_the_peer_changes_constantly(
     ours: Repository, peer: FakePeer
 ) -> None:
     peer.withheld = {put(peer.repository, "/a", b"held back").content.refs[:32]}
-    async with linked(ours, peer, interval=0.1) as connection:
+    async with run_peer_connection(ours, peer, interval=0.1) as connection:
         await until(lambda: status(connection).total_failures)
         peer.withheld.clear()
         while not files(ours):
@@ -282,7 +282,7 @@ async def test_file_that_does_not_fit_is_downloaded_once_there_is_free_space(
     monkeypatch.setattr(peer_connection_module, "SPACE_CHECK_S", 0.01)
     put_large(peer.repository, "/big", random_bytes(MIB))
     room = ours.store.disk_space = FakeStorageSpace(MIB // 3)
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await until(lambda: connection.peer_state().awaited_bytes == MIB)
         assert "not enough space" in status(connection).last_error
         asked, room.free = peer.count("/sync/diff"), 10 * MIB
@@ -295,12 +295,12 @@ async def test_node_restored_from_a_backup_recovers_its_later_writes(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(peer.repository, "/a", b"one")
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await connection.wait_for_pull()
     with closing(memory_repository(node=1)) as later:
         put(later, "/written-since", b"two")
         await run_cycle(context(peer.repository, FakePeer(later)))
-    async with linked(ours, peer, node_id=2):
+    async with run_peer_connection(ours, peer, node_id=2):
         await arrived(ours, "/written-since")
 
 
@@ -311,7 +311,7 @@ async def test_offline_peer_is_retried_and_the_reason_is_reported(
     ours: Repository, peer: FakePeer
 ) -> None:
     peer.down = True
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await until(lambda: status(connection).total_failures >= 3)
         told = connection.peer_state()
         assert (told.state, status(connection).last_error) == ("disconnected", told.reason)
@@ -339,7 +339,7 @@ async def test_two_failing_nodes_do_not_cancel_each_others_backoff(
     monkeypatch.setattr(session, "BACK_OFF_S", 0.1)
     sides = [PeerWithWakeCallback(one, status={"/sync/diff": SORRY}) for one in (ours, theirs)]
     began = time.monotonic()
-    async with linked(ours, sides[1]) as here, linked(theirs, sides[0]) as there:
+    async with run_peer_connection(ours, sides[1]) as here, run_peer_connection(theirs, sides[0]) as there:
         sides[0].woken, sides[1].woken = here.wake, there.wake
         await asyncio.sleep(0.5)
         await until(lambda: all(side.count("/sync/diff") >= 3 for side in sides))
@@ -354,7 +354,7 @@ async def test_wake_request_shortens_only_the_current_backoff_to_the_minimum(
     monkeypatch.setattr(session, "BACK_OFF_S", 1000)
     monkeypatch.setattr(peer_connection_module, "MIN_RETRY_S", 0.05)
     peer.down, began = True, time.monotonic()
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         while status(connection).total_failures < 4:
             connection.wake()
             await asyncio.sleep(0.005)
@@ -370,7 +370,7 @@ async def test_only_a_user_or_a_successful_cycle_resets_the_backoff(
     pauses: list[int] = []
     monkeypatch.setattr(session, "backoff", lambda failures, *_: pauses.append(failures) or 0.002)
     peer.down = True
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         while len(pauses) < 5:
             connection.wake()
             await asyncio.sleep(0.001)
@@ -389,7 +389,7 @@ async def test_peer_is_woken_after_the_first_successful_cycle_following_a_failur
     ours: Repository, peer: FakePeer
 ) -> None:
     peer.status["/sync/diff"] = (500, b"{}")
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await until(lambda: status(connection).total_failures >= 4)
         assert peer.count("/sync/wake") <= 1
         greeted = peer.count("/sync/wake")
@@ -408,7 +408,7 @@ async def test_change_missing_from_the_feed_is_found_once_the_peer_is_idle(
     put(peer.repository, "/hidden", b"one")
     peer.items = lambda _: []
     peer.status = {} if shows_tree else {"/sync/nodes": (404, b"{}")}
-    async with linked(ours, peer, interval=0.01) as connection:
+    async with run_peer_connection(ours, peer, interval=0.01) as connection:
         await until(lambda: peer.requests_to("/sync/diff"))
         peer.items = lambda items: items
         await arrived(ours, "/hidden")
@@ -422,7 +422,7 @@ async def test_peer_that_is_behind_is_asked_to_repair_only_once(
 ) -> None:
     put(peer.repository, "/theirs", b"one")
     put(ours, "/ours", b"two")
-    async with linked(ours, peer, interval=0.002) as connection:
+    async with run_peer_connection(ours, peer, interval=0.002) as connection:
         await until(lambda: connection.repairs.report)
         await wait_for_cycles(connection, 10)
     assert [wake.get("repair", False) for wake in peer.json_bodies("/sync/wake")] == [False, True]
@@ -440,6 +440,6 @@ async def test_cursor_is_kept_without_a_tree_mismatch(
         put(ours, "/ours", b"two")
     if reason == "problem":
         peer.items = lambda items: [*items, BAD]
-    async with linked(ours, peer, interval=0.002, node_id=2, sync_paths=filters) as connection:
+    async with run_peer_connection(ours, peer, interval=0.002, node_id=2, sync_paths=filters) as connection:
         await wait_for_cycles(connection, 8)
     assert (count_full_listings(peer), peer.requests_to("/sync/nodes")) == (1, [])

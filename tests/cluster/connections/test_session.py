@@ -18,7 +18,7 @@ from aeorsync.remote.connection import TOKEN_REUSE_S
 from aeorsync.server.open_data import PEER_TOKEN_SECONDS
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import ClockReadings, Heartbeat, PeerSettings, RootChangedEvent
-from tests.cluster.pairs import NOW, B, C, Network, arrived, linked, settled, status
+from tests.cluster.pairs import NOW, B, C, Network, arrived, run_peer_connection, settled, status
 from tests.support.loops import until
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, put
@@ -51,7 +51,7 @@ async def test_invalid_clock_probe_response_is_rejected_with_a_reason(
 ) -> None:
     sound = {"t0": 1, "t1": NOW, "t2": NOW, "node_id": 2, "database": 1}
     peer.status["/sync/clock"] = (200, msgspec.json.encode(sound | told))
-    async with linked(ours, peer, node_id=1) as connection:
+    async with run_peer_connection(ours, peer, node_id=1) as connection:
         await until(lambda: status(connection).total_failures > 1)
         assert (connection.peer_state().state, peer.requests_to("/sync/diff")) == (
             "disconnected",
@@ -64,7 +64,7 @@ async def test_invalid_clock_probe_response_is_rejected_with_a_reason(
 async def test_broken_connection_restarts_with_a_honeymoon(
     ours: Repository, peer: FakePeer, fault: str
 ) -> None:
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await settled(connection, peer)
         peer.requests.clear()
         peer.node_id += fault == "other node"
@@ -91,7 +91,7 @@ async def test_a_connection_stays_up_while_its_event_stream_is_replaced(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(session, "EVENT_STREAM_LIFETIME_S", 0.05)
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await until(lambda: peer.count("/sync/events") > 3)
         put(peer.repository, "/a", b"one")  # no event announces this write
         await until(lambda: files(ours) == {"/a": b"one"})
@@ -109,7 +109,7 @@ def test_event_stream_is_replaced_before_its_token_expires() -> None:
 async def test_no_data_moves_before_the_clocks_agree(ours: Repository, peer: FakePeer) -> None:
     put(peer.repository, "/a", b"one")
     peer.clock_ms = lambda: NOW + 45_000
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await until(lambda: peer.count("/sync/clock") > 12)
         state = connection.peer_state()
         assert state.state == "honeymoon"
@@ -124,7 +124,7 @@ async def test_no_data_moves_before_the_clocks_agree(ours: Repository, peer: Fak
 async def test_clock_skew_pauses_sync_until_the_clock_is_corrected(
     ours: Repository, peer: FakePeer
 ) -> None:
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await settled(connection, peer)
         peer.clock_ms = lambda: NOW - 90_000
         while connection.is_active:
@@ -149,7 +149,7 @@ async def test_failed_probe_extends_the_honeymoon_and_is_reported(
         return NOW
 
     peer.clock_ms = second_to_none
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await until(lambda: "probe failed" in (connection.peer_state().reason or ""))
         assert connection.status.state is ConnectionState.HONEYMOON
         assert "busy" in (connection.peer_state().reason or "")
@@ -163,7 +163,7 @@ async def test_high_jitter_keeps_a_connection_in_its_honeymoon(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("aeorsync.core.replication.peer_state.MAX_JITTER_MS", -1)
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await until(lambda: "round trips differ" in (connection.peer_state().reason or ""))
         assert connection.status.state is ConnectionState.HONEYMOON
         assert peer.requests_to("/sync/diff") == []
@@ -174,7 +174,7 @@ async def test_high_jitter_keeps_a_connection_in_its_honeymoon(
 async def test_heartbeats_probe_the_clock_and_three_failures_deactivate_the_peer(
     ours: Repository, peer: FakePeer
 ) -> None:
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await settled(connection, peer)
         await send_skewed_heartbeat(peer)
         await until(lambda: connection.peer_state().samples == 6)
@@ -194,7 +194,7 @@ async def test_force_overrides_clock_skew_temporarily_and_is_reported(
     ours: Repository, peer: FakePeer, end: str
 ) -> None:
     peer.clock_ms = wrong = lambda: NOW + 3_600_000
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await until(lambda: connection.peer_state().samples)
         assert not connection.peer_state().forced
         connection.force_active()
@@ -219,7 +219,7 @@ async def test_force_overrides_clock_skew_temporarily_and_is_reported(
 async def test_force_is_not_reported_when_the_peer_clock_is_correct(
     ours: Repository, peer: FakePeer
 ) -> None:
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         connection.force_active()
         await until(lambda: connection.is_active)
         assert not connection.peer_state().forced
@@ -234,7 +234,7 @@ async def test_stable_clock_is_probed_less_often(ours: Repository, peer: FakePee
         return peer.count("/sync/clock")
 
     peer.stance = PushPolicy()
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await settled(connection, peer)
         # A peer that cannot connect to this node relies on the probes as heartbeats.
         assert await probes(4) == 4
@@ -256,7 +256,7 @@ async def test_cycle_reports_are_batched_and_empty_cycles_are_not_reported(
 ) -> None:
     monkeypatch.setattr(session, "REPORT_DELAY_S", 0.5)
     peer.status["/sync/cycles"] = (200, b'{"noted":1}')
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         await settled(connection, peer)
         await asyncio.sleep(0.6)
         assert peer.requests_to("/sync/cycles") == []
@@ -276,7 +276,7 @@ async def test_peer_without_cycle_reports_is_sent_only_one(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(session, "REPORT_DELAY_S", 0)
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         for number in range(3):
             put(peer.repository, f"/{number}", b"1")
             await connection.wait_for_pull()

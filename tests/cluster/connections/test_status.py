@@ -13,7 +13,7 @@ from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.core.replication.failure_detector import DetectorSettings, Presence
 from aeorsync.core.replication.peer_state import ConnectionEvent
 from aeorsync.storage.repository import Repository
-from tests.cluster.pairs import SORRY, linked, settled, status
+from tests.cluster.pairs import SORRY, run_peer_connection, settled, status
 from tests.support.clock import FakeClock
 from tests.support.loops import until
 from tests.support.peer import FakePeer
@@ -77,7 +77,7 @@ def test_notification_during_a_cycle_is_not_lost_when_the_cycle_ends() -> None:
 async def test_connection_reports_since_when_it_is_behind(
     ours: Repository, peer: FakePeer
 ) -> None:
-    async with linked(ours, peer) as connection:
+    async with run_peer_connection(ours, peer) as connection:
         assert connection.peer_state().behind_since is not None
         await settled(connection, peer)
         assert connection.peer_state().behind_since is None
