@@ -78,7 +78,7 @@ def status(connection: PeerConnection) -> SyncStatus:
     return connection.peer_state().sync_status
 
 
-async def settled(connection: PeerConnection, peer: FakePeer) -> None:
+async def wait_until_idle(connection: PeerConnection, peer: FakePeer) -> None:
     """Wait until the connection listens to the peer and has no pending cycle."""
     await until(lambda: connection.is_active and peer.listeners)
     await connection.wait_for_pull()

@@ -15,7 +15,7 @@ from aeorsync.storage.records.node_metadata import NodeMetadata
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.peers import PeerSettings
-from tests.cluster.pairs import NOW, SORRY, B, C, Network, add, arrived, settled, state
+from tests.cluster.pairs import NOW, SORRY, B, C, Network, add, arrived, wait_until_idle, state
 from tests.support.loops import until
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, put
@@ -139,7 +139,7 @@ async def test_wake_reaches_the_named_peer_and_unidentified_peers(
     monkeypatch.setattr(session, "BACK_OFF_S", 1000)
     monkeypatch.setattr(peer_connection_module, "MIN_RETRY_S", 0.001)
     async with network.member(B) as member:
-        await settled(member.connections.by_node_id(2), peer)
+        await wait_until_idle(member.connections.by_node_id(2), peer)
         put(peer.repository, "/a", b"one")
         member.wake_peer_connection(99)
         await asyncio.sleep(0.01)
@@ -273,8 +273,8 @@ async def test_trigger_pulls_from_every_active_peer_and_reports_the_results(
     ours: Repository, peer: FakePeer, third: FakePeer, network: Network
 ) -> None:
     async with network.member(B, C) as member:
-        await settled(member.connections.by_node_id(2), peer)
-        await settled(member.connections.by_node_id(3), third)
+        await wait_until_idle(member.connections.by_node_id(2), peer)
+        await wait_until_idle(member.connections.by_node_id(3), third)
         await member.add_peer(AWAY)
         put(peer.repository, "/a", b"one")
         third.status["/sync/diff"] = SORRY

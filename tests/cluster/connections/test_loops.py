@@ -19,7 +19,7 @@ from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import SyncAcknowledgement
-from tests.cluster.pairs import arrived, run_peer_connection, settled, status
+from tests.cluster.pairs import arrived, run_peer_connection, wait_until_idle, status
 from tests.support.cycles import context
 from tests.support.loops import in_background, until
 from tests.support.peer import FakePeer
@@ -245,7 +245,7 @@ async def test_invalid_peer_data_is_reported_in_the_connection_status(
 ) -> None:
     put(peer.repository, "/a", b"a")
     async with run_peer_connection(ours, peer) as connection:
-        await settled(connection, peer)
+        await wait_until_idle(connection, peer)
         put(ours, "/b", b"b")
         peer.node = lambda body: body + b"\0"
         with pytest.raises(AeorError, match="was not requested"):

@@ -18,7 +18,7 @@ from aeorsync.errors import AeorError, ConflictError, UnavailableError
 from aeorsync.storage.records.revocations import Revocations
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.compression import Encoding
-from tests.cluster.pairs import MIB, SORRY, arrived, run_peer_connection, settled, status
+from tests.cluster.pairs import MIB, SORRY, arrived, run_peer_connection, wait_until_idle, status
 from tests.support.cycles import context, put_large, random_bytes, remove
 from tests.support.loops import until
 from tests.support.peer import FakePeer, make_response
@@ -83,7 +83,7 @@ async def test_wake_request_triggers_a_pull_without_an_event(
     ours: Repository, peer: FakePeer
 ) -> None:
     async with run_peer_connection(ours, peer) as connection:
-        await settled(connection, peer)
+        await wait_until_idle(connection, peer)
         put(peer.repository, "/a", b"one")
         connection.wake()
         await arrived(ours, "/a")
@@ -103,7 +103,7 @@ async def test_burst_of_notifications_runs_few_serial_cycles_and_the_first_start
 
     monkeypatch.setattr(session, "run_cycle", counted)
     async with run_peer_connection(ours, peer) as connection:
-        await settled(connection, peer)
+        await wait_until_idle(connection, peer)
         monkeypatch.setattr(peer_connection_module, "DEBOUNCE_S", 1000)
         put(peer.repository, "/a", b"1")
         peer.send_event()
@@ -226,7 +226,7 @@ async def test_partial_cycle_is_reported_and_does_not_block_later_changes(
     put(peer.repository, "/a", b"one")
     peer.items = lambda items: [*items, BAD] if b"a" in dict(items) else items
     async with run_peer_connection(ours, peer) as connection:
-        await settled(connection, peer)
+        await wait_until_idle(connection, peer)
         assert "1 rejected, first /bad" in status(connection).last_error
         peer.requests.clear()
         put(peer.repository, "/b", b"two")
@@ -255,7 +255,7 @@ async def test_changed_filter_restarts_the_listing_even_after_a_partial_cycle(
     put(peer.repository, "/a", b"one")
     peer.items = lambda items: [*items, BAD]
     async with run_peer_connection(ours, peer) as connection:
-        await settled(connection, peer)
+        await wait_until_idle(connection, peer)
         await connection.update_record(sync_paths=("/a",))
         peer.requests.clear()
         peer.send_event()
@@ -378,7 +378,7 @@ async def test_only_a_user_or_a_successful_cycle_resets_the_backoff(
         connection.retry_now()
         await until(lambda: 1 in pauses[5:] and pauses[-1] > 1)
         peer.down = False
-        await settled(connection, peer)
+        await wait_until_idle(connection, peer)
         pauses.clear()
         await peer.close_event_streams()
         await until(lambda: pauses)

@@ -18,7 +18,7 @@ from aeorsync.remote.connection import TOKEN_REUSE_S
 from aeorsync.server.open_data import PEER_TOKEN_SECONDS
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import ClockReadings, Heartbeat, PeerSettings, RootChangedEvent
-from tests.cluster.pairs import NOW, B, C, Network, arrived, run_peer_connection, settled, status
+from tests.cluster.pairs import NOW, B, C, Network, arrived, run_peer_connection, wait_until_idle, status
 from tests.support.loops import until
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, put
@@ -65,7 +65,7 @@ async def test_broken_connection_restarts_with_a_honeymoon(
     ours: Repository, peer: FakePeer, fault: str
 ) -> None:
     async with run_peer_connection(ours, peer) as connection:
-        await settled(connection, peer)
+        await wait_until_idle(connection, peer)
         peer.requests.clear()
         peer.node_id += fault == "other node"
         peer.repository.database_id += fault == "other database"
@@ -125,7 +125,7 @@ async def test_clock_skew_pauses_sync_until_the_clock_is_corrected(
     ours: Repository, peer: FakePeer
 ) -> None:
     async with run_peer_connection(ours, peer) as connection:
-        await settled(connection, peer)
+        await wait_until_idle(connection, peer)
         peer.clock_ms = lambda: NOW - 90_000
         while connection.is_active:
             await send_skewed_heartbeat(peer)
@@ -175,7 +175,7 @@ async def test_heartbeats_probe_the_clock_and_three_failures_deactivate_the_peer
     ours: Repository, peer: FakePeer
 ) -> None:
     async with run_peer_connection(ours, peer) as connection:
-        await settled(connection, peer)
+        await wait_until_idle(connection, peer)
         await send_skewed_heartbeat(peer)
         await until(lambda: connection.peer_state().samples == 6)
         peer.status["/sync/clock"] = BUSY
@@ -198,7 +198,7 @@ async def test_force_overrides_clock_skew_temporarily_and_is_reported(
         await until(lambda: connection.peer_state().samples)
         assert not connection.peer_state().forced
         connection.force_active()
-        await settled(connection, peer)
+        await wait_until_idle(connection, peer)
         for _ in range(2):
             await send_skewed_heartbeat(peer)
         assert (connection.peer_state().state, connection.peer_state().forced) == ("active", True)
@@ -235,7 +235,7 @@ async def test_stable_clock_is_probed_less_often(ours: Repository, peer: FakePee
 
     peer.stance = PushPolicy()
     async with run_peer_connection(ours, peer) as connection:
-        await settled(connection, peer)
+        await wait_until_idle(connection, peer)
         # A peer that cannot connect to this node relies on the probes as heartbeats.
         assert await probes(4) == 4
         connection.pusher.record_peer_pull()
@@ -257,7 +257,7 @@ async def test_cycle_reports_are_batched_and_empty_cycles_are_not_reported(
     monkeypatch.setattr(session, "REPORT_DELAY_S", 0.5)
     peer.status["/sync/cycles"] = (200, b'{"noted":1}')
     async with run_peer_connection(ours, peer) as connection:
-        await settled(connection, peer)
+        await wait_until_idle(connection, peer)
         await asyncio.sleep(0.6)
         assert peer.requests_to("/sync/cycles") == []
         began = time.monotonic()
@@ -295,7 +295,7 @@ async def run_in_mesh(network: Network, patience_s: float) -> AsyncIterator[Memb
         patch.setattr(session, "RELAY_WAIT_S", patience_s)
         async with network.member(B, C) as member:
             for peer in network.peers.values():
-                await settled(member.connections.by_node_id(peer.node_id), peer)
+                await wait_until_idle(member.connections.by_node_id(peer.node_id), peer)
                 peer.requests.clear()
             yield member
 

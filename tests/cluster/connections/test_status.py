@@ -13,7 +13,7 @@ from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.core.replication.failure_detector import DetectorSettings, Presence
 from aeorsync.core.replication.peer_state import ConnectionEvent
 from aeorsync.storage.repository import Repository
-from tests.cluster.pairs import SORRY, run_peer_connection, settled, status
+from tests.cluster.pairs import SORRY, run_peer_connection, wait_until_idle, status
 from tests.support.clock import FakeClock
 from tests.support.loops import until
 from tests.support.peer import FakePeer
@@ -79,7 +79,7 @@ async def test_connection_reports_since_when_it_is_behind(
 ) -> None:
     async with run_peer_connection(ours, peer) as connection:
         assert connection.peer_state().behind_since is not None
-        await settled(connection, peer)
+        await wait_until_idle(connection, peer)
         assert connection.peer_state().behind_since is None
         # Lag starts at the notification, not at the end of the resulting cycle.
         peer.hang.add("/sync/diff")
