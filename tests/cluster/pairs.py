@@ -84,7 +84,7 @@ async def wait_until_idle(connection: PeerConnection, peer: FakePeer) -> None:
     await connection.wait_for_pull()
 
 
-async def arrived(repository: Repository, path: str) -> None:
+async def wait_for_file(repository: Repository, path: str) -> None:
     """Wait until a file exists."""
     await until(lambda: get(repository, path) is not None)
 

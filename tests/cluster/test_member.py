@@ -15,7 +15,7 @@ from aeorsync.storage.records.node_metadata import NodeMetadata
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.peers import PeerSettings
-from tests.cluster.pairs import NOW, SORRY, B, C, Network, add, arrived, wait_until_idle, state
+from tests.cluster.pairs import NOW, SORRY, B, C, Network, add, wait_for_file, wait_until_idle, state
 from tests.support.loops import until
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, put
@@ -31,13 +31,13 @@ async def test_added_peer_is_pulled_from_also_after_a_restart(
         added = await member.add_peer("http://B:1/", PeerSettings(label="west", sync_paths=["/a"]))
         assert (added.node_id, added.address, added.label) == (2, B, "west")
         assert (added.state, added.sync_paths) == ("disconnected", ("/a", "/a/**"))
-        await arrived(ours, "/a/1")
+        await wait_for_file(ours, "/a/1")
         assert state(member).state == "active"
     assert peer.listeners == []
     put(peer.repository, "/a/2", b"two")
     async with network.member() as member:
         assert state(member).label == "west"
-        await arrived(ours, "/a/2")
+        await wait_for_file(ours, "/a/2")
 
 
 async def test_new_sync_interval_applies_to_running_connections(network: Network) -> None:
@@ -130,7 +130,7 @@ async def test_hanging_peer_blocks_neither_add_peer_nor_other_connections(
     async with network.member() as member:
         assert (await member.add_peer(C)).state == "disconnected"
         await member.add_peer(B)
-        await arrived(ours, "/a")
+        await wait_for_file(ours, "/a")
 
 
 async def test_wake_reaches_the_named_peer_and_unidentified_peers(
@@ -145,7 +145,7 @@ async def test_wake_reaches_the_named_peer_and_unidentified_peers(
         await asyncio.sleep(0.01)
         assert files(ours) == {}
         member.wake_peer_connection(2)
-        await arrived(ours, "/a")
+        await wait_for_file(ours, "/a")
         await member.add_peer(AWAY)
         await until(lambda: member.peers()[1].sync_status.total_failures)
         failures = member.peers()[1].sync_status.total_failures
@@ -167,7 +167,7 @@ async def test_changing_filters_or_limits_does_not_reconnect(
         terms = PeerSettings(sync_paths=None, label="b", bandwidth_limit=9999, compression="none")
         changed = await member.change_peer(2, terms)
         assert (changed.label, changed.sync_paths, changed.bandwidth_limit) == ("b", None, 9999)
-        await arrived(ours, "/q/b")
+        await wait_for_file(ours, "/q/b")
         assert peer.listeners == [stream]
     [record] = PeerConnectionStore(ours).load_all()
     assert (record.label, record.bandwidth_limit) == ("b", 9999)
@@ -196,7 +196,7 @@ async def test_paused_connection_transfers_nothing_and_stays_paused_after_restar
         assert [skipped.reason for skipped in report.skipped] == ["paused"]
         assert (report.results, report.forced_active, peer.requests) == ((), (), [])
         await member.change_peer(2, PeerSettings(enabled=True))
-        await arrived(ours, "/a")
+        await wait_for_file(ours, "/a")
         with pytest.raises(NotFoundError):
             await member.change_peer(99, PeerSettings(enabled=True))
 
@@ -213,7 +213,7 @@ async def test_resumed_connection_pulls_immediately_although_a_user_cancelled_it
         await member.change_peer(2, PeerSettings(enabled=False))
         peer.hang = set()
         await member.change_peer(2, PeerSettings(enabled=True))
-        await arrived(ours, "/a")
+        await wait_for_file(ours, "/a")
 
 
 # Removing peers

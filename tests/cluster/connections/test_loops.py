@@ -19,7 +19,7 @@ from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import SyncAcknowledgement
-from tests.cluster.pairs import arrived, run_peer_connection, wait_until_idle, status
+from tests.cluster.pairs import wait_for_file, run_peer_connection, wait_until_idle, status
 from tests.support.cycles import context
 from tests.support.loops import in_background, until
 from tests.support.peer import FakePeer
@@ -55,7 +55,7 @@ async def write_and_wait_for_pull(ours: Repository, peer: FakePeer, path: str) -
     await until(lambda: peer.listeners)
     put(peer.repository, path, b"theirs")
     peer.send_event()
-    await arrived(ours, path)
+    await wait_for_file(ours, path)
 
 
 async def test_existing_and_new_files_are_pushed_immediately(
@@ -63,9 +63,9 @@ async def test_existing_and_new_files_are_pushed_immediately(
 ) -> None:
     put(ours, "/before", b"1")
     async with run_pushing_connection(ours, peer, direction=Direction.PUSH) as connection:
-        await arrived(theirs, "/before")
+        await wait_for_file(theirs, "/before")
         put(ours, "/after", b"2")
-        await arrived(theirs, "/after")
+        await wait_for_file(theirs, "/after")
         await until(lambda: connection.peer_state().last_push_at is not None)
         assert (connection.peer_state().push_error, peer.requests_to("/sync/diff")) == (None, [])
 
@@ -87,7 +87,7 @@ async def test_peer_that_pulls_is_polled_periodically_and_sent_nothing(
         assert files(theirs) == {}
         # The peer can no longer pull, so the next offer pushes everything.
         peer.stance = PushPolicy()
-        await arrived(theirs, "/f19")
+        await wait_for_file(theirs, "/f19")
         assert len(files(theirs)) == 20
 
 
@@ -104,7 +104,7 @@ async def test_peer_that_pulled_recently_gets_no_offer(
         stood_still = any(end - begin > 0.25 for begin, end in pairwise(times))  # a busy machine
         assert stood_still or peer.requests_to("/sync/offer") == []
         # The peer stops pulling. After one interval it is offered everything.
-        await arrived(theirs, "/f19")
+        await wait_for_file(theirs, "/f19")
 
 
 async def test_a_peer_is_offered_its_own_files_only_once_after_each_connection(
@@ -120,7 +120,7 @@ async def test_a_peer_is_offered_its_own_files_only_once_after_each_connection(
         await asyncio.sleep(0.05)
         assert peer.count("/sync/offer") == offers
         put(ours, "/one of ours", b"ours")
-        await arrived(theirs, "/one of ours")
+        await wait_for_file(theirs, "/one of ours")
         await write_and_wait_for_pull(ours, peer, "/last of theirs")
         assert (offered(b"one of ours"), offered(b"of theirs")) == (True, False)
     async with run_pushing_connection(ours, peer):
@@ -190,7 +190,7 @@ async def test_failed_push_is_reported_and_retried_without_blocking_pulls(
         await write_and_wait_for_pull(ours, peer, "/theirs")
         assert connection.is_active
         peer.status.clear()
-        await arrived(theirs, "/ours")
+        await wait_for_file(theirs, "/ours")
         await until(lambda: connection.peer_state().push_error is None)
 
 
@@ -216,7 +216,7 @@ async def test_rejected_entry_is_offered_again_only_when_the_retry_is_due(
         await until(lambda: connection.peer_state().push_error)
         for i in range(3):
             put(ours, f"/f{i}", b"%d" % i)
-            await arrived(theirs, f"/f{i}")
+            await wait_for_file(theirs, f"/f{i}")
         assert sum(b"refused" in request.body for request in peer.requests_to("/sync/offer")) == 1
         assert "/refused" in connection.peer_state().push_error
         monkeypatch.undo()
@@ -303,7 +303,7 @@ async def test_routine_repairs_do_not_delay_a_repair_after_a_mismatch(
         await repairs.wait_for_repair()
         put(peer.repository, "/a", b"one")
         repairs.report_mismatch()
-        await arrived(ours, "/a")
+        await wait_for_file(ours, "/a")
 
 
 async def test_repair_runs_periodically_but_only_on_request_with_a_filter(
@@ -319,4 +319,4 @@ async def test_repair_runs_periodically_but_only_on_request_with_a_filter(
         await repairs.wait_for_repair()
         assert files(ours) == {"/in/a": b"one"}
     async with in_background(RepairLoop(lambda _: None).run(lambda: context(ours, peer))):
-        await arrived(ours, "/out/b")
+        await wait_for_file(ours, "/out/b")

@@ -18,7 +18,7 @@ from aeorsync.errors import AeorError, ConflictError, UnavailableError
 from aeorsync.storage.records.revocations import Revocations
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.compression import Encoding
-from tests.cluster.pairs import MIB, SORRY, arrived, run_peer_connection, wait_until_idle, status
+from tests.cluster.pairs import MIB, SORRY, wait_for_file, run_peer_connection, wait_until_idle, status
 from tests.support.cycles import context, put_large, random_bytes, remove
 from tests.support.loops import until
 from tests.support.peer import FakePeer, make_response
@@ -86,7 +86,7 @@ async def test_wake_request_triggers_a_pull_without_an_event(
         await wait_until_idle(connection, peer)
         put(peer.repository, "/a", b"one")
         connection.wake()
-        await arrived(ours, "/a")
+        await wait_for_file(ours, "/a")
 
 
 async def test_burst_of_notifications_runs_few_serial_cycles_and_the_first_starts_immediately(
@@ -107,7 +107,7 @@ async def test_burst_of_notifications_runs_few_serial_cycles_and_the_first_start
         monkeypatch.setattr(peer_connection_module, "DEBOUNCE_S", 1000)
         put(peer.repository, "/a", b"1")
         peer.send_event()
-        await arrived(ours, "/a")
+        await wait_for_file(ours, "/a")
         monkeypatch.setattr(peer_connection_module, "DEBOUNCE_S", 0.1)
         began, before = time.monotonic(), status(connection).total_syncs
         for _ in range(200):
@@ -170,7 +170,7 @@ async def test_push_only_connection_pulls_nothing_and_fails_the_waiting_caller(
             direction=Direction.BOTH, bandwidth_limit=7, excludes=("/x/**",)
         )
         assert PeerConnectionStore(ours).load_all() == [connection.record]
-        await arrived(ours, "/a")
+        await wait_for_file(ours, "/a")
 
 
 @pytest.mark.parametrize(
@@ -181,7 +181,7 @@ async def test_peer_is_asked_for_the_configured_compression(
 ) -> None:
     put(peer.repository, "/a", bytes(50_000))
     async with run_peer_connection(ours, peer, compression=Encoding(compression)):
-        await arrived(ours, "/a")
+        await wait_for_file(ours, "/a")
     first = [peer.requests_to(f"/sync/{name}")[0] for name in ("diff", "chunks", "clock")]
     assert [one.headers["accept-encoding"] for one in first] == [asked, asked, "identity"]
 
@@ -193,7 +193,7 @@ async def test_bandwidth_limit_throttles_chunks_but_not_clock_probes(
     async with run_peer_connection(ours, peer) as connection:
         began = time.monotonic()
         await connection.update_record(bandwidth_limit=200)
-        await arrived(ours, "/a")
+        await wait_for_file(ours, "/a")
         assert 0.3 < time.monotonic() - began < 10
         await connection.update_record(bandwidth_limit=1)
         put(peer.repository, "/b", random_bytes(150_000, 2))  # minutes, at this rate
@@ -231,7 +231,7 @@ async def test_partial_cycle_is_reported_and_does_not_block_later_changes(
         peer.requests.clear()
         put(peer.repository, "/b", b"two")
         peer.send_event()
-        await arrived(ours, "/b")
+        await wait_for_file(ours, "/b")
         assert [body["cursor"] for body in peer.json_bodies("/sync/diff")] == ["feed:1:0"]
         assert (connection.is_active, connection.peer_state().last_sync_at) == (True, None)
         # An explicitly requested cycle starts from the saved cursor.
@@ -301,7 +301,7 @@ async def test_node_restored_from_a_backup_recovers_its_later_writes(
         put(later, "/written-since", b"two")
         await run_cycle(context(peer.repository, FakePeer(later)))
     async with run_peer_connection(ours, peer, node_id=2):
-        await arrived(ours, "/written-since")
+        await wait_for_file(ours, "/written-since")
 
 
 # Backoff
@@ -411,7 +411,7 @@ async def test_change_missing_from_the_feed_is_found_once_the_peer_is_idle(
     async with run_peer_connection(ours, peer, interval=0.01) as connection:
         await until(lambda: peer.requests_to("/sync/diff"))
         peer.items = lambda items: items
-        await arrived(ours, "/hidden")
+        await wait_for_file(ours, "/hidden")
         await wait_for_cycles(connection, 4)
     assert count_full_listings(peer) == (1 if shows_tree else 2)
     assert not shows_tree or 2 <= peer.count("/sync/nodes") <= 3

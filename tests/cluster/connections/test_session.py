@@ -18,7 +18,7 @@ from aeorsync.remote.connection import TOKEN_REUSE_S
 from aeorsync.server.open_data import PEER_TOKEN_SECONDS
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import ClockReadings, Heartbeat, PeerSettings, RootChangedEvent
-from tests.cluster.pairs import NOW, B, C, Network, arrived, run_peer_connection, wait_until_idle, status
+from tests.cluster.pairs import NOW, B, C, Network, wait_for_file, run_peer_connection, wait_until_idle, status
 from tests.support.loops import until
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, put
@@ -83,7 +83,7 @@ async def test_broken_connection_restarts_with_a_honeymoon(
         peer.status.clear()
         put(peer.repository, "/a", b"one")
         connection.wake()
-        await arrived(ours, "/a")
+        await wait_for_file(ours, "/a")
         assert connection.record.peer_id == peer.node_id
 
 
@@ -135,7 +135,7 @@ async def test_clock_skew_pauses_sync_until_the_clock_is_corrected(
         await send_skewed_heartbeat(peer)
         assert files(ours) == {}
         peer.clock_ms = lambda: NOW
-        await arrived(ours, "/a")
+        await wait_for_file(ours, "/a")
 
 
 async def test_failed_probe_extends_the_honeymoon_and_is_reported(
