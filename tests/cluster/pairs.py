@@ -143,7 +143,7 @@ def state(member: Member) -> PeerState:
     return only
 
 
-def recorded(ours: Repository, peer: FakePeer) -> CursorRecord | None:
+def saved_cursor(ours: Repository, peer: FakePeer) -> CursorRecord | None:
     """Return the saved cursor for the peer."""
     return PeerConnectionStore(ours).pull_position(context(ours, peer).connection)
 

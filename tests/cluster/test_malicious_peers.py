@@ -24,7 +24,7 @@ from aeorsync.wire import framing
 from aeorsync.wire.framing import Codec, encode, encode_chunk
 from aeorsync.wire.limits import MAX_CHUNK, MAX_FILE
 from aeorsync.wire.sync import KeyedEntry, pack
-from tests.cluster.pairs import NOW, content_of, ids_of, recorded
+from tests.cluster.pairs import NOW, content_of, ids_of, saved_cursor
 from tests.support.cycles import cycle, put_large, random_bytes
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, memory_repository, put
@@ -120,7 +120,7 @@ def test_invalid_entry_is_a_problem_and_the_others_are_applied(
     send_invalid_entries(malicious_peer, lie)
     report = cycle(ours, malicious_peer)
     assert (files(ours), ours.head.root) == (GOOD, theirs.head.root)
-    assert (report.problem_count, recorded(ours, malicious_peer)) == (2, None)
+    assert (report.problem_count, saved_cursor(ours, malicious_peer)) == (2, None)
     assert report.problem_summary.isprintable()
 
 
@@ -146,7 +146,7 @@ def test_rejected_entry_is_retried_and_accepted_once_it_is_valid(
     malicious_peer.withheld.clear()
     assert not cycle(ours, malicious_peer).is_partial
     assert files(ours) == {**GOOD, "/late": b"late"}
-    assert recorded(ours, malicious_peer) is not None
+    assert saved_cursor(ours, malicious_peer) is not None
 
 
 def test_pages_after_a_partial_page_are_applied_but_the_cursor_stays(
@@ -158,7 +158,7 @@ def test_pages_after_a_partial_page_are_applied_but_the_cursor_stays(
     )
     report = cycle(ours, malicious_peer)
     assert (files(ours), report.problem_count, report.final_cursor) == (GOOD, 1, "feed:2:0")
-    assert recorded(ours, malicious_peer).cursor.startswith("list:1:")
+    assert saved_cursor(ours, malicious_peer).cursor.startswith("list:1:")
 
 
 def test_key_sent_twice_is_merged(ours: Repository, malicious_peer: FakePeer) -> None:

@@ -14,7 +14,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.wire import framing
 from aeorsync.wire.brief import UnchangedReply, state_digest
 from aeorsync.wire.sync import DiffEnd, pack
-from tests.cluster.pairs import put_each, recorded, versions_in_conflict
+from tests.cluster.pairs import put_each, saved_cursor, versions_in_conflict
 from tests.support.cycles import context, cycle, random_bytes, remove
 from tests.support.loops import run
 from tests.support.no_history import keep_no_versions
@@ -208,10 +208,10 @@ def test_the_cursor_is_recorded_last(
     monkeypatch.setattr(ours, "merge_peer_entries", lambda *_: 1 / 0)
     with pytest.raises(ZeroDivisionError):
         cycle(ours, peer)
-    assert recorded(ours, peer) is None
+    assert saved_cursor(ours, peer) is None
     monkeypatch.undo()
     cycle(ours, peer)
-    assert (recorded(ours, peer).node_id, recorded(ours, peer).synced_at) == (2, 5)
+    assert (saved_cursor(ours, peer).node_id, saved_cursor(ours, peer).synced_at) == (2, 5)
 
 
 @pytest.mark.parametrize("change", ["filter", "node", "database"])
@@ -259,7 +259,7 @@ def test_a_cycle_ahead_of_the_cursor_records_nothing(
     report = cycle(ours, peer, ahead="feed:1:0")
     assert files(ours) == {"/b": b"two"}
     assert report.final_cursor == "feed:2:0"
-    assert recorded(ours, peer) is None
+    assert saved_cursor(ours, peer) is None
 
 
 async def test_unchanged_response_is_valid_only_after_a_known_state_of_this_peer(
