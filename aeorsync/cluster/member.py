@@ -221,7 +221,9 @@ class Member:
         """Return why clients may not change a file now. Blocking; safe from any thread."""
         reason = self.rejection.reason or self.roles.write_rejection_reason()
         writers = () if reason else self._context.repository.policies.at(path).writers
-        if not writers or has_writer(writers, self.roster.departed_ids() | self.roles.leaving_nodes()):
+        if not writers or has_writer(
+            writers, self.roster.departed_ids() | self.roles.leaving_nodes()
+        ):
             return reason
         return (
             "no node that is allowed to write to this folder is left in the cluster, and the "

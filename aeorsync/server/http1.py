@@ -90,8 +90,12 @@ _TOO_LARGE = ErrorResponse(
     "HEAD_TOO_LARGE",
     f"the header exceeds {limits.MAX_HEAD} bytes or {limits.MAX_HEADER_FIELDS} fields",
 )
-_URL_FRAGMENT = ErrorResponse(400, BadRequestError.code, "write # in a name as %23; nothing was changed")
-_PIPELINE_FULL = ErrorResponse(429, "RATE_LIMITED", "too many pipelined requests on this connection")
+_URL_FRAGMENT = ErrorResponse(
+    400, BadRequestError.code, "write # in a name as %23; nothing was changed"
+)
+_PIPELINE_FULL = ErrorResponse(
+    429, "RATE_LIMITED", "too many pipelined requests on this connection"
+)
 _TIMED_OUT = ErrorResponse(
     RequestTimeoutError.status, RequestTimeoutError.code, "the request did not arrive in time"
 )

@@ -1,7 +1,7 @@
 """Helpers for two connected nodes: a real local node and a `FakePeer`.
 
-`run_peer_connection` runs a single peer connection between them. `Network.member` runs a complete cluster
-member. Helpers for single cycles are in `tests.support.cycles`.
+`run_peer_connection` runs a single peer connection between them. `Network.member` runs a complete
+cluster member. Helpers for single cycles are in `tests.support.cycles`.
 """
 
 from collections.abc import AsyncIterator
@@ -170,6 +170,6 @@ def versions_in_conflict(repository: Repository) -> list[bytes]:
     return sorted(b"".join(repository.read(v.content)) for v in conflict.entry.versions)
 
 
-def ids_of(repository: Repository, path: str) -> list[bytes]:
+def chunk_ids_of(repository: Repository, path: str) -> list[bytes]:
     """Return the chunk ids of a file, in order."""
     return [name for _, name, _ in repository.references(content_of(repository, path))]

@@ -24,7 +24,7 @@ from aeorsync.wire import framing
 from aeorsync.wire.framing import Codec, encode, encode_chunk
 from aeorsync.wire.limits import MAX_CHUNK, MAX_FILE
 from aeorsync.wire.sync import KeyedEntry, pack
-from tests.cluster.pairs import NOW, content_of, ids_of, saved_cursor
+from tests.cluster.pairs import NOW, chunk_ids_of, content_of, saved_cursor
 from tests.support.cycles import cycle, put_large, random_bytes
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, memory_repository, put
@@ -178,7 +178,7 @@ def test_key_sent_twice_is_merged(ours: Repository, malicious_peer: FakePeer) ->
 def test_chunk_that_does_not_match_its_hash_is_not_stored(
     ours: Repository, malicious_peer: FakePeer, lie: str, victim: str
 ) -> None:
-    name, honest = ids_of(malicious_peer.repository, victim)[0], malicious_peer.chunk
+    name, honest = chunk_ids_of(malicious_peer.repository, victim)[0], malicious_peer.chunk
     data = malicious_peer.repository.plain_chunk(name)
     quiet = zstandard.ZstdCompressor(write_content_size=False)
     wrong = {

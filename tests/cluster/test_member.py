@@ -15,7 +15,17 @@ from aeorsync.storage.records.node_metadata import NodeMetadata
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.peers import PeerSettings
-from tests.cluster.pairs import NOW, SORRY, B, C, Network, add, wait_for_file, wait_until_idle, state
+from tests.cluster.pairs import (
+    NOW,
+    SORRY,
+    B,
+    C,
+    Network,
+    add,
+    state,
+    wait_for_file,
+    wait_until_idle,
+)
 from tests.support.loops import until
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, put

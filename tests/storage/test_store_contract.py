@@ -24,7 +24,16 @@ from aeorsync.storage.store.base import (
 )
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.movable import MovableStore, StoreMetadata
-from tests.storage.stores import HEAD, chunk, commit_once, has_all_chunks, ids, put_durable_chunks, next_head, commit_next_head
+from tests.storage.stores import (
+    HEAD,
+    chunk,
+    commit_next_head,
+    commit_once,
+    has_all_chunks,
+    ids,
+    next_head,
+    put_durable_chunks,
+)
 from tests.support.clock import FakeClock
 from tests.support.memory_store import MemoryStore
 

@@ -45,9 +45,9 @@ from aeorsync.storage.records.dav_reads import (
     MAX_CONTEXT,
     DisplacedVersions,
     EntryReader,
+    ReadBeforeWrite,
     ReadRecord,
     ReadTable,
-    ReadBeforeWrite,
     SeenVersion,
     digest,
 )

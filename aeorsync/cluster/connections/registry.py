@@ -473,9 +473,13 @@ class PeerDiscovery:
 
     async def find_member_address(self, node_id: int) -> str | None:
         """Return an address at which an unconnected member responds; None if none is found."""
-        return await self._search_for_address(node_id, await self._advertised_addresses(node_id), [])
+        return await self._search_for_address(
+            node_id, await self._advertised_addresses(node_id), []
+        )
 
-    async def _search_for_address(self, node_id: int, known: list[str], vacant: list[str]) -> str | None:
+    async def _search_for_address(
+        self, node_id: int, known: list[str], vacant: list[str]
+    ) -> str | None:
         """Try the addresses that are known here, then those that peers know; see `find`."""
         best = next((one for one in known if one.startswith("https:")), "")
         known = _without_downgrades(best, known)

@@ -89,7 +89,9 @@ def find_orphans(repository: Repository, node_id: int) -> Orphans:
     Blocking; where folders limit their copies, it reads the names of all files.
     """
     placement = repository.placement
-    gone = Members(repository).removed_or_former_ids() | placement.roles.leaving_nodes() - {node_id}
+    gone = Members(repository).removed_or_former_ids() | placement.roles.leaving_nodes() - {
+        node_id
+    }
     unwritten = [
         to_glob(folder)
         for folder, policy in repository.policies.table.applied.items()

@@ -165,7 +165,11 @@ class TombstonePolls:
         paths = {path for path, _ in query.tombstones}
         with self._repository.view() as view:
             entries = chain(view.walk(system=True), view.tombstones(system=True))
-            here = {path: _short_hash(data) for key, data in entries if (path := _short_hash(key)) in paths}
+            here = {
+                path: _short_hash(data)
+                for key, data in entries
+                if (path := _short_hash(key)) in paths
+            }
         return bytes(
             _compare_with_tombstone(here.get(path), entry) for path, entry in query.tombstones
         )
@@ -231,7 +235,9 @@ class TombstonePolls:
                 self._write_record(QUERIES_FOLDER, TombstoneQuery(self._node, b"", []))
             return
         head = self._repository.head
-        tombstones = [(_short_hash(one.key), _short_hash(encode_entry(one.entry))) for one in asked]
+        tombstones = [
+            (_short_hash(one.key), _short_hash(encode_entry(one.entry))) for one in asked
+        ]
         mark = _short_hash(msgspec.msgpack.encode((self._node, head.root, head.stamp, tombstones)))
         self._write_record(QUERIES_FOLDER, TombstoneQuery(self._node, mark, tombstones))
         self._poll = _PendingPoll(mark, asked, members, first)

@@ -44,7 +44,9 @@ def superseded_versions(before: Entry, after: Entry) -> list[Version]:
         if old in found or old in after.versions or old.is_purge:
             continue
         is_visible = old == visible.winner or old in visible.losers
-        continues = old in sides or any(_find_replaced_version(before, new) == old for new in heirs)
+        continues = old in sides or any(
+            _find_replaced_version(before, new) == old for new in heirs
+        )
         if old.deleted or (is_visible and not continues):
             found.append(old)
     return found

@@ -236,7 +236,9 @@ def record_eviction(repository: Repository, plan: EvictionPlan, now_ms: int) -> 
     if sizes:
         _log.warning("old versions evicted to free space", versions=len(sizes), bytes=sum(sizes))
         recent = before if now_ms - before.evicted_at < _REPORT_MS else _EvictionReport()
-        report = _EvictionReport(recent.evicted + len(sizes), recent.evicted_bytes + sum(sizes), now_ms)
+        report = _EvictionReport(
+            recent.evicted + len(sizes), recent.evicted_bytes + sum(sizes), now_ms
+        )
     files, size = len(plan.blocking), sum(one.size for one in plan.blocking)
     if files:
         _log.warning("the disk is full; last good versions are kept", files=files, bytes=size)

@@ -136,7 +136,9 @@ class PurgeWorker:
             found = read_purges(self._repository, view)
         return [one for one in found if any(one.remaining_work.get(node) != "" for node in nodes)]
 
-    def _find_remaining_data(self, purge: Purge, records: Sequence[Record]) -> _RemainingPurgedData:
+    def _find_remaining_data(
+        self, purge: Purge, records: Sequence[Record]
+    ) -> _RemainingPurgedData:
         past: list[KeyedEntry] = []
         deleted: list[bytes] = []
         awaited = ""

@@ -85,7 +85,10 @@ class Members:
     def add_missing(self, node_ids: Collection[int]) -> None:
         """Add the nodes that have no record yet; durable on return."""
         self._prepare_exchange(node_ids)
-        fresh = [(_member_record_path(node), self._store_record(_MemberRecord(node))) for node in node_ids]
+        fresh = [
+            (_member_record_path(node), self._store_record(_MemberRecord(node)))
+            for node in node_ids
+        ]
 
         def operation(draft: Draft) -> None:
             for path, state in fresh:
@@ -115,7 +118,9 @@ class Members:
         def operation(draft: Draft) -> None:
             for node, state in states.items():
                 entry = draft.entry(to_key(_member_record_path(node)))
-                if entry is not None and _all_versions_match(entry, _MemberRecord(node, left=not left)):
+                if entry is not None and _all_versions_match(
+                    entry, _MemberRecord(node, left=not left)
+                ):
                     put_file(draft, _member_record_path(node), state)
 
         if states:
@@ -164,7 +169,9 @@ class Members:
     def remove(self, node_id: int, by: Intent = NODE_INTENT) -> None:
         """Remove a node permanently; durable on return."""
         state = self._store_record(_MemberRecord(node_id, removed=True))
-        self._repository.commit(lambda draft: put_file(draft, _member_record_path(node_id), state), by).result()
+        self._repository.commit(
+            lambda draft: put_file(draft, _member_record_path(node_id), state), by
+        ).result()
 
     def acks(self, view: View) -> dict[int, Ack]:
         """Return the acknowledgement of each node in a view, by node id."""

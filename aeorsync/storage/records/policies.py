@@ -163,7 +163,12 @@ class Policies:
     def _put(self, draft: Draft, policy: Policy) -> None:
         fields = msgspec.structs.asdict(policy)
         record = _PolicyRecord(to_glob(fields.pop("folder")), **fields)
-        put_record(self._repository, draft, _policy_record_path(policy.folder), msgspec.json.encode(record))
+        put_record(
+            self._repository,
+            draft,
+            _policy_record_path(policy.folder),
+            msgspec.json.encode(record),
+        )
 
     def _read_all(self) -> PolicyTable:
         found: dict[str, Policy] = {}

@@ -280,7 +280,9 @@ def _prepare_connection(
     return connection, target, {}
 
 
-def _make_http_connection(host: str, port: int | None, *, is_secure: bool) -> http.client.HTTPConnection:
+def _make_http_connection(
+    host: str, port: int | None, *, is_secure: bool
+) -> http.client.HTTPConnection:
     if is_secure:
         return http.client.HTTPSConnection(
             host, port, timeout=IDLE_TIMEOUT_S, context=_ssl_context()

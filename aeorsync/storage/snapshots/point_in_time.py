@@ -174,13 +174,17 @@ def _read_subtree_state(
     return subtree
 
 
-def _state_at_time(key: bytes, entry: Entry, line: Timeline, trees: Iterable[View]) -> _PastAndCurrentVersions:
+def _state_at_time(
+    key: bytes, entry: Entry, line: Timeline, trees: Iterable[View]
+) -> _PastAndCurrentVersions:
     """Return the past state of a key. ``trees`` are snapshots from about that time."""
     now = _live_versions(entry)
     if line.is_undated:
         return _PastAndCurrentVersions(key, (), now, is_known=False)
     if shown := line.visible_at_time():
-        return _PastAndCurrentVersions(key, tuple(one.version for one in shown), now, shown[0].arrived_ms)
+        return _PastAndCurrentVersions(
+            key, tuple(one.version for one in shown), now, shown[0].arrived_ms
+        )
     older, first = None if line.was_deleted else line.replaced, line.first_after
     # A version may have followed the last known version and no longer be retained.
     since = line.deleted_ms if older is None else older.until
@@ -194,7 +198,9 @@ def _state_at_time(key: bytes, entry: Entry, line: Timeline, trees: Iterable[Vie
         return _PastAndCurrentVersions(key, (), now)
     # If the first retained version belongs to an older file, earlier versions may have existed.
     is_first = first.arrival is not None and first.arrival.is_first
-    return _PastAndCurrentVersions(key, (), now, is_known=is_first or first.version.created > line.when_ms)
+    return _PastAndCurrentVersions(
+        key, (), now, is_known=is_first or first.version.created > line.when_ms
+    )
 
 
 def _is_estimated(entry: Entry, line: Timeline) -> bool:

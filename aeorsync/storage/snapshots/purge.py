@@ -115,7 +115,9 @@ def preview_purge(
             raise NotFoundError(f"there is no record of {path}")
         known = findings.known
         copies = _find_duplicate_paths(view, path, {content for _, content in known})
-        conflicts = list(islice(_iter_conflicted_paths(view, path), MAX_COPIES)) if old_versions else []
+        conflicts = (
+            list(islice(_iter_conflicted_paths(view, path), MAX_COPIES)) if old_versions else []
+        )
     files, equal = len({key for key, _ in known}), in_snapshots if old_versions else None
     return PurgePreview(files, len(known), names, copies, findings.seen, equal, conflicts)
 

@@ -259,7 +259,9 @@ class EmbeddedStore(EmbeddedRecords):
             insert_nodes(db, nodes)
 
     def missing_nodes(self, names: Collection[bytes]) -> set[bytes]:
-        return set(names) - {row[0] for row in self._select_rows_by_id("name", names, "nodes", types=(bytes,))}
+        return set(names) - {
+            row[0] for row in self._select_rows_by_id("name", names, "nodes", types=(bytes,))
+        }
 
     @may_use_reserve
     def retain_nodes_up_to(self, seq: int | None) -> None:
@@ -416,7 +418,9 @@ class EmbeddedStore(EmbeddedRecords):
 
     def _find_in_index(self, ids: Collection[bytes]) -> dict[bytes, Location]:
         """Return the locations of chunks that are in the index."""
-        rows = self._select_rows_by_id("id, pack, at, stored, size, codec", ids, types=_LOCATION_ROW_TYPES)
+        rows = self._select_rows_by_id(
+            "id, pack, at, stored, size, codec", ids, types=_LOCATION_ROW_TYPES
+        )
         return {row[0]: Location(*row[1:]) for row in rows}
 
     @contextmanager

@@ -19,7 +19,7 @@ from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import SyncAcknowledgement
-from tests.cluster.pairs import wait_for_file, run_peer_connection, wait_until_idle, status
+from tests.cluster.pairs import run_peer_connection, status, wait_for_file, wait_until_idle
 from tests.support.cycles import context
 from tests.support.loops import in_background, until
 from tests.support.peer import FakePeer

@@ -18,7 +18,14 @@ from aeorsync.errors import AeorError, ConflictError, UnavailableError
 from aeorsync.storage.records.revocations import Revocations
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.compression import Encoding
-from tests.cluster.pairs import MIB, SORRY, wait_for_file, run_peer_connection, wait_until_idle, status
+from tests.cluster.pairs import (
+    MIB,
+    SORRY,
+    run_peer_connection,
+    status,
+    wait_for_file,
+    wait_until_idle,
+)
 from tests.support.cycles import context, put_large, random_bytes, remove
 from tests.support.loops import until
 from tests.support.peer import FakePeer, make_response
@@ -159,7 +166,9 @@ async def test_push_only_connection_pulls_nothing_and_fails_the_waiting_caller(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(peer.repository, "/a", b"one")
-    async with run_peer_connection(ours, peer, interval=0.01, direction=Direction.PUSH) as connection:
+    async with run_peer_connection(
+        ours, peer, interval=0.01, direction=Direction.PUSH
+    ) as connection:
         await until(lambda: connection.is_active and peer.listeners)
         peer.send_event()
         with pytest.raises(ConflictError, match="only pushes"):
@@ -339,7 +348,10 @@ async def test_two_failing_nodes_do_not_cancel_each_others_backoff(
     monkeypatch.setattr(session, "BACK_OFF_S", 0.1)
     sides = [PeerWithWakeCallback(one, status={"/sync/diff": SORRY}) for one in (ours, theirs)]
     began = time.monotonic()
-    async with run_peer_connection(ours, sides[1]) as here, run_peer_connection(theirs, sides[0]) as there:
+    async with (
+        run_peer_connection(ours, sides[1]) as here,
+        run_peer_connection(theirs, sides[0]) as there,
+    ):
         sides[0].woken, sides[1].woken = here.wake, there.wake
         await asyncio.sleep(0.5)
         await until(lambda: all(side.count("/sync/diff") >= 3 for side in sides))
@@ -440,6 +452,8 @@ async def test_cursor_is_kept_without_a_tree_mismatch(
         put(ours, "/ours", b"two")
     if reason == "problem":
         peer.items = lambda items: [*items, BAD]
-    async with run_peer_connection(ours, peer, interval=0.002, node_id=2, sync_paths=filters) as connection:
+    async with run_peer_connection(
+        ours, peer, interval=0.002, node_id=2, sync_paths=filters
+    ) as connection:
         await wait_for_cycles(connection, 8)
     assert (count_full_listings(peer), peer.requests_to("/sync/nodes")) == (1, [])

@@ -18,7 +18,16 @@ from aeorsync.remote.connection import TOKEN_REUSE_S
 from aeorsync.server.open_data import PEER_TOKEN_SECONDS
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import ClockReadings, Heartbeat, PeerSettings, RootChangedEvent
-from tests.cluster.pairs import NOW, B, C, Network, wait_for_file, run_peer_connection, wait_until_idle, status
+from tests.cluster.pairs import (
+    NOW,
+    B,
+    C,
+    Network,
+    run_peer_connection,
+    status,
+    wait_for_file,
+    wait_until_idle,
+)
 from tests.support.loops import until
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, put

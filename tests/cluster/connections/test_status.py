@@ -13,7 +13,7 @@ from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.core.replication.failure_detector import DetectorSettings, Presence
 from aeorsync.core.replication.peer_state import ConnectionEvent
 from aeorsync.storage.repository import Repository
-from tests.cluster.pairs import SORRY, run_peer_connection, wait_until_idle, status
+from tests.cluster.pairs import SORRY, run_peer_connection, status, wait_until_idle
 from tests.support.clock import FakeClock
 from tests.support.loops import until
 from tests.support.peer import FakePeer

@@ -15,7 +15,7 @@ from aeorsync.storage.store.base import FULL_DISK_GRACE_MS, StoredChunk
 from aeorsync.wire.deltas import Delta, encode_delta, parse_wants
 from aeorsync.wire.framing import Codec, encode_chunk
 from aeorsync.wire.sync import IDS_TYPE
-from tests.cluster.pairs import MIB, content_of, ids_of, put_each
+from tests.cluster.pairs import MIB, chunk_ids_of, content_of, put_each
 from tests.storage.stores import lose_chunks
 from tests.support.clock import FakeClock
 from tests.support.cycles import cycle, put_large, random_bytes, remove
@@ -85,7 +85,7 @@ def test_lost_chunk_of_a_renamed_file_is_fetched_again(
 ) -> None:
     put_large(theirs, "/big", OLD)
     cycle(ours, peer)
-    lost = ids_of(ours, "/big")[:1]
+    lost = chunk_ids_of(ours, "/big")[:1]
     lose_chunks(ours.store, lost)
     theirs.commit(partial(rename, path=parse("/big"), to=parse("/moved"))).result(30)
     peer.requests.clear()
@@ -264,7 +264,7 @@ def test_damaged_local_base_falls_back_to_the_full_chunk(
     ours: Repository, theirs: Repository, delta_peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     put_large(theirs, "/f", EDITED)
-    old, honest = ids_of(ours, "/f"), ours.stored_chunks
+    old, honest = chunk_ids_of(ours, "/f"), ours.stored_chunks
     monkeypatch.setattr(
         ours, "stored_chunks", lambda ids: [c for c in honest(ids) if c.id not in old]
     )

@@ -12,7 +12,7 @@ from aeorsync.cluster.pull.file_hashes import FileHashes
 from aeorsync.core.versions import Content
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.limits import MAX_CHUNK
-from tests.cluster.pairs import MIB, content_of, ids_of
+from tests.cluster.pairs import MIB, chunk_ids_of, content_of
 from tests.support.cycles import put_large, random_bytes
 from tests.support.repositories import memory_repository
 
@@ -30,7 +30,7 @@ def hashes_after_chunks(
     repository: Repository, claimed: Content, names: list[bytes]
 ) -> FileHashes:
     """Return the hashing state after the given chunks have arrived."""
-    told = FileHashes(repository, [claimed], dict.fromkeys(ids_of(repository, "/big"), 1))
+    told = FileHashes(repository, [claimed], dict.fromkeys(chunk_ids_of(repository, "/big"), 1))
     for name in names:
         told.add_chunk(name, repository.plain_chunk(name))
         told.advance()
@@ -43,7 +43,7 @@ def test_file_is_verified_whatever_the_order_of_its_chunks(
     repository: Repository, monkeypatch: pytest.MonkeyPatch, most: int, seed: int | None
 ) -> None:
     monkeypatch.setattr(file_hashes, "MAX_BUFFERED", most)
-    content, names = content_of(repository, "/big"), ids_of(repository, "/big")
+    content, names = content_of(repository, "/big"), chunk_ids_of(repository, "/big")
     if seed is not None:
         Random(seed).shuffle(names)
     told = hashes_after_chunks(repository, content, names)
@@ -54,7 +54,7 @@ def test_file_is_verified_whatever_the_order_of_its_chunks(
 def test_file_with_a_wrong_hash_or_a_missing_start_is_not_verified(
     repository: Repository,
 ) -> None:
-    content, names = content_of(repository, "/big"), ids_of(repository, "/big")
+    content, names = content_of(repository, "/big"), chunk_ids_of(repository, "/big")
     assert (
         hashes_after_chunks(repository, replace(content, hash=bytes(32)), names).verified_files()
         == []

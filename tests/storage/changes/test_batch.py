@@ -23,7 +23,7 @@ from aeorsync.storage.changes.batch import (
 from aeorsync.storage.changes.operations import FileState, SymlinkState
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
-from tests.storage.shortcuts import make_conflict, conflict_versions, text, texts, winner
+from tests.storage.shortcuts import conflict_versions, make_conflict, text, texts, winner
 from tests.support.repositories import (
     commit_operation,
     entry_at,

@@ -13,7 +13,7 @@ from aeorsync.storage.changes.batch import Batch, DeleteChange, Done, apply_batc
 from aeorsync.storage.changes.resolve import discard_version, resolve
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.repository import Repository
-from tests.storage.shortcuts import make_conflict, conflict_versions, texts, winner
+from tests.storage.shortcuts import conflict_versions, make_conflict, texts, winner
 from tests.support.clock import FakeClock
 from tests.support.repositories import (
     commit_operation,

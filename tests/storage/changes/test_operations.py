@@ -27,7 +27,7 @@ from aeorsync.storage.changes.operations import (
 from aeorsync.storage.changes.resolve import keep_both, resolve
 from aeorsync.storage.commit import draft
 from aeorsync.storage.repository import Repository
-from tests.storage.shortcuts import make_conflict, conflicts, conflict_versions, texts, winner
+from tests.storage.shortcuts import conflict_versions, conflicts, make_conflict, texts, winner
 from tests.support.clock import FakeClock
 from tests.support.repositories import (
     commit_operation,

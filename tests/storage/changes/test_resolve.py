@@ -17,7 +17,14 @@ from aeorsync.storage.changes.resolve import discard_version, keep_both, resolve
 from aeorsync.storage.commit.replaced_versions import find_past_version
 from aeorsync.storage.commit.resolved_conflicts import find_resolved_conflict
 from aeorsync.storage.repository import Repository
-from tests.storage.shortcuts import make_conflict, conflicts, conflict_versions, text, texts, winner
+from tests.storage.shortcuts import (
+    conflict_versions,
+    conflicts,
+    make_conflict,
+    text,
+    texts,
+    winner,
+)
 from tests.support.clock import FakeClock
 from tests.support.cycles import remove
 from tests.support.repositories import (
@@ -200,7 +207,9 @@ WAYS = {
     "keep both": lambda node: commit_operation(node, keep_both, "/f", "g")[0],
     "combine": lambda node: put(node, "/f", b"ours and theirs"),
     "delete": lambda node: commit_operation(node, operations.delete_entry, "/f", None),
-    "give up": lambda node: commit_operation(node, discard_version, "/f", conflict_versions(node)[1].id),
+    "give up": lambda node: commit_operation(
+        node, discard_version, "/f", conflict_versions(node)[1].id
+    ),
 }
 
 

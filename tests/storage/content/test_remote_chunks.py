@@ -23,7 +23,11 @@ def test_read_reports_the_chunks_it_needs_and_borrowed_ones_are_not_stored(
     needed = {*lost.value.chunks, *lost.value.ahead}
     assert lost.value.chunks < needed == {name for _, name, _ in other.references(content)}
     node.chunk_source.cache_chunks(other.stored_chunks([*needed]))
-    assert (b"".join(node.read(content)), stored_chunk_ids(node), LOST_CHUNKS.all(node)) == (body, set(), {})
+    assert (b"".join(node.read(content)), stored_chunk_ids(node), LOST_CHUNKS.all(node)) == (
+        body,
+        set(),
+        {},
+    )
 
 
 def test_read_chunks_are_evicted_before_unread_ones(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -31,10 +31,10 @@ from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, abandon_fork, make_f
 from aeorsync.storage.tree import snapshot_records
 from tests.storage.shortcuts import (
     commit_alone,
-    make_conflict,
-    stored_chunk_ids,
     lose_record,
+    make_conflict,
     put_with_manifest,
+    stored_chunk_ids,
     text,
     texts,
     tree_nodes,

@@ -8,7 +8,7 @@ from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.maintenance.droppable_files import DroppableFiles, file_digest
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import EVICTION_PERMIT
-from tests.storage.shortcuts import stored_chunk_ids, conflict_versions
+from tests.storage.shortcuts import conflict_versions, stored_chunk_ids
 from tests.support.clock import FakeClock
 from tests.support.fake_placement import FakePlacement
 from tests.support.repositories import commit_operation, get, put

@@ -29,7 +29,7 @@ from aeorsync.storage.store.base import CompactionResult
 from aeorsync.storage.transfer.exporting import export
 from aeorsync.storage.transfer.importing import import_archive
 from aeorsync.storage.tree.snapshot_records import PURGES
-from tests.storage.shortcuts import commit_alone, stored_chunk_ids, snapshot, tree_nodes
+from tests.storage.shortcuts import commit_alone, snapshot, stored_chunk_ids, tree_nodes
 from tests.support.clock import FakeClock
 from tests.support.cycles import random_bytes, remove
 from tests.support.repositories import (

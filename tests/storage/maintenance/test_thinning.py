@@ -10,7 +10,7 @@ from aeorsync.core.thinning import HOUR_MS
 from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.repository import Repository
-from tests.storage.shortcuts import stored_chunk_ids, snapshot
+from tests.storage.shortcuts import snapshot, stored_chunk_ids
 from tests.support.clock import FakeClock
 from tests.support.repositories import get, put
 from tests.support.small_disk import FakeStorageSpace

@@ -17,9 +17,9 @@ from aeorsync.storage.records.dav_reads import (
     SLOTS,
     DisplacedVersions,
     PendingReads,
+    ReadBeforeWrite,
     ReadRecord,
     ReadTable,
-    ReadBeforeWrite,
     SeenVersion,
 )
 from aeorsync.storage.repository import Repository
@@ -70,7 +70,12 @@ def test_an_earlier_record_never_replaces_a_later_one(repository: Repository) ->
 def test_the_largest_record_fits_into_a_slot_that_peers_accept(repository: Repository) -> None:
     dots = tuple((2**63 + number, 2**63) for number in range(MAX_OPEN_VERSIONS))
     seen = SeenVersion(b"contents", dots[:MAX_CONTEXT])
-    extras = ReadBeforeWrite(2**62, seen), 2**62, DisplacedVersions(2**62, dots, b"moved to"), b"contents"
+    extras = (
+        ReadBeforeWrite(2**62, seen),
+        2**62,
+        DisplacedVersions(2**62, dots, b"moved to"),
+        b"contents",
+    )
     largest = ReadRecord(bytes(8), b"prog", 2**62, seen, *extras)
     save_records(repository, replace(largest, file=make_read_record(1).file), largest)
     assert stored_records(repository, make_read_record(1), largest) == [largest]

@@ -5,7 +5,7 @@ import pytest
 from aeorsync.core.paths import join
 from aeorsync.storage.records.members import ACKS, MEMBERS, Members
 from aeorsync.storage.repository import Repository
-from tests.storage.shortcuts import stored_chunk_ids, put_record
+from tests.storage.shortcuts import put_record, stored_chunk_ids
 from tests.storage.stores import lose_chunks
 
 

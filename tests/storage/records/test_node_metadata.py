@@ -16,7 +16,7 @@ from aeorsync.storage.records.node_metadata import (
 )
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
-from tests.storage.shortcuts import stored_chunk_ids, put_record
+from tests.storage.shortcuts import put_record, stored_chunk_ids
 from tests.storage.stores import lose_chunks
 
 NAS = NodeMetadata("nas", ("http://nas:1",), "1.0", "attic", Topology.MESH)

@@ -78,7 +78,9 @@ def test_full_bucket_is_freed_immediately_with_zero_backup_days(
     assert (len(place.objects()), has_all_chunks(store, *SECOND[:3])) == (1, True)
 
 
-def test_pack_with_unreadable_chunks_is_never_deleted(place: SharedBackend, store: SharedStore) -> None:
+def test_pack_with_unreadable_chunks_is_never_deleted(
+    place: SharedBackend, store: SharedStore
+) -> None:
     hide_first_pack(place, store, *place.objects())
     place.db.execute("UPDATE packs SET made = now() - interval '8 days', dead = NULL")
     compact(store, backup_days=0)
@@ -110,14 +112,18 @@ def test_index_is_recovered_from_packs_and_those_packs_are_kept(
     assert has_all_chunks(store, *FIRST)
 
 
-def test_chunks_of_a_missing_pack_can_be_uploaded_again(place: SharedBackend, store: SharedStore) -> None:
+def test_chunks_of_a_missing_pack_can_be_uploaded_again(
+    place: SharedBackend, store: SharedStore
+) -> None:
     place.bucket.delete(list(place.objects()))
     assert (store.chunks(ids(FIRST)), store.missing(ids(FIRST))) == ([], set(ids(FIRST)))
     store.put_chunks(FIRST)
     assert has_all_chunks(store, *FIRST)
 
 
-def test_transient_bad_read_is_not_treated_as_damage(place: SharedBackend, store: SharedStore) -> None:
+def test_transient_bad_read_is_not_treated_as_damage(
+    place: SharedBackend, store: SharedStore
+) -> None:
     store.quarantine([FIRST[0].id])
     assert has_all_chunks(store, FIRST[0])
     place.bucket.put(*place.objects(), b"x" * 2_000_000)

@@ -67,7 +67,9 @@ def test_new_store_refuses_a_used_folder_and_leaves_its_schema_empty(
 
 
 def test_folder_without_a_node_id_is_recognized_by_its_packs(place: SharedBackend) -> None:
-    put_durable_chunks(place.open(), LARGE)  # as left by an older version or a bucket lifecycle rule
+    put_durable_chunks(
+        place.open(), LARGE
+    )  # as left by an older version or a bucket lifecycle rule
     assert "node/7" not in place.objects("node")
     with pytest.raises(CorruptError, match="of another node"):
         place.open(place.schema())
@@ -78,7 +80,9 @@ def test_folder_without_a_node_id_is_recognized_by_its_packs(place: SharedBacken
 
 
 @pytest.mark.usefixtures("original_store")
-def test_emptied_bucket_is_accepted_once_the_node_id_object_is_created(place: SharedBackend) -> None:
+def test_emptied_bucket_is_accepted_once_the_node_id_object_is_created(
+    place: SharedBackend,
+) -> None:
     with pytest.raises(CorruptError, match="empty object node/7 there"):
         place.start(bucket=(emptied := Bucket()))
     emptied.put("node/7", b"")
@@ -162,7 +166,11 @@ def test_stale_copy_deletes_nothing_and_does_not_affect_the_original(
     assert "another copy of this node's database" in found.held_back
     assert other.store.missing([LARGE.id]) == set()
     sweep_and_expire_pack(other.store)
-    assert (marks(place), original_store.removal_blocker(), has_all_chunks(original_store, LARGE)) == (
+    assert (
+        marks(place),
+        original_store.removal_blocker(),
+        has_all_chunks(original_store, LARGE),
+    ) == (
         before,
         None,
         True,
@@ -276,7 +284,11 @@ def test_a_store_of_the_first_format_opens_and_gets_its_mark(place: SharedBacken
     place.db.execute("UPDATE format SET version = 1")
     place.bucket.delete(list(marks(place)))
     store = place.start()
-    assert (len(marks(place)), store.removal_blocker(), has_all_chunks(store, LARGE)) == (1, None, True)
+    assert (len(marks(place)), store.removal_blocker(), has_all_chunks(store, LARGE)) == (
+        1,
+        None,
+        True,
+    )
 
 
 def test_mark_is_due_once_per_hour(original_store: SharedStore) -> None:

@@ -16,7 +16,7 @@ from aeorsync.storage.shared.processes import DEAD_AFTER_S
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import Change, StoredChunk
 from tests.storage.shared.places import SharedBackend, make_chunks
-from tests.storage.stores import chunk, commit_once, ids, commit_next_head
+from tests.storage.stores import chunk, commit_next_head, commit_once, ids
 from tests.support.clock import FakeClock
 
 pytestmark = pytest.mark.usefixtures("small_packs")
@@ -42,7 +42,9 @@ def bucket_rejecting_requests(store: SharedStore) -> AbstractContextManager:
     return patch.object(store._packs, "put", side_effect=UnavailableError("no"))
 
 
-def test_a_commit_indexes_its_chunks_though_another_thread_uploads_them(place: SharedBackend) -> None:
+def test_a_commit_indexes_its_chunks_though_another_thread_uploads_them(
+    place: SharedBackend,
+) -> None:
     store, began, goes_on = place.open(), threading.Event(), threading.Event()
     put = store._packs.put
 
@@ -241,7 +243,9 @@ def test_database_failover_does_not_change_the_leader(
         wait_until_leader(other)
 
 
-def test_rejected_query_is_distinguished_from_an_unreachable_database(place: SharedBackend) -> None:
+def test_rejected_query_is_distinguished_from_an_unreachable_database(
+    place: SharedBackend,
+) -> None:
     store = place.open()
     with pytest.raises(UnavailableError) as refused:
         store._postgres.rows("SELECT nothing FROM nowhere")

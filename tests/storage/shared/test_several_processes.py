@@ -93,7 +93,9 @@ def test_files_written_in_one_commit_need_no_per_file_queries(place: SharedBacke
     assert list(files(process).values()) == [b"/b", b"/c", b"/known", b"/known"]
 
 
-def test_request_ids_waiting_for_the_write_lock_are_looked_up_in_one_batch(place: SharedBackend) -> None:
+def test_request_ids_waiting_for_the_write_lock_are_looked_up_in_one_batch(
+    place: SharedBackend,
+) -> None:
     def request(number: int) -> Future:
         kept = StoredResponse(b"%d" % number * 16, lambda _: b"done", lambda _: True)
         return process.commit(lambda _: None, Intent(stored_response=kept))

@@ -173,7 +173,9 @@ class World:
 
     def do_change_in_a_fork(self, node: Repository) -> None:
         forks = snapshots.forks(node)
-        fork = ForkRevision(node, forks[0] if forks else commit_alone(node, snapshots.make_fork, "f", ""))
+        fork = ForkRevision(
+            node, forks[0] if forks else commit_alone(node, snapshots.make_fork, "f", "")
+        )
         if self.random.random() < 0.7:
             put(fork, self.pick(), self.text(), store=node)
         else:

@@ -19,14 +19,14 @@ from tests.storage.stores import (
     HEAD,
     chunk,
     commit_once,
+    count_open_files,
     flip_bit,
     full_disk,
     has_all_chunks,
     ids,
-    put_durable_chunks,
     lose_chunks,
-    count_open_files,
     pack_files,
+    put_durable_chunks,
 )
 
 CHUNKS = [chunk(b"%04d" % number * 500) for number in range(40)]

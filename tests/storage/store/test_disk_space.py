@@ -16,7 +16,7 @@ from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store import disk_space, packs
 from aeorsync.storage.store.disk_space import DiskSpace, DiskUsage
-from tests.storage.stores import raise_no_space, pack_files
+from tests.storage.stores import pack_files, raise_no_space
 from tests.support.clock import FakeClock
 from tests.support.cycles import put_large, random_bytes, remove
 from tests.support.repositories import files, get, open_repository, put

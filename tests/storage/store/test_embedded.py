@@ -21,15 +21,15 @@ from aeorsync.storage.store.embedded import EmbeddedStore
 from tests.storage.stores import (
     HEAD,
     chunk,
+    commit_next_head,
     commit_once,
+    count_open_files,
     full_disk,
     has_all_chunks,
     ids,
+    pack_files,
     put_durable_chunks,
     raise_no_space,
-    count_open_files,
-    pack_files,
-    commit_next_head,
 )
 from tests.support.clock import FakeClock
 

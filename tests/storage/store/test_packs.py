@@ -94,7 +94,11 @@ def test_large_append_is_written_in_bounded_calls_and_reads_back_intact(pack_sto
 
 
 def test_a_pack_stays_open_until_it_was_read_synced_or_cut(pack_store: Packs) -> None:
-    places, find, open_ones = append(pack_store, make_chunks(10)), pack_store._get_open_pack, list[bool]()
+    places, find, open_ones = (
+        append(pack_store, make_chunks(10)),
+        pack_store._get_open_pack,
+        list[bool](),
+    )
 
     def late(number: int) -> object:
         handle = find(number)

@@ -29,7 +29,13 @@ from aeorsync.storage.transfer import exporting, importing
 from aeorsync.storage.transfer.archive import MAGIC, ArchiveEncoder, ArchiveReader, Header
 from aeorsync.storage.transfer.exporting import export, stream_archive
 from aeorsync.storage.transfer.importing import import_archive
-from tests.storage.shortcuts import make_conflict, conflicts, stored_chunk_ids, put_with_manifest, texts
+from tests.storage.shortcuts import (
+    conflicts,
+    make_conflict,
+    put_with_manifest,
+    stored_chunk_ids,
+    texts,
+)
 from tests.storage.stores import lose_chunks
 from tests.support.clock import FakeClock
 from tests.support.cycles import random_bytes, remove
