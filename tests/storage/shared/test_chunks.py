@@ -9,7 +9,7 @@ from aeorsync.errors import DiskFullError
 from aeorsync.storage.shared.bucket import Bucket as Calls
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import CompactionResult, StoredChunk
-from tests.storage.shared.places import SharedBackend, make_chunks
+from tests.storage.shared.backends import SharedBackend, make_chunks
 from tests.storage.stores import has_all_chunks, ids, put_durable_chunks
 
 SIZE = 100_000

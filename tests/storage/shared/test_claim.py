@@ -22,7 +22,7 @@ from aeorsync.storage.shared.database import Postgres
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.movable import MOVING_FROM
-from tests.storage.shared.places import LARGE, SharedBackend
+from tests.storage.shared.backends import LARGE, SharedBackend
 from tests.storage.stores import chunk, has_all_chunks, put_durable_chunks
 from tests.support.clock import FakeClock
 from tests.support.ports import REFUSING_URL

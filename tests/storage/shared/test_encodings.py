@@ -16,7 +16,7 @@ from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import LOST_CHUNKS
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.transfer.moving import StoreMove
-from tests.storage.shared.places import SharedBackend
+from tests.storage.shared.backends import SharedBackend
 from tests.storage.stores import lose_chunks
 from tests.support.postgres import PostgresServer
 from tests.support.repositories import files, open_repository, put

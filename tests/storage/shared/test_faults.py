@@ -15,7 +15,7 @@ from aeorsync.storage.shared import database, pending, processes
 from aeorsync.storage.shared.processes import DEAD_AFTER_S
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import Change, StoredChunk
-from tests.storage.shared.places import SharedBackend, make_chunks
+from tests.storage.shared.backends import SharedBackend, make_chunks
 from tests.storage.stores import chunk, commit_next_head, commit_once, ids
 from tests.support.clock import FakeClock
 

@@ -15,7 +15,7 @@ from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.maintenance.scrub import scrub
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.opening import open_store
-from tests.storage.shared.places import SharedBackend
+from tests.storage.shared.backends import SharedBackend
 from tests.support.buckets import S3Server
 from tests.support.cycles import random_bytes
 from tests.support.repositories import commit_operation, get

@@ -12,7 +12,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import Intent, StoredResponse
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared import database
-from tests.storage.shared.places import SharedBackend
+from tests.storage.shared.backends import SharedBackend
 from tests.support.repositories import commit_operation, files, put
 
 

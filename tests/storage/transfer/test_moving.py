@@ -18,7 +18,7 @@ from aeorsync.storage.snapshots.snapshots import snapshots
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.movable import MOVED_TO, MovableStore, StoreMetadata
 from aeorsync.storage.transfer.moving import StoreMove
-from tests.storage.shared.places import SharedBackend
+from tests.storage.shared.backends import SharedBackend
 from tests.storage.shortcuts import snapshot
 from tests.storage.stores import flip_bit, pack_files
 from tests.support.repositories import files, memory_repository, pull, put, put_many
