@@ -119,8 +119,8 @@ def test_invalid_arguments_are_rejected(aeorsync: Call, words: list[str], told: 
     ],
 )
 def test_incompatible_flags_are_rejected(aeorsync: Call, words: str, named: str) -> None:
-    said = aeorsync(*words.split(), code=Exit.USAGE).err
-    assert f"cannot be combined with {named}; nothing was done" in " ".join(said.split())
+    stderr = aeorsync(*words.split(), code=Exit.USAGE).err
+    assert f"cannot be combined with {named}; nothing was done" in " ".join(stderr.split())
 
 
 @pytest.mark.parametrize(
