@@ -11,15 +11,15 @@ from aeorsync.cli.output.text import print_lines
 from aeorsync.runtime.clock import SystemClock
 
 
-def peer(node_id: int, **facts: Any) -> dict[str, Any]:
+def peer(node_id: int, **fields: Any) -> dict[str, Any]:
     usual = {"label": None, "name": None, "address": f"http://n{node_id}:1", "state": "active"}
     usual |= {"reason": None, "behind_since": None, "sync_status": {"last_error": None}}
-    return {"node_id": node_id, **usual, **facts}
+    return {"node_id": node_id, **usual, **fields}
 
 
-def member(node_id: int, **facts: Any) -> dict[str, Any]:
+def member(node_id: int, **fields: Any) -> dict[str, Any]:
     usual = {"label": None, "name": None, "address": None, "removed_at": None}
-    return {"node_id": node_id, **usual, **facts}
+    return {"node_id": node_id, **usual, **fields}
 
 
 def seen(
@@ -29,11 +29,11 @@ def seen(
     **more: Any,
 ) -> str:
     status = {"node_id": 1, "name": "alpha", "address": None, "peers": peers}
-    facts = {"conflict_count": 0, "more_conflicts": False, **more}
+    fields = {"conflict_count": 0, "more_conflicts": False, **more}
     console = Console(width=80, no_color=True, record=True, highlight=False, markup=False)
     console.print(
         *overview.render_overview(
-            {"nodes": overview.summarize_nodes(status, members, placed), **facts}
+            {"nodes": overview.summarize_nodes(status, members, placed), **fields}
         ),
         sep="\n",
     )
@@ -165,9 +165,9 @@ def test_problems_wrap_between_words(
     monkeypatch.setenv("COLUMNS", "80")
     status = {"node_id": 1, "name": "alpha", "address": None}
     status["peers"] = [peer(2, reason="no room on the disk of this node; " * 4)]
-    facts = {"conflict_count": 0, "more_conflicts": False}
+    fields = {"conflict_count": 0, "more_conflicts": False}
     print_lines(
-        *overview.render_overview({"nodes": overview.summarize_nodes(status, [], None), **facts})
+        *overview.render_overview({"nodes": overview.summarize_nodes(status, [], None), **fields})
     )
     lines = capsys.readouterr().out.splitlines()
     assert max(map(len, lines)) <= 80
