@@ -40,12 +40,12 @@ def aeorsync(
         monkeypatch.setattr(sys, "argv", ["aeorsync", *map(str, words)])
         monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(give)))
         try:
-            ended = main()
+            exit_code = main()
         except SystemExit as stop:
-            ended = int(stop.code or 0)
+            exit_code = int(stop.code or 0)
         out, err = capsys.readouterr()
-        assert ended != Exit.OK if code is None else ended == code, out + err
-        return SimpleNamespace(code=ended, out=out, err=err)
+        assert exit_code != Exit.OK if code is None else exit_code == code, out + err
+        return SimpleNamespace(code=exit_code, out=out, err=err)
 
     level = logging.getLogger().level
     yield call
