@@ -21,7 +21,7 @@ def client(node: NodeProcess) -> Iterator[Client]:
         yield made
 
 
-def warning(run: Run, *words: str) -> str:
+def run_and_get_warning(run: Run, *words: str) -> str:
     return " ".join(run(*words).stderr.decode().split())
 
 
@@ -29,14 +29,14 @@ def warning(run: Run, *words: str) -> str:
 def test_a_denial_or_policy_that_matches_nothing_is_warned_of(run: Run) -> None:
     for command in (("keys", "create"), ("users", "add"), ("users", "set")):
         words = (*command, "bo", "--read", "docs", "--deny")
-        assert warning(run, *words, "docs/private") == (
+        assert run_and_get_warning(run, *words, "docs/private") == (
             "warning: the denial for /docs/private does not apply to /docs/Private: letter case"
             " matters."
         )
-    assert "matches nothing" in warning(run, *words, "docs/Privat")
-    assert warning(run, *words, "docs/Private") == ""
+    assert "matches nothing" in run_and_get_warning(run, *words, "docs/Privat")
+    assert run_and_get_warning(run, *words, "docs/Private") == ""
     policy = ("policies", "set", "/docs/private", "--keep-versions", "9d")
-    assert "does not apply to /docs/Private" in warning(run, *policy)
+    assert "does not apply to /docs/Private" in run_and_get_warning(run, *policy)
 
 
 def test_rules_apply_to_a_name_from_a_mac(run: Run, client: Client, node: NodeProcess) -> None:
@@ -52,7 +52,7 @@ def test_rules_apply_to_a_name_from_a_mac(run: Run, client: Client, node: NodePr
 def test_a_denial_inside_a_private_folder_is_warned_of(run: Run, client: Client) -> None:
     client.make_private("/diary", passphrase="sesame")
     words = ("keys", "create", "cy", "--read", "diary", "--deny", "diary/may")
-    assert "aeorsync private path" in warning(run, *words)
+    assert "aeorsync private path" in run_and_get_warning(run, *words)
 
 
 def test_peer_filters_cover_a_store_and_the_stored_unicode_form(
