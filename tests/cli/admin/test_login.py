@@ -26,7 +26,7 @@ def _every_key_works(aeorsync: Call, monkeypatch: pytest.MonkeyPatch) -> None:
     aeorsync("login", A, give=b"first")
 
 
-def stored() -> dict[str, str | None]:
+def stored_keys_by_profile() -> dict[str, str | None]:
     return {one.name: one.key for one in Profiles.for_current_user().all()}
 
 
@@ -36,9 +36,9 @@ def test_login_and_logout_use_the_profile_from_the_environment(
     aeorsync("logout", "--profile", "", code=Exit.CONFIG)
     monkeypatch.setenv("AEORSYNC_PROFILE", "work")
     aeorsync("login", B, give=b"second")
-    assert stored() == {"default": "first", "work": "second"}
+    assert stored_keys_by_profile() == {"default": "first", "work": "second"}
     aeorsync("logout")
-    assert stored() == {"default": "first"}
+    assert stored_keys_by_profile() == {"default": "first"}
 
 
 def test_a_login_to_another_server_keeps_the_first_key_for_its_folders(
@@ -49,7 +49,7 @@ def test_a_login_to_another_server_keeps_the_first_key_for_its_folders(
     assert "profile a.example" in aeorsync("login", B, give=b"second").err
     aeorsync("login", B, give=b"renewed")
     aeorsync("login", "http://moved.example:1", give=b"renewed")
-    assert stored() == {"default": "renewed", "a.example": "first"}
+    assert stored_keys_by_profile() == {"default": "renewed", "a.example": "first"}
     assert resolve_target(A, None, profile=folders.load(file)[0].profile).key == "first"
 
 
@@ -84,7 +84,7 @@ def test_alternating_logins_keep_one_backup_profile_and_logout_mentions_it(
     for _ in range(2):
         aeorsync("login", B, give=b"second")
         aeorsync("login", A, give=b"first")
-    assert stored() == {"default": "first", "a.example": "first", "b.example": "second"}
+    assert stored_keys_by_profile() == {"default": "first", "a.example": "first", "b.example": "second"}
     assert "aeorsync logout --profile a.example" in aeorsync("logout").err
     assert not aeorsync("logout", "--profile", "a.example").err
 
@@ -102,7 +102,7 @@ def test_the_advice_for_a_refused_key_names_the_profile_that_has_it(aeorsync: Ca
 
 def test_login_with_an_empty_url_stores_no_key(aeorsync: Call) -> None:
     aeorsync("login", "", give=b"second", code=Exit.CONFIG)
-    assert stored() == {"default": "first"}
+    assert stored_keys_by_profile() == {"default": "first"}
 
 
 def test_an_empty_key_falls_back_to_the_stored_login() -> None:
