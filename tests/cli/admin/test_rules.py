@@ -32,7 +32,7 @@ NAMES = st.text(
 ).filter(lambda name: name not in {".", ".."})
 
 
-def access(**words: list[str]) -> Access:
+def access_from_options(**words: list[str]) -> Access:
     stated = read_rules(AccessOptions(**words).to_api_rules() or [])
     return Access.from_rule_lists([[(one.glob, one.permitted) for one in stated]])
 
@@ -43,30 +43,30 @@ def test_no_options_give_no_rules() -> None:
 
 
 def test_a_folder_rule_covers_the_folder_and_its_contents() -> None:
-    may = access(read=["docs"])
+    may = access_from_options(read=["docs"])
     assert [may.permission_flags(path) for path in ("/docs", "/docs/a", "/docs/a/b")] == [
         "-r--l---"
     ] * 3
     assert [may.permission_flags(path) for path in ("/", "/docsx", "/x")] == ["--------"] * 3
     assert may.may_list("/")
-    assert access(write=["/docs/"]).permission_flags("/docs/a") == "crudl---"
-    assert access(read=["/"]).permission_flags("/a/b") == "-r--l---"
+    assert access_from_options(write=["/docs/"]).permission_flags("/docs/a") == "crudl---"
+    assert access_from_options(read=["/"]).permission_flags("/a/b") == "-r--l---"
 
 
 def test_the_more_specific_path_wins() -> None:
-    may = access(write=["docs"], read=["docs/fixed"], deny=["docs/fixed/private"])
+    may = access_from_options(write=["docs"], read=["docs/fixed"], deny=["docs/fixed/private"])
     assert may.permission_flags("/docs/a") == "crudl---"
     assert may.permission_flags("/docs/fixed/a") == "-r--l---"
     assert may.permission_flags("/docs/fixed/private/a") == "--------"
     assert (
-        access(deny=["docs"], read=["docs/public"]).permission_flags("/docs/public/a")
+        access_from_options(deny=["docs"], read=["docs/public"]).permission_flags("/docs/public/a")
         == "-r--l---"
     )
 
 
 def test_the_stricter_option_wins_for_the_same_path() -> None:
-    assert access(write=["a"], read=["a"], deny=["a"]).permission_flags("/a") == "--------"
-    assert access(write=["a"], read=["a"]).permission_flags("/a") == "-r--l---"
+    assert access_from_options(write=["a"], read=["a"], deny=["a"]).permission_flags("/a") == "--------"
+    assert access_from_options(write=["a"], read=["a"]).permission_flags("/a") == "-r--l---"
 
 
 def test_raw_rules_come_first_and_in_order() -> None:
@@ -85,7 +85,7 @@ def test_an_invalid_path_is_rejected(path: str) -> None:
 
 @given(NAMES)
 def test_special_characters_in_a_name_are_matched_literally(name: str) -> None:
-    may = access(read=[name])
+    may = access_from_options(read=[name])
     assert may.may(f"/{name}", Op.READ)
     assert may.may(f"/{name}/x", Op.READ)
     assert not may.may(f"/{name}x", Op.READ)
