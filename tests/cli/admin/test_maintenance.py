@@ -20,7 +20,7 @@ from tests.support.no_history import keep_no_versions
 from tests.support.repositories import entry_at, files, open_repository, put, take_snapshot
 
 
-def damage(data: Path) -> None:
+def corrupt_pack_file(data: Path) -> None:
     """Flip one bit of ``/b.txt`` in its pack file."""
     pack = next((data / "packs").glob("*.pack"))
     body = bytearray(pack.read_bytes())
@@ -53,7 +53,7 @@ def test_gc_dry_run_reports_what_gc_then_collects(aeorsync: Call, data: Path) ->
 
 def test_verify_has_an_exit_code_of_its_own_for_damage(aeorsync: Call, data: Path) -> None:
     assert "no damage" in aeorsync("verify", "-D", data).out
-    damage(data)
+    corrupt_pack_file(data)
     found = aeorsync("verify", "-D", data, "--json", code=20)
     assert [f["path"] for f in json.loads(found.out)["findings"]] == ["/b.txt"]
     people = aeorsync("verify", "-D", data, "--repair", code=20)
@@ -126,7 +126,7 @@ def test_a_truncated_export_file_is_named_and_has_its_own_exit_code(
 
 
 def test_a_damaged_file_stops_an_export(aeorsync: Call, data: Path, tmp_path: Path) -> None:
-    damage(data)
+    corrupt_pack_file(data)
     done = aeorsync("export", "-D", data, tmp_path / "all.export", code=20)
     assert "/b.txt cannot be exported" in done.err
     assert (
