@@ -48,7 +48,7 @@ def move(conninfo: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, aeorsyn
     return run
 
 
-def facts(node: NodeProcess) -> list[Any]:
+def fetch_node_state(node: NodeProcess) -> list[Any]:
     """Return a node's ID, files, snapshots and keys, as its API reports them."""
     paths = ("/files/?depth=-1&limit=1000", "/versions/snapshots", "/auth/keys/admin")
     with node.client() as client:
@@ -64,7 +64,7 @@ def test_a_node_moves_there_and_back_and_starts_only_where_its_data_is(
         with node.client() as client:
             client.put("/files/a.txt", content=b"hello").raise_for_status()
             client.post("/versions/snapshots", json={"name": "monday"}).raise_for_status()
-        before, key = facts(node), node.key
+        before, key = fetch_node_state(node), node.key
         assert "uses" in move(old, "shared", Exit.DATA_LOCKED)["error"]["message"]
         node.stop()
     place = "--postgres", conninfo, "--s3", f"{REFUSING_URL}/bucket"
@@ -90,7 +90,7 @@ def test_a_node_moves_there_and_back_and_starts_only_where_its_data_is(
     assert start == ["start", "-D", str(new)]
     with NodeProcess(new) as node:
         node.key = key
-        assert facts(node) == before
+        assert fetch_node_state(node) == before
     gone = move(tmp_path / "third", "folder", Exit.DATA_UNUSABLE)["error"]["message"]
     assert f"moved to {new}" in gone
     assert not (tmp_path / "third").exists()
