@@ -17,7 +17,7 @@ ADDRESS = "https://nas:6830"
 OLD, NEW = (CertificateAuthority(SigningKey(letter * 32)).certificate for letter in (b"o", b"n"))
 
 
-class Server:
+class FakeServer:
     """A fake server's certificate, and the confirmation prompts shown about it."""
 
     shown: str | None = OLD
@@ -28,8 +28,8 @@ class Server:
 
 
 @pytest.fixture
-def server(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Server:
-    made = Server()
+def server(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> FakeServer:
+    made = FakeServer()
 
     async def ask(_address: str) -> str | None:
         return made.shown
@@ -57,7 +57,7 @@ def log_in(fingerprint: str | None = None) -> None:
     Profiles.for_current_user().save(Profile("default", ADDRESS, "k", file))
 
 
-def test_the_user_is_prompted_once_and_again_when_the_ca_changes(server: Server) -> None:
+def test_the_user_is_prompted_once_and_again_when_the_ca_changes(server: FakeServer) -> None:
     log_in()
     log_in()
     assert len(server.questions) == 1
@@ -71,7 +71,7 @@ def test_the_user_is_prompted_once_and_again_when_the_ca_changes(server: Server)
 
 
 def test_without_a_terminal_the_fingerprint_is_required(
-    server: Server, monkeypatch: pytest.MonkeyPatch
+    server: FakeServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sys.stdin.isatty", lambda: False, raising=False)
     with pytest.raises(CommandError, match=f"pass it: --fingerprint {fingerprint(OLD)}"):
@@ -84,7 +84,7 @@ def test_without_a_terminal_the_fingerprint_is_required(
     assert server.questions == []
 
 
-def test_a_certificate_that_the_system_trusts_needs_no_prompt(server: Server) -> None:
+def test_a_certificate_that_the_system_trusts_needs_no_prompt(server: FakeServer) -> None:
     server.is_trusted = True
     assert establish_trusted_ca(ADDRESS, None) is None
     assert establish_trusted_ca("http://nas:6830", None) is None
