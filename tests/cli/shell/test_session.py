@@ -14,7 +14,7 @@ from aeorsync.cli.shell import session
 WORDS = st.lists(st.text(alphabet="ab -\"'\\$é?*", max_size=6), max_size=4)
 
 
-def offered(text: str, *inside: str) -> list[str]:
+def completions_for(text: str, *inside: str) -> list[str]:
     return [one.word for one in session.complete(inside, session.split_partial_line(text))]
 
 
@@ -35,21 +35,21 @@ def test_completion_offers_the_commands_of_the_cli() -> None:
         for one in session.resolve_command_context([])[0].command.commands.values()
         if not one.hidden
     }
-    assert set(offered("")) == names
+    assert set(completions_for("")) == names
     assert app.info.name == "aeorsync"
-    assert offered("clus") == ["cluster"]
-    assert "status" in offered("cluster ")
-    assert offered("st", "cluster") == ["status"]
-    assert "stat" in offered("aeorsync st", "cluster")
-    assert offered("nothing x") == []
+    assert completions_for("clus") == ["cluster"]
+    assert "status" in completions_for("cluster ")
+    assert completions_for("st", "cluster") == ["status"]
+    assert "stat" in completions_for("aeorsync st", "cluster")
+    assert completions_for("nothing x") == []
 
 
 def test_flags_are_offered_with_their_help() -> None:
-    assert offered("ls --rec") == ["--recursive"]
+    assert completions_for("ls --rec") == ["--recursive"]
     assert all(
         one.help for one in session.complete((), session.split_partial_line("cluster status --"))
     )
-    assert offered("ls -- --rec") == []
+    assert completions_for("ls -- --rec") == []
 
 
 def test_argument_values_are_completed_according_to_their_metavar(
@@ -59,11 +59,11 @@ def test_argument_values_are_completed_according_to_their_metavar(
     (tmp_path / "a b" / "c.txt").touch()
     (tmp_path / "a\x1b").touch()
     monkeypatch.chdir(tmp_path)
-    assert offered("hash ") == ["'a b/'"]
-    assert offered("hash 'a b/") == ["'a b/c.txt'"]
-    assert offered("hash none/") == []
-    assert offered("cluster peer set-role nas f") == ["full"]
-    assert offered("peers set nas --direction pu") == ["pull", "push"]
+    assert completions_for("hash ") == ["'a b/'"]
+    assert completions_for("hash 'a b/") == ["'a b/c.txt'"]
+    assert completions_for("hash none/") == []
+    assert completions_for("cluster peer set-role nas f") == ["full"]
+    assert completions_for("peers set nas --direction pu") == ["pull", "push"]
 
 
 @pytest.mark.parametrize(
