@@ -14,7 +14,7 @@ from aeorsync.cli import main
 from tests.support.nodes import NodeProcess
 from tests.support.ports import REFUSING_URL
 
-SLOW = {
+SLOW_MODULES = {
     "aeorsync.folder",
     "aeorsync.server",
     "aeorsync.storage",
@@ -57,17 +57,17 @@ def loaded(*words: str, **environment: str) -> set[str]:
 def test_the_help_loads_no_command() -> None:
     names = loaded("--help")
     modules = {f"aeorsync.cli.{listed._module}" for listed in COMMANDS.values()}
-    assert not names & (SLOW | HTTP | modules)
+    assert not names & (SLOW_MODULES | HTTP | modules)
 
 
 def test_the_help_of_a_command_loads_no_http() -> None:
-    assert not loaded("ls", "--help") & (SLOW | HTTP)
+    assert not loaded("ls", "--help") & (SLOW_MODULES | HTTP)
 
 
 def test_listing_a_folder_loads_what_it_needs() -> None:
     names = loaded("ls", "/")
     assert "httpx" in names
-    assert not names & SLOW
+    assert not names & SLOW_MODULES
 
 
 def test_syncing_a_plain_folder_loads_no_cipher(tmp_path: Path) -> None:
@@ -79,13 +79,13 @@ def test_syncing_a_plain_folder_loads_no_cipher(tmp_path: Path) -> None:
         names = loaded("sync", str(tmp_path / "here"), f"{node.url}/a", **state, **key)
     assert list((tmp_path / "state").rglob("ledger.sqlite3"))
     assert "aeorsync.folder.sync_pass" in names
-    assert not names & (SLOW - KEEPS | {"rich.console"})
+    assert not names & (SLOW_MODULES - KEEPS | {"rich.console"})
 
 
 def test_completing_a_path_loads_what_it_needs() -> None:
     names = loaded(**COMPLETION, COMP_WORDS="aeorsync ls /")
     assert "aeorsync.client.calls.trees" in names
-    assert not names & (SLOW | {"aeorsync.client.calls.writes", "aeorsync.client.calls.sync"})
+    assert not names & (SLOW_MODULES | {"aeorsync.client.calls.writes", "aeorsync.client.calls.sync"})
 
 
 def test_the_command_list_shows_the_summary_from_the_help_of_each_command() -> None:
