@@ -31,7 +31,7 @@ SLOW_MODULES = {
     "uvloop",
 }
 """Modules that a command with a single request to a server must not import."""
-KEEPS = {"aeorsync.folder", "sqlite3", "uvloop"}
+SYNC_MODULES = {"aeorsync.folder", "sqlite3", "uvloop"}
 """Slow modules that syncing a folder requires."""
 HTTP = {"aeorsync.client", "asyncio", "httpx", "ssl"}
 COMPLETION = {"_AEORSYNC_COMPLETE": "complete_bash", "COMP_CWORD": "2"}
@@ -79,7 +79,7 @@ def test_syncing_a_plain_folder_loads_no_cipher(tmp_path: Path) -> None:
         names = loaded("sync", str(tmp_path / "here"), f"{node.url}/a", **state, **key)
     assert list((tmp_path / "state").rglob("ledger.sqlite3"))
     assert "aeorsync.folder.sync_pass" in names
-    assert not names & (SLOW_MODULES - KEEPS | {"rich.console"})
+    assert not names & (SLOW_MODULES - SYNC_MODULES | {"rich.console"})
 
 
 def test_completing_a_path_loads_what_it_needs() -> None:
