@@ -33,7 +33,7 @@ SLOW_MODULES = {
 """Modules that a command with a single request to a server must not import."""
 SYNC_MODULES = {"aeorsync.folder", "sqlite3", "uvloop"}
 """Slow modules that syncing a folder requires."""
-HTTP = {"aeorsync.client", "asyncio", "httpx", "ssl"}
+HTTP_MODULES = {"aeorsync.client", "asyncio", "httpx", "ssl"}
 COMPLETION = {"_AEORSYNC_COMPLETE": "complete_bash", "COMP_CWORD": "2"}
 PROFILED = {"PYTHONPROFILEIMPORTTIME": "1", "AEORSYNC_URL": REFUSING_URL}
 COMMANDS = typer.main.get_group(main.app).commands
@@ -57,11 +57,11 @@ def loaded(*words: str, **environment: str) -> set[str]:
 def test_the_help_loads_no_command() -> None:
     names = loaded("--help")
     modules = {f"aeorsync.cli.{listed._module}" for listed in COMMANDS.values()}
-    assert not names & (SLOW_MODULES | HTTP | modules)
+    assert not names & (SLOW_MODULES | HTTP_MODULES | modules)
 
 
 def test_the_help_of_a_command_loads_no_http() -> None:
-    assert not loaded("ls", "--help") & (SLOW_MODULES | HTTP)
+    assert not loaded("ls", "--help") & (SLOW_MODULES | HTTP_MODULES)
 
 
 def test_listing_a_folder_loads_what_it_needs() -> None:
