@@ -34,7 +34,7 @@ SLOW_MODULES = {
 SYNC_MODULES = {"aeorsync.folder", "sqlite3", "uvloop"}
 """Slow modules that syncing a folder requires."""
 HTTP_MODULES = {"aeorsync.client", "asyncio", "httpx", "ssl"}
-COMPLETION = {"_AEORSYNC_COMPLETE": "complete_bash", "COMP_CWORD": "2"}
+COMPLETION_ENV = {"_AEORSYNC_COMPLETE": "complete_bash", "COMP_CWORD": "2"}
 PROFILED = {"PYTHONPROFILEIMPORTTIME": "1", "AEORSYNC_URL": REFUSING_URL}
 COMMANDS = typer.main.get_group(main.app).commands
 
@@ -83,7 +83,7 @@ def test_syncing_a_plain_folder_loads_no_cipher(tmp_path: Path) -> None:
 
 
 def test_completing_a_path_loads_what_it_needs() -> None:
-    names = loaded(**COMPLETION, COMP_WORDS="aeorsync ls /")
+    names = loaded(**COMPLETION_ENV, COMP_WORDS="aeorsync ls /")
     assert "aeorsync.client.calls.trees" in names
     assert not names & (SLOW_MODULES | {"aeorsync.client.calls.writes", "aeorsync.client.calls.sync"})
 
