@@ -35,7 +35,7 @@ SYNC_MODULES = {"aeorsync.folder", "sqlite3", "uvloop"}
 """Slow modules that syncing a folder requires."""
 HTTP_MODULES = {"aeorsync.client", "asyncio", "httpx", "ssl"}
 COMPLETION_ENV = {"_AEORSYNC_COMPLETE": "complete_bash", "COMP_CWORD": "2"}
-PROFILED = {"PYTHONPROFILEIMPORTTIME": "1", "AEORSYNC_URL": REFUSING_URL}
+IMPORT_PROFILING_ENV = {"PYTHONPROFILEIMPORTTIME": "1", "AEORSYNC_URL": REFUSING_URL}
 COMMANDS = typer.main.get_group(main.app).commands
 
 
@@ -45,7 +45,7 @@ def loaded(*words: str, **environment: str) -> set[str]:
         [Path(sys.executable).with_name("aeorsync"), *words],
         capture_output=True,
         text=True,
-        env={**os.environ, **PROFILED, **environment},
+        env={**os.environ, **IMPORT_PROFILING_ENV, **environment},
         check=False,
     )
     lines = (line for line in done.stderr.splitlines() if line.startswith("import time:"))
