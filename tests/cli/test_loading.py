@@ -39,7 +39,7 @@ IMPORT_PROFILING_ENV = {"PYTHONPROFILEIMPORTTIME": "1", "AEORSYNC_URL": REFUSING
 COMMANDS = typer.main.get_group(main.app).commands
 
 
-def loaded(*words: str, **environment: str) -> set[str]:
+def imported_modules(*words: str, **environment: str) -> set[str]:
     """The modules that a command loads."""
     done = subprocess.run(
         [Path(sys.executable).with_name("aeorsync"), *words],
@@ -55,17 +55,17 @@ def loaded(*words: str, **environment: str) -> set[str]:
 
 
 def test_the_help_loads_no_command() -> None:
-    names = loaded("--help")
+    names = imported_modules("--help")
     modules = {f"aeorsync.cli.{listed._module}" for listed in COMMANDS.values()}
     assert not names & (SLOW_MODULES | HTTP_MODULES | modules)
 
 
 def test_the_help_of_a_command_loads_no_http() -> None:
-    assert not loaded("ls", "--help") & (SLOW_MODULES | HTTP_MODULES)
+    assert not imported_modules("ls", "--help") & (SLOW_MODULES | HTTP_MODULES)
 
 
 def test_listing_a_folder_loads_what_it_needs() -> None:
-    names = loaded("ls", "/")
+    names = imported_modules("ls", "/")
     assert "httpx" in names
     assert not names & SLOW_MODULES
 
@@ -76,14 +76,14 @@ def test_syncing_a_plain_folder_loads_no_cipher(tmp_path: Path) -> None:
     (tmp_path / "here/a.txt").write_text("a")
     with NodeProcess(tmp_path / "node") as node:
         key = {"AEORSYNC_KEY": node.key or ""}
-        names = loaded("sync", str(tmp_path / "here"), f"{node.url}/a", **state, **key)
+        names = imported_modules("sync", str(tmp_path / "here"), f"{node.url}/a", **state, **key)
     assert list((tmp_path / "state").rglob("ledger.sqlite3"))
     assert "aeorsync.folder.sync_pass" in names
     assert not names & (SLOW_MODULES - SYNC_MODULES | {"rich.console"})
 
 
 def test_completing_a_path_loads_what_it_needs() -> None:
-    names = loaded(**COMPLETION_ENV, COMP_WORDS="aeorsync ls /")
+    names = imported_modules(**COMPLETION_ENV, COMP_WORDS="aeorsync ls /")
     assert "aeorsync.client.calls.trees" in names
     assert not names & (SLOW_MODULES | {"aeorsync.client.calls.writes", "aeorsync.client.calls.sync"})
 
