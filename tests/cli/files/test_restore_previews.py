@@ -43,7 +43,7 @@ def limited(aeorsync: Call, client: Client, monkeypatch: pytest.MonkeyPatch) -> 
     return client
 
 
-def paths(rows: list[dict[str, Any]]) -> list[str]:
+def paths_of_rows(rows: list[dict[str, Any]]) -> list[str]:
     return [one["path"] for one in rows]
 
 
@@ -58,7 +58,7 @@ def test_a_later_directory_with_hidden_files_stays_in_preview_and_restore(
     outputs = aeorsync(*words, "--dry-run").out, aeorsync(*words).out
     for output in outputs:
         reply = json.loads(output)
-        assert paths(reply["changes"]) == [f"{top}/later/empty", f"{top}/later/inner/seen"]
+        assert paths_of_rows(reply["changes"]) == [f"{top}/later/empty", f"{top}/later/inner/seen"]
         assert reply["complete"]
         assert "secret" not in output
     assert limited.read(f"{top}/later/inner/secret") == b"hidden"
@@ -76,8 +76,8 @@ def test_a_file_replaced_by_a_directory_with_hidden_files_is_not_restored(
     outputs = aeorsync(*words, "--dry-run").out, aeorsync(*words, code=Exit.FAILED).out
     for output in outputs:
         reply = json.loads(output)
-        assert paths(reply["changes"]) == [f"{top}/a.txt"]
-        assert paths(reply["not_restored"]) == [f"{top}/b"]
+        assert paths_of_rows(reply["changes"]) == [f"{top}/a.txt"]
+        assert paths_of_rows(reply["not_restored"]) == [f"{top}/b"]
         assert "directory" in reply["not_restored"][0]["reason"]
         assert "secret" not in output
     assert (limited.read(f"{top}/a.txt"), limited.read(f"{top}/b/secret")) == (b"good", b"hidden")
