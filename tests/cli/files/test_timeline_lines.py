@@ -9,7 +9,7 @@ from aeorsync.wire.timeline import Timeline, TimelineEntry
 ACTIONS = ("restored", "added", "changed", "renamed", "deleted")
 
 
-def rows(label: str, name: str, counts: dict[str, int]) -> list:
+def render_timeline_rows(label: str, name: str, counts: dict[str, int]) -> list:
     entry = TimelineEntry(
         began_at=1_700_000_000_000,
         ended_at=1_700_000_000_000,
@@ -27,7 +27,7 @@ def rows(label: str, name: str, counts: dict[str, int]) -> list:
 @pytest.mark.parametrize("name", ["a.txt", "deep/" * 30 + "plan.txt", "計畫" * 50 + ".txt"])
 @pytest.mark.parametrize("actions", [1, 2, 5])
 def test_timeline_rows_fit_into_80_columns_with_all_counts(label, name, actions) -> None:
-    lines = rows(label, name, dict.fromkeys(ACTIONS[:actions], 100_000))
+    lines = render_timeline_rows(label, name, dict.fromkeys(ACTIONS[:actions], 100_000))
     assert max(line.cell_len for line in lines) <= 80
     text = "\n".join(line.plain for line in lines)
     for expected in (" +1", ".txt, ...)", *(f"100,000 {one}" for one in ACTIONS[:actions])):
@@ -35,5 +35,5 @@ def test_timeline_rows_fit_into_80_columns_with_all_counts(label, name, actions)
 
 
 def test_a_timeline_row_that_fits_is_one_line_with_whole_names() -> None:
-    [line] = rows("laptop", "sub/plan.txt", {"changed": 2, "deleted": 1})
+    [line] = render_timeline_rows("laptop", "sub/plan.txt", {"changed": 2, "deleted": 1})
     assert line.plain.endswith("  ada (laptop) +1  2 changed, 1 deleted  (sub/plan.txt, ...)")
