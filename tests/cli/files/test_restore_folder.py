@@ -115,7 +115,7 @@ def laptop(
 also_private = pytest.mark.parametrize("laptop", ["plain", "private"], indirect=True)
 
 
-def now() -> str:
+def checkpoint_time() -> str:
     """Return a time that is after everything so far, and before everything that follows."""
     moment = time.time_ns() // 1_000_000 + 1
     while time.time_ns() // 1_000_000 <= moment:
@@ -141,7 +141,7 @@ def test_restore_after_ransomware_returns_disk_and_server_and_can_be_undone(
     laptop: Make, synced: str
 ) -> None:
     ada, bob = laptop(files=FILES), laptop()
-    good = now()
+    good = checkpoint_time()
     damaged = ada.encrypt()
     if synced == "held":
         ada.sync(code=Exit.MASS_DELETION)
@@ -168,11 +168,11 @@ def test_restore_keeps_unsynced_edits_as_versions_and_works_on_the_second_attemp
     laptop: Make,
 ) -> None:
     ada = laptop(files=FILES)
-    too_early = now()
+    too_early = checkpoint_time()
     ada.write({"f0.txt": "good edit", "new/good.txt": "good"})
     ada.delete("f3.txt")
     ada.sync()
-    good, wanted = now(), ada.files()
+    good, wanted = checkpoint_time(), ada.files()
     (ada.folder / "tax").rename(ada.folder / "renamed")
     ada.sync()
     ada.write({"f0.txt": "never uploaded", "later/x.txt": "later"})
@@ -189,13 +189,13 @@ def test_restore_keeps_unsynced_edits_as_versions_and_works_on_the_second_attemp
 @also_private
 def test_restore_brings_back_both_sides_of_a_conflict_and_removes_later_ones(laptop: Make) -> None:
     ada, bob = laptop(files=FILES), laptop()
-    calm = now()
+    calm = checkpoint_time()
     for one, text in ((ada, "by ada"), (bob, "by bob")):
         one.write({"f0.txt": text})
     ada.sync()
     bob.sync(code=Exit.CONFLICTS)
     ada.sync(code=Exit.CONFLICTS)
-    disputed, both = now(), ada.files()
+    disputed, both = checkpoint_time(), ada.files()
     ada.write({name: "edited copy" for name in both if "(conflict" in name})
     back = ada.run("restore", ".", "--at", calm)
     assert ada.files() == FILES
@@ -216,7 +216,7 @@ def test_restore_brings_back_both_sides_of_a_conflict_and_removes_later_ones(lap
 @pytest.mark.parametrize("path", ["photos", "photos/2025/f2.txt"])
 def test_restore_of_a_part_changes_and_uploads_nothing_else(laptop: Make, path: str) -> None:
     ada = laptop(files=FILES)
-    good = now()
+    good = checkpoint_time()
     ada.delete("photos", "f3.txt")
     ada.write({"f0.txt": "work in progress"})
     expected = ada.files() | {name: text for name, text in FILES.items() if name.startswith(path)}
@@ -231,7 +231,7 @@ def test_restore_replaces_a_file_that_took_the_place_of_a_directory_and_the_reve
     laptop: Make,
 ) -> None:
     ada = laptop(files=FILES)
-    good = now()
+    good = checkpoint_time()
     ada.delete("tax", "f0.txt")
     ada.write({"tax": "a file", "f0.txt/inside": "in a directory"})
     before = ada.files()
@@ -243,11 +243,11 @@ def test_restore_replaces_a_file_that_took_the_place_of_a_directory_and_the_reve
 
 def test_restore_releases_deletions_that_are_held_against_this_disk(laptop: Make) -> None:
     ada, bob = laptop(files={"old.txt": "old"}), laptop()
-    good = now()
+    good = checkpoint_time()
     bob.write(FILES)
     for one in (bob, ada):
         one.sync()
-    full = now()
+    full = checkpoint_time()
     delete_unconfirmed(ada, FILES)
     ada.sync(code=Exit.MASS_DELETION)
     ada.run("restore", ".", "--at", full)
@@ -261,7 +261,7 @@ def test_restore_leaves_ignored_files_alone_despite_a_damaged_ignore_file(
 ) -> None:
     own = {".env": "secret one", "cache/x": "secret two"}
     ada = laptop("--exclude", "cache/", files={**FILES, **own, ".aeorsyncignore": ".env\n"})
-    good, wanted = now(), ada.files()
+    good, wanted = checkpoint_time(), ada.files()
     ada.write({".aeorsyncignore": "garbage\n", "later/.env": "secret three", "later/a": "a"})
     ada.run("restore", ".", "--at", good)
     assert ada.files() == wanted | {"later/.env": "secret three"}
@@ -275,7 +275,7 @@ def test_restore_around_a_private_folder_fails_only_if_that_has_changed(laptop: 
     ada.write({"diary/a": "secret"})
     ada.run(*inner)
     ada.sync()
-    good, wanted = now(), ada.files()
+    good, wanted = checkpoint_time(), ada.files()
     ada.write({"f0.txt": "bad"})
     ada.run("restore", ".", "--at", good)
     ada.write({"diary/a": "bad"})
@@ -288,7 +288,7 @@ def test_restore_of_a_folder_that_is_gone_from_the_disk_says_how_to_download_it(
     laptop: Make, aeorsync: Call, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ada = laptop(files=FILES)
-    good = now()
+    good = checkpoint_time()
     monkeypatch.chdir(ada.folder.parent)
     shutil.rmtree(ada.folder)
     done = aeorsync("restore", ada.folder, "--at", good, code=Exit.FAILED)
@@ -308,7 +308,7 @@ def test_restore_pauses_a_watching_client_which_then_continues(laptop: Make) -> 
 
         try:
             wait_for("pass-ended")
-            good = now()
+            good = checkpoint_time()
             ada.encrypt()
             wait_for('"held"')
             ada.run("restore", ".", "--at", good)
@@ -324,7 +324,7 @@ def test_restore_changes_nothing_while_another_process_keeps_the_folder_open(
     laptop: Make, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ada = laptop(files=FILES)
-    good = now()
+    good = checkpoint_time()
     ada.write({"f0.txt": "bad"})
     ada.sync()
     monkeypatch.setattr(local_restore, "CLOSE_TIMEOUT_S", 0.1)
@@ -338,7 +338,7 @@ def test_restore_does_not_guess_the_options_of_a_folder_that_an_older_client_syn
     laptop: Make,
 ) -> None:
     ada = laptop("--exclude", "secret", files={**FILES, "secret": "mine"})
-    good = now()
+    good = checkpoint_time()
     [note] = ada.state.rglob("note.json")
     note.write_text(json.dumps({**json.loads(note.read_text()), "options": None}))
     assert "older aeorsync" in ada.run("restore", ".", "--at", good, code=Exit.FAILED).out
@@ -349,7 +349,7 @@ def test_restore_in_a_download_only_folder_lists_local_edits_and_uploads_nothing
     laptop: Make,
 ) -> None:
     ada, bob = laptop(files=FILES), laptop("--direction", "pull")
-    good = now()
+    good = checkpoint_time()
     ada.write({"f0.txt": "bad"})
     for one in (ada, bob):
         one.sync()
@@ -367,7 +367,7 @@ def test_restore_in_a_download_only_folder_lists_local_edits_and_uploads_nothing
 
 def test_restore_in_an_upload_only_folder_prints_the_command_that_downloads(laptop: Make) -> None:
     ada = laptop("--direction", "push", files=FILES)
-    good = now()
+    good = checkpoint_time()
     ada.write({"f0.txt": "bad"})
     ada.delete("tax")
     before = ada.files()
@@ -385,7 +385,7 @@ def test_restore_to_before_the_first_sync_is_refused_and_names_the_earliest_time
     laptop: Make, path: str
 ) -> None:
     ada = laptop(files=FILES)
-    now()
+    checkpoint_time()
     ada.write({"tax/f1.txt": "bad"})
     ada.sync()
     refused = ada.run("restore", path, "--at", "yesterday", "--yes", code=Exit.NOT_FOUND)
@@ -402,7 +402,7 @@ def test_restore_lists_files_whose_content_is_gone_and_keeps_the_copy_on_this_di
     laptop: Make, monkeypatch: pytest.MonkeyPatch, damage: str
 ) -> None:
     ada, bob = laptop(files=FILES), laptop()
-    good = now()
+    good = checkpoint_time()
     if damage == "edited":
         bob.write({"f0.txt": "bad", "f3.txt": "bad"})
         bob.sync()
@@ -432,7 +432,7 @@ def test_restore_lists_files_whose_content_is_gone_and_keeps_the_copy_on_this_di
 
 def test_restore_of_a_server_path_prints_the_command_for_this_disk(laptop: Make) -> None:
     ada = laptop(files=FILES)
-    good = now()
+    good = checkpoint_time()
     ada.delete("tax")
     ada.follow(ada.run("restore", ada.url, "--at", good).out)
     assert ada.files() == FILES
@@ -441,7 +441,7 @@ def test_restore_of_a_server_path_prints_the_command_for_this_disk(laptop: Make)
 @pytest.mark.parametrize("path", ["./tax", "./f0.txt"])
 def test_undo_of_a_restore_of_something_deleted_deletes_it_again(laptop: Make, path: str) -> None:
     ada = laptop(files=FILES)
-    good = now()
+    good = checkpoint_time()
     ada.delete(path)
     ada.sync()
     before = ada.files()
@@ -516,7 +516,7 @@ def test_restore_leaves_local_changes_alone_where_the_server_keeps_no_versions(
 ) -> None:
     ada = laptop(files=FILES)
     ada.run("policies", "set", f"/{ada.url.rpartition('/')[2]}{folder}", "--keep-versions", "0")
-    good = now()
+    good = checkpoint_time()
     changes = {"tax/f1.txt": "bad", "tax/new/a.txt": "the only copy"}
     ada.write(changes | ({"f0.txt": "bad"} if folder else {}))
     preview = ada.run("restore", ".", "--at", good, "--dry-run").out

@@ -11,7 +11,7 @@ from aeorsync import Client
 from aeorsync.client.base import BaseClient
 from aeorsync.config.settings import Exit
 from tests.cli.conftest import Call
-from tests.cli.files.test_restore_folder import node, now
+from tests.cli.files.test_restore_folder import node, checkpoint_time
 from tests.support.fast_kdf import quick_stretch
 from tests.support.nodes import NodeProcess
 
@@ -50,7 +50,7 @@ def paths_of_rows(rows: list[dict[str, Any]]) -> list[str]:
 def test_a_later_directory_with_hidden_files_stays_in_preview_and_restore(
     aeorsync: Call, limited: Client, top: str
 ) -> None:
-    words = "restore", top, "--at", now(), "--json"
+    words = "restore", top, "--at", checkpoint_time(), "--json"
     for folder in ("later", "later/inner", "later/empty"):
         limited.mkdir(f"{top}/{folder}")
     limited.put(f"{top}/later/inner/secret", b"hidden")
@@ -68,7 +68,7 @@ def test_a_file_replaced_by_a_directory_with_hidden_files_is_not_restored(
     aeorsync: Call, limited: Client, top: str
 ) -> None:
     limited.put(f"{top}/b", b"file")
-    words = "restore", top, "--at", now(), "--json"
+    words = "restore", top, "--at", checkpoint_time(), "--json"
     limited.put(f"{top}/a.txt", b"bad")
     limited.delete(f"{top}/b")
     limited.mkdir(f"{top}/b")
@@ -88,7 +88,7 @@ def test_ls_at_fails_if_it_omits_a_changed_private_folder(
 ) -> None:
     client.make_private(f"{top}/diary", passphrase="sesame")
     aeorsync("mkdir", f"{top}/diary/monday")
-    then = now()
+    then = checkpoint_time()
     aeorsync("ls", top, "--at", then)
     aeorsync("mkdir", f"{top}/diary/tuesday")
     done = aeorsync("ls", top, "--at", then, code=Exit.PROBLEMS)
@@ -103,7 +103,7 @@ def test_ls_at_lists_no_subdirectory_without_recursive(
     client.mkdir(f"{top}/sub")
     client.put(f"{top}/sub/b.txt", b"b")
     client.put(f"{top}/implied/c.txt", b"c")
-    before, then = aeorsync("ls", top).out, now()
+    before, then = aeorsync("ls", top).out, checkpoint_time()
     client.put(f"{top}/sub/b.txt", b"changed")
     monkeypatch.setattr(BaseClient, "walk", None)
     assert aeorsync("ls", top, "--at", then).out == before
