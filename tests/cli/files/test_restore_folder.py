@@ -130,7 +130,7 @@ def delete_unconfirmed(laptop: Laptop, names: Iterable[str]) -> None:
             client.delete(f"/{laptop.url.rpartition('/')[2]}/{name}")
 
 
-def contents(files: dict[str, str]) -> list[tuple[str, str]]:
+def files_without_conflict_ids(files: dict[str, str]) -> list[tuple[str, str]]:
     """Return files without the ids in the names of conflict copies."""
     return sorted((name.partition(" (conflict")[0], text) for name, text in files.items())
 
@@ -200,14 +200,14 @@ def test_restore_brings_back_both_sides_of_a_conflict_and_removes_later_ones(lap
     back = ada.run("restore", ".", "--at", calm)
     assert ada.files() == FILES
     ada.run("restore", ".", "--at", disputed)
-    assert (contents(ada.files()), ada.files()["f0.txt"]) == (contents(both), both["f0.txt"])
+    assert (files_without_conflict_ids(ada.files()), ada.files()["f0.txt"]) == (files_without_conflict_ids(both), both["f0.txt"])
     bob.sync(code=Exit.CONFLICTS)
-    assert contents(bob.files()) == contents(both)
+    assert files_without_conflict_ids(bob.files()) == files_without_conflict_ids(both)
     ada.delete(*(name for name in ada.files() if "(conflict" in name))
     preview = json.loads(ada.run("restore", ".", "--at", disputed, "--dry-run", "--json").out)
     assert [one["path"].rpartition("/")[2] for one in preview["changes"]] == ["f0.txt"]
     ada.run("restore", ".", "--at", disputed)
-    assert contents(ada.files()) == contents(both)
+    assert files_without_conflict_ids(ada.files()) == files_without_conflict_ids(both)
     ada.follow(back.out)
     assert "edited copy" in ada.files().values()
 
