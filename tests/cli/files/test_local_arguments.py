@@ -46,7 +46,7 @@ def output(done):
     return " ".join((done.stdout + done.stderr).decode().split())
 
 
-def now():
+def checkpoint_time():
     time.sleep(0.005)
     moment = format_exact_time(int(time.time() * 1000))
     time.sleep(0.005)
@@ -156,7 +156,7 @@ def test_ls_at_shows_the_folder_as_it_was(run, client, docs, root):
         return [(one["path"], one["kind"], one["size"], one.get("target")) for one in items]
 
     forms = ["."], ["-R", "."], ["./sub"], ["./implied"], ["a.txt"], [".", "--sort", "size", "-r"]
-    before, then = [listing(*form) for form in forms], now()
+    before, then = [listing(*form) for form in forms], checkpoint_time()
     client.put(f"{root}/a.txt", b"longer")
     client.move(f"{root}/sub", f"{root}/moved")
     client.delete(f"{root}/link")
