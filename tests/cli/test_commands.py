@@ -11,7 +11,7 @@ from aeorsync.config.settings import TargetNode
 
 
 @dataclass(frozen=True)
-class Taste:
+class SharedOptions:
     """Options that several commands have."""
 
     sweet: Annotated[bool, typer.Option("--sweet")] = False
@@ -26,7 +26,7 @@ def test_dataclass_fields_become_options_at_the_position_of_the_parameter() -> N
         dish: str,
         *,
         hot: Annotated[bool, typer.Option("--hot")] = False,
-        taste: Taste,
+        taste: SharedOptions,
         cooks: int = 2,
     ) -> None:
         cooked.append((dish, hot, taste, cooks))
@@ -34,7 +34,7 @@ def test_dataclass_fields_become_options_at_the_position_of_the_parameter() -> N
     command = typer.main.get_command(commands)
     assert [one.name for one in command.params][:5] == ["dish", "hot", "sweet", "salt", "cooks"]
     done = CliRunner().invoke(commands, ["soup", "--salt", "3", "--hot"])
-    assert (done.exit_code, cooked) == (0, [("soup", True, Taste(salt=3), 2)])
+    assert (done.exit_code, cooked) == (0, [("soup", True, SharedOptions(salt=3), 2)])
 
 
 def test_the_repr_of_a_caller_hides_the_key() -> None:
