@@ -22,19 +22,19 @@ NO_JSON = {"shell", "top", "start", "cat", "diff", "conflicts diff"}
 """Commands whose output is not structured data."""
 
 
-def leaves(name: str, command: Any) -> Iterator[tuple[str, Any]]:
+def leaf_commands(name: str, command: Any) -> Iterator[tuple[str, Any]]:
     """Yield all leaf commands below a command, with their full names."""
     below = getattr(command, "commands", {})
     if not below:
         yield name, command
     for word, one in below.items():
-        yield from leaves(f"{name} {word}", one)
+        yield from leaf_commands(f"{name} {word}", one)
 
 
 def all_commands() -> Iterator[tuple[str, Any]]:
     for name, listed in typer.main.get_group(main.app).commands.items():
         declared = import_module(f"aeorsync.cli.{listed._module}").commands
-        yield from leaves(name, typer.main.get_group(declared).commands[name])
+        yield from leaf_commands(name, typer.main.get_group(declared).commands[name])
 
 
 def takes_json(command: Any) -> bool:
