@@ -22,7 +22,7 @@ def member(node_id: int, **fields: Any) -> dict[str, Any]:
     return {"node_id": node_id, **usual, **fields}
 
 
-def seen(
+def render_overview_text(
     peers: list[dict[str, Any]],
     members: list[dict[str, Any]],
     placed: dict[int, dict[str, Any]] | None = None,
@@ -41,7 +41,7 @@ def seen(
 
 
 def test_a_cluster_in_sync_is_a_short_list_of_names() -> None:
-    text = seen([peer(2, name="beta"), peer(3, label="mum's")], [member(1), member(2), member(3)])
+    text = render_overview_text([peer(2, name="beta"), peer(3, label="mum's")], [member(1), member(2), member(3)])
     assert text.splitlines()[0] == "3 nodes, all in sync"
     assert [line.split("  ")[0] for line in text.splitlines()[4:]] == ["alpha", "beta", "mum's"]
     assert "LAG" not in text
@@ -61,7 +61,7 @@ def test_a_cluster_in_sync_is_a_short_list_of_names() -> None:
     ],
 )
 def test_unusual_states_are_shown_for_each_node(facts: dict[str, Any], shown: str) -> None:
-    text = seen([peer(2, name="beta", **facts)], [member(1), member(2)])
+    text = render_overview_text([peer(2, name="beta", **facts)], [member(1), member(2)])
     assert shown in next(line for line in text.splitlines() if line.startswith("beta"))
     assert facts.get("reason") is None or "beta: it is silent" in text
 
@@ -73,31 +73,31 @@ def test_partial_replication_shows_the_share_of_each_node() -> None:
     alpha, beta = overview.summarize_nodes(status, [member(1), member(2)], placed)
     assert overview.format_stored_share(alpha) == "33 % of /, 67 % of /films"
     assert overview.format_stored_share(beta) == "50 % of /a, 50 % of /b, 50 % of /c, 2 more"
-    assert "STORES" not in seen([peer(2)], [member(1), member(2)])
+    assert "STORES" not in render_overview_text([peer(2)], [member(1), member(2)])
 
 
 def test_pending_fetches_show_their_duration_and_errors() -> None:
     moves = {"lacking": 12, "lacking_bytes": 60_000_000, "bytes_per_s": 500_000, "problem": None}
-    text = seen([peer(2, name="beta")], [], {2: {"moves": moves}})
+    text = render_overview_text([peer(2, name="beta")], [], {2: {"moves": moves}})
     assert "beta: fetching 12 files (60.0 MB), about 2 min left" in text
     assert "in sync" not in text
     moves |= {"problem": "no node that has them can be reached"}
-    assert "beta: no node that has them" in seen([peer(2, name="beta")], [], {2: {"moves": moves}})
+    assert "beta: no node that has them" in render_overview_text([peer(2, name="beta")], [], {2: {"moves": moves}})
 
 
 def test_a_leaving_node_shows_its_progress() -> None:
     state = {"leaving": True, "done": False, "problem": None, "files": 3, "bytes": 5000}
     members = [member(1), member(2, leaving=True)]
-    text = seen([peer(2, name="beta")], members, {2: {"leaving": state}})
+    text = render_overview_text([peer(2, name="beta")], members, {2: {"leaving": state}})
     assert "leaving" in next(line for line in text.splitlines() if line.startswith("beta  "))
     assert "beta: leaving: 3 files (5.0 kB) to hand over" in text
     state |= {"done": True}
-    text = seen([peer(2, name="beta")], members, {2: {"leaving": state}})
+    text = render_overview_text([peer(2, name="beta")], members, {2: {"leaving": state}})
     assert "beta: can be shut down" in text
 
 
 def test_unconnected_members_are_shown_and_removed_ones_are_not() -> None:
-    text = seen([], [member(1), member(2, name="beta"), member(3, name="gone", removed_at=5)])
+    text = render_overview_text([], [member(1), member(2, name="beta"), member(3, name="gone", removed_at=5)])
     assert "no link" in text
     assert "gone" not in text
 
@@ -106,7 +106,7 @@ def test_removal_is_suggested_for_a_node_that_is_offline_for_over_a_day() -> Non
     hour, now = 3_600_000, SystemClock().now_ms()
     for since, is_told in ((now - hour, False), (now - 30 * hour, True)):
         gone = peer(2, name="beta", state="disconnected", presence="failed", since=since)
-        assert ("aeorsync cluster remove" in seen([gone], [])) == is_told
+        assert ("aeorsync cluster remove" in render_overview_text([gone], [])) == is_told
 
 
 def test_a_folder_without_writers_is_listed_with_its_last_writer() -> None:
@@ -119,15 +119,15 @@ def test_a_folder_without_writers_is_listed_with_its_last_writer() -> None:
     ]
     found = overview.find_folders_without_writers(members, [photos, *others])
     assert found == [{"path": "/photos/**", "writers": ["nas"]}]
-    text = " ".join(seen([peer(2)], members, unwritten=found).split())
+    text = " ".join(render_overview_text([peer(2)], members, unwritten=found).split())
     assert "in sync" not in text
     assert "/photos/**: nodes that joined later lack files that were last on nas" in text
     assert "aeorsync policies set /photos --writers NODE" in text
-    assert "in sync" in seen([peer(2)], members, unwritten=[])
+    assert "in sync" in render_overview_text([peer(2)], members, unwritten=[])
 
 
 def test_conflicts_are_reported_with_the_command_that_lists_them() -> None:
-    text = seen([peer(2)], [member(1), member(2)], conflict_count=1)
+    text = render_overview_text([peer(2)], [member(1), member(2)], conflict_count=1)
     assert "1 conflict to resolve" in text
     assert "aeorsync conflicts list" in text
 
@@ -145,18 +145,18 @@ def test_an_even_number_of_voters_causes_advice_when_a_quorum_is_used(
 ) -> None:
     peers = [peer(node_id) for node_id in range(2, voters + 1)]
     members = [member(node_id) for node_id in (*range(1, voters + 1), 9)]
-    text = seen([*peers, peer(9, replica_only=True)], members, consistency=["quorum"])
+    text = render_overview_text([*peers, peer(9, replica_only=True)], members, consistency=["quorum"])
     assert advice in text
     assert ("a quorum" in text) == bool(advice)
-    assert "a quorum" not in seen(peers, members[:-1], consistency=["eventual"])
+    assert "a quorum" not in render_overview_text(peers, members[:-1], consistency=["eventual"])
 
 
 def test_a_lost_majority_is_reported() -> None:
     gone = {"state": "disconnected", "presence": "failed", "since": SystemClock().now_ms()}
     members = [member(1), member(2), member(3)]
-    assert "a quorum is" not in seen([peer(2, **gone), peer(3)], members)
-    assert "1 of 3 nodes can be reached" in seen([peer(2, **gone), peer(3, **gone)], members)
-    assert "a quorum is" not in seen([peer(2, **gone)], members[:2], consistency=["eventual"])
+    assert "a quorum is" not in render_overview_text([peer(2, **gone), peer(3)], members)
+    assert "1 of 3 nodes can be reached" in render_overview_text([peer(2, **gone), peer(3, **gone)], members)
+    assert "a quorum is" not in render_overview_text([peer(2, **gone)], members[:2], consistency=["eventual"])
 
 
 def test_problems_wrap_between_words(
@@ -176,7 +176,7 @@ def test_problems_wrap_between_words(
 
 def test_addresses_that_never_answered_do_not_count_for_a_quorum() -> None:
     gone = {"state": "disconnected", "presence": "failed", "since": SystemClock().now_ms()}
-    assert "quorum" not in seen([peer(2, **gone), peer(3, **gone)], [], consistency=["quorum"])
+    assert "quorum" not in render_overview_text([peer(2, **gone), peer(3, **gone)], [], consistency=["quorum"])
 
 
 def test_a_nearly_full_disk_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -186,4 +186,4 @@ def test_a_nearly_full_disk_is_reported(monkeypatch: pytest.MonkeyPatch) -> None
         overview, "send_request", lambda *call: status if "/sync/status" in call else empty
     )
     reply = overview.fetch_overview(Mock())
-    assert "95 % full" in seen([], [], full_disk=reply["full_disk"])
+    assert "95 % full" in render_overview_text([], [], full_disk=reply["full_disk"])
