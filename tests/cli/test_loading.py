@@ -85,7 +85,9 @@ def test_syncing_a_plain_folder_loads_no_cipher(tmp_path: Path) -> None:
 def test_completing_a_path_loads_what_it_needs() -> None:
     names = imported_modules(**COMPLETION_ENV, COMP_WORDS="aeorsync ls /")
     assert "aeorsync.client.calls.trees" in names
-    assert not names & (SLOW_MODULES | {"aeorsync.client.calls.writes", "aeorsync.client.calls.sync"})
+    assert not names & (
+        SLOW_MODULES | {"aeorsync.client.calls.writes", "aeorsync.client.calls.sync"}
+    )
 
 
 def test_the_command_list_shows_the_summary_from_the_help_of_each_command() -> None:

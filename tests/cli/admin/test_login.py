@@ -84,7 +84,11 @@ def test_alternating_logins_keep_one_backup_profile_and_logout_mentions_it(
     for _ in range(2):
         aeorsync("login", B, give=b"second")
         aeorsync("login", A, give=b"first")
-    assert stored_keys_by_profile() == {"default": "first", "a.example": "first", "b.example": "second"}
+    assert stored_keys_by_profile() == {
+        "default": "first",
+        "a.example": "first",
+        "b.example": "second",
+    }
     assert "aeorsync logout --profile a.example" in aeorsync("logout").err
     assert not aeorsync("logout", "--profile", "a.example").err
 

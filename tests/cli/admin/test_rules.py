@@ -65,7 +65,10 @@ def test_the_more_specific_path_wins() -> None:
 
 
 def test_the_stricter_option_wins_for_the_same_path() -> None:
-    assert access_from_options(write=["a"], read=["a"], deny=["a"]).permission_flags("/a") == "--------"
+    assert (
+        access_from_options(write=["a"], read=["a"], deny=["a"]).permission_flags("/a")
+        == "--------"
+    )
     assert access_from_options(write=["a"], read=["a"]).permission_flags("/a") == "-r--l---"
 
 

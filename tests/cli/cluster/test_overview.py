@@ -41,7 +41,9 @@ def render_overview_text(
 
 
 def test_a_cluster_in_sync_is_a_short_list_of_names() -> None:
-    text = render_overview_text([peer(2, name="beta"), peer(3, label="mum's")], [member(1), member(2), member(3)])
+    text = render_overview_text(
+        [peer(2, name="beta"), peer(3, label="mum's")], [member(1), member(2), member(3)]
+    )
     assert text.splitlines()[0] == "3 nodes, all in sync"
     assert [line.split("  ")[0] for line in text.splitlines()[4:]] == ["alpha", "beta", "mum's"]
     assert "LAG" not in text
@@ -82,7 +84,9 @@ def test_pending_fetches_show_their_duration_and_errors() -> None:
     assert "beta: fetching 12 files (60.0 MB), about 2 min left" in text
     assert "in sync" not in text
     moves |= {"problem": "no node that has them can be reached"}
-    assert "beta: no node that has them" in render_overview_text([peer(2, name="beta")], [], {2: {"moves": moves}})
+    assert "beta: no node that has them" in render_overview_text(
+        [peer(2, name="beta")], [], {2: {"moves": moves}}
+    )
 
 
 def test_a_leaving_node_shows_its_progress() -> None:
@@ -97,7 +101,9 @@ def test_a_leaving_node_shows_its_progress() -> None:
 
 
 def test_unconnected_members_are_shown_and_removed_ones_are_not() -> None:
-    text = render_overview_text([], [member(1), member(2, name="beta"), member(3, name="gone", removed_at=5)])
+    text = render_overview_text(
+        [], [member(1), member(2, name="beta"), member(3, name="gone", removed_at=5)]
+    )
     assert "no link" in text
     assert "gone" not in text
 
@@ -145,7 +151,9 @@ def test_an_even_number_of_voters_causes_advice_when_a_quorum_is_used(
 ) -> None:
     peers = [peer(node_id) for node_id in range(2, voters + 1)]
     members = [member(node_id) for node_id in (*range(1, voters + 1), 9)]
-    text = render_overview_text([*peers, peer(9, replica_only=True)], members, consistency=["quorum"])
+    text = render_overview_text(
+        [*peers, peer(9, replica_only=True)], members, consistency=["quorum"]
+    )
     assert advice in text
     assert ("a quorum" in text) == bool(advice)
     assert "a quorum" not in render_overview_text(peers, members[:-1], consistency=["eventual"])
@@ -155,8 +163,12 @@ def test_a_lost_majority_is_reported() -> None:
     gone = {"state": "disconnected", "presence": "failed", "since": SystemClock().now_ms()}
     members = [member(1), member(2), member(3)]
     assert "a quorum is" not in render_overview_text([peer(2, **gone), peer(3)], members)
-    assert "1 of 3 nodes can be reached" in render_overview_text([peer(2, **gone), peer(3, **gone)], members)
-    assert "a quorum is" not in render_overview_text([peer(2, **gone)], members[:2], consistency=["eventual"])
+    assert "1 of 3 nodes can be reached" in render_overview_text(
+        [peer(2, **gone), peer(3, **gone)], members
+    )
+    assert "a quorum is" not in render_overview_text(
+        [peer(2, **gone)], members[:2], consistency=["eventual"]
+    )
 
 
 def test_problems_wrap_between_words(
@@ -176,7 +188,9 @@ def test_problems_wrap_between_words(
 
 def test_addresses_that_never_answered_do_not_count_for_a_quorum() -> None:
     gone = {"state": "disconnected", "presence": "failed", "since": SystemClock().now_ms()}
-    assert "quorum" not in render_overview_text([peer(2, **gone), peer(3, **gone)], [], consistency=["quorum"])
+    assert "quorum" not in render_overview_text(
+        [peer(2, **gone), peer(3, **gone)], [], consistency=["quorum"]
+    )
 
 
 def test_a_nearly_full_disk_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:

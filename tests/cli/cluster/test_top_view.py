@@ -12,10 +12,10 @@ from aeorsync.errors import NotFoundError
 from tests.support.loops import until
 from tests.support.ports import REFUSING_URL
 
-LINE = "3 files in /films are only on attic."
+ORPHAN_WARNING = "3 files in /films are only on attic."
 
 
-@pytest.mark.parametrize("told", [{"lines": [LINE]}, NotFoundError("an older node")])
+@pytest.mark.parametrize("told", [{"lines": [ORPHAN_WARNING]}, NotFoundError("an older node")])
 async def test_unreplicated_data_is_listed_before_a_node_is_removed(
     monkeypatch: pytest.MonkeyPatch, told: object
 ) -> None:
@@ -30,4 +30,4 @@ async def test_unreplicated_data_is_listed_before_a_node_is_removed(
         await until(lambda: isinstance(view.screen, ConfirmDialog))
         await pilot.pause()
         shown = " ".join(str(one.render()) for one in view.screen.query(Static))
-        assert (LINE in shown) is isinstance(told, dict)
+        assert (ORPHAN_WARNING in shown) is isinstance(told, dict)

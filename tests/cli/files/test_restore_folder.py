@@ -200,7 +200,10 @@ def test_restore_brings_back_both_sides_of_a_conflict_and_removes_later_ones(lap
     back = ada.run("restore", ".", "--at", calm)
     assert ada.files() == FILES
     ada.run("restore", ".", "--at", disputed)
-    assert (files_without_conflict_ids(ada.files()), ada.files()["f0.txt"]) == (files_without_conflict_ids(both), both["f0.txt"])
+    assert (files_without_conflict_ids(ada.files()), ada.files()["f0.txt"]) == (
+        files_without_conflict_ids(both),
+        both["f0.txt"],
+    )
     bob.sync(code=Exit.CONFLICTS)
     assert files_without_conflict_ids(bob.files()) == files_without_conflict_ids(both)
     ada.delete(*(name for name in ada.files() if "(conflict" in name))

@@ -11,7 +11,7 @@ from aeorsync import Client
 from aeorsync.client.base import BaseClient
 from aeorsync.config.settings import Exit
 from tests.cli.conftest import Call
-from tests.cli.files.test_restore_folder import node, checkpoint_time
+from tests.cli.files.test_restore_folder import checkpoint_time, node
 from tests.support.fast_kdf import quick_stretch
 from tests.support.nodes import NodeProcess
 
