@@ -137,12 +137,12 @@ class AccessHarness:
     def reset_versions(self) -> None:
         """Restore the initial snapshot ``kept`` and the initial fork ``apart``."""
         for path, name in (("/versions/snapshots", "kept"), ("/versions/forks", "apart")):
-            items = self.ask("GET", path, self.here.token).json()["items"]
+            items = self.send_request("GET", path, self.here.token).json()["items"]
             for other in items:
                 if other["name"] != name:
-                    self.ask("DELETE", f"{path}/{other['id']}", self.here.token)
+                    self.send_request("DELETE", f"{path}/{other['id']}", self.here.token)
             if all(item["name"] != name for item in items):
-                made = self.ask("POST", path, self.here.token, {"name": name})
+                made = self.send_request("POST", path, self.here.token, {"name": name})
                 assert made.status_code == 201
 
     def state(self) -> tuple[bytes, bytes, int]:
@@ -150,7 +150,7 @@ class AccessHarness:
         head = self.here.node.repository.head
         return head.root, head.tombstone_root, head.seq
 
-    def ask(
+    def send_request(
         self,
         method: str,
         url: str,

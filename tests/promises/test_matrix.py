@@ -460,7 +460,7 @@ def test_every_caller_gets_the_status_that_its_permissions_imply(
             if path.startswith("/versions"):
                 desk.reset_versions()
             before = desk.state()
-        reply = desk.ask(
+        reply = desk.send_request(
             method, fill(row.url, top), caller.bearer, fill(row.body, top), row.data, row.fields
         )
         status = expected(caller, row, top, in_sync=path.startswith("/sync/"))
@@ -489,9 +489,9 @@ def test_denied_path_is_indistinguishable_from_a_missing_path(
     for caller in denied:
         desk.reset()
         url, body = fill(row.url, "secret"), fill(row.body, "secret")
-        there = desk.ask(method, url, caller.bearer, body, row.data, row.fields)
+        there = desk.send_request(method, url, caller.bearer, body, row.data, row.fields)
         url, body = fill(row.url, "sunset"), fill(row.body, "sunset")
-        nowhere = desk.ask(method, url, caller.bearer, body, row.data, row.fields)
+        nowhere = desk.send_request(method, url, caller.bearer, body, row.data, row.fields)
         assert there.status_code == nowhere.status_code == 404
         assert there.content.replace(b"secret", b"sunset") == nowhere.content
         for reply in (there, nowhere):
@@ -507,7 +507,7 @@ def test_copy_into_or_out_of_a_denied_path_copies_nothing(desk: AccessHarness) -
             desk.reset()
             before = desk.state()
             body = {"paths": [f"/{source}/a.txt"], "destination": f"/{folder}/d"}
-            reply = desk.ask("POST", "/files/copy", caller.bearer, body)
+            reply = desk.send_request("POST", "/files/copy", caller.bearer, body)
             assert reply.json()["copied"] == []
             assert desk.state() == before
 
@@ -523,7 +523,7 @@ def test_batch_changes_nothing_in_denied_paths(desk: AccessHarness) -> None:
     desk.reset()
     before = desk.state()
     for caller in (one for one in desk.callers if one.flags is not None):
-        reply = desk.ask("POST", "/files/batch", caller.bearer, {"changes": changes})
+        reply = desk.send_request("POST", "/files/batch", caller.bearer, {"changes": changes})
         assert {one["status"] for one in reply.json()["results"]} == {404}
         assert desk.state() == before
 
@@ -536,7 +536,7 @@ def test_move_into_or_out_of_a_denied_path_is_rejected(desk: AccessHarness) -> N
             desk.reset()
             before = desk.state()
             body = {"to": f"/{target}/moved"}
-            reply = desk.ask("PATCH", f"/files/{source}/a.txt", caller.bearer, body)
+            reply = desk.send_request("PATCH", f"/files/{source}/a.txt", caller.bearer, body)
             assert reply.status_code == 404
             assert desk.state() == before
 

@@ -93,7 +93,7 @@ def send_rejected(desk: AccessHarness, method: str, url: str, body: Any) -> tupl
     """Send a request as root, check that it changed nothing, and return its status and text."""
     desk.reset()
     before = desk.state()
-    reply = desk.ask(method, url, desk.here.token, body)
+    reply = desk.send_request(method, url, desk.here.token, body)
     assert desk.state() == before, (method, url)
     return reply.status_code, reply.text
 

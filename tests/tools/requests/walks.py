@@ -234,7 +234,7 @@ class Walk:
         return [one for one in self._callers if one.bearer.startswith("aeor_k_")]
 
     def _root(self, method: str, url: str, data: bytes = b"") -> httpx.Response:
-        return self._desk.ask(method, url, self._desk.here.token, data=data)
+        return self._desk.send_request(method, url, self._desk.here.token, data=data)
 
     def _secret(self) -> list[tuple[bytes, bytes]]:
         with self._desk.here.node.repository.view() as view:
