@@ -105,7 +105,7 @@ class JsonReader:
     token: str | None = None
     tree: Tree = field(default_factory=Tree)
 
-    def turn(self) -> DiffReply:
+    def read_next_page(self) -> DiffReply:
         """Request and apply one page."""
         facts = {"repository": self.repository, "seal_secret": SECRET, "cluster": ""}
         node: Any = SimpleNamespace(**facts)
@@ -117,7 +117,7 @@ class JsonReader:
         return reply
 
     def catch_up(self) -> None:
-        while self.turn().more:
+        while self.read_next_page().more:
             pass
 
     def copy(self) -> "JsonReader":

@@ -42,7 +42,7 @@ def read_during_writes(
             case "fork" if isinstance(reader, JsonReader):
                 readers.append(reader.copy())
             case "turn" | "fork":
-                reader.turn()
+                reader.read_next_page()
             case "catch up":
                 reader.catch_up()
             case "new":
@@ -115,10 +115,10 @@ def test_file_deleted_after_its_page_was_sent_is_reported_as_deleted() -> None:
     perform(repository, ("put", "/b", 0))
     reader = JsonReader(repository)
     with patch.object(limits, "MAX_PAGE", 1):
-        reader.turn()
+        reader.read_next_page()
         perform(repository, ("put", "/b1", 0))
-        reader.turn()
-        reader.turn()
+        reader.read_next_page()
+        reader.read_next_page()
         assert set(reader.tree.files) == {"/a", "/b", "/b1"}
         perform(repository, ("delete", "/b1", 0))
         reader.catch_up()
