@@ -136,7 +136,7 @@ class FrameReader:
     entries: dict[bytes, Entry] = field(default_factory=dict)
     told: list[bytes] = field(default_factory=list)
 
-    def turn(self) -> DiffEnd:
+    def read_next_page(self) -> DiffEnd:
         """Request and apply one page."""
         cursor = None if self.cursor is None else parse_cursor(self.cursor)
         _, items, end = read_frames(diff._framed_page(self.repository, cursor, self.sieve)[0])
@@ -147,7 +147,7 @@ class FrameReader:
         return end
 
     def catch_up(self) -> None:
-        while self.turn().more:
+        while self.read_next_page().more:
             pass
 
 

@@ -141,7 +141,7 @@ def test_a_commit_in_the_middle_of_a_page_is_left_for_the_next() -> None:
         return read(after, limit)
 
     with patch.object(repository, "changes", read_late):
-        reader.turn()
+        reader.read_next_page()
     assert set(reader.entries) == {b"a"}
     reader.catch_up()
     assert reader.entries == all_entries(repository)
