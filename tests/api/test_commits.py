@@ -226,7 +226,7 @@ class Sender:
         paths = {one["path"] for some in told["changes"].values() for one in some}
         return told["root_hash"], paths
 
-    def place(self) -> str:
+    def position(self) -> str:
         return self.diff()[0]
 
     def commit(self, since: str | None, *files: dict[str, object], **more: Any) -> Any:
@@ -245,7 +245,7 @@ def sender(request: pytest.FixtureRequest, call: NodeClient) -> Sender:
 
 
 def test_commit_returns_the_new_cursor_and_implicitly_created_folders(sender: Sender) -> None:
-    begin = sender.place()
+    begin = sender.position()
     new = file_entry("/d/so/far/in", b"one", base="", mtime_ns=5)
     first = sender.commit(begin, new, on_conflict="keep")
     place = first["root_hash"]
@@ -265,7 +265,7 @@ def test_commit_returns_the_new_cursor_and_implicitly_created_folders(sender: Se
 
 def test_commit_returns_no_cursor_for_an_outdated_or_invalid_cursor(sender: Sender) -> None:
     for where in ("/d/two", "/hidden"):
-        begin = sender.place()
+        begin = sender.position()
         put(sender.call.repository, where, b"meanwhile")
         assert sender.commit(begin, file_entry(f"/d/after{where}", b"one"))["root_hash"] == "", (
             where
@@ -275,20 +275,20 @@ def test_commit_returns_no_cursor_for_an_outdated_or_invalid_cursor(sender: Send
 
 
 def test_commit_returns_no_cursor_after_a_conflict_or_overwritten_deletion(sender: Sender) -> None:
-    reply = sender.commit(sender.place(), file_entry("/d/two", b"one", base=""))
+    reply = sender.commit(sender.position(), file_entry("/d/two", b"one", base=""))
     assert (reply["files"][0]["conflict"], reply["root_hash"]) == (True, "")
     commit(sender.call, deletes=[{"path": "/d/one"}])
-    reply = sender.commit(sender.place(), file_entry("/d/one", b"one", base=""))
+    reply = sender.commit(sender.position(), file_entry("/d/one", b"one", base=""))
     # Its ETag does not cover the deletion.
     assert (reply["files"][0]["conflict"], reply["root_hash"]) == (False, "")
 
 
 def test_commit_returns_no_cursor_if_an_implicit_folder_replaces_a_file(sender: Sender) -> None:
     reply = sender.commit(
-        sender.place(), file_entry("/d/one/in", b"one"), deletes=[{"path": "/d/one"}]
+        sender.position(), file_entry("/d/one/in", b"one"), deletes=[{"path": "/d/one"}]
     )
     assert reply["root_hash"] == ""
-    begin, named = sender.place(), [{"path": "/d/two"}]
+    begin, named = sender.position(), [{"path": "/d/two"}]
     reply = sender.commit(begin, file_entry("/d/two/in", b"one"), deletes=named, folders=named)
     assert reply["root_hash"] == sender.diff(begin)[0]
 
