@@ -20,9 +20,9 @@ _DEPTHS: Final = {"0": 0, "1": 1, "infinity": None}
 
 class _DavRouteOptions(TypedDict):
     access: Access
-    is_watched: bool
-    is_described: bool
-    sees: Revisions
+    ignores_unknown_parameters: bool
+    is_in_openapi: bool
+    revisions: Revisions
 
 
 DAV_ROUTE_OPTIONS: Final[_DavRouteOptions] = {
