@@ -27,9 +27,9 @@ class _DavRouteOptions(TypedDict):
 
 DAV_ROUTE_OPTIONS: Final[_DavRouteOptions] = {
     "access": Access.USER,
-    "is_watched": True,
-    "is_described": False,
-    "sees": Revisions.CURRENT,
+    "ignores_unknown_parameters": True,
+    "is_in_openapi": False,
+    "revisions": Revisions.CURRENT,
 }
 """The route options shared by all WebDAV endpoints."""
 
