@@ -436,7 +436,7 @@ class StoredFrames:
         self.is_ended = False
 
     def write_to(self, sink: ByteSink) -> None:
-        """See `Source`."""
+        """See `BodySource`."""
         wants_more = True
         while wants_more and not self.is_ended:
             if self._at == len(self._names):
@@ -448,7 +448,7 @@ class StoredFrames:
                 wants_more = self._read_next(sink)
 
     def new_batch(self) -> BatchSink:
-        """See `Source`."""
+        """See `BodySource`."""
         return BatchSink(_MIN_READ_BYTES)
 
     def _send_next(self, sink: SocketWriter) -> bool:

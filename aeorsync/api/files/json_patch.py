@@ -1,4 +1,4 @@
-"""`CONTENT_TYPE_HEADER /files/{path}` with a merge patch: updates parts of a JSON document.
+"""`PATCH /files/{path}` with a merge patch: updates parts of a JSON document.
 
     read the document -> merge -> commit if the path has not changed, otherwise retry
 
