@@ -114,7 +114,7 @@ def _if_header_tokens(text: str) -> Iterator[re.Match[str]]:
 
 
 async def run_path_lookups(call: Call, work: Callable[[], T]) -> T:
-    """Run blocking work that looks up the paths of a request, such as creating its `WritePreconditions`.
+    """Run blocking work that looks up a request's paths, such as creating `WritePreconditions`.
 
     A request with a long If header or very deep paths queues for one of its caller's walk slots.
     """

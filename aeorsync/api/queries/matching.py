@@ -95,8 +95,8 @@ class FileQuery:
 
     def __post_init__(self) -> None:
         first, stop = key_range_inside(to_key(self.folder))
-        object.__setattr__(self, "_first", first)
-        object.__setattr__(self, "_stop", stop)
+        object.__setattr__(self, "_first_key", first)
+        object.__setattr__(self, "_stop_key", stop)
 
     @classmethod
     def read(cls, request: QueryRequest, folder: TreePath, access: Access) -> Self:

@@ -16,15 +16,15 @@ from tests.api.conftest import NodeClient
 
 DAV = "{DAV:}"
 Rows = dict[str, dict[str, ET.Element]]
-LOCK_BODY = """<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype>
-<owner><href>Ada</href></owner></lockinfo>"""
+LOCK_BODY = """<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope>
+<locktype><write/></locktype><owner><href>Ada</href></owner></lockinfo>"""
 
 
 def properties_by_path(reply: httpx.Response, status: str = "200") -> Rows:
     """The properties with a status, by path and name."""
     assert reply.status_code == 207, reply.text
     found: Rows = {}
-    for one in ET.fromstring(reply.content):  # noqa: S314 - our own answer
+    for one in ET.fromstring(reply.content):  # noqa: S314 - our own response
         path = unquote(one.findtext(f"{DAV}href") or "")
         of_path = found.setdefault(path, {})
         for part in one.iter(f"{DAV}propstat"):
