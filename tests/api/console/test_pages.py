@@ -35,8 +35,8 @@ def test_every_static_file_has_a_media_type_and_security_headers(
         assert "default-src 'self'" in reply.headers["content-security-policy"], name
     kinds = {"js/main.js": "text/javascript; charset=utf-8", "icon.svg": "image/svg+xml"}
     for name, kind in kinds.items():
-        told = common("HEAD", f"/console/{name}", token="")
-        assert (told.status_code, told.content, told.headers["content-type"]) == (200, b"", kind)
+        head_response = common("HEAD", f"/console/{name}", token="")
+        assert (head_response.status_code, head_response.content, head_response.headers["content-type"]) == (200, b"", kind)
     assert pages._StaticFile("a.exe", b"").media_type == "application/octet-stream"
 
 
