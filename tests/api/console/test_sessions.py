@@ -49,13 +49,13 @@ def test_sign_in_sets_an_http_only_cookie(call: NodeClient) -> None:
         "node_name": None,
         "version": __version__,
     }
-    name, *facts = reply.headers["set-cookie"].split("; ")
+    name, *attributes = reply.headers["set-cookie"].split("; ")
     assert name.startswith("aeorsync=aeor_r_")
-    assert {"HttpOnly", "SameSite=Strict", "Path=/"} <= set(facts)
+    assert {"HttpOnly", "SameSite=Strict", "Path=/"} <= set(attributes)
     assert text not in name
     assert reply.headers["cache-control"] == "no-store"
-    told = request_without_key(call, "GET", "/console/session", **cookie(reply))
-    assert told.json() == reply.json()
+    session_response = request_without_key(call, "GET", "/console/session", **cookie(reply))
+    assert session_response.json() == reply.json()
 
 
 def test_session_has_the_permissions_of_its_key_and_private_responses(call: NodeClient) -> None:
