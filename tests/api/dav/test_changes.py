@@ -81,9 +81,9 @@ def test_concurrent_write_by_another_client_is_kept_as_a_conflict(
     assert dav("PUT", "/a", b"Bob's", agent="Bob").status_code == 204
     assert conflict_paths(call) == ["/a"]
     assert dav("PUT", "/a", b"Bob's next", agent="Bob").status_code == 204
-    told = call.json("GET", "/sync/conflicts/a")
+    conflict = call.json("GET", "/sync/conflicts/a")
     assert (call.read("/a"), conflict_paths(call)) == (b"Bob's next", ["/a"])
-    assert {told["winner"]["size"], told["loser"]["size"]} == {10, 5}
+    assert {conflict["winner"]["size"], conflict["loser"]["size"]} == {10, 5}
 
 
 def test_truncating_a_file_keeps_its_previous_version(call: NodeClient, dav: Dav) -> None:
