@@ -54,8 +54,8 @@ def test_deleting_the_file_leaves_its_copy(call: NodeClient, dav: Dav, copy: str
 @pytest.mark.usefixtures("copy")
 def test_a_write_by_a_client_that_read_nothing_leaves_the_copy(call: NodeClient, dav: Dav) -> None:
     dav("PUT", "/safe.kdbx", b"eve", token=call.here.make_key()[0])
-    told = call.json("GET", "/sync/conflicts/safe.kdbx")
-    assert [call("GET", one["href"]).content for one in told["versions"]] == [b"eve", b"ada"]
+    conflict = call.json("GET", "/sync/conflicts/safe.kdbx")
+    assert [call("GET", one["href"]).content for one in conflict["versions"]] == [b"eve", b"ada"]
 
 
 @pytest.mark.parametrize(("to", "kept"), [("/safe.kdbx", b"ada"), ("/hers.kdbx", b"bob")])
