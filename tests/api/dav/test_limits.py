@@ -238,10 +238,10 @@ def test_properties_and_locks_in_the_released_format_are_read(
     with run_node_with_client(loop, tmp_path) as call:
         put(call, "/d/a", b"1")
         with call.repository.view() as view:
-            sight = view.visible_at(TreePath("/d/a"))
-        assert sight is not None
+            visible = view.visible_at(TreePath("/d/a"))
+        assert visible is not None
         record = json.dumps({COLOR: '<ns0:color xmlns:ns0="urn:x">red</ns0:color>'}).encode()
-        call.repository.set_record("webdav properties", f"{sight.winner.created:x}/d/a", record)
+        call.repository.set_record("webdav properties", f"{visible.winner.created:x}/d/a", record)
         lock = {"token": "urn:x", "path": "/d/a", "holder": bytes(16), "owner": ""}
         lock |= {"is_shared": False, "is_deep": False, "timeout_s": 60, "until_ms": 1 << 50}
         call.repository.set_record("webdav locks", "urn:x", msgspec.msgpack.encode(lock))
