@@ -89,10 +89,10 @@ def test_expired_lock_token_works_until_someone_else_writes(call: NodeClient, da
 def test_lockdiscovery_reports_active_locks(dav: Dav) -> None:
     token = dav("LOCK", "/a", LOCK_BODY).headers["lock-token"]
     body = '<propfind xmlns="DAV:"><prop><lockdiscovery/></prop></propfind>'
-    told = properties_by_path(dav("PROPFIND", "/a", body, depth=0))["/dav/a"][
+    discovery = properties_by_path(dav("PROPFIND", "/a", body, depth=0))["/dav/a"][
         f"{DAV}lockdiscovery"
     ]
-    lock = told.find(f"{DAV}activelock")
+    lock = discovery.find(f"{DAV}activelock")
     assert lock is not None
     assert lock.findtext(f"{DAV}locktoken/{DAV}href") == token.strip("<>")
     assert lock.findtext(f"{DAV}lockroot/{DAV}href") == "/dav/a"
