@@ -174,9 +174,9 @@ def test_only_basic_authentication_is_offered(call: NodeClient, dav: Dav) -> Non
 
 
 def test_options_lists_methods_and_advertises_dav_to_windows_at_the_root(call: NodeClient) -> None:
-    told = call("OPTIONS", "/dav/").headers
-    assert told["dav"].startswith("1, 2, 3,")
-    assert {"PROPFIND", "LOCK", "MOVE"} <= set(told["allow"].split(", "))
+    headers = call("OPTIONS", "/dav/").headers
+    assert headers["dav"].startswith("1, 2, 3,")
+    assert {"PROPFIND", "LOCK", "MOVE"} <= set(headers["allow"].split(", "))
     for agent in ("Microsoft-WebDAV-MiniRedir/10.0.19045", "DavClnt"):
         reply = call("OPTIONS", "/", token="", headers={"user-agent": agent})
         assert (reply.status_code, reply.headers["dav"][:7]) == (200, "1, 2, 3")
