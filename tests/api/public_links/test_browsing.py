@@ -57,8 +57,8 @@ def test_a_link_shows_what_was_shared_and_nothing_else(
     reply = request_as_visitor(call, made["url"], JSON)
     shown = reply.json()
     assert (shown["title"], shown["hand_in"]) == ("Summer", False)
-    told = [(one["name"], one["size"], one["files"]) for one in shown["items"]]
-    assert told == [("Trip", 3, 1), ("a.jpg", 5, None)]
+    returned = [(one["name"], one["size"], one["files"]) for one in shown["items"]]
+    assert returned == [("Trip", 3, 1), ("a.jpg", 5, None)]
     assert listed_names(request_as_visitor(call, f"{made['url']}/Trip", JSON)) == ["b.jpg"]
     assert "private" not in reply.text
     for way in ("..%2Fletter.txt", "../letter.txt", "%2e%2e/letter.txt", "none", "a.jpg/x"):
@@ -295,7 +295,7 @@ def test_links_can_be_turned_off(start: Start) -> None:
 
 def test_invalid_request_creates_no_link(call: NodeClient) -> None:
     put(call, "/a")
-    for asked, status in (
+    for requested, status in (
         ({"path": "/d/../a"}, 400),
         ({"path": "/none"}, 404),
         ({"path": "/.aeordb-system/api-keys"}, 404),
@@ -308,7 +308,7 @@ def test_invalid_request_creates_no_link(call: NodeClient) -> None:
         ({}, 422),
     ):
         with assert_no_commits(call):
-            assert call.status("POST", "/auth/keys", json={"public_link": asked}) == status, asked
+            assert call.status("POST", "/auth/keys", json={"public_link": requested}) == status, requested
 
 
 def test_revoked_links_do_not_count_toward_the_key_limit(
@@ -344,8 +344,8 @@ def test_folder_listing_can_be_paginated(call: NodeClient, share: CreateLink) ->
         put(call, f"/d/{path}")
     put_symlink(call, "/d/bb", "/elsewhere")
     url = share("/d")["url"]
-    told = pages(lambda after: request_as_visitor(call, f"{url}?limit=2&after={after}", JSON))
-    found = [[(one["name"], one["files"]) for one in page["items"]] for page in told]
+    returned = pages(lambda after: request_as_visitor(call, f"{url}?limit=2&after={after}", JSON))
+    found = [[(one["name"], one["files"]) for one in page["items"]] for page in returned]
     assert found == [[("a", None), ("b", 2)], [("b.txt", None), ("c", 1)], [("d", None)]]
     assert listed_names(request_as_visitor(call, url, JSON)) == ["b", "c", "a", "b.txt", "d"]
 
@@ -358,8 +358,8 @@ def test_symlinks_in_an_archive_reveal_no_path_outside_the_share(
     for name, target in targets.items():
         put_symlink(call, f"/home/d/l/{name}", target)
     whole = zipfile.ZipFile(io.BytesIO(request_as_visitor(call, share("/home/d")["url"]).content))
-    told = {name: whole.read(name) for name in whole.namelist() if name.startswith("d/l/")}
-    assert told == {"d/l/": b"", "d/l/near": b"../a", "d/l/far": b"../a"}
+    returned = {name: whole.read(name) for name in whole.namelist() if name.startswith("d/l/")}
+    assert returned == {"d/l/": b"", "d/l/near": b"../a", "d/l/far": b"../a"}
 
 
 def test_creating_a_link_does_not_reveal_whether_a_hidden_folder_exists(call: NodeClient) -> None:
@@ -422,9 +422,9 @@ def test_a_key_that_may_do_nothing_is_not_given_the_links_of_its_user(
     reading = call.json("POST", "/auth/keys", json={**user, "rules": [{"/docs/**": "-r--l---"}]})
     bare = call.json("POST", "/auth/keys", json=user)["key"]
     url = share("/docs/a", token=reading["key"])["url"]
-    for asked in ("/auth/keys", "/files/share-links?path=/docs/a"):
-        assert url in call("GET", asked, token=reading["key"]).text
-        assert url not in call("GET", asked, token=bare).text
+    for requested in ("/auth/keys", "/files/share-links?path=/docs/a"):
+        assert url in call("GET", requested, token=reading["key"]).text
+        assert url not in call("GET", requested, token=bare).text
 
 
 def test_link_whose_creator_lost_all_rules_cannot_be_transferred(
