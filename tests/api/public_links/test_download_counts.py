@@ -103,10 +103,10 @@ def test_link_downloads_and_uploads_emit_events(call: NodeClient, share: CreateL
         ):
             await client.put(f"{inbox}/a", content=b"1")
             await client.get(f"{shown}/a?download=1")
-            told = [
+            events = [
                 await stream.next_of_kind(kind) for stream in (everybodys, everybodys, limited)
             ]
-        links = [one.data["payload"]["links"][0] for one in told]
+        links = [one.data["payload"]["links"][0] for one in events]
         return [(one["action"], one["path"]) for one in links]
 
     assert call.run(heard()) == [("hand_in", "/in/a"), *[("download", "/d/a")] * 2]
