@@ -172,8 +172,8 @@ def test_download_link_rejects_uploads_and_history_names_an_upload_link(
 ) -> None:
     assert (upload(call, share(INBOX)["url"], "a").status_code, stored_files(call)) == (403, {})
     upload(call, share(INBOX, hand_in=True, title="Yearbook")["url"], "a")
-    told = call.json("GET", f"/versions/history{INBOX}/a")["history"][0]
-    assert told["author"]["label"] == "Yearbook"
+    version = call.json("GET", f"/versions/history{INBOX}/a")["history"][0]
+    assert version["author"]["label"] == "Yearbook"
 
 
 def test_name_that_is_invalid_after_stripping_dots_is_rejected(
