@@ -363,14 +363,14 @@ class Replica:
         self.client: live._LiveQueryStream | None = None
         self.resets = 0
 
-    async def receive_events(self, *, all_of_it: bool = False) -> None:
+    async def receive_events(self, *, never_disconnect: bool = False) -> None:
         """Apply some events and lose the rest in a disconnect."""
         if self.client is None:
             self.client = live._LiveQueryStream(self.here.node, self.query)
             self.apply_events(split_events(self.client.begin(self.last)))
         while not self.client.is_caught_up:
             events = split_events([*await self.client.next_events()])
-            if not all_of_it and self.chance.random() < 0.3:
+            if not never_disconnect and self.chance.random() < 0.3:
                 self.apply_events(events[: self.chance.randint(0, len(events))])
                 self.client = None
                 return
@@ -433,6 +433,6 @@ async def test_client_that_applies_each_event_ends_with_the_query_result(
             await client.post("/files/mkdir", json={"path": "/in"})
             reply = (await client.post("/query", json=query_fields)).json()
         for replica in replicas:
-            await replica.receive_events(all_of_it=True)
+            await replica.receive_events(never_disconnect=True)
             assert replica.items == {item["path"]: item for item in reply["items"]}
             assert replica.resets <= given_up
