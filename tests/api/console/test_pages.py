@@ -36,7 +36,11 @@ def test_every_static_file_has_a_media_type_and_security_headers(
     kinds = {"js/main.js": "text/javascript; charset=utf-8", "icon.svg": "image/svg+xml"}
     for name, kind in kinds.items():
         head_response = common("HEAD", f"/console/{name}", token="")
-        assert (head_response.status_code, head_response.content, head_response.headers["content-type"]) == (200, b"", kind)
+        assert (
+            head_response.status_code,
+            head_response.content,
+            head_response.headers["content-type"],
+        ) == (200, b"", kind)
     assert pages._StaticFile("a.exe", b"").media_type == "application/octet-stream"
 
 

@@ -112,7 +112,10 @@ def test_finder_copies_and_saves(call: NodeClient, dav: Dav) -> None:
     quota = """<?xml version="1.0" encoding="utf-8"?><D:propfind xmlns:D="DAV:"><D:prop>
         <D:quota-available-bytes/><D:quota-used-bytes/><D:quota/><D:quotaused/></D:prop></D:propfind>"""
     reported = properties_by_path(finder(207, "PROPFIND", "/", quota, depth=0))["/dav/"]
-    assert (len(reported), int(reported[f"{DAV}quota-available-bytes"].text or "") > 0) == (4, True)
+    assert (len(reported), int(reported[f"{DAV}quota-available-bytes"].text or "") > 0) == (
+        4,
+        True,
+    )
     for path, text in (("/._note.txt", b"tags"), ("/note.txt", b"text")):
         finder(404, "PROPFIND", path, depth=0)
         finder(201, "PUT", path, b"")

@@ -308,7 +308,9 @@ def test_invalid_request_creates_no_link(call: NodeClient) -> None:
         ({}, 422),
     ):
         with assert_no_commits(call):
-            assert call.status("POST", "/auth/keys", json={"public_link": requested}) == status, requested
+            assert call.status("POST", "/auth/keys", json={"public_link": requested}) == status, (
+                requested
+            )
 
 
 def test_revoked_links_do_not_count_toward_the_key_limit(

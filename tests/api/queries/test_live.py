@@ -356,7 +356,7 @@ class Replica:
     """A client that applies the events it receives and is disconnected at random."""
 
     def __init__(self, here: RunningNode, rng: random.Random) -> None:
-        self.here, self.chance = here, rng
+        self.here, self.rng = here, rng
         self.query = build_query(path="/in", type="file", size={"min": 3})
         self.items: dict[str, Any] = {}
         self.last: str | None = None
@@ -370,8 +370,8 @@ class Replica:
             self.apply_events(split_events(self.client.begin(self.last)))
         while not self.client.is_caught_up:
             events = split_events([*await self.client.next_events()])
-            if not never_disconnect and self.chance.random() < 0.3:
-                self.apply_events(events[: self.chance.randint(0, len(events))])
+            if not never_disconnect and self.rng.random() < 0.3:
+                self.apply_events(events[: self.rng.randint(0, len(events))])
                 self.client = None
                 return
             self.apply_events(events)
