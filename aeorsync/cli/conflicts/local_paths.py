@@ -45,7 +45,7 @@ def resolve_conflict_path(text: str, server: ServerOptions) -> ServerPath:
 def version_in_local_file(
     file: Path, versions: Iterable[ConflictVersion]
 ) -> ConflictVersion | None:
-    """Return the version that a file of this machine shows; None if it shows none of them."""
+    """Return the version that matches a local file's content, or None."""
     content = _content_hash_or_target(file)
     for version in versions:
         shown = version.target if version.kind == "symlink" else version.content_hash

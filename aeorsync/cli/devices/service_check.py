@@ -168,6 +168,7 @@ def _waiting_advice(status: FolderStatus, manager: ServiceManager) -> str:
         )
     if manager is ServiceManager.CRON:
         advice.append(
-            f"If it still uses old settings: {_replace_process_advice(status.status_record, manager)}"
+            "If it still uses old settings: "
+            f"{_replace_process_advice(status.status_record, manager)}"
         )
     return " ".join(advice)

@@ -1,6 +1,6 @@
-"""Prints what a person needs to know when a node is ready.
+"""Prints the startup banner when a node is ready.
 
-What a first start prints depends on who reads it:
+On the first start, the banner depends on where standard output goes:
 
     a terminal            a link that signs in to the console; the root key is in a file
     the journal           the path of that file, since other users may read the journal

@@ -28,7 +28,7 @@ class _HelpFormatMixin:
         formatter.write("\n".join(_help_lines(self, ctx, width)) + "\n")
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:  # noqa: ANN401
-        """Return what follows the name of the command."""
+        """Return the parts of the usage line after the command name."""
         return usage_pieces(self, ctx)
 
 

@@ -1,4 +1,4 @@
-"""``aeorsync private``: the arguments and the help; `operations` and `decrypt` take a while to load."""
+"""Defines the arguments and help of ``aeorsync private``. Implementations load lazily."""
 
 from pathlib import Path
 from typing import Annotated, Final

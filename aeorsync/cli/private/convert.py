@@ -1,4 +1,4 @@
-"""Does the work of ``aeorsync private convert``.
+"""Implements ``aeorsync private convert``.
 
 `client.private.conversion` changes the node. This module asks the user, switches the local folder
 to the encrypted sync, and checks at the end that no plaintext remains.
@@ -132,7 +132,7 @@ def _is_another_folder(record: FolderRecord, local: Path) -> bool:
 
 
 def _preview_purge(where: ServerPath, path: str) -> JsonResponse | None:
-    """Return what a purge of a path would remove; None if nothing is known of it."""
+    """Return a preview of a path's purge, or None if the node has no record of the path."""
     try:
         return purge.preview_purge(where, path)
     except CommandError as error:
@@ -232,7 +232,7 @@ def _remaining_plaintext(where: ServerPath, purges: list[JsonResponse]) -> Itera
 
 
 async def _without_marker_files(client: BaseClient, paths: Iterable[str]) -> list[str]:
-    """Leave out other private folders: a repeated run purges a marker file, and all are equal."""
+    """Omit other private folders, whose marker files are identical to a purged marker."""
     roots = PrivateRootFinder(client)
     return [
         path for path in paths if not (await roots.is_marker(path) or await roots.was_root(path))

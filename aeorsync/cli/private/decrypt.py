@@ -1,7 +1,8 @@
-"""Does the work of ``aeorsync private decrypt``: writes the plain files of a copy on a disk.
+"""Implements ``aeorsync private decrypt``, which decrypts a local copy of a private folder.
 
 Each folder of the output is opened from the one above it, never through a symlink, so nothing is
-written outside. A file appears under its name only after all of it was held against its seal.
+written outside. A file appears under its name only after its whole content was verified against
+its authenticated header.
 """
 
 import errno
@@ -37,7 +38,7 @@ _PATH_TAKEN_MESSAGE: Final = "another file exists at this path; it was not overw
 
 
 def decrypt_folder(folder: Path, output: Path, *, as_json: bool) -> None:
-    """Decrypt all that can be; the report names the rest."""
+    """Decrypt every file that can be decrypted, and report those that cannot."""
     store = _find_encrypted_store(folder)
     if output.resolve().is_relative_to(store.resolve()):
         raise CommandError(
@@ -97,7 +98,7 @@ def _open_regular_file(name: str, folder: int | None) -> Iterator[BinaryIO]:
 
 @contextmanager
 def _open_folder(name: str | Path, parent: int | None = None) -> Iterator[int]:
-    """Open a folder; one in another folder never through a symlink."""
+    """Open a folder. With a parent descriptor, a symlink is not followed."""
     handle = os.open(
         name,
         _OPEN_FOLDER_FLAGS if parent is None else _OPEN_FOLDER_FLAGS | os.O_NOFOLLOW,
@@ -118,7 +119,7 @@ class _Decryptor:
         self._report = report
 
     def decrypt_directory(self, source: int, parent: str) -> None:
-        """Decrypt what is in an open folder, whose encrypted path is ``parent``."""
+        """Decrypt the contents of an open folder, whose encrypted path is ``parent``."""
         with os.scandir(source) as entries:
             found = sorted((one.name, one.is_dir(follow_symlinks=False)) for one in entries)
         for name, is_folder in found:
@@ -166,7 +167,7 @@ class _Decryptor:
 
     @contextmanager
     def _open_output_folder(self, parents: list[str]) -> Iterator[int]:
-        """Open a folder of the output, and make those that are missing."""
+        """Open a folder in the output, creating it and its parents if needed."""
         with ExitStack() as stack:
             folder = self._top
             for name in parents:

@@ -1,11 +1,12 @@
-"""Runs the work of a command: with the client, or with the private folder that its paths are in.
+"""Runs a command's operation with the plain client or with a private folder's client.
 
     this machine                       the key comes from
     ------------                       ------------------
     syncs that private folder          there, if the node's ``kdf.json`` names it
     does not, or has an older key      the passphrase
 
-A folder that this machine syncs privately is never taken for a plain one, whatever a node shows.
+A folder that this machine syncs privately is never treated as unencrypted, whatever a node
+reports.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -57,7 +58,7 @@ def run_on_paths(
 def run_unless_private(
     where: ServerPath, work: "Callable[[BaseClient], Awaitable[T]]", reason: str
 ) -> T:
-    """Run work that cannot be done in a private folder; there, say ``reason`` not."""
+    """Run an operation that private folders do not support. In one, fail with ``reason``."""
 
     async def checked(client: "BaseClient") -> T:
         from aeorsync.cli.private.routing import find_private_root  # noqa: PLC0415  # loads HTTP

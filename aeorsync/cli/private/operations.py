@@ -1,4 +1,4 @@
-"""Does the work of the commands in `cli.private.command` that need a node."""
+"""Implements the commands in `cli.private.command` that need a node."""
 
 import shlex
 import shutil
@@ -41,7 +41,7 @@ _MAX_NAME_LENGTH: Final = 100
 
 
 def print_passphrase_names(where: ServerPath, *, as_json: bool) -> None:
-    """List the slots of a folder."""
+    """Print the names of a private folder's passphrases."""
     names = _run_on_store(where, _list_passphrase_names)
     if as_json:
         print_json({"path": where.path, "items": [{"name": name} for name in names]})
@@ -53,7 +53,7 @@ def print_passphrase_names(where: ServerPath, *, as_json: bool) -> None:
 
 
 def print_encrypted_path(where: ServerPath, *, as_json: bool) -> None:
-    """Print the path that nodes have for one in a private folder."""
+    """Print the encrypted path under which nodes store a path of a private folder."""
 
     async def hide(store: EncryptedStore) -> str:
         return store.server.encrypt_path(where.path)
@@ -66,7 +66,7 @@ def print_encrypted_path(where: ServerPath, *, as_json: bool) -> None:
 
 
 def invite(where: ServerPath, name: str, *, as_json: bool) -> None:
-    """Add a slot with a generated passphrase."""
+    """Add a key slot with a generated passphrase."""
     if not (name.strip() and name.isprintable() and len(name) <= _MAX_NAME_LENGTH):
         raise CommandError(f"--name: 1 to {_MAX_NAME_LENGTH} printable characters", Exit.USAGE)
     generated = vault.generate_passphrase()
@@ -96,7 +96,7 @@ def invite(where: ServerPath, name: str, *, as_json: bool) -> None:
 
 
 def remove_passphrase(where: ServerPath, name: str, *, assume_yes: bool, as_json: bool) -> None:
-    """Delete the slots of a name."""
+    """Remove a passphrase by deleting the key slots with its name."""
 
     async def chosen(store: EncryptedStore) -> list[StoredSlot]:
         named, others = await _partition_slots_by_name(store, name)
@@ -124,7 +124,7 @@ def remove_passphrase(where: ServerPath, name: str, *, assume_yes: bool, as_json
 
 
 def change_passphrase(where: ServerPath, name: str | None, *, as_json: bool) -> None:
-    """Replace the slots of a name by one with a new passphrase."""
+    """Replace the key slots with a given name by one for a new passphrase."""
     if name is None:
         _require_root(where)
         old = ask_passphrase(where.path)
@@ -155,7 +155,7 @@ def change_passphrase(where: ServerPath, name: str | None, *, as_json: bool) -> 
 
 
 def renew_folder_key(where: ServerPath, *, assume_yes: bool, as_json: bool) -> None:
-    """Give a folder a new key."""
+    """Re-encrypt a private folder with a new key."""
     root = where.path
     _require_root(where)
     old = ask_passphrase(root)
@@ -222,7 +222,7 @@ def print_wrapped(text: str, command: str | None = None) -> None:
 
 
 def _path_to_glob(path: str) -> str:
-    """Return the glob of a path, as plain as people would write it."""
+    """Return a glob that matches a path literally, without escaping hyphens."""
     return path_to_literal_glob(path).replace("\\-", "-")
 
 
@@ -234,7 +234,7 @@ async def _list_passphrase_names(store: EncryptedStore) -> list[str]:
 async def _partition_slots_by_name(
     store: EncryptedStore, name: str
 ) -> tuple[list[StoredSlot], list[StoredSlot]]:
-    """Return the slots of a name, and the others."""
+    """Return the key slots with a given name, and all other slots."""
     _, members = await vault.read_keys(store.node, store.root)
     named = [one for one in members if one.label(store.key) == name]
     if not named:
@@ -246,7 +246,7 @@ async def _partition_slots_by_name(
 def _run_on_store(
     where: ServerPath, act: Callable[[EncryptedStore], Awaitable[T]], *, is_root: bool = True
 ) -> T:
-    """Do something with the private folder that a path is, or else is in."""
+    """Run an action on the encrypted store of the private folder at or above a path."""
 
     async def work(client: BaseClient) -> T:
         folder = as_private_client(client)

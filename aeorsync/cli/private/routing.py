@@ -42,7 +42,7 @@ class _StatCachingClient(BaseClient):
         self.known: dict[str, Entry | None] = {}
 
     async def stat(self, path: str, *, follow: bool = False, **state: Any) -> Entry:  # noqa: ANN401
-        """Look at one path."""
+        """Return a path's metadata, from the cache if possible."""
         known = self.known.pop(path, None)
         if known is None or known.kind == "symlink" or any(state.values()):
             return await super().stat(path, follow=follow, **state)
@@ -113,7 +113,7 @@ async def find_private_root(
 async def find_unlisted_private_roots(client: BaseClient, folder: str) -> set[str]:
     """Return roots at or below a plain folder that its node may not show.
 
-    These are the ones that this machine syncs, and deleted ones whose names nothing has taken.
+    These are the ones that this machine syncs, and deleted ones whose paths have not been reused.
     """
     top = f"{folder.rstrip('/')}/"
     found = {

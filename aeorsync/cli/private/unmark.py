@@ -1,4 +1,4 @@
-"""Does the work of ``aeorsync private unmark``: allows unencrypted uploads of a directory."""
+"""Implements ``aeorsync private unmark``: allows unencrypted uploads of a directory."""
 
 import os
 from pathlib import Path

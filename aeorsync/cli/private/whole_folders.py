@@ -37,7 +37,7 @@ async def refuse_marker_overwrite(client: BaseClient, path: str) -> None:
 
 
 async def move(client: BaseClient, root: str, destination: str) -> int:
-    """Give a private folder another path; return how many public links went along."""
+    """Move a private folder, and return the number of public links that moved with it."""
     await _require_unused_destination(client, destination)
     # Opening the folder writes the marker file.
     steps = (
@@ -56,7 +56,7 @@ async def move(client: BaseClient, root: str, destination: str) -> int:
 async def _require_unrestricted_access(
     client: BaseClient, root: str, verb: str, *steps: list[str]
 ) -> None:
-    """Refuse a key that may leave a part behind; ``steps`` are the commands that do it anyway."""
+    """Reject a key whose rules may hide files. ``steps`` are the manual commands."""
     if await has_access_rules(client, root):
         by_hand = " && ".join(shlex.join(["aeorsync", *step]) for step in steps)
         raise CommandError(
@@ -70,7 +70,7 @@ async def _require_unrestricted_access(
 async def require_full_access_to_private_subfolders(
     client: BaseClient, folder: str, verb: str
 ) -> None:
-    """Refuse the same for a plain folder with a private one in it."""
+    """Reject a key whose rules may hide files of a private folder inside ``folder``."""
     for root in [] if as_private_client(client) else await find_roots_below(client, folder):
         if is_inside(TreePath(root), TreePath(folder)) and await has_access_rules(client, root):
             raise CommandError(
@@ -148,10 +148,11 @@ async def undelete(client: BaseClient, root: str) -> UndeleteResult | None:
 
 
 async def _plan_undelete(client: BaseClient, store: str) -> dict[str, bool]:
-    """Return what to restore of a store, and whether with all that was deleted in it.
+    """Return the paths to restore in a store, each with whether to restore recursively.
 
-    With a folder a node also brings back what was deleted in it shortly before: here that would be
-    slots that were removed, and files that notes say are gone. A store goes in one commit.
+    When a node restores a folder, it also restores entries deleted shortly before the folder. Here
+    those would be removed key slots, and files that are recorded as deleted. A store is deleted in
+    one commit.
     """
     kdf = f"{store}/{KDF_FILE}"
     times = {one.path: one.deleted_at for one in await client.trash(store, None)}

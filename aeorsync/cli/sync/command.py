@@ -1,4 +1,4 @@
-"""``aeorsync sync``: keeps folders of this machine equal to paths on servers.
+"""``aeorsync sync``: syncs local folders with paths on servers.
 
     aeorsync sync LOCAL REMOTE_URL[/path] [--watch] ...     syncs one folder
     aeorsync sync --all [--watch]                           syncs the folders of aeorsync.toml
@@ -7,7 +7,7 @@
     aeorsync sync release --withheld PATH                   allows uploads that are withheld
     aeorsync sync forget LOCAL                              ends the sync of a folder
 
-This module has the arguments and the help; `cli.sync.runner` does the work.
+This module defines the arguments and the help. `cli.sync.runner` implements the command.
 """
 
 from collections.abc import Sequence

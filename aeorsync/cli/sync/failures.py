@@ -77,7 +77,7 @@ class NotAFolderError(StartupError):
 
 
 def is_permanent(error: Exception, record: FolderRecord) -> bool:
-    """Whether only another command line or configuration helps, so that waiting is pointless."""
+    """Whether retrying cannot help, because the command line or configuration must change."""
     if isinstance(error, NotAFolderError | PassphraseError) or is_mistyped_private_path(
         error, record
     ):
@@ -91,7 +91,7 @@ def is_mistyped_private_path(error: Exception, record: FolderRecord) -> bool:
 
 
 def explain_failure(error: Exception, folder: SyncFolder, node: TargetNode | None) -> str:
-    """Return what went wrong with a folder and what to do; ``node`` is the server it called."""
+    """Return a folder's error message with advice. ``node`` is the server that was called."""
     reason = describe_error(error)
     if node is not None:
         if isinstance(error, UnauthorizedError) and uses_stored_key(node):

@@ -62,7 +62,7 @@ class FolderStatus(msgspec.Struct, frozen=True):
     """The current status of a folder.
 
     Attributes:
-        status_record: The status note, with the state that applies now.
+        status_record: The status record, with the state that applies now.
         advice: What the user can do or expect; empty if there is nothing to say.
     """
 
@@ -79,8 +79,8 @@ class FolderStatus(msgspec.Struct, frozen=True):
 
 
 def read_status(record: FolderRecord) -> FolderStatus | None:
-    """Return the current status of a folder; None if its record has no note."""
-    # The client writes the note before its first heartbeat, so the note is read last.
+    """Return the current status of a folder; None if it has no status file."""
+    # The client writes the status file before its first heartbeat, so that file is read last.
     liveness, is_running = heartbeat.read_liveness(record.folder), record.is_running
     stored = record.read()
     if stored is None:
@@ -140,7 +140,7 @@ def _mark_stopped(stored: StatusRecord, reason: str) -> StatusRecord:
 
 
 def _mark_waiting(stored: StatusRecord) -> StatusRecord:
-    """Return a note that claims neither a completed sync nor an earlier failure."""
+    """Return a status record that claims neither a completed sync nor an earlier failure."""
     return replace(stored.without_failure(), state=FolderState.WAITING)
 
 

@@ -1,9 +1,9 @@
-"""Makes sure that a watching client resumes only with the folder and the cluster that it knew.
+"""Ensures that a watching client resumes only with the same folder and the same cluster.
 
 Normally the ledger recognizes both. But the ledger may be deleted while the client runs.
-Without it, an empty mount point would pass for a new folder, and any server for the right one. So
-the client remembers both, and starts afresh by itself only with the same pair. For any other pair
-it waits until the user has synced that once.
+Without it, an empty mount point would look like a new folder, and any server like the right one.
+The client therefore remembers both, and creates a new ledger automatically only for the same pair.
+For any other pair, it waits until the user has synced that pair once.
 
 The checks take no lock and scan nothing, so they are cheap enough for every retry.
 """
@@ -41,11 +41,11 @@ class KnownFolderAndCluster:
 
     @property
     def knows_folder(self) -> bool:
-        """Whether `update_from_record` has found a ledger in which a pass has recorded the folder."""
+        """Whether the folder's identity has been read from a ledger."""
         return self._root is not None
 
     def update_from_record(self, record: FolderRecord, stored: StatusRecord) -> None:
-        """Read the pair from the record, as far as that knows it. Blocking."""
+        """Read the folder's identity and cluster from its record, if present. Blocking."""
         self._was_synced |= bool(stored.last_pass)
         self._cluster = self._cluster or stored.cluster
         try:

@@ -43,10 +43,10 @@ _PHASE_LABELS: Final = {
 
 
 class _BrokenPipeSafeConsole(Console):
-    """Falls silent when its reader is gone, instead of ending the process."""
+    """A console that discards output after a broken pipe, instead of exiting."""
 
     def on_broken_pipe(self) -> None:
-        """Write nothing more."""
+        """Discard all further output."""
         self.quiet = True
         discard_stdout()
 
@@ -86,7 +86,7 @@ class LiveScreen(ColourScreen):
         )
 
     def show_event(self, folder: str, event: Event) -> None:
-        """Update the bar of the folder, and print the event if it is worth a line."""
+        """Update the bar of the folder, and print the event if it has a text form."""
         row = self._rows.setdefault(folder, ProgressRow(folder))
         row.update(event, time.monotonic())
         if isinstance(event, events.PassEnded) and row.hidden_lines:
@@ -150,7 +150,7 @@ class ProgressRow:
         return max(0, self.lines - MAX_LINES)
 
     def update(self, event: Event, now: float) -> None:
-        """Update the progress by an event at the time ``now``."""
+        """Update the progress from an event that occurred at time ``now``."""
         match event:
             case events.PassStarted():
                 self._activity, self._progress, self.lines = "scanning", None, 0

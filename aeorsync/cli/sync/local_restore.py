@@ -73,7 +73,7 @@ _STEP_LABELS: Final = {
 _NOT_SYNCED_REASONS: Final = frozenset(
     {ProblemReason.WITHHELD, ProblemReason.SPECIAL, ProblemReason.NOT_EMPTY}
 )
-"""Problems about files that take no part in the sync, and so none in a restore."""
+"""Problem reasons for files that are not synced, and therefore not restored."""
 
 
 class FolderUnusableError(CommandError):
@@ -100,7 +100,7 @@ class DiskComparison:
 
 
 def find_local_folder(where: ServerPath) -> "LocalFolder | None":
-    """Return a folder of this machine that is synced with a path, or with one above it.
+    """Return the local folder that is synced with a server path or one of its ancestors.
 
     For a local path, that is the innermost folder which contains it.
     """
@@ -239,7 +239,7 @@ class LocalFolder:
             yield
 
     def upload_local_changes(self, excluded_paths: Iterable[str]) -> Outcome:
-        """Upload new and edited files, except ``excluded_paths``, so that a restore cannot lose them."""
+        """Upload local changes outside ``excluded_paths``, so a restore cannot lose them."""
         return self._run_step(RestoreStep.SAVE, excluded_paths)
 
     def apply_server_state(self, excluded_paths: Iterable[str]) -> Outcome:

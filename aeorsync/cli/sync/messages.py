@@ -30,7 +30,7 @@ _WORD_START: Final = re.compile(r"(?<!^)(?=[A-Z])")
 
 
 def format_event(event: Event) -> StyledLine | None:  # noqa: PLR0911  # one case an event
-    """Return the line for an event; None if the event is not worth a line."""
+    """Return the line for an event; None if the event is not shown."""
     match event:
         case events.Uploaded(path, size) | events.Downloaded(path, size):
             return _format_action_line(_event_name(type(event)), path, size)
@@ -79,7 +79,7 @@ def prefix_with_path(path: str, message: str) -> str:
 def format_pass_summary(outcome: Outcome, conflicts: int) -> StyledLine:
     """Return the summary of a pass.
 
-    ``conflicts`` counts the open ones in the folder, with those of earlier passes.
+    ``conflicts`` is the number of unresolved conflicts, including those from earlier passes.
     """
     would = "would be " if outcome.is_dry else ""
     parts = [
@@ -109,7 +109,7 @@ def format_pass_summary(outcome: Outcome, conflicts: int) -> StyledLine:
 
 
 def event_json(event: Event) -> dict[str, Any]:
-    """Return an event as an object of JSON: its name, then its fields."""
+    """Return an event as a JSON object with its name and its fields."""
     fields: dict[str, Any] = msgspec.to_builtins(event)
     return {"event": _event_name(type(event)), **fields}
 

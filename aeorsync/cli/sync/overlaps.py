@@ -57,7 +57,7 @@ def refuse_overlaps(
         ):
             continue
         if (here[1], stored.path) == (there[1], other.path):
-            continue  # the same pair under another name: only one process at a time keeps it
+            continue  # the same pair under another name: only one process syncs it at a time
         inner, outer = PurePosixPath(there[1]), PurePosixPath(here[1])
         if inner.is_relative_to(outer):
             is_skipped = other.is_private and inner != outer
@@ -74,7 +74,7 @@ def refuse_overlaps(
 
 
 def _remote_paths_overlap(one: StatusRecord, other: StatusRecord) -> bool:
-    """Whether what one of two folders sends may come to the other."""
+    """Whether files uploaded by one folder could be downloaded by the other."""
     if one.cluster and other.cluster:
         is_same = one.cluster == other.cluster
     else:
@@ -197,7 +197,7 @@ def _make_sync_marker(folder: SyncFolder, stored: StatusRecord) -> SyncMarker:
 
 
 def _folder_and_ancestors(folder: Path) -> Iterator[Path]:
-    """Yield a folder and those above it, as far as a scan of them would come down to it."""
+    """Yield a folder and its ancestors on the same mount, whose scans would reach it."""
     mount = None
     for top in (folder, *folder.parents):
         with suppress(OSError):

@@ -1,4 +1,4 @@
-"""Opens the private folder of ``aeorsync sync``, or makes it, and keeps its key for the next time.
+"""Opens or creates the private folder for ``aeorsync sync``, and stores its key.
 
     this machine has                     the node shows      ``--private``    so
     ----------------                     --------------      -------------    --
@@ -9,8 +9,9 @@
     nothing                              none                no               plain
     a private record, but not its key    none                no               stops
 
-So no answer of a node makes a folder plain that was private here. A folder with the private marker
-on disk (`runtime.private_marker`) is never plain either: `runner` refuses it in that case.
+No response from a node can make a folder unencrypted that was private on this machine. A folder
+with the private marker on disk (`runtime.private_marker`) is never plain either: `runner` refuses
+it in that case.
 """
 
 import sys
@@ -81,7 +82,7 @@ async def open_private(
 async def _unlock_or_create_key(
     client: FolderClient, screen: Screen, root: str | None, path: str, *, dry_run: bool
 ) -> FolderKey:
-    """Open the private folder at a root; without a root, make one at the path."""
+    """Unlock the private folder at ``root``, or create one at ``path`` if there is none."""
 
     def ask(name: str) -> str:
         with _PROMPT_LOCK, screen.paused():

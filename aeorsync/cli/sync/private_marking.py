@@ -1,4 +1,4 @@
-"""Marks the local directory of a private folder, and warns about what that cannot protect."""
+"""Marks the local directory of a private folder, and warns of remaining plaintext risks."""
 
 import os
 import shlex

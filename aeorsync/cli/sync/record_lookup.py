@@ -1,7 +1,7 @@
 """Finds the record of a folder that is about to be synced.
 
-The agreed state of a folder belongs to a cluster (`folder.ledger.registry`). If the address was
-used for the folder before, the recorded cluster is taken: every response about changes names the
+The synced state of a folder belongs to a cluster (`folder.ledger.registry`). If the address was
+used for the folder before, the recorded cluster is used: every response about changes names the
 cluster again, and is checked (`folder.observe.changes`). For any other address, the server is
 asked before any record is opened. A folder that was renamed or moved, or has several paths, keeps
 its record (`disk.identity`).
@@ -50,7 +50,7 @@ async def find_record_and_cluster(
 def _add_records_of_moved_folder(
     registry: FolderRegistry, folder: SyncFolder, known: list[tuple[FolderRecord, StatusRecord]]
 ) -> list[tuple[FolderRecord, StatusRecord]]:
-    """Return also the records that this folder has under other paths; these first."""
+    """Return this folder's records under other local paths, followed by ``known``."""
     found = [
         (record, stored)
         for record, stored in registry.all()

@@ -1,7 +1,7 @@
-"""The commands that change this machine's records of a synced folder, and none of its files.
+"""Commands that change a synced folder's local state without touching its files.
 
-``aeorsync sync forget_folder`` deletes the records; ``aeorsync sync release_held_changes`` allows
-deletions that wait for the user's consent.
+``aeorsync sync forget_folder`` deletes the records; ``aeorsync sync release_held_changes``
+confirms held deletions.
 """
 
 import json
@@ -26,7 +26,7 @@ from aeorsync.runtime.redact import redact
 
 
 def forget_folder(text: str | None, *, as_json: bool) -> int:
-    """Forget one folder and what it was synced with; return the exit code.
+    """Delete one folder's sync state, and return the exit code.
 
     ``text`` is the folder; or the URL it was synced with, if one folder has several.
     """
@@ -48,8 +48,8 @@ def forget_folder(text: str | None, *, as_json: bool) -> int:
         print(json.dumps({"forgotten": fields}))  # noqa: T201 - this line is the product
         return Exit.OK
     print(  # noqa: T201 - these lines are the product
-        f"forgot {_format_sync_pair(stored)}\nAll local and remote files are unchanged. If the two "
-        "are synced again, they are\ncompared from scratch. A file that differs becomes a "
+        f"forgot {_format_sync_pair(stored)}\nAll local and remote files are unchanged. If the "
+        "two are synced again, they are\ncompared from scratch. A file that differs becomes a "
         "conflict, unless the server\nkeeps it as an older version. An unchanged file that was "
         "deleted on the server\nis deleted locally too, if the server can restore it."
     )

@@ -178,7 +178,7 @@ async def _run_folders(runners: "Sequence[FolderRunner]", sync_options: SyncOpti
 
 
 class FolderRunner:
-    """Syncs one folder, sends its events to a screen, and notes its status."""
+    """Syncs one folder, sends its events to a screen, and records its status."""
 
     def __init__(
         self,
@@ -223,7 +223,7 @@ class FolderRunner:
             raise
         except Exception as error:
             code, reason = exit_code(error), explain_failure(error, self._folder, self._node)
-            # The note of another process that syncs the folder is the true one. A mistyped path
+            # If another process syncs the folder, its status file must be kept. A mistyped path
             # must not leave a second record of a private folder.
             if not (self._record.is_running or is_mistyped_private_path(error, self._record)):
                 await self._record_stopped(reason, code)
@@ -235,7 +235,7 @@ class FolderRunner:
         return code
 
     def record_interruption(self) -> None:
-        """Note that Ctrl-C has ended the sync, so the status reports no dead client. Blocking."""
+        """Record that Ctrl-C ended the sync, so the status reports no crash. Blocking."""
         if self._watcher is not None:
             self._status.record_interruption()
 
@@ -256,7 +256,7 @@ class FolderRunner:
                 self._report_event(events.Noted("", error.message))
 
     async def _sync(self, node: TargetNode) -> int:
-        """Open the server, the folder and the ledger, and make passes."""
+        """Open the connection, the folder and the ledger, and run sync passes."""
         self._node = node
         async with AsyncExitStack() as stack:
             retry_timeout_s = (
@@ -420,7 +420,7 @@ class FolderRunner:
             raise StartupError(text, Exit.DATA_UNUSABLE) from error
 
     def _report_event(self, event: Event) -> None:
-        # The note is updated first, because a program that gets the event may read the status.
+        # Update the status first, because a program that receives the event may read it.
         self._status.handle_event(event)
         self._screen.show_event(self._name, event)
         match event:
@@ -460,7 +460,7 @@ class FolderRunner:
 def _own_output_patterns(root: Path) -> list[str]:
     """Return patterns for the files in a folder that this process prints to, as ``nohup.out``.
 
-    To send one would print another line into it, without end.
+    Uploading such a file would append another line to it, causing an endless loop.
     """
     found = set()
     for number in (1, 2):

@@ -1,4 +1,4 @@
-"""Prints events of synced folders: as plain lines or lines of JSON; on a terminal by `live`."""
+"""Prints sync events as plain text or JSON lines. `live` adds the terminal display."""
 
 import errno
 import json
@@ -26,16 +26,16 @@ REDRAWS_PER_S: Final = 5
 MAX_PROBLEMS: Final = 20
 """Problems of one pass that get a line each; further ones are only counted."""
 _DISK_FULL_ERRNOS: Final = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO}
-"""Errors of a disk that takes no more output."""
+"""Error numbers that mean the disk cannot accept more output."""
 
 
 _BUFFERED_EVENTS: Final = (events.Uploaded, events.Downloaded, events.Deleted, events.Moved)
-"""Events that come by the thousand. They are flushed with the next event of another kind, at the
+"""Events that occur in large numbers. They are flushed with the next event of another kind, at the
 latest with the next progress."""
 
 
 class Screen:
-    """Receives the events of all folders; this one shows nothing."""
+    """The base class for displays of sync events. It shows nothing."""
 
     def show_event(self, folder: str, event: Event) -> None:
         """Handle a sync event."""
@@ -61,7 +61,7 @@ class Screen:
         _error: BaseException | None,
         _trace: TracebackType | None,
     ) -> None:
-        """Leave the terminal as it was."""
+        """Restore the terminal."""
 
 
 class _OutputGuard:
@@ -82,7 +82,7 @@ class _OutputGuard:
         error: BaseException | None,
         _trace: TracebackType | None,
     ) -> bool:
-        """Suppress these errors; for a reader that is gone, nothing more is written."""
+        """Suppress disk-full and broken-pipe errors. After a broken pipe, discard output."""
         self._lock.release()
         if isinstance(error, BrokenPipeError):
             discard_stdout()
@@ -117,7 +117,7 @@ class JsonScreen(Screen):
         self._print(fields, flush=not isinstance(event, _BUFFERED_EVENTS))
 
     def show_summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
-        """Print nothing: the event `PassEnded` has the same facts."""
+        """Print nothing, because the `PassEnded` event has the same information."""
 
     def show_ended(self, folder: str, state: str, exit_code: int, reason: str) -> None:
         """Print why a folder is no longer being synced."""

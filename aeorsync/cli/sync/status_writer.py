@@ -1,8 +1,8 @@
-"""Writes the status note of a folder while it is synced, for ``aeorsync sync status``.
+"""Writes the status file of a folder while it is synced, for ``aeorsync sync status``.
 
-Changes are noted in memory at once, and written to disk by a thread within a second. A change of
-the folder's state is written before its event is reported, and the last note before the sync ends.
-If the disk refuses a note, the sync goes on: the note is only a report.
+Changes are recorded in memory immediately, and a thread writes them to disk within a second. A
+change of the folder's state is written before its event is reported. The final status is written
+before the sync ends. If a write fails, the sync continues, because the file is only a report.
 """
 
 import asyncio
@@ -34,12 +34,12 @@ _WRITE_INTERVAL_S: Final = 1.0
 
 
 class StatusWriter:
-    """Writes the status note of one folder. Used in one event loop."""
+    """Writes the status file of one folder. Used in one event loop."""
 
     def __init__(
         self, record: FolderRecord, folder: SyncFolder, cluster: str = "", *, is_real: bool
     ) -> None:
-        """Read the last note; with ``is_real`` false, as for a dry run, none is ever written."""
+        """Read the last status. If ``is_real`` is false (a dry run), nothing is written."""
         self._folder = folder
         self._is_real = is_real
         self._clock = SystemClock()
@@ -49,7 +49,7 @@ class StatusWriter:
         self.switch_record(record, cluster)
 
     def switch_record(self, record: FolderRecord, cluster: str = "") -> None:
-        """Continue with the last note of a record; call it only while the folder is closed."""
+        """Load the status from another record. Call this only while the folder is closed."""
         folder = self._folder
         stored = record.read()
         last = stored or StatusRecord(
@@ -73,7 +73,7 @@ class StatusWriter:
     def record_start(
         self, failure: Failure | None = None, started_at: int = 0, pid: int = 0, command: str = ""
     ) -> None:
-        """Write that a client has yet to complete a pass. Blocking.
+        """Record that the client has started but not completed a pass. Blocking.
 
         The arguments are those of a watching client; see `StatusRecord`.
         """
@@ -88,7 +88,7 @@ class StatusWriter:
         self._write()
 
     def record_stop(self, reason: str, exit_code: int, *, is_offline: bool) -> None:
-        """Note that an error has ended the sync."""
+        """Record that an error has ended the sync."""
         offline_since = self.status_record.offline_since or self._clock.now_ms()
         self.status_record = self.status_record.without_failure()
         self.set_fields(
@@ -101,22 +101,22 @@ class StatusWriter:
         )
 
     def record_interruption(self) -> None:
-        """Note that the user has stopped this watching client on purpose. Blocking."""
-        # The stored note counts: another process may have synced or forgotten the folder.
+        """Record that the user has stopped this watching client on purpose. Blocking."""
+        # Use the stored status, because another process may have synced or forgotten the folder.
         with suppress(OSError):
             status_record = self.record.read()
             if status_record is not None and status_record.pid == os.getpid():
                 self.record.write(msgspec.structs.replace(status_record, started_at=0, pid=0))
 
     def is_saved(self) -> bool:
-        """Whether the last write of the note worked; if not, it is tried again. Blocking."""
+        """Retry the last write if it failed, and return whether the status is saved. Blocking."""
         if self._is_unsaved:
             self._write()
         return not self._is_unsaved
 
     @asynccontextmanager
     async def write_in_background(self, status: Callable[[], Status]) -> AsyncIterator[None]:
-        """Write changes of the note during the ``async with`` block, and the note at its end."""
+        """Write status changes during the ``async with`` block, and once more at its end."""
         self._status = status
         self._load_ledger_status()
         writer = asyncio.create_task(self._write_forever())
@@ -129,7 +129,7 @@ class StatusWriter:
             await self.write()
 
     def handle_event(self, event: Event) -> None:
-        """Update the note by an event."""
+        """Update the status from an event."""
         match event:
             case events.PassStarted(_, is_full):
                 self._is_full_pass = is_full
@@ -144,7 +144,7 @@ class StatusWriter:
             case events.Problem("", events.ProblemReason.DISK, message) if message.startswith(
                 NOT_ALL_WATCHED
             ):
-                # No pass reports this. The folder is synced all the same, so it does not count.
+                # No pass reports this. The folder is still synced, so it is not counted.
                 self._warnings[message] = StoredProblem(
                     "", events.ProblemReason.DISK.value, message
                 )
@@ -180,7 +180,7 @@ class StatusWriter:
         )
 
     def set_fields(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `StatusRecord`
-        """Change fields of the note."""
+        """Change fields of the status, and schedule a write."""
         self._update(**fields)
         self._changed.set()
 
@@ -188,11 +188,11 @@ class StatusWriter:
         self.status_record = msgspec.structs.replace(self.status_record, **fields)
 
     async def write(self) -> None:
-        """Write the note now."""
+        """Write the status file now."""
         await blocking.run(self._write)
 
     def _write(self) -> None:
-        # Under a lock, so that an older note never replaces a newer one.
+        # Under a lock, so that an older status never replaces a newer one.
         with self._lock:
             status_record = self.status_record
             if not self._is_real or (status_record == self._stored and not self._is_unsaved):
@@ -235,7 +235,7 @@ class StatusWriter:
         }
 
     def _update_status(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `StatusRecord`
-        """Change fields of the note and derive the state; a new state is written at once."""
+        """Change status fields and derive the state. A new state is written immediately."""
         was = self.status_record.state
         self.set_fields(**fields)
         if self.status_record.offline_since or self.status_record.cause:

@@ -1,17 +1,18 @@
-"""Keeps a folder of ``aeorsync sync --watch`` syncing, whatever goes wrong for a while.
+"""Keeps a folder of ``aeorsync sync --watch`` syncing through temporary failures.
 
 The watcher opens the folder and syncs it until that fails. Only wrong usage or configuration ends
 it (`failures.is_permanent`). After any other error it closes the folder, publishes the cause in
-the status note, waits (`folder.watch.retry`) and opens the folder again.
+the status file, waits (`folder.watch.retry`) and opens the folder again.
 
 While the folder is closed the watcher holds no lock and no descriptor in it. So the user can run
 the commands that a message recommends, such as ``sync forget`` or a single ``sync``. A new login,
 such a command, and the end of a pause (`folder.ledger.pause`) all cut the wait short.
 
-After ``sync forget`` the user may delete the files, so the watcher must not start afresh. It
-leaves the folder and its record alone until the user has synced it again with the same options.
+After ``sync forget`` the user may delete the files, so the watcher must not start a new sync. It
+does not touch the folder or its record until the user has synced it again with the same options.
 
-Meanwhile a heartbeat tells ``sync status`` that the note is current (`folder.ledger.heartbeat`).
+Meanwhile a heartbeat tells ``sync status`` that the status file is current
+(`folder.ledger.heartbeat`).
 """
 
 import asyncio
@@ -89,7 +90,7 @@ class Watcher:
         await blocking.run(self._raise_if_forgotten)
 
     async def on_folder_opened(self) -> None:
-        """Take over the status note, now that this process has locked the folder."""
+        """Take over the status file, now that this process has locked the folder."""
         await blocking.run(self._raise_if_forgotten)
         await blocking.run(self._take_over_status_file)
         self.retry.record_opened()
@@ -119,7 +120,7 @@ class Watcher:
                 if is_permanent(error, self._status.record):
                     raise
                 seconds = self.retry.record_failure(error)
-                with suppress(OSError):  # the missing heartbeat shows that the note is not current
+                with suppress(OSError):  # the missing heartbeat shows that the status is stale
                     await blocking.run(self._publish_waiting_status)
                 await self.retry.wait(seconds, self._wait_for_user_action)
             await self._wait_for_pause_to_end()
@@ -207,7 +208,7 @@ class Watcher:
                 return
 
     def _read_login_and_start_time(self) -> tuple[TargetNode | None, int | None]:
-        """Return what a login, a single run and ``sync forget`` change. Blocking."""
+        """Return the values that a login, a single run or ``sync forget`` changes. Blocking."""
         node = stored = None
         with suppress(AeorError, OSError):
             stored = self._status.record.read()
@@ -234,10 +235,10 @@ class Watcher:
         self._was_paused, self._started_at = False, SystemClock().now_ms()
         self.retry = Retry(self._report, self._explain_failure)
 
-    # The status note and the heartbeat
+    # The status file and the heartbeat
 
     def _publish_waiting_status(self) -> bool:
-        """Write why the closed folder is not synced; False if another process has it. Blocking."""
+        """Record why syncing waits. Returns False if another process has the folder. Blocking."""
         record = self._status.record
         with self._heartbeat_lock:
             self._responsible_for = None
@@ -279,7 +280,7 @@ class Watcher:
 
 
 async def run_until_first_done(*coroutines: Coroutine[Any, Any, None]) -> None:
-    """Run all until one ends, then cancel the others; raise what it has raised."""
+    """Run coroutines until the first ends, cancel the others, and propagate its error."""
     tasks = [asyncio.create_task(one) for one in coroutines]
     try:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

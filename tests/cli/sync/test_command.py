@@ -48,7 +48,7 @@ TROUBLE = events.Problem(
     "pipe", ProblemReason.SPECIAL, "is neither a file nor a link; it was left alone"
 )
 COPIES = events.Conflicted("a.txt", ("a (conflict ab12 2026-11-21 10-00-00).txt",))
-Play = Callable[["Session", Report], Awaitable[Outcome]]
+Play = Callable[["FakeFolderSync", Report], Awaitable[Outcome]]
 
 
 class FakeFolderSync:
