@@ -155,7 +155,7 @@ def test_put_sends_a_private_folder_only_encrypted(run, here, local, plain, root
         assert "Nothing was sent" in output(run("put", *sources, f"{plain}/", code=Exit.USAGE))
     run("stat", plain, code=Exit.NOT_FOUND)
     several = run("put", "docs/diary", "link", "docs/public", plain, code=Exit.FAILED)
-    assert output(several).count("it is private here") == 2
+    assert output(several).count("it is in a local private folder") == 2
     assert run("cat", f"{plain}/public").stdout == b"public"
     assert "it is a private folder here" in output(run("put", "docs", plain, code=Exit.FAILED))
     run("put", "docs/diary", "docs/public", f"{root}/again")
