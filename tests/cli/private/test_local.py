@@ -157,7 +157,7 @@ def test_put_sends_a_private_folder_only_encrypted(run, here, local, plain, root
     several = run("put", "docs/diary", "link", "docs/public", plain, code=Exit.FAILED)
     assert output(several).count("it is in a local private folder") == 2
     assert run("cat", f"{plain}/public").stdout == b"public"
-    assert "it is a private folder here" in output(run("put", "docs", plain, code=Exit.FAILED))
+    assert "it is a local private folder" in output(run("put", "docs", plain, code=Exit.FAILED))
     run("put", "docs/diary", "docs/public", f"{root}/again")
     assert run("cat", f"{root}/again/diary/{PAGE}").stdout == b"SECRET text"
 
