@@ -101,7 +101,7 @@ class ContentFetcher:
         left = await blocking.run(self._repository.missing_chunks, lost)
 
         async def take(chunks: list[StoredChunk]) -> None:
-            left.difference_update(await blocking.run(self._store, chunks))
+            left.difference_update(await blocking.run(self._verify_and_store_chunks, chunks))
 
         for remote in self.peers():
             if left:
@@ -267,7 +267,7 @@ class ContentFetcher:
             borrowed.cache_chunks(lent)
             came = [chunk.id for chunk in lent]
             if len(lent) < len(whole):
-                came += await blocking.run(self._store, [one for one in whole if one.id in kept])
+                came += await blocking.run(self._verify_and_store_chunks, [one for one in whole if one.id in kept])
             if came:
                 self._last_sender = remote
             self._finish_pending_chunks(came, waiting)
@@ -276,7 +276,7 @@ class ContentFetcher:
         is_checked = not waiting.keys().isdisjoint(kept) or borrowed.were_damaged(waiting)
         await _request_chunks(remote, [*waiting], take, "held" if is_checked else "own")
 
-    def _store(self, chunks: Sequence[StoredChunk]) -> list[bytes]:
+    def _verify_and_store_chunks(self, chunks: Sequence[StoredChunk]) -> list[bytes]:
         """Store chunks, and return the ids of the valid ones. Blocking."""
         valid = []
         for chunk in chunks:
