@@ -101,7 +101,7 @@ class BucketClaim:
         self._lock = threading.Lock()
 
     @property
-    def _node(self) -> int:
+    def _node_id(self) -> int:
         return self._store.head().node
 
     def check_ownership(self) -> StorageOwnership:
@@ -115,7 +115,7 @@ class BucketClaim:
     def _determine_ownership(self, names: Collection[str]) -> StorageOwnership:
         marks = self._filter_node_marks(names)
         return determine_ownership(
-            marks, self._recognized_marks(marks), is_named=bool(marks) or str(self._node) in names
+            marks, self._recognized_marks(marks), is_named=bool(marks) or str(self._node_id) in names
         )
 
     def removal_blocker(self) -> str | None:
@@ -159,7 +159,7 @@ class BucketClaim:
         return UnavailableError(
             "the bucket lacks expected objects and may be the wrong bucket; nothing was "
             "changed. If it is the right bucket and its objects are lost, put an empty "
-            f"object {_FOLDER}/{self._node} there"
+            f"object {_FOLDER}/{self._node_id} there"
         )
 
     def is_mark_due(self) -> bool:
@@ -187,7 +187,7 @@ class BucketClaim:
         is_copy = not self._is_at_recorded_location() or self._is_newest_mark_missing(marks)
         if marks - known and self._own is None and is_copy:
             return StorageOwnership.COPIED
-        fresh, before = f"{self._node}-{randomness.nonzero(63):016x}", self._own
+        fresh, before = f"{self._node_id}-{randomness.nonzero(63):016x}", self._own
         self._write("INSERT INTO marks (name) VALUES (%s)", fresh)
         self._bucket.put(f"{_FOLDER}/{fresh}", b"")
         self._write("UPDATE marks SET is_there = true WHERE name = %s", fresh)
@@ -217,7 +217,7 @@ class BucketClaim:
         reject_moved_store(self._store)
         try:
             if not self.is_claimed(packs, known_packs):
-                self._bucket.put(f"{_FOLDER}/{self._node}", b"")
+                self._bucket.put(f"{_FOLDER}/{self._node_id}", b"")
             if self.is_mark_due():
                 self.renew_mark_or_warn()
         except UnavailableError as error:
@@ -232,7 +232,7 @@ class BucketClaim:
         ``known_packs`` lists some packs that must exist, if the database knows any. Raises
         `CorruptError` if the folder is the wrong one.
         """
-        node, names = self._node, self._list_object_names()
+        node, names = self._node_id, self._list_object_names()
         owners = {name for name in names if name.isdecimal()}
         if str(node) in owners:
             return True
@@ -250,7 +250,7 @@ class BucketClaim:
         return {found["path"].rpartition("/")[2] for found in self._bucket.list(_FOLDER)}
 
     def _filter_node_marks(self, names: Collection[str]) -> set[str]:
-        return {name for name in names if name.startswith(f"{self._node}-")}
+        return {name for name in names if name.startswith(f"{self._node_id}-")}
 
     def _recognized_marks(self, marks: Collection[str]) -> set[str]:
         return (
