@@ -267,7 +267,9 @@ class ContentFetcher:
             borrowed.cache_chunks(lent)
             came = [chunk.id for chunk in lent]
             if len(lent) < len(whole):
-                came += await blocking.run(self._verify_and_store_chunks, [one for one in whole if one.id in kept])
+                came += await blocking.run(
+                    self._verify_and_store_chunks, [one for one in whole if one.id in kept]
+                )
             if came:
                 self._last_sender = remote
             self._finish_pending_chunks(came, waiting)

@@ -115,7 +115,9 @@ class BucketClaim:
     def _determine_ownership(self, names: Collection[str]) -> StorageOwnership:
         marks = self._filter_node_marks(names)
         return determine_ownership(
-            marks, self._recognized_marks(marks), is_named=bool(marks) or str(self._node_id) in names
+            marks,
+            self._recognized_marks(marks),
+            is_named=bool(marks) or str(self._node_id) in names,
         )
 
     def removal_blocker(self) -> str | None:

@@ -56,9 +56,9 @@ def test_an_exported_key_can_be_imported_into_another_data_folder(
 def test_a_key_is_printed_only_when_asked_and_with_a_warning(
     key: Call, folder: DataFolder
 ) -> None:
-    told = key("export", "-D", folder.path, "-o", "-")
-    assert told.out == OLD.to_text() + "\n"
-    assert "can read and write everything" in told.err
+    report = key("export", "-D", folder.path, "-o", "-")
+    assert report.out == OLD.to_text() + "\n"
+    assert "can read and write everything" in report.err
     assert json.loads(key("export", "-D", folder.path, "-o", "-", "--json").out) == {
         "signing_key": OLD.to_text()
     }
@@ -72,17 +72,17 @@ def test_an_export_overwrites_nothing(key: Call, folder: DataFolder, file: Path)
 def test_replacing_a_key_requires_confirmation(key: Call, folder: DataFolder, file: Path) -> None:
     key("import", file, "-D", folder.path, code=Exit.USAGE)
     assert folder.read_signing_key() == OLD
-    told = json.loads(key("import", file, "-D", folder.path, "--yes", "--json").out)
+    report = json.loads(key("import", file, "-D", folder.path, "--yes", "--json").out)
     assert folder.read_signing_key() == NEW
-    assert told == {"fingerprint": NEW.fingerprint, "replaced": True}
+    assert report == {"fingerprint": NEW.fingerprint, "replaced": True}
 
 
 def test_import_lists_what_becomes_invalid_and_cancels_a_pending_join(
     key: Call, folder: DataFolder, file: Path
 ) -> None:
     folder.save_granted_join(GrantedJoin("http://a:1", 5, OLD.to_text()))
-    said = key("import", file, "-D", folder.path, "-y").out
-    assert all(word in said for word in ("tokens", "ETags", "bases", "connections"))
+    output = key("import", file, "-D", folder.path, "-y").out
+    assert all(word in output for word in ("tokens", "ETags", "bases", "connections"))
     assert folder.read_granted_join() is None
 
 
@@ -115,9 +115,9 @@ def test_an_invalid_key_is_rejected_and_not_printed(
     key: Call, folder: DataFolder, file: Path, text: str
 ) -> None:
     file.write_text(text)
-    said = key("import", file, "-D", folder.path, "-y", code=Exit.USAGE).err
-    assert "does not contain a signing key" in said
-    assert "secret" not in said
+    output = key("import", file, "-D", folder.path, "-y", code=Exit.USAGE).err
+    assert "does not contain a signing key" in output
+    assert "secret" not in output
     assert folder.read_signing_key() == OLD
 
 
@@ -128,9 +128,9 @@ def test_import_warns_a_node_with_files_about_merging_clusters(
     repository = open_repository(folder.path)
     put(repository, "/mine", b"1")
     repository.close()
-    said = key("import", file, "-D", folder.path, code=Exit.USAGE).err
-    assert "1 file" in said
-    assert "of both clusters are merged" in said
+    output = key("import", file, "-D", folder.path, code=Exit.USAGE).err
+    assert "1 file" in output
+    assert "of both clusters are merged" in output
     assert folder.read_signing_key() == OLD
 
 
@@ -169,6 +169,6 @@ def test_a_missing_signing_key_points_to_the_identity_file(
     (folder.path / "signing.key").unlink()
     refused = aeorsync("key", "export", "-D", folder.path, "-o", "-", code=Exit.DATA_UNUSABLE)
     assert "identity file" in refused.err
-    said = aeorsync("leave", "-D", folder.path, "--yes").out
-    assert "identity file" in said
-    assert "with ." not in said
+    output = aeorsync("leave", "-D", folder.path, "--yes").out
+    assert "identity file" in output
+    assert "with ." not in output
