@@ -43,8 +43,8 @@ def data(tmp_path: Path) -> Path:
 
 
 def test_gc_dry_run_reports_what_gc_then_collects(aeorsync: Call, data: Path) -> None:
-    told = aeorsync("gc", "-D", data, "--dry-run", "--json")
-    assert json.loads(told.out)["chunks"] == 1
+    report = aeorsync("gc", "-D", data, "--dry-run", "--json")
+    assert json.loads(report.out)["chunks"] == 1
     done = aeorsync("gc", "-D", data)
     assert "1 chunks" in done.out
     assert "collected" in done.out
@@ -73,8 +73,8 @@ def test_a_damaged_path_is_printed_in_full_with_its_snapshot(
     pack = next((tmp_path / "data/packs").glob("*.pack"))
     pack.write_bytes(pack.read_bytes().replace(b"abc", b"aBc"))
     monkeypatch.setenv("COLUMNS", "80")
-    said = aeorsync("verify", "-D", tmp_path / "data", code=20).out.splitlines()
-    assert any(line.endswith(f"{path} (snapshot monday)") for line in said), said
+    output = aeorsync("verify", "-D", tmp_path / "data", code=20).out.splitlines()
+    assert any(line.endswith(f"{path} (snapshot monday)") for line in output), output
 
 
 def test_an_incomplete_snapshot_is_reported_but_is_not_damage(aeorsync: Call, data: Path) -> None:
