@@ -77,9 +77,9 @@ def test_revoke_refuses_a_label_that_begins_the_id_of_another_key(
 ) -> None:
     other = node.post("/auth/keys", label="other")["key_id"]
     meant = node.post("/auth/keys", label=other[:8])["key_id"]
-    said = run("keys", "revoke", other[:8], code=1).stderr.decode()
-    assert other in said
-    assert meant in said
+    output = run("keys", "revoke", other[:8], code=1).stderr.decode()
+    assert other in output
+    assert meant in output
     run("keys", "revoke", meant)
     listed = run("keys", "list", "--json").stdout.decode()
     assert (other in listed, meant in listed) == (True, False)
