@@ -36,14 +36,14 @@ def test_the_undo_time_is_unambiguous_when_daylight_saving_time_ends() -> None:
 def test_a_folder_with_no_restored_files_is_not_reported_as_restored(
     aeorsync, monkeypatch
 ) -> None:
-    answer = UndeleteResult(path="/docs", changed=0, missing=["/docs/a"])
-    monkeypatch.setattr(undelete, "run_on_paths", Mock(return_value=answer))
+    response = UndeleteResult(path="/docs", changed=0, missing=["/docs/a"])
+    monkeypatch.setattr(undelete, "run_on_paths", Mock(return_value=response))
     done = aeorsync("restore", f"{REFUSING_URL}/docs", code=1)
     assert ("is restored" in done.out, "/docs/a" in done.out) == (False, True)
 
 
 def test_a_partial_restore_prints_one_json_object(aeorsync, monkeypatch) -> None:
-    answer = UndeleteResult(path="/docs", paths=["/docs"], missing=["/docs/a"])
-    monkeypatch.setattr(undelete, "run_on_paths", Mock(return_value=answer))
+    response = UndeleteResult(path="/docs", paths=["/docs"], missing=["/docs/a"])
+    monkeypatch.setattr(undelete, "run_on_paths", Mock(return_value=response))
     done = aeorsync("restore", f"{REFUSING_URL}/docs", "--json", code=1)
     assert json.loads(done.out)["missing"] == ["/docs/a"]
