@@ -50,7 +50,7 @@ class Laptop:
         self._patch.chdir(self.folder)
         return self._call(*words, code=code)
 
-    def follow(self, text: str, code: int = Exit.OK) -> Any:
+    def run_suggested_command(self, text: str, code: int = Exit.OK) -> Any:
         """Run the last command that a message recommends."""
         words = text.rpartition(" aeorsync ")[2].partition("\n")[0]
         return self.run(*shlex.split(words), code=code)
@@ -159,7 +159,7 @@ def test_restore_after_ransomware_returns_disk_and_server_and_can_be_undone(
     for one in (ada, bob):
         one.sync()  # the guard does not ask
         assert one.files() == FILES
-    ada.follow(done.out)
+    ada.run_suggested_command(done.out)
     assert ada.files().items() >= damaged.items()
 
 
@@ -182,7 +182,7 @@ def test_restore_keeps_unsynced_edits_as_versions_and_works_on_the_second_attemp
     ada.run("restore", ".", "--at", good)
     assert ada.files() == wanted == laptop().files()
     assert not (ada.folder / "later").exists()
-    ada.follow(first.out)
+    ada.run_suggested_command(first.out)
     assert ada.files() == before
 
 
@@ -211,7 +211,7 @@ def test_restore_brings_back_both_sides_of_a_conflict_and_removes_later_ones(lap
     assert [one["path"].rpartition("/")[2] for one in preview["changes"]] == ["f0.txt"]
     ada.run("restore", ".", "--at", disputed)
     assert files_without_conflict_ids(ada.files()) == files_without_conflict_ids(both)
-    ada.follow(back.out)
+    ada.run_suggested_command(back.out)
     assert "edited copy" in ada.files().values()
 
 
@@ -240,7 +240,7 @@ def test_restore_replaces_a_file_that_took_the_place_of_a_directory_and_the_reve
     before = ada.files()
     done = ada.run("restore", ".", "--at", good)
     assert ada.files() == FILES
-    ada.follow(done.out)
+    ada.run_suggested_command(done.out)
     assert ada.files() == before
 
 
@@ -283,7 +283,7 @@ def test_restore_around_a_private_folder_fails_only_if_that_has_changed(laptop: 
     ada.run("restore", ".", "--at", good)
     ada.write({"diary/a": "bad"})
     ada.run(*inner)
-    ada.follow(ada.run("restore", ".", "--at", good, code=Exit.FAILED).out)
+    ada.run_suggested_command(ada.run("restore", ".", "--at", good, code=Exit.FAILED).out)
     assert ada.files() == wanted
 
 
@@ -377,7 +377,7 @@ def test_restore_in_an_upload_only_folder_prints_the_command_that_downloads(lapt
     done = ada.run("restore", ".", "--at", good, code=Exit.FAILED)
     ada.sync()
     assert (ada.files(), laptop().files()) == (before, FILES)
-    ada.follow(done.out.partition("to undo")[0])
+    ada.run_suggested_command(done.out.partition("to undo")[0])
     assert ada.files() == FILES
     ada.run("restore", ".", "--at", good)
 
@@ -396,7 +396,7 @@ def test_restore_to_before_the_first_sync_is_refused_and_names_the_earliest_time
     if "--private" in ada.options:
         ada.run("restore", path, "--at", shlex.split(refused.err.rpartition("begins at")[2])[0])
     else:
-        ada.follow(refused.err)
+        ada.run_suggested_command(refused.err)
     assert ada.files() == FILES
 
 
@@ -437,7 +437,7 @@ def test_restore_of_a_server_path_prints_the_command_for_this_disk(laptop: Make)
     ada = laptop(files=FILES)
     good = checkpoint_time()
     ada.delete("tax")
-    ada.follow(ada.run("restore", ada.url, "--at", good).out)
+    ada.run_suggested_command(ada.run("restore", ada.url, "--at", good).out)
     assert ada.files() == FILES
 
 
@@ -450,7 +450,7 @@ def test_undo_of_a_restore_of_something_deleted_deletes_it_again(laptop: Make, p
     before = ada.files()
     done = ada.run("restore", path, "--at", good)
     assert ada.files() == FILES
-    ada.follow(done.out)
+    ada.run_suggested_command(done.out)
     ada.sync()
     assert ada.files() == before
 
@@ -472,7 +472,7 @@ def test_restore_without_a_time_brings_back_a_deleted_or_emptied_directory(
         if is_synced:
             ada.sync()
         if is_synced and path == ".":
-            ada.follow(ada.run("restore", path, code=Exit.FAILED).err)
+            ada.run_suggested_command(ada.run("restore", path, code=Exit.FAILED).err)
         else:
             ada.run("restore", path)
         assert ada.files() == wanted
@@ -492,7 +492,7 @@ def test_restore_of_a_version_or_snapshot_reaches_the_disk_and_keeps_local_edits
         assert before["f0.txt"] != laptop().files()["f0.txt"]
         done = ada.run("restore", *words)
         assert ada.files() == FILES
-        ada.follow(done.out)
+        ada.run_suggested_command(done.out)
         assert ada.files() == before
 
 
