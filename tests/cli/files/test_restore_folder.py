@@ -67,7 +67,7 @@ class Laptop:
         for path in (self.folder / name for name in names):
             shutil.rmtree(path) if path.is_dir() else path.unlink()
 
-    def encrypt(self) -> dict[str, str]:
+    def simulate_ransomware(self) -> dict[str, str]:
         """Do what ransomware does; return the files afterwards."""
         names = list(self.files())
         self.delete(*names)
@@ -142,7 +142,7 @@ def test_restore_after_ransomware_returns_disk_and_server_and_can_be_undone(
 ) -> None:
     ada, bob = laptop(files=FILES), laptop()
     good = checkpoint_time()
-    damaged = ada.encrypt()
+    damaged = ada.simulate_ransomware()
     if synced == "held":
         ada.sync(code=Exit.MASS_DELETION)
     elif synced == "fully":
@@ -312,7 +312,7 @@ def test_restore_pauses_a_watching_client_which_then_continues(laptop: Make) -> 
         try:
             wait_for("pass-ended")
             good = checkpoint_time()
-            ada.encrypt()
+            ada.simulate_ransomware()
             wait_for('"held"')
             ada.run("restore", ".", "--at", good)
             assert ada.files() == FILES
