@@ -361,7 +361,7 @@ class SharedTreeDiffs:
         """Return the next step from a tree, or None if the tree is current.
 
         Raises:
-            LostTreeError: The tree is no longer retained.
+            TreeNotRetainedError: The tree is no longer retained.
         """
         if self._repository.head.root == at.root and self._pinned.touch(at):
             return None
@@ -396,7 +396,7 @@ class SharedTreeDiffs:
         """Read the trees of past heads in this block.
 
         Raises:
-            LostTreeError: One of the trees is no longer retained.
+            TreeNotRetainedError: One of the trees is no longer retained.
         """
         self._require_retained(heads)
         try:

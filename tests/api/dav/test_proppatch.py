@@ -112,7 +112,7 @@ def test_all_properties_are_set_or_none(dav: Dav) -> None:
 
 
 @pytest.mark.parametrize(
-    "told",
+    "element",
     [
         f"<w:Win32LastModifiedTime>{DATE}</w:Win32LastModifiedTime><w:Win32FileAttributes/>",
         f"<getlastmodified>{DATE}</getlastmodified>",
@@ -120,12 +120,12 @@ def test_all_properties_are_set_or_none(dav: Dav) -> None:
     ],
 )
 def test_mtime_can_be_set_through_each_date_property(
-    call: NodeClient, dav: Dav, told: str
+    call: NodeClient, dav: Dav, element: str
 ) -> None:
     dav("MKCOL", "/d")
     dav("PUT", "/d/a", b"1")
     for path in ("/d/a", "/d/"):
-        assert "403" not in dav("PROPPATCH", path, proppatch_body(told)).text
+        assert "403" not in dav("PROPPATCH", path, proppatch_body(element)).text
     found = properties_by_path(dav("PROPFIND", "/d/", depth=1))
     dates = {one[f"{DAV}getlastmodified"].text for one in found.values()}
     assert dates == {DATE}

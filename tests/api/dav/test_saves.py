@@ -62,7 +62,7 @@ def conflict_contents(call: NodeClient, path: str = "/doc") -> list[bytes]:
 
 
 @pytest.fixture
-def edited(call: NodeClient, dav: Dav) -> None:
+def unread_edit(call: NodeClient, dav: Dav) -> None:
     """The client has read /doc, and Ada has changed it since."""
     put(call, "/doc", b"first")
     dav("GET", "/doc")
@@ -70,7 +70,7 @@ def edited(call: NodeClient, dav: Dav) -> None:
 
 
 @each_save
-@pytest.mark.usefixtures("edited")
+@pytest.mark.usefixtures("unread_edit")
 def test_a_save_over_an_unread_edit_is_a_conflict_on_the_document(
     call: NodeClient, dav: Dav, steps: Sequence[Step]
 ) -> None:
@@ -79,7 +79,7 @@ def test_a_save_over_an_unread_edit_is_a_conflict_on_the_document(
 
 
 @each_save
-@pytest.mark.usefixtures("edited")
+@pytest.mark.usefixtures("unread_edit")
 def test_the_next_save_keeps_the_other_side_of_the_conflict(
     call: NodeClient, dav: Dav, steps: Sequence[Step]
 ) -> None:
@@ -97,7 +97,7 @@ def test_the_next_save_keeps_the_other_side_of_the_conflict(
     [*SAVES.values(), [("MOVE", "/doc", "/doc~"), WRITE]],
     ids=[*SAVES, "Emacs"],
 )
-@pytest.mark.usefixtures("edited")
+@pytest.mark.usefixtures("unread_edit")
 def test_a_discarded_side_does_not_come_back_with_the_next_save(
     call: NodeClient, dav: Dav, steps: Sequence[Step]
 ) -> None:
@@ -125,7 +125,7 @@ def test_saves_of_what_was_read_cause_no_conflict_and_keep_the_mode(
     assert call("HEAD", "/files/doc").headers["x-aeorsync-mode"] == "700"
 
 
-@pytest.mark.usefixtures("edited")
+@pytest.mark.usefixtures("unread_edit")
 def test_a_file_that_a_lock_creates_continues_the_save(call: NodeClient, dav: Dav) -> None:
     dav("MOVE", "/doc", destination="/doc~")
     token = dav("LOCK", "/doc", LOCK_BODY).headers["lock-token"]
@@ -142,7 +142,7 @@ def test_a_file_created_by_someone_else_in_the_middle_of_a_save_stays(
     assert conflict_contents(call) == [b"bob", b"ada"]
 
 
-@pytest.mark.usefixtures("edited")
+@pytest.mark.usefixtures("unread_edit")
 def test_deleting_an_unread_edit_is_refused_once_for_each_edit(call: NodeClient, dav: Dav) -> None:
     reply = dav("DELETE", "/doc")
     assert (reply.status_code, "nothing was deleted" in reply.text) == (403, True)
@@ -152,7 +152,7 @@ def test_deleting_an_unread_edit_is_refused_once_for_each_edit(call: NodeClient,
     assert listed_paths(call) == []
 
 
-@pytest.mark.usefixtures("edited")
+@pytest.mark.usefixtures("unread_edit")
 def test_an_edit_can_be_deleted_after_reading_it(call: NodeClient, dav: Dav) -> None:
     dav("GET", "/doc")
     assert (dav("DELETE", "/doc").status_code, listed_paths(call)) == (204, [])
@@ -174,7 +174,7 @@ def test_a_folder_with_an_unread_edit_is_neither_deleted_nor_replaced_at_first(
     assert (dav(method, path, **fields).status_code, call.read("/d/doc")) == (204, None)
 
 
-@pytest.mark.usefixtures("edited")
+@pytest.mark.usefixtures("unread_edit")
 def test_a_much_later_file_of_the_same_name_is_no_save(call: NodeClient, dav: Dav) -> None:
     send_save_steps(dav, [("MOVE", "/doc", "/old")])
     call.here.wait(SAVE_WINDOW_MS + 1)
@@ -236,13 +236,13 @@ def test_client_is_identified_by_its_key_not_its_address(call: NodeClient) -> No
     assert conflict_contents(call) == [b"bob", b"ada"]
 
 
-@pytest.mark.usefixtures("edited")
+@pytest.mark.usefixtures("unread_edit")
 def test_new_program_version_inherits_the_reads_of_its_key(call: NodeClient, dav: Dav) -> None:
     send_save_steps(dav, [WRITE], agent="test/2")
     assert conflict_contents(call) == [b"bob", b"ada"]
 
 
-@pytest.mark.usefixtures("edited")
+@pytest.mark.usefixtures("unread_edit")
 def test_the_read_of_another_key_or_program_does_not_count(call: NodeClient, dav: Dav) -> None:
     dav("GET", "/doc", token=call.here.make_key()[0])
     dav("GET", "/doc", agent="indexer")
@@ -365,7 +365,7 @@ def test_a_read_that_is_committed_during_the_next_save_still_counts(
     assert conflict_contents(call) == [b"bob"]
 
 
-@pytest.mark.usefixtures("edited")
+@pytest.mark.usefixtures("unread_edit")
 def test_reads_leave_the_reserve_of_a_full_disk_alone_and_still_count(
     call: NodeClient, dav: Dav, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -50,5 +50,5 @@ def newest_link(call: NodeClient) -> Any:
 
 
 @pytest.fixture(autouse=True)
-def _passwords_are_hashed_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def _fast_password_hashing(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(argon2id, "MEMLIMIT_INTERACTIVE", argon2id.MEMLIMIT_MIN)

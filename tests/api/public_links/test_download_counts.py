@@ -93,7 +93,7 @@ def test_link_downloads_and_uploads_emit_events(call: NodeClient, share: CreateL
     shown, inbox = (share(path, hand_in=path == "/in")["url"][11:] for path in ("/d", "/in"))
     key = call.json("POST", "/auth/keys", json={"rules": [{"/d/**": "-r--l---"}]})["key"]
 
-    async def heard() -> list[tuple[str, str]]:
+    async def receive_events() -> list[tuple[str, str]]:
         kind = "public_links_used"
         async with (
             serve_node(call.here) as there,
@@ -109,7 +109,7 @@ def test_link_downloads_and_uploads_emit_events(call: NodeClient, share: CreateL
         links = [one.data["payload"]["links"][0] for one in events]
         return [(one["action"], one["path"]) for one in links]
 
-    assert call.run(heard()) == [("hand_in", "/in/a"), *[("download", "/d/a")] * 2]
+    assert call.run(receive_events()) == [("hand_in", "/in/a"), *[("download", "/d/a")] * 2]
 
 
 def test_a_download_is_counted_when_it_begins_though_commits_are_slow(
@@ -146,14 +146,14 @@ def test_failed_count_writes_are_logged_once_until_a_write_succeeds() -> None:
     written.set_result(None)
     full = mock.Mock(side_effect=DiskFullError("the disk is full"))
 
-    async def story() -> None:
+    async def scenario() -> None:
         for now in (0.0, 10.0):
             await tally.count(key, LinkUsage(), now, full)
             await tally.flush(full)
             await tally.flush(lambda *_: written)
 
     with capture_logs() as logged:
-        run(story())
+        run(scenario())
     assert [one["reason"] for one in logged] == ["the disk is full"] * 2
 
 

@@ -97,14 +97,14 @@ def test_uploads_are_limited_to_the_space_of_the_link(call: NodeClient, share: C
     assert (item["handed_in"], item["space"]) == (2, 10)
 
 
-@pytest.mark.parametrize(("space", "most"), [(1000, 10_000), (30 * 10**9, 30_000)])
+@pytest.mark.parametrize(("space", "max_files"), [(1000, 10_000), (30 * 10**9, 30_000)])
 def test_number_of_empty_files_and_folders_is_limited_too(
-    call: NodeClient, share: CreateLink, space: int, most: int
+    call: NodeClient, share: CreateLink, space: int, max_files: int
 ) -> None:
     url = share(INBOX, hand_in=True, space=space)["url"]
     links = call.here.node.accounts.public_links
     links.commit_usage(
-        links.find(url.rpartition("/")[2]), 99, LinkUsage(handed_in=most - 3)
+        links.find(url.rpartition("/")[2]), 99, LinkUsage(handed_in=max_files - 3)
     ).result(30)
     assert upload(call, url, "a/b/c/d", b"").status_code == 413
     for name in ("a/1", "a/2"):

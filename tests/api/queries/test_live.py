@@ -28,7 +28,7 @@ EventSummaries = list[tuple[str | None, str | None]]
 
 
 @pytest.fixture(autouse=True)
-def _at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def _no_step_interval(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(live, "MIN_STEP_INTERVAL_S", 0.0)
 
 
@@ -264,7 +264,7 @@ async def test_key_receives_no_events_for_hidden_paths(there: ServedNode) -> Non
         assert all(event.mark[:16] not in root for event in stream.seen)
 
 
-async def test_what_becomes_hidden_leaves_and_what_becomes_visible_enters(
+async def test_rule_change_makes_hidden_entries_leave_and_visible_ones_enter(
     there: ServedNode,
 ) -> None:
     here = there.here
@@ -303,7 +303,7 @@ async def test_stream_ends_when_its_key_is_revoked_or_the_node_stops(
 
 
 @pytest.mark.parametrize(
-    ("query", "asked", "status"),
+    ("query", "body", "status"),
     [
         ("", {"path": "/none"}, 404),
         *[
@@ -314,10 +314,10 @@ async def test_stream_ends_when_its_key_is_revoked_or_the_node_stops(
     ],
 )
 def test_options_unsupported_by_streams_are_rejected(
-    still: NodeClient, query: str, asked: object, status: int
+    still: NodeClient, query: str, body: object, status: int
 ) -> None:
     fields = {"Accept": "text/event-stream"}
-    sent = still.client.post(f"/query{query}", json=asked, headers=fields)
+    sent = still.client.post(f"/query{query}", json=body, headers=fields)
     assert still.run(asyncio.wait_for(sent, 30)).status_code == status
 
 

@@ -126,7 +126,7 @@ def test_one_walk_serves_many_pages_even_beyond_the_sort_cache(
 
 
 @pytest.mark.parametrize(
-    ("asked", "status"),
+    ("body", "status"),
     [
         *[({"type": kind}, 400) for kind in ("dir", "")],
         ({"type": "folder", "size": {"min": 1}}, 400),
@@ -144,8 +144,8 @@ def test_one_walk_serves_many_pages_even_beyond_the_sort_cache(
     ],
     ids=str,
 )
-def test_invalid_query_is_rejected(still: NodeClient, asked: object, status: int) -> None:
-    assert still.status("POST", "/query", json=asked) == status
+def test_invalid_query_is_rejected(still: NodeClient, body: object, status: int) -> None:
+    assert still.status("POST", "/query", json=body) == status
 
 
 def test_snapshots_and_forks_can_be_queried(call: NodeClient) -> None:
