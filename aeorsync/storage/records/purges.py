@@ -1,6 +1,6 @@
 """Stores purge records and each node's progress on them.
 
-    /.aeordb-system/purges/<id>/<path>       msgpack [[incarnation, n], ...], or `_OldVersionsPurgeRecord`
+    /.aeordb-system/purges/<id>/<path>       msgpack [[incarnation, n], ...], or `_OldVersionsPurge`
     /.aeordb-system/purges/<id>.<node id>    text: that node's remaining work, if any
 
 The version of the purge record identifies who purged the path, when, and on which node. Each node
@@ -68,14 +68,14 @@ _OWN_STATUS_VERSIONS: Final = LocalRecordMap("purges", TEXT)
 _RESTORED_STATUS: Final = "the node's data may predate the purge, so the node is checking again"
 
 
-class _OldVersionsPurgeRecord(msgspec.Struct, frozen=True):
+class _OldVersionsPurge(msgspec.Struct, frozen=True):
     """The record of a purge of old versions."""
 
     seen: Vector
     current: frozenset[Dot]
 
 
-_RECORD: Final = msgspec.msgpack.Decoder(Vector | _OldVersionsPurgeRecord)
+_RECORD: Final = msgspec.msgpack.Decoder(Vector | _OldVersionsPurge)
 
 
 class Purge(msgspec.Struct, frozen=True):
@@ -196,13 +196,13 @@ def purge_and_record(
     With ``is_exact``, raises `PreconditionError` if the path now has versions that were not seen.
     With ``in_snapshots`` (`PurgePreview.in_snapshots`), only old versions are purged.
     """
-    record: Vector | _OldVersionsPurgeRecord
+    record: Vector | _OldVersionsPurge
     if in_snapshots is None:
         known = purge(draft, path, seen)
         record = tuple(sorted(known.items()))
     else:
         known, current = purge_old_versions(draft, path, seen, in_snapshots)
-        record = _OldVersionsPurgeRecord(tuple(sorted(known.items())), frozenset(current))
+        record = _OldVersionsPurge(tuple(sorted(known.items())), frozenset(current))
     if is_exact and known != seen:
         raise changed_since_preview_error(path)
     data = msgspec.msgpack.encode(record, order="deterministic")
