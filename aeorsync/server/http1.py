@@ -76,7 +76,7 @@ BODY_FLUSH_SECONDS: Final = 0.5
 
 
 @dataclass(frozen=True, slots=True)
-class ErrorResponse:
+class HttpError:
     """The error response that is sent before a connection is closed."""
 
     status: int
@@ -84,22 +84,20 @@ class ErrorResponse:
     text: str
 
 
-_MALFORMED = ErrorResponse(400, BadRequestError.code, "the request is not valid HTTP")
-_TOO_LARGE = ErrorResponse(
+_MALFORMED = HttpError(400, BadRequestError.code, "the request is not valid HTTP")
+_TOO_LARGE = HttpError(
     431,
     "HEAD_TOO_LARGE",
     f"the header exceeds {limits.MAX_HEAD} bytes or {limits.MAX_HEADER_FIELDS} fields",
 )
-_URL_FRAGMENT = ErrorResponse(
+_URL_FRAGMENT = HttpError(
     400, BadRequestError.code, "write # in a name as %23; nothing was changed"
 )
-_PIPELINE_FULL = ErrorResponse(
-    429, "RATE_LIMITED", "too many pipelined requests on this connection"
-)
-_TIMED_OUT = ErrorResponse(
+_PIPELINE_FULL = HttpError(429, "RATE_LIMITED", "too many pipelined requests on this connection")
+_TIMED_OUT = HttpError(
     RequestTimeoutError.status, RequestTimeoutError.code, "the request did not arrive in time"
 )
-_SERVER_FULL = ErrorResponse(
+_SERVER_FULL = HttpError(
     503, UnavailableError.code, "too many connections are open; try again later"
 )
 
@@ -113,7 +111,7 @@ def max_connections() -> int:
 class _RefusedError(Exception):
     """Stops the parser; the client gets the error in ``refusal``."""
 
-    def __init__(self, refusal: ErrorResponse) -> None:
+    def __init__(self, refusal: HttpError) -> None:
         super().__init__(refusal.text)
         self.refusal = refusal
 
@@ -468,7 +466,7 @@ class BoundedProtocol(HttpToolsProtocol):
 
     # Refusals and deadlines
 
-    def _refuse(self, refusal: ErrorResponse) -> None:
+    def _refuse(self, refusal: HttpError) -> None:
         """Stop reading and close. Send the error unless a response is in progress."""
         self._is_refused = True
         self._cancel_deadline()
@@ -485,7 +483,7 @@ class BoundedProtocol(HttpToolsProtocol):
             self._write_refusal(refusal)
         self._linger(LINGER_SECONDS)
 
-    def _write_refusal(self, refusal: ErrorResponse) -> None:
+    def _write_refusal(self, refusal: HttpError) -> None:
         body = msgspec.json.encode(Problem(refusal.text, refusal.code))
         fields = [
             date_field(),
@@ -530,8 +528,8 @@ class BoundedProtocol(HttpToolsProtocol):
             self._close()
 
 
-def _bad_request(text: str) -> ErrorResponse:
-    return ErrorResponse(400, BadRequestError.code, text)
+def _bad_request(text: str) -> HttpError:
+    return HttpError(400, BadRequestError.code, text)
 
 
 _NO_HOST: Final = _bad_request("the request has no Host field")
@@ -543,7 +541,7 @@ _CODING_IN_HTTP_1_0: Final = _bad_request(
 )
 
 
-def find_head_error(version: str, fields: Iterable[tuple[bytes, bytes]]) -> ErrorResponse | None:
+def find_head_error(version: str, fields: Iterable[tuple[bytes, bytes]]) -> HttpError | None:
     """Return why a head is rejected, or None if valid. Field names must be lowercase."""
     hosts = []
     for name, value in fields:
