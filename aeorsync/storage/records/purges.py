@@ -1,7 +1,7 @@
 """Stores purge records and each node's progress on them.
 
-    /.aeordb-system/purges/<id>/<path>       msgpack [[incarnation, n], ...], or `_OldVersionsPurge`
-    /.aeordb-system/purges/<id>.<node id>    text: that node's remaining work, if any
+    /.aeordb-system/purges/<id>/<path>      msgpack [[incarnation, n], ...], or `_OldVersionsPurge`
+    /.aeordb-system/purges/<id>.<node id>   text: that node's remaining work, if any
 
 The version of the purge record identifies who purged the path, when, and on which node. Each node
 writes only its own status record. A node without a status record is offline, or runs a version
