@@ -136,7 +136,7 @@ class StandaloneMember:
     snapshot_trees = FakeSnapshotTrees()
     confirmations = FakeConfirmations()
     rebalancer = SimpleNamespace(moves=NO_MOVES)
-    links = FakePeerConnections()
+    connections = FakePeerConnections()
     rights = UNRESTRICTED_WRITE_RIGHTS
     versionless: VersionlessPeers
     policies: Policies

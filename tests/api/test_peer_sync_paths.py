@@ -44,11 +44,13 @@ class MemberWithPeer(StandaloneMember):
         site = PeerConnectionContext(
             repository, self.node_id, FakeClock(), nobody, 60, random.random
         )
-        self.links = PeerConnectionRegistry(site, self.roster, list, versionless_peers(repository))
+        self.connections = PeerConnectionRegistry(
+            site, self.roster, list, versionless_peers(repository)
+        )
         self.link = PeerConnection(
             site, PeerConnectionRecord(id=1, address="http://edge", node_id=EDGE), nobody
         )
-        self.links.all[1] = self.link
+        self.connections.all[1] = self.link
 
     def change(self, *sync_paths: str) -> None:
         self.link.record = msgspec.structs.replace(self.link.record, sync_paths=sync_paths or None)
