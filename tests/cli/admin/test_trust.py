@@ -38,8 +38,8 @@ def server(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> FakeServer:
         await connection.close()
         return made.is_trusted
 
-    def confirm(question: str, *, is_agreed: bool) -> None:
-        assert not is_agreed
+    def confirm(question: str, *, assume_yes: bool) -> None:
+        assert not assume_yes
         made.questions.append(question)
 
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
