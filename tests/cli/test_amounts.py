@@ -50,8 +50,8 @@ def test_an_invalid_size_error_names_its_flag(text: str) -> None:
     ],
 )
 def test_relative_times_are_parsed(text: str, ago: timedelta) -> None:
-    told = parse_moment(text, "--newer") / 1000
-    assert abs(datetime.now().timestamp() - ago.total_seconds() - told) < 5  # noqa: DTZ005
+    parsed = parse_moment(text, "--newer") / 1000
+    assert abs(datetime.now().timestamp() - ago.total_seconds() - parsed) < 5  # noqa: DTZ005
 
 
 def test_dates_are_parsed_in_the_local_time_zone() -> None:
@@ -105,8 +105,8 @@ def noon(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_a_day_a_minute_and_a_second_have_a_beginning_and_an_end(
     text: str, begin: str, end: str
 ) -> None:
-    for is_last, told in ((False, begin), (True, end)):
-        moment = datetime.fromisoformat(told).astimezone().timestamp() * 1000
+    for is_last, expected in ((False, begin), (True, end)):
+        moment = datetime.fromisoformat(expected).astimezone().timestamp() * 1000
         assert parse_moment(text, "--at", use_end=is_last) == round(moment)
 
 

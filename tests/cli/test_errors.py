@@ -95,15 +95,15 @@ def test_output_to_a_full_disk_is_reported_as_a_write_error() -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "told"),
+    ("words", "message"),
     [
         (["history", "/a", "--limit", "x"], "valid integer"),
         (["history", "/a", "--limit", "0"], "greater than or equal to 1"),
         (["lss"], "Did you mean 'ls'"),
     ],
 )
-def test_invalid_arguments_are_rejected(aeorsync: Call, words: list[str], told: str) -> None:
-    assert told in aeorsync(*words, code=Exit.USAGE).err
+def test_invalid_arguments_are_rejected(aeorsync: Call, words: list[str], message: str) -> None:
+    assert message in aeorsync(*words, code=Exit.USAGE).err
 
 
 @pytest.mark.parametrize(
@@ -143,8 +143,8 @@ def test_ctrl_c_during_cluster_leave_exits_with_the_interrupted_code(
 ) -> None:
     state = {"node_id": 1, "lines": [], "done": False, "problem": None, "files": 0}
     monkeypatch.setattr("aeorsync.cli.commands.send_request", lambda *_, **__: state)
-    asked = Mock(side_effect=[state, state, KeyboardInterrupt])
-    monkeypatch.setattr("aeorsync.cli.cluster.command.send_request", asked)
+    send_request = Mock(side_effect=[state, state, KeyboardInterrupt])
+    monkeypatch.setattr("aeorsync.cli.cluster.command.send_request", send_request)
     assert (
         "--stay" in aeorsync("cluster", "leave", "--url", REFUSING_URL, code=Exit.INTERRUPTED).err
     )

@@ -141,9 +141,9 @@ def test_an_unexpected_error_is_reported_as_a_bug_without_a_traceback(
     aeorsync: Call, serve: Mock
 ) -> None:
     serve.side_effect = ValueError("oh")
-    logged, told = aeorsync("start", code=Exit.FAILED).err.splitlines()
+    logged, printed = aeorsync("start", code=Exit.FAILED).err.splitlines()
     assert "unexpected error" in logged
-    assert told == "error: ValueError: oh (this is a bug; set AEORSYNC_DEBUG=1 for a traceback)"
+    assert printed == "error: ValueError: oh (this is a bug; set AEORSYNC_DEBUG=1 for a traceback)"
 
 
 def test_a_permission_error_is_not_reported_as_a_bug(aeorsync: Call, serve: Mock) -> None:

@@ -71,12 +71,12 @@ def test_a_node_moves_there_and_back_and_starts_only_where_its_data_is(
     place += "--auth", f"file://{tmp_path / 'identity'}"
     with pytest.raises(NodeFailedError) as refused:
         NodeProcess(old, "--store", "shared", *place)
-    told = json.loads(
+    report = json.loads(
         aeorsync(*find_recommended_command(refused.value.output, "move"), *place, "--json").out
     )
     identity = read_identity(tmp_path / "identity")
     assert identity is not None
-    assert told["root_key"].startswith("aeor_k_")
+    assert report["root_key"].startswith("aeor_k_")
     with pytest.raises(NodeFailedError, match="has been moved to PostgreSQL") as refused:
         NodeProcess(old)
     assert refused.value.code == Exit.DATA_UNUSABLE
@@ -97,5 +97,5 @@ def test_a_node_moves_there_and_back_and_starts_only_where_its_data_is(
 
 
 def test_an_invalid_destination_is_rejected(tmp_path: Path, move: Call) -> None:
-    told = move(tmp_path / "none", "cloud", Exit.USAGE)
-    assert "use shared or folder" in told["error"]["message"]
+    report = move(tmp_path / "none", "cloud", Exit.USAGE)
+    assert "use shared or folder" in report["error"]["message"]

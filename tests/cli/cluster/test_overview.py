@@ -51,7 +51,7 @@ def test_a_cluster_in_sync_is_a_short_list_of_names() -> None:
 
 
 @pytest.mark.parametrize(
-    ("facts", "shown"),
+    ("fields", "shown"),
     [
         ({"state": "disconnected", "reason": "it is silent"}, "away"),
         ({"state": "honeymoon"}, "connecting"),
@@ -62,10 +62,10 @@ def test_a_cluster_in_sync_is_a_short_list_of_names() -> None:
         ({"replica_only": True}, "read-only copy"),
     ],
 )
-def test_unusual_states_are_shown_for_each_node(facts: dict[str, Any], shown: str) -> None:
-    text = render_overview_text([peer(2, name="beta", **facts)], [member(1), member(2)])
+def test_unusual_states_are_shown_for_each_node(fields: dict[str, Any], shown: str) -> None:
+    text = render_overview_text([peer(2, name="beta", **fields)], [member(1), member(2)])
     assert shown in next(line for line in text.splitlines() if line.startswith("beta"))
-    assert facts.get("reason") is None or "beta: it is silent" in text
+    assert fields.get("reason") is None or "beta: it is silent" in text
 
 
 def test_partial_replication_shows_the_share_of_each_node() -> None:

@@ -15,9 +15,9 @@ from tests.support.ports import REFUSING_URL
 ORPHAN_WARNING = "3 files in /films are only on attic."
 
 
-@pytest.mark.parametrize("told", [{"lines": [ORPHAN_WARNING]}, NotFoundError("an older node")])
+@pytest.mark.parametrize("response", [{"lines": [ORPHAN_WARNING]}, NotFoundError("an older node")])
 async def test_unreplicated_data_is_listed_before_a_node_is_removed(
-    monkeypatch: pytest.MonkeyPatch, told: object
+    monkeypatch: pytest.MonkeyPatch, response: object
 ) -> None:
     view = ClusterView(TargetNode(REFUSING_URL, None))
     row = SimpleNamespace(node_id=7, name="attic", cells=("attic", "away"), note="")
@@ -25,9 +25,9 @@ async def test_unreplicated_data_is_listed_before_a_node_is_removed(
         monkeypatch.setattr(view, name, AsyncMock())
     monkeypatch.setattr(view, "_selected_row", lambda: row)
     async with view.run_test() as pilot:
-        monkeypatch.setattr(view._client, "call", AsyncMock(side_effect=[told]))
+        monkeypatch.setattr(view._client, "call", AsyncMock(side_effect=[response]))
         await pilot.press("x")
         await until(lambda: isinstance(view.screen, ConfirmDialog))
         await pilot.pause()
         shown = " ".join(str(one.render()) for one in view.screen.query(Static))
-        assert (ORPHAN_WARNING in shown) is isinstance(told, dict)
+        assert (ORPHAN_WARNING in shown) is isinstance(response, dict)
