@@ -46,7 +46,7 @@ def test_aeordb_internal_paths_are_recognized(path: str, *, expected: bool) -> N
 
 @settings(max_examples=25)
 @given(
-    connection_id=st.integers(0, (1 << 64) - 1),
+    link=st.integers(0, (1 << 64) - 1),
     turn=st.integers(0, (1 << 63) - 1),
     seq=st.integers(0, 99),
     mark=st.sampled_from(["", "0123456789abcdef"]),
