@@ -33,7 +33,8 @@ def node(call: NodeClient) -> NodeClient:
     member = Mock(
         node_id=7, absence=StandaloneMember.absence, guarantees=call.here.node.member.guarantees
     )
-    member.links.record_peer_filters, member.push_policy.return_value = AsyncMock(), PushPolicy()
+    member.connections.record_peer_filters = AsyncMock()
+    member.push_policy.return_value = PushPolicy()
     object.__setattr__(call.here.node, "member", member)
     return call
 
