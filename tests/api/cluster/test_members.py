@@ -19,7 +19,7 @@ def call(call: NodeClient) -> NodeClient:
     member = SimpleNamespace(
         roster=call.here.node.member.roster,
         absence=StandaloneMember.absence,
-        links=StandaloneMember.connections,
+        connections=StandaloneMember.connections,
     )
     object.__setattr__(call.here.node, "member", member)
     return call
