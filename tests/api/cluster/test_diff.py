@@ -265,7 +265,7 @@ def test_caller_with_identical_trees_skips_the_full_listing(call: NodeClient) ->
     assert keys(call, cursor=end.cursor) == [b"b"]
 
 
-def test_what_came_from_the_asking_node_is_left_out(call: NodeClient) -> None:
+def test_changes_from_the_requesting_node_are_omitted(call: NodeClient) -> None:
     peer = call.here.mint(scope=SYNC_SCOPE)
     cursor = framed_diff(call, peer)[2].cursor
     with closing(memory_repository(5)) as source:
