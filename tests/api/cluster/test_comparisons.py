@@ -50,7 +50,7 @@ def test_response_has_the_roots_the_requested_nodes_and_the_missing_ids(call: No
     assert (b"a" in decode_node(body).keys, told["missing"]) == (True, ["ab" * 32])
 
 
-def test_peers_are_answered_in_frames(common: NodeClient) -> None:
+def test_peers_receive_framed_responses(common: NodeClient) -> None:
     put(common.repository, "/a", b"x")
     root, peer = common.repository.head.root, common.here.mint(scope=SYNC_SCOPE)
     fields = {"Accept": FRAMES_TYPE, **IDS}
