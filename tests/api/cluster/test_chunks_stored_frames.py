@@ -91,7 +91,7 @@ def fetch_verified_chunks(giver: ChunkServer, pause: float = 0) -> list[bytes]:
 
 
 @pytest.mark.parametrize("pause", [0, 0.002], ids=["fast", "slow"])
-def test_all_chunks_come_in_the_order_asked(repository: Repository, pause: float) -> None:
+def test_chunks_are_returned_in_the_requested_order(repository: Repository, pause: float) -> None:
     assert fetch_verified_chunks(ChunkServer(repository), pause) == PLAIN
 
 
