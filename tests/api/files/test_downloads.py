@@ -77,7 +77,7 @@ def test_no_file_can_act_as_a_page_of_the_server(call: NodeClient) -> None:
 
 
 @pytest.mark.parametrize("path", ["/files/d", "/files/d/", "/files", "/files/"])
-def test_head_tells_a_folder_from_a_file(still: NodeClient, path: str) -> None:
+def test_head_distinguishes_a_folder_from_a_file(still: NodeClient, path: str) -> None:
     reply = still("HEAD", path)
     assert (reply.status_code, reply.content) == (200, b"")
     assert reply.headers["x-aeordb-type"] == "directory"
