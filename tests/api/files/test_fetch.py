@@ -24,7 +24,7 @@ def fetch_one(call: NodeClient, item: dict[str, Any]) -> dict[str, Any]:
     return reply.json()["items"][0]
 
 
-def test_paths_give_an_object_of_files_by_their_paths(call: NodeClient) -> None:
+def test_paths_request_returns_an_object_keyed_by_path(call: NodeClient) -> None:
     put(call, "/d/b", b"")
     stored = put(call, "/d/a", TEXT.encode(), mtime="1700000000123").json()
     found = call.json("POST", "/files/fetch", json={"paths": ["/d/a", "d/b"]})
@@ -61,7 +61,7 @@ def test_items_report_their_id_range_and_truncation(call: NodeClient) -> None:
         assert part["size"] == len(content.encode()), span
 
 
-def test_a_pointer_gives_one_value_of_a_document(call: NodeClient) -> None:
+def test_json_pointer_returns_one_value_of_a_document(call: NodeClient) -> None:
     put(call, "/d/a", b'{"x": [1.50, {"y": 2}]}')
     put(call, "/d/b", b"no")
     span = {"mode": "json_pointer", "pointer": "/x/1"}
