@@ -23,7 +23,7 @@ def store(call: NodeClient, body: str, **fields: str) -> Response:
     return put(call, "/settings.json", body.encode(), **fields)
 
 
-def test_a_patch_changes_what_it_names_and_leaves_the_rest(call: NodeClient) -> None:
+def test_merge_patch_changes_only_the_fields_that_it_lists(call: NodeClient) -> None:
     store(call, '{"a": 1.50, "b": {"c": 2, "d": 3}}')
     reply = patch(call, '{"b": {"c": null}}')
     assert reply.status_code == 200
