@@ -11,7 +11,7 @@ from tests.api.conftest import NodeClient, Start
 PAGE = {"Origin": "http://evil.example", "Sec-Fetch-Site": "cross-site"}
 
 
-def test_any_user_name_goes_with_an_api_key_or_a_token(call: NodeClient) -> None:
+def test_basic_auth_accepts_any_user_name_with_an_api_key_or_a_token(call: NodeClient) -> None:
     key, _ = call.here.make_key()
     for user in (b"", b"root", "Zoë新".encode(), b"Zo\xeb", b"a b\0\xff"):
         assert call.status("GET", "/sync/peers", headers=basic_auth_header(key, user)) == 200, user
