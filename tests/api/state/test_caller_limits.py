@@ -40,7 +40,7 @@ async def start_task(
     return task
 
 
-async def test_a_walk_ends_when_its_client_leaves() -> None:
+async def test_walk_is_cancelled_when_its_client_disconnects() -> None:
     limit, leaves = WalkLimit(), asyncio.Event()
 
     async def receive() -> Message:
