@@ -77,7 +77,7 @@ def test_error_does_not_name_a_hidden_file_that_blocks_a_write(call: NodeClient)
     assert (mkdir(call, mine, "/secret/x/y").status_code, call.read("/secret")) == (404, OLD)
 
 
-def test_a_key_may_make_and_enter_the_folders_above_what_it_writes_and_no_others(
+def test_key_may_create_and_list_only_the_parents_of_its_writable_paths(
     call: NodeClient,
 ) -> None:
     mine = key(call, ("/far/away/**", "crudl---"), ("/d/sub/**", "crudl---"))
