@@ -8,7 +8,7 @@ from tests.tools.product.laptop import DEFAULT_LIMIT, Laptop
 from tests.tools.product.model import InvariantError, Placed, hashes_of, kind_at, versions_in
 from tests.tools.product.world import World
 
-HERE: Final = "here"
+HERE: Final = "locally"
 THERE: Final = "on the server"
 _COUNTED: Final = re.compile(
     r"(\d+) of \d+ files were deleted .*? so they are kept (here|on the server)"
