@@ -11,7 +11,7 @@ from tests.tools.product.world import World
 HERE: Final = "locally"
 THERE: Final = "on the server"
 _COUNTED: Final = re.compile(
-    r"(\d+) of \d+ files were deleted .*? so they are kept (here|on the server)"
+    r"(\d+) of \d+ files were deleted .*? so they are kept (locally|on the server)"
 )
 _COUNTED_AFRESH: Final = re.compile(r"(\d+) of \d+ files in this folder were deleted or moved")
 
