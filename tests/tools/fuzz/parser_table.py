@@ -1230,7 +1230,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
             % (b" ".join(b'a%d CDATA ""' % n for n in range(2000)), b"<b/>" * 8000),
             b'<a xml:lang="en"><xml:note>&#13;&lt;</xml:note><![CDATA[]]]]></a>',
         ],
-        ("api.dav.documents:parse_document",),
+        ("api.dav.xml_documents:parse_document",),
         str.encode,
     ),
     Parser(
