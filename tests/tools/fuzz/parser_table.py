@@ -1256,7 +1256,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
             b'<propertyupdate xmlns="DAV:"><set>%b%b%b</set></propertyupdate>'
             % (b"<prop>" * 95, b"<a/>" * 10_000, b"</prop>" * 95),
         ],
-        ("api.dav.patches:parse_proppatch",),
+        ("api.dav.proppatch:parse_proppatch",),
     ),
     Parser(
         "If",
