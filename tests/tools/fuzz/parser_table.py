@@ -1262,7 +1262,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "If",
         latin(preconditions.parse_if),
         lines('(<urn:a> ["b"]) (Not <DAV:no-lock>)', "<http://a/dav/b> (<urn:a>)"),
-        ("api.dav.gate:parse_if",),
+        ("api.dav.preconditions:parse_if",),
     ),
     Parser(
         "address in WebDAV",
