@@ -1503,7 +1503,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "facts about a node",
         node_metadata.parse_node_metadata,
         lines('{"name":"nas","addresses":["http://nas:1"],"zone":"a","topology":"mesh"}'),
-        ("storage.records.node_metadata:parse_facts",),
+        ("storage.records.node_metadata:parse_node_metadata",),
     ),
     Parser(
         "record of a purge",
