@@ -19,13 +19,13 @@ Samples = Mapping[int, float]
 
 @dataclass(frozen=True)
 class Ratio:
-    """How one tool compares with another.
+    """The ratio between the results of two tools.
 
     Attributes:
-        median: Of the ratios of all rounds.
-        low: The smallest of them.
-        high: The largest of them.
-        rounds: How many rounds had both.
+        median: The median of the ratios of all rounds.
+        low: The smallest ratio.
+        high: The largest ratio.
+        rounds: The number of rounds in which both tools ran.
     """
 
     median: float
@@ -36,14 +36,14 @@ class Ratio:
 
 @dataclass(frozen=True)
 class Change:
-    """How a figure differs from the one recorded before.
+    """The difference between a result and its recorded value.
 
     Attributes:
-        name: Of the figure.
-        old: What was recorded.
-        new: What was measured now.
-        percent: By how much it grew.
-        verdict: ``worse`` or ``better`` where it differs by more than both spread, else empty.
+        name: The name of the result.
+        old: The recorded value.
+        new: The newly measured value.
+        percent: The increase in percent.
+        verdict: ``worse`` or ``better`` if the difference exceeds the spread, otherwise empty.
     """
 
     name: str

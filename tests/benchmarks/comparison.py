@@ -43,7 +43,7 @@ SLOW = {
 
 
 class Other:
-    """Another program as a contestant."""
+    """A third-party tool in the comparison."""
 
     def __init__(self, name: str, work: Path) -> None:
         self.tools = (name,)
@@ -95,7 +95,7 @@ class Other:
 
 
 class Contest:
-    """All rounds, and what they gave."""
+    """Runs all rounds of the comparison and collects their results."""
 
     def __init__(self, folder: Path, figures: Figures) -> None:
         self._folder, self._figures = folder, figures

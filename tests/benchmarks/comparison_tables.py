@@ -21,12 +21,12 @@ AGAINST = ("rsync", "rsync-fsync", "syncthing")
 
 @dataclass(frozen=True)
 class Row:
-    """One row of the table.
+    """One row of the comparison table.
 
     Attributes:
-        title: For people.
-        bounds: What a ratio to a peer (or to the `best`) may be at most.
-        seconds: What the time may be at most, where that is the target instead.
+        title: The displayed title.
+        bounds: The maximum ratio to each other tool, or to the `best` one.
+        seconds: The maximum time, if the target is a time instead of a ratio.
     """
 
     title: str

@@ -18,13 +18,13 @@ TINY = 100_000
 
 @dataclass(frozen=True)
 class Step:
-    """Something that happens to the source folder, after which it is synced.
+    """A change to the source folder, which is then synced.
 
     Attributes:
         name: The row of the table.
-        change: Does it to a folder.
-        paths: Files of the data, below the folder, in order.
-        room: Bytes of memory that somebody needs for it, page cache included.
+        change: Applies the change to a folder.
+        paths: The data files in order, relative to the folder.
+        room: The memory required in bytes, including the page cache.
     """
 
     name: str
@@ -35,13 +35,13 @@ class Step:
 
 @dataclass(frozen=True)
 class Group:
-    """Steps that follow one another on the same data.
+    """A sequence of steps on the same data.
 
     Attributes:
-        name: Of the data.
-        make: Makes the data in a folder that is not there.
-        steps: Names of the steps, the first of which is the data's arrival.
-        room: As of a `Step`, for any of them.
+        name: The name of the data set.
+        make: Creates the data in a new folder.
+        steps: The names of the steps. The first step adds the data.
+        room: The memory that any of the steps requires, as in `Step`.
     """
 
     name: str

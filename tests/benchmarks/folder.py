@@ -22,15 +22,15 @@ PER_FOLDER = 100
 
 @dataclass(frozen=True)
 class Run:
-    """One `aeorsync sync` from its start to its end.
+    """The measurements of one `aeorsync sync` process.
 
     Attributes:
-        seconds: Of the whole process.
-        pass_seconds: Of the pass alone.
-        peak_mib: Memory of that process at its most.
-        sent: Bytes of chunks that travelled to the server.
-        received: Likewise from it.
-        cpu_seconds: Processor time of that process.
+        seconds: The duration of the whole process.
+        pass_seconds: The duration of the sync pass alone.
+        peak_mib: The peak memory use of the process.
+        sent: The chunk bytes uploaded.
+        received: The chunk bytes downloaded.
+        cpu_seconds: The CPU time of the process.
     """
 
     seconds: float

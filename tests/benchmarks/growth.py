@@ -133,11 +133,11 @@ PULSE_BYTES = 500
 
 
 class Wire:
-    """What travels between two nodes: all bytes both ways, and the requests of cycles.
+    """Measures the traffic between two nodes: bytes in both directions and sync requests.
 
     Args:
-        line: To the node that is asked.
-        relay: Which the other node dials.
+        line: The connection to the node that receives the requests.
+        relay: The relay that the other node connects to.
     """
 
     def __init__(self, line: Line, relay: Relay) -> None:
@@ -160,7 +160,7 @@ class Wire:
 
 
 class Growth:
-    """Figures by what they are of and how large the tree was."""
+    """The results of the growth benchmark, by metric and tree size."""
 
     def __init__(self, folder: Path, figures: Figures) -> None:
         self._folder, self._figures = folder, figures

@@ -53,10 +53,10 @@ _MIB = 1 << 20
 
 
 class Case(NamedTuple):
-    """So many files of 1 KiB, each saved so often, with so much time between two saves.
+    """A workload: the number of 1 KiB files, the saves per file and the save interval.
 
     Attributes:
-        thins: Whether versions are thinned out meanwhile, as often as a node does it.
+        thins: Whether versions are thinned during the saves, as often as on a real node.
     """
 
     name: str
@@ -67,7 +67,7 @@ class Case(NamedTuple):
 
 
 class Past:
-    """A clock that stands where it is put."""
+    """A clock that is set manually."""
 
     def __init__(self, now_ms: int) -> None:
         self.now = now_ms
@@ -112,7 +112,7 @@ def seed(store: EmbeddedStore, repository: Repository, case: Case, clock: Past) 
 
 
 class Costs:
-    """The figures of all cases."""
+    """The results of all cases."""
 
     def __init__(self, folder: Path, figures: Figures) -> None:
         self._folder, self._figures = folder, figures

@@ -70,13 +70,13 @@ end
 
 @dataclass(frozen=True)
 class Served:
-    """What one server did under load.
+    """The performance of one server under load.
 
     Attributes:
-        rate: Requests a second.
-        p50: Milliseconds half of them took at most.
-        p99: Milliseconds 99 of 100 took at most.
-        megabytes: MB a second.
+        rate: Requests per second.
+        p50: The median latency in milliseconds.
+        p99: The 99th percentile latency in milliseconds.
+        megabytes: The throughput in MB per second.
     """
 
     rate: float
@@ -134,7 +134,7 @@ def list_names(site: Site) -> float:
 
 
 class Load:
-    """The table, row by row."""
+    """Measures the rows of the load table."""
 
     def __init__(self, figures: Figures, sites: list[Site]) -> None:
         self._figures, self._sites = figures, sites

@@ -45,7 +45,7 @@ def best(work: Callable[[], object], tries: int = TRIES) -> float:
 
 
 class Limits:
-    """Figures of the machine, with what each is the floor of."""
+    """The machine's raw performance, with the result that each measurement bounds."""
 
     def __init__(self, folder: Path, figures: Figures) -> None:
         self._folder, self._figures = folder, figures

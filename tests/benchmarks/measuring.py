@@ -34,14 +34,14 @@ def scaled(number: int) -> int:
 
 @dataclass(frozen=True)
 class Wanted:
-    """What the works are asked for.
+    """The options of a benchmark run.
 
     Attributes:
-        rounds: How often what is compared is measured, at least 1.
-        minutes: After so many no further round is begun.
-        sizes: Entries of the trees that grow.
-        rows: Of the table against others; all when empty.
-        tools: Likewise.
+        rounds: The number of rounds per comparison, at least 1.
+        minutes: The time after which no new round starts.
+        sizes: The tree sizes for the growth benchmarks, in entries.
+        rows: The rows of the tool comparison to run. Empty means all.
+        tools: The tools to compare. Empty means all.
     """
 
     rounds: int = 5
@@ -52,16 +52,16 @@ class Wanted:
 
 
 class WrongError(Exception):
-    """What was to be measured did not happen, or not as it should: there is no figure."""
+    """The measured operation failed or gave a wrong result, so there is no measurement."""
 
 
 class Figures:
-    """What one work measured, each figure beside its target.
+    """The results of one benchmark, each with its target.
 
     Attributes:
-        wanted: What it was asked for.
-        rows: The figures: name, value, unit, target, met, and the spread of what was repeated.
-        tables: In markdown, where the figures alone do not say it.
+        wanted: The options of the run.
+        rows: The results: name, value, unit, target, whether it was met, and spread.
+        tables: Additional Markdown tables.
     """
 
     def __init__(self, wanted: Wanted | None = None) -> None:

@@ -32,7 +32,7 @@ QUIET = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
 
 
 class Peer:
-    """Something that makes ``target`` like ``source`` each time it is asked."""
+    """A third-party tool that syncs ``source`` to ``target`` on demand."""
 
     def __init__(self, work: Path, source: Path, target: Path) -> None:
         self.work, self.source, self.target = work, source, target
@@ -164,7 +164,7 @@ class Syncthing(Peer):
 
 
 class _Daemon:
-    """One side of Syncthing."""
+    """One of the two Syncthing daemons."""
 
     def __init__(self, peer: Peer, home: Path, root: Path) -> None:
         self._root = root

@@ -42,7 +42,7 @@ TOP = "/x"
 
 
 class Line:
-    """One connection to a node, kept open: asking costs it as little as can be."""
+    """A persistent connection to a node, which keeps the cost of each request minimal."""
 
     def __init__(self, node: NodeProcess) -> None:
         self._headers = headers_of(node)
@@ -102,7 +102,7 @@ def until(condition: Callable[[], bool], poll: float = POLL, seconds: float = 90
 
 
 class Chain:
-    """Folder, node A, node B, folder: up, across, down."""
+    """Syncs a folder up to node A, across to node B, and down to a second folder."""
 
     tools = ("folder", "nodes", "folder-down")
 

@@ -44,7 +44,7 @@ MOST = 1.05
 
 
 class Words:
-    """Draws words; the first are the most common."""
+    """Generates random words. Words earlier in the vocabulary are more frequent."""
 
     def __init__(self) -> None:
         self._random = random.Random(7)

@@ -113,7 +113,7 @@ def _work(site: Site) -> float:
 
 
 class Note:
-    """Notes figures of one size."""
+    """Records the results for one tree size."""
 
     def __init__(self, growth: Growth, size: int) -> None:
         self._growth, self._size = growth, size

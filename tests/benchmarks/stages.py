@@ -82,7 +82,7 @@ def through_socket(body: bytes) -> None:
 
 
 class Stages:
-    """One set of files through all stages."""
+    """Measures all stages for one set of files."""
 
     def __init__(self, folder: Path, figures: Figures, paths: list[Path], per: str) -> None:
         self._folder, self._figures, self._paths = folder, figures, paths

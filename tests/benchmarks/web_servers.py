@@ -50,14 +50,14 @@ TAGS = ("nginx1worker", "nginx2workers", "rclonewebdav")
 
 @dataclass(frozen=True)
 class Site:
-    """A server that answers.
+    """A running HTTP server.
 
     Attributes:
-        name: For the table.
-        url: Without a slash at its end.
-        prefix: Of every path.
-        key: Bearer to send, or empty.
-        writes: Whether it takes PUT.
+        name: The name shown in the table.
+        url: The base URL, without a trailing slash.
+        prefix: The prefix of every path.
+        key: The bearer token to send, or empty.
+        writes: Whether the server accepts PUT.
     """
 
     name: str

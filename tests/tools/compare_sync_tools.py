@@ -37,7 +37,7 @@ Sync = Callable[[Path, Path, int], Awaitable[None]]
 
 
 class Worker:
-    """Does the same to a folder for the same seed."""
+    """Makes random changes to a folder. The same seed produces the same changes."""
 
     def __init__(self, root: Path, seed: str) -> None:
         self.root = root

@@ -62,7 +62,7 @@ def refuse(story: StoreStory | FolderStory, how: Refusal) -> Tally:
 
 
 class Teller:
-    """Says how it goes, and in the end what it came to."""
+    """Prints the progress and the final summary."""
 
     def __init__(self, *, as_json: bool) -> None:
         self.as_json = as_json

@@ -61,7 +61,7 @@ Contents = dict[str, set[object]]
 
 @dataclass(frozen=True, eq=False)
 class ServerState:
-    """All that a server has, and what its files are."""
+    """A copy of a server's complete state, including its files."""
 
     fields: dict[str, Any]
     wall_ms: int
@@ -85,11 +85,11 @@ class ServerState:
 
 
 class Server:
-    """A node in this process; it starts anew for each pass.
+    """An in-process node, which restarts for each sync pass.
 
     Attributes:
-        listener: Is called after each commit.
-        few: What the client takes for few files.
+        listener: Called after each commit.
+        few: The number of files that the client treats as few.
     """
 
     def __init__(self, store: MemoryStore, wall: FakeClock) -> None:
@@ -187,14 +187,14 @@ def as_before(looks: Looks) -> Iterator[None]:
 
 @dataclass
 class Expected:
-    """What a story comes to without a cut.
+    """The result of a scenario without a power failure.
 
     Attributes:
-        contents: All that a path may hold at any time.
-        always: Paths that are there at all times.
-        folder: In the end.
-        server: Likewise.
-        dots: Versions of paths that the client has no business to write.
+        contents: All contents that each path may have at any time.
+        always: The paths that exist at all times.
+        folder: The final state of the folder.
+        server: The final state of the server.
+        dots: The versions of the paths that the client must not write.
     """
 
     contents: Contents = field(default_factory=dict)
@@ -206,13 +206,13 @@ class Expected:
 
 @dataclass(eq=False)
 class FolderStory:
-    """A pass.
+    """A crash scenario that consists of one sync pass.
 
     Attributes:
-        before: Fills the folder before both sides agree; None if they never did.
+        before: Fills the folder before the initial sync. None if there is no initial sync.
         here: Changes the folder.
         there: Changes the server.
-        few: What the client takes for few files.
+        few: The number of files that the client treats as few.
     """
 
     name: str

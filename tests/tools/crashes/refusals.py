@@ -45,7 +45,7 @@ _TAKES_ROOM = {
 
 
 class Refusal(Enum):
-    """How a disk refuses."""
+    """The way in which a disk operation fails."""
 
     FAILS_ONCE = "fails once"
     FAILS = "fails"
@@ -54,7 +54,7 @@ class Refusal(Enum):
 
 @dataclass
 class Refuser:
-    """Refuses the operation of a number, and maybe those behind it, until it is mended."""
+    """Fails the n-th disk operation, and optionally all later ones until it is repaired."""
 
     at: int
     how: Refusal
@@ -75,7 +75,7 @@ class Refuser:
 
 
 class RefusingStore(Store):
-    """A store on such a disk; what is refused is tried again once it works."""
+    """A store on a failing disk. Failed operations are retried after the disk recovers."""
 
     def __init__(self, disk: RecordedDisk, refuser: Refuser) -> None:
         self.refuser = refuser

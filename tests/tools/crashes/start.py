@@ -37,13 +37,13 @@ _MEMBER = "http://member:6830"
 
 @dataclass(frozen=True)
 class Told:
-    """What somebody outside of the node was told.
+    """The values that a node has revealed to the outside.
 
     Attributes:
-        node: Its id.
-        key: What tokens are signed with.
+        node: The node ID.
+        key: The token signing key.
         root: The root key that was shown.
-        is_joined: Whether it is in the cluster, and done with joining.
+        is_joined: Whether the node has finished joining the cluster.
     """
 
     node: int
@@ -63,11 +63,11 @@ def _dial(address: str, mint: TokenFactory | None) -> PeerClient:
 
 @dataclass(frozen=True)
 class StartStory:
-    """A node starts for the first time, and once more.
+    """A crash scenario in which a node starts for the first time and then restarts.
 
     Attributes:
         has_file: Whether keys are in an identity file.
-        joins: Whether it joins a cluster.
+        joins: Whether the node joins a cluster.
     """
 
     name: str
@@ -155,7 +155,7 @@ class StartStory:
 
 @dataclass(frozen=True)
 class FilesStory:
-    """Logins and notes of folders are written, and written anew."""
+    """A crash scenario that writes and rewrites logins and folder status files."""
 
     name: str = "files of users"
 

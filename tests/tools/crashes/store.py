@@ -59,13 +59,13 @@ _PAGES = 12
 
 @dataclass(frozen=True, eq=False)
 class Seen:
-    """What is in a store, and under which numbers it was told.
+    """The observed content of a store, with its feed position and version IDs.
 
     Attributes:
-        entries: By key, as they are kept.
-        notes: By space and name.
-        place: Epoch and number in the feed.
-        dots: Names of the versions.
+        entries: The stored entries, by key.
+        notes: The records, by space and name.
+        place: The epoch and sequence number in the change feed.
+        dots: The IDs of the versions.
     """
 
     entries: dict[bytes, bytes]
@@ -88,7 +88,7 @@ def see(repository: Repository) -> Seen:
 
 
 class Store:
-    """A store on a recorded disk, while a story is played."""
+    """A store on a recorded disk, during a scenario."""
 
     def __init__(self, disk: RecordedDisk) -> None:
         self.disk = disk
@@ -138,11 +138,11 @@ class Store:
 
 @dataclass(frozen=True)
 class StoreStory:
-    """A story of one store.
+    """A crash scenario for one store.
 
     Attributes:
-        tell: Plays it.
-        then: What has to work on what a cut left.
+        tell: Runs the scenario.
+        then: The operations that must work after the power failure.
     """
 
     name: str

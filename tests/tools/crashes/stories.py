@@ -35,15 +35,14 @@ Looks = dict[tuple[int, int], tuple[int, int, int]]
 
 @dataclass(frozen=True)
 class Moment:
-    """What a cut left, and what is known of it.
+    """The disk state after a power failure, and the expectations for that state.
 
     Attributes:
-        folder: What is on the disk.
-        allowed: What may be found, in the words of the story.
-        past: All that was marked before the cut.
-        reached: What others than the disk had come to: what was marked last before the cut, or
-            right where it was.
-        looks: What the system says of what is there, and the inode and the ctime that it had.
+        folder: The folder with the surviving data.
+        allowed: The allowed states, in the scenario's own terms.
+        past: All states that were marked before the failure.
+        reached: The state of everything but the disk: the last mark at or before the failure.
+        looks: The current file metadata, and the original inode and ctime of each file.
     """
 
     folder: Path
@@ -54,7 +53,7 @@ class Moment:
 
 
 class Story(Protocol):
-    """Something that happens, and how to tell whether it was lost."""
+    """A crash scenario and the check of its result."""
 
     @property
     def name(self) -> str:
@@ -76,12 +75,12 @@ class Story(Protocol):
 
 @dataclass
 class Tally:
-    """What was tried.
+    """The statistics and failures of a scenario.
 
     Attributes:
-        operations: Of the story: places at which the power went.
-        states: Different states of the disk that were opened.
-        wrong: What went wrong.
+        operations: The number of operations at which the power failed.
+        states: The number of distinct disk states that were opened.
+        wrong: The failed checks.
     """
 
     operations: int = 0

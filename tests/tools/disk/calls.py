@@ -22,7 +22,7 @@ NEVER = (
 
 
 class Calls:
-    """The calls, of which each notes what it did."""
+    """The replacement functions, each of which records its operation."""
 
     def __init__(self, disk: Notes) -> None:
         self._disk = disk
@@ -264,7 +264,7 @@ class Calls:
 
 
 class _Raw(io.RawIOBase):
-    """A file that is written by way of `os`."""
+    """A file that is written through `os`."""
 
     def __init__(self, handle: int) -> None:
         self._handle = handle

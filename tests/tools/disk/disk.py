@@ -25,7 +25,7 @@ from tests.tools.disk.sqlite import TAP
 
 
 class RecordedDisk(Notes):
-    """See the module; one at a time, of a folder that is there."""
+    """Records the changes to an existing folder. Only one can be active at a time."""
 
     _patches: list[Any]
 

@@ -25,7 +25,7 @@ Name = tuple[int, str]
 
 
 class Sort(Enum):
-    """What something on a disk is."""
+    """The type of a file system object."""
 
     FILE = "file"
     FOLDER = "folder"
@@ -34,12 +34,12 @@ class Sort(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Thing:
-    """Something on a disk, whatever its names.
+    """A file system object, independent of its names.
 
     Attributes:
-        number: Never used again.
-        inode: What the system called it.
-        target: Of a symlink.
+        number: A unique number that is never reused.
+        inode: The inode number that the system assigned.
+        target: The target of a symlink.
     """
 
     number: int
@@ -60,7 +60,7 @@ class Write:
 
 @dataclass(frozen=True, slots=True)
 class Cut:
-    """A file got another size."""
+    """A change of a file's size."""
 
     thing: int
     size: int
@@ -69,7 +69,7 @@ class Cut:
 
 @dataclass(frozen=True, slots=True)
 class Mode:
-    """Somebody set permission bits."""
+    """A change of permission bits."""
 
     thing: int
     mode: int
@@ -77,7 +77,7 @@ class Mode:
 
 @dataclass(frozen=True, slots=True)
 class Times:
-    """Somebody set a time of change."""
+    """A change of the modification time."""
 
     thing: int
     mtime_ns: int
@@ -85,7 +85,7 @@ class Times:
 
 @dataclass(frozen=True, slots=True)
 class Attribute:
-    """Somebody set an extended attribute."""
+    """A change of an extended attribute."""
 
     thing: int
     name: str
@@ -94,10 +94,10 @@ class Attribute:
 
 @dataclass(frozen=True, slots=True)
 class Names:
-    """Names that stand for other things from now on, all of them at once.
+    """An atomic change of one or more directory entries.
 
     Attributes:
-        now: What each name stands for; None for nothing.
+        now: The object that each name now refers to, or None if the name was removed.
     """
 
     now: tuple[tuple[Name, int | None], ...]
@@ -110,10 +110,10 @@ class Names:
 
 @dataclass(frozen=True, slots=True)
 class Sync:
-    """A file or folder was synced.
+    """An fsync of a file or directory.
 
     Attributes:
-        is_full: Mode and times as well, which nobody needs to read the bytes.
+        is_full: Whether mode and times were synced too, in addition to the data.
     """
 
     thing: int
@@ -131,7 +131,7 @@ Operation = Inside | Names | Sync | SyncAll
 
 @dataclass(slots=True)
 class Body:
-    """What is inside of a thing."""
+    """The content of a file system object."""
 
     data: bytearray = field(default_factory=bytearray)
     mode: int = 0
@@ -164,7 +164,7 @@ class Body:
 
 @dataclass(slots=True)
 class State:
-    """All that a disk holds: things by number, and the names that lead to them."""
+    """The content of a disk: its objects by number, and the names that refer to them."""
 
     bodies: dict[int, Body] = field(default_factory=dict)
     names: dict[Name, int] = field(default_factory=dict)
@@ -187,7 +187,7 @@ class State:
 
 
 class Way(Enum):
-    """How much of what was not synced is there after the cut."""
+    """The way in which unsynced data survives a power failure."""
 
     ALL = "all"
     NONE = "none"
@@ -206,10 +206,10 @@ _KEPT = {
 
 
 class Cutter:
-    """Goes through what happened, and tells at each place what a cut there may leave.
+    """Replays a recording and computes the possible crash states at each operation.
 
     Attributes:
-        at: Operations that had happened.
+        at: The number of operations replayed so far.
     """
 
     def __init__(self, base: State, operations: Sequence[Operation]) -> None:

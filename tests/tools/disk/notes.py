@@ -18,14 +18,14 @@ CACHES = ("-shm",)
 
 
 class Notes:
-    """See `disk.RecordedDisk`.
+    """Records the operations of a `disk.RecordedDisk`.
 
     Attributes:
-        folder: Of which notes are taken.
-        recording: What was done so far.
-        real: The calls of `os` as they are.
-        refuses: Is asked before each operation, with its number from 0 and what it is called,
-            and may raise OSError.
+        folder: The recorded folder.
+        recording: The operations so far.
+        real: The original `os` functions.
+        refuses: Called before each operation with its zero-based index and name. May raise
+            OSError.
     """
 
     def __init__(self, folder: Path) -> None:

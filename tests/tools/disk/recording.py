@@ -13,12 +13,12 @@ from tests.tools.disk.model import ROOT, Body, Name, Operation, Sort, State, Thi
 
 @dataclass(frozen=True, slots=True)
 class Mark:
-    """What a test noted.
+    """A state that a test marked during a recording.
 
     Attributes:
-        at: Operations that had been done by then.
-        value: What should be there from here on.
-        is_promised: Whether somebody was told so; else it is just possible.
+        at: The number of operations before the mark.
+        value: The expected state from this point on.
+        is_promised: Whether the state was acknowledged. Otherwise, it is only possible.
     """
 
     at: int
@@ -28,15 +28,15 @@ class Mark:
 
 @dataclass(slots=True)
 class Recording:
-    """What was done to a disk.
+    """The recorded operations on a disk.
 
     Attributes:
-        base: What was there before.
-        things: All that were ever there, by number.
-        operations: What was done, in order.
-        marks: What the test noted, with the operations that had been done by then.
-        ctimes: When things were changed, by the system: the operations that had been done by
-            then, the thing, and the time in nanoseconds.
+        base: The initial state.
+        things: All objects that ever existed, by number.
+        operations: The operations, in order.
+        marks: The marks that the test set.
+        ctimes: The ctime changes, each as the number of earlier operations, the object, and the
+            time in nanoseconds.
     """
 
     base: State

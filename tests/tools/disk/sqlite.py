@@ -74,7 +74,7 @@ class _Vfs(Structure):
 
 
 class Watcher(Protocol):
-    """Who is told. Each may raise OSError, and then nothing happens to the file."""
+    """Callbacks for file operations. A callback may raise OSError to prevent its operation."""
 
     def creates(self, path: str, act: Callable[[], int]) -> int:
         """A file is opened, and made if it is not there, by calling ``act``."""
@@ -93,10 +93,10 @@ class Watcher(Protocol):
 
 
 class Tap:
-    """The VFS; one for the whole process, for connections may outlive who watches.
+    """The VFS. The process has only one, because connections may outlive a watcher.
 
     Attributes:
-        watcher: Who is told, if anybody.
+        watcher: The current watcher, if any.
     """
 
     def __init__(self) -> None:

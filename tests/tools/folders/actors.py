@@ -34,7 +34,7 @@ _numbers = itertools.count()
 
 
 class Editor:
-    """Somebody who edits below one path of one folder."""
+    """A simulated user who edits files below one path of one folder."""
 
     def __init__(
         self,

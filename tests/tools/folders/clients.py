@@ -18,7 +18,7 @@ from tests.support.nodes import wait_until
 
 
 class FolderProcess:
-    """One folder, kept by one process. What it printed stays through all its starts."""
+    """The process that syncs one folder. Its output is kept across restarts."""
 
     def __init__(self, work: Path, name: str, url: str, key: str, *flags: str) -> None:
         """Name it; `start` starts it.

@@ -27,7 +27,7 @@ Instance = tuple[str, str]
 
 @dataclass
 class Model:
-    """What was done so far."""
+    """The record of all writes and removals so far."""
 
     births: Counter[Instance] = field(default_factory=Counter)
     alive: set[Instance] = field(default_factory=set)

@@ -49,19 +49,19 @@ _STEADY_S: Final = 1.0
 
 
 class WrongError(Exception):
-    """Something is not as it must be; the text is a report for a person."""
+    """A check failed. The message is a readable report."""
 
 
 @dataclass(frozen=True, slots=True)
 class Size:
-    """How much goes on.
+    """The size of a run.
 
     Attributes:
-        folders: How many there are.
-        servers: How many, of one cluster; clients turn from one to another.
-        acts: Of editors in a round.
-        with_programs: Whether git and tar work, too.
-        source: Which files of ours git has.
+        folders: The number of synced folders.
+        servers: The number of servers in the cluster. Clients switch between them.
+        acts: The number of editor actions per round.
+        with_programs: Whether git and tar run too.
+        source: The project files that the git repository contains.
     """
 
     folders: int = 3
@@ -72,7 +72,7 @@ class Size:
 
 
 class World:
-    """Servers, folders, and who works in them; one seed decides all choices."""
+    """The servers, folders and writers of a run. One seed determines all random choices."""
 
     def __init__(self, work: Path, seed: int, size: Size, say: Callable[[str], None]) -> None:
         """Start everything.

@@ -26,7 +26,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 @dataclass(frozen=True, slots=True, order=True)
 class Leaf:
-    """What is at one path: a file by the hash of its bytes, a link by its target, a folder."""
+    """The entry at one path: a file with its hash, a symlink with its target, or a folder."""
 
     kind: str
     content: str = ""
@@ -41,12 +41,12 @@ Versions = dict[str, set[str]]
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """A folder as a person sees it, and as its conflict copies tell.
+    """The observed content of a folder, with conflict copies listed separately.
 
     Attributes:
         tree: Everything but conflict copies, by path.
         copies: Contents of the conflict copies, by the path they belong to.
-        temps: Temporary files somebody left.
+        temps: Leftover temporary files.
     """
 
     tree: Tree

@@ -18,7 +18,7 @@ from typing import Final
 
 
 class Verdict(Enum):
-    """What becomes of a path."""
+    """The expected handling of a path."""
 
     KEPT = "kept"
     TIDIED = "tidied"
@@ -28,11 +28,11 @@ class Verdict(Enum):
 
 @dataclass(frozen=True)
 class Name:
-    """One of them.
+    """A problematic path and its expected handling.
 
     Attributes:
         text: The path, relative to the root; lone surrogates stand for bytes that are no UTF-8.
-        verdict: What becomes of it.
+        verdict: The expected handling.
     """
 
     text: str

@@ -43,11 +43,11 @@ def nested(depth: int, opening: bytes = b"[", closing: bytes = b"]", inner: byte
 
 
 class Mutator:
-    """Makes inputs from seeds, for ever.
+    """Generates an endless sequence of inputs from seed inputs.
 
     Args:
-        seeds: What a parser accepts, or nearly.
-        seed: Decides everything.
+        seeds: Valid or nearly valid inputs.
+        seed: The random seed.
     """
 
     def __init__(self, seeds: Sequence[bytes], seed: int) -> None:
@@ -190,7 +190,7 @@ _WEIGHTS: Final = (8, 2, 6, 4, 1)
 
 
 class _Spelling:
-    """Msgpack with other spellings of numbers, texts and lists than the shortest, now and then."""
+    """A msgpack encoder that sometimes uses longer encodings of numbers, strings and lists."""
 
     def __init__(self, source: random.Random) -> None:
         self._random = source

@@ -22,16 +22,16 @@ DEADLINE_S: Final = 1.0
 
 @dataclass(frozen=True)
 class Parser:
-    """One parser.
+    """A parser to fuzz.
 
     Attributes:
-        name: For people, and for ``--only``.
-        parse: Takes any bytes.
-        seeds: Inputs that are accepted, or nearly.
+        name: The name used in reports and by ``--only``.
+        parse: Parses arbitrary bytes.
+        seeds: Valid or nearly valid inputs.
         covers: Functions of the package that it exercises, as ``module:name``.
-        encode: Makes bytes of what was parsed; None where there is no way back.
-        is_canonical: Whether a value has only one spelling.
-        errors: What may be raised.
+        encode: Encodes a parsed value. None if the format has no encoder.
+        is_canonical: Whether each value has only one encoding.
+        errors: The exceptions that the parser may raise.
     """
 
     name: str
@@ -44,7 +44,7 @@ class Parser:
 
 
 class FindingError(AssertionError):
-    """A promise was broken; the text says which, and by what input."""
+    """A parser violated an invariant. The message names the invariant and the input."""
 
     def __init__(self, parser: Parser, data: bytes, what: str) -> None:
         shown = data if len(data) <= 400 else data[:400] + b"..."

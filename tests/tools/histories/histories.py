@@ -64,7 +64,7 @@ Place: TypeAlias = tuple[str, str]
 
 @dataclass
 class Explanation:
-    """What must be shown, by what everybody saw.
+    """The versions that must be visible, derived from what each user saw.
 
     Who deletes one version of several gives it up, and states the one that is shown again: what
     others decide about that one at the same moment contradicts it, and then one version stays
@@ -74,9 +74,9 @@ class Explanation:
 
     Attributes:
         alive: Versions that no other has seen.
-        ended: Those that some have.
-        unsure: Those that were written twice: they share one fate, or do not.
-        contested: Those at paths where one of several versions was given up.
+        ended: Versions that another version has seen.
+        unsure: Versions that were written twice. The two copies may end independently.
+        contested: Versions at paths where one of several versions was discarded.
         known: All contents.
     """
 
@@ -116,7 +116,7 @@ class Explanation:
 
 
 class Hours(SystemClock):
-    """The clock of the servers: between any two requests at least a second passes."""
+    """The servers' clock, which advances by at least a second between requests."""
 
     ahead_ms = 0
 
@@ -126,7 +126,7 @@ class Hours(SystemClock):
 
 
 class Past:
-    """What servers had, and what is kept of that."""
+    """Tracks the versions that the servers had, and which of them must be retained."""
 
     def __init__(self) -> None:
         self.had: set[Place] = set()
@@ -198,7 +198,7 @@ def _kept(host: Host) -> Iterator[tuple[Place, PastVersion]]:
 
 
 class Folder:
-    """One folder, the people in it, and its client."""
+    """One synced folder with its users and its client."""
 
     def __init__(self, base: Path, number: int, host: Host, world: "World") -> None:
         self.number = number
@@ -304,7 +304,7 @@ def _end_with(task: asyncio.Task[Any], act: Callable[[], None]) -> None:
 
 
 class Link(StandaloneMember):
-    """What a server knows of the other one: whether that has more to tell, and how to hear it."""
+    """A stand-in for a server's peer connection, which reports and pulls pending changes."""
 
     def __init__(self, world: "World", number: int) -> None:
         self._world = world
@@ -332,7 +332,7 @@ class Link(StandaloneMember):
 
 
 class World:
-    """All of it. Enter it in an event loop."""
+    """All folders and servers of a history. Enter this context manager in an event loop."""
 
     def __init__(self, base: Path) -> None:
         self.base = base
@@ -491,11 +491,11 @@ def _contents(seen: Seen) -> dict[str, tuple[str, int]]:
 
 @dataclass(frozen=True)
 class Verdict:
-    """What came of a history.
+    """The result of a history.
 
     Attributes:
-        wrong: What is not as it must be; empty when all is explained.
-        log: What happened.
+        wrong: The failed checks. Empty if the history is explained.
+        log: The log of the run.
     """
 
     wrong: list[str]

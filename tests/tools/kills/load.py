@@ -27,7 +27,7 @@ _WEIGHTS = (1, 6, 6, 4, 2, 1)
 
 
 class Stage(Protocol):
-    """What the workers know of the nodes."""
+    """The workers' view of the nodes."""
 
     nodes: list[NodeProcess]
     findings: Findings
@@ -41,7 +41,7 @@ class Stage(Protocol):
 
 
 class Worker(threading.Thread):
-    """Works at nodes that may go away at any moment."""
+    """A client of nodes that may be killed at any time."""
 
     def __init__(self, stage: Stage, name: str, seed: str) -> None:
         super().__init__(name=name)
@@ -213,7 +213,7 @@ class OwnWriter(Worker):
 
 
 class SharedWriter(Worker):
-    """Writes shared paths at all nodes, from what was read there."""
+    """Writes shared paths on all nodes, based on the versions that it read there."""
 
     def __init__(self, stage: Stage, seed: int, number: int) -> None:
         super().__init__(stage, f"s{number}", f"{seed}/shared/{number}")
@@ -271,7 +271,7 @@ class SharedWriter(Worker):
 
 
 class Reader(Worker):
-    """Reads anything anywhere: nobody ever reads what nobody wrote."""
+    """Reads any path on any node, and checks that the content was written by a writer."""
 
     def __init__(self, stage: Stage, seed: int, writers: list[OwnWriter]) -> None:
         super().__init__(stage, "reader", f"{seed}/reader")
@@ -289,7 +289,7 @@ class Reader(Worker):
 
 
 class Ear(Worker):
-    """Hears the events of one node: their ids go on, and nothing that was written is left out."""
+    """Follows one node's events, and checks that IDs increase and no write is missing."""
 
     def __init__(self, stage: Stage, number: int) -> None:
         super().__init__(stage, f"ear{number}", "")

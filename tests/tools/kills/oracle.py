@@ -20,7 +20,7 @@ Content = str | None
 
 @dataclass
 class Findings:
-    """What is wrong, and what was counted. Safe from any thread."""
+    """The failures and counters of a run. Thread-safe."""
 
     wrong: list[str] = field(default_factory=list)
     counts: dict[str, int] = field(default_factory=lambda: defaultdict(int))
@@ -38,7 +38,7 @@ class Findings:
 
 
 class Names:
-    """Which content each version id names. Safe from any thread."""
+    """Maps each version ID to its content. Thread-safe."""
 
     def __init__(self, findings: Findings) -> None:
         self._findings = findings
@@ -54,7 +54,7 @@ class Names:
 
 
 class OwnPath:
-    """One path of one writer."""
+    """The expected state of a path with one writer."""
 
     def __init__(self) -> None:
         self.maybe: list[Content] = [None]
@@ -87,7 +87,7 @@ class OwnPath:
 
 
 class SharedPath:
-    """One path of all writers. Safe from any thread."""
+    """The expected state of a path that all writers share. Thread-safe."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()

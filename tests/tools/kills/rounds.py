@@ -47,7 +47,7 @@ _ON_ITS_WAY: Final = "its tree is missing on this node"
 
 @dataclass
 class Record:
-    """What came of a run."""
+    """The result of a run."""
 
     seed: int
     nodes: int
@@ -60,7 +60,7 @@ class Record:
 
 
 class Kills:
-    """Some nodes of one cluster, who works at them, and who kills them."""
+    """Runs a cluster with its clients, and kills its nodes."""
 
     pause_s = 0.0
     """What each worker waits after each thing it does."""

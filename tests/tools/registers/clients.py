@@ -21,11 +21,11 @@ Inside = Callable[[NodeProcess], AbstractContextManager[None]]
 
 
 class Notes:
-    """What all clients did; they share it.
+    """The shared record of all clients' requests.
 
     Attributes:
-        counts: How many requests had which outcome.
-        wrong: Answers that must never be given.
+        counts: The number of requests with each outcome.
+        wrong: Responses that are never valid.
     """
 
     def __init__(self) -> None:
@@ -48,7 +48,7 @@ class Notes:
 
 
 class Client(threading.Thread):
-    """Writes and reads until it is told to stop. Each value is written once."""
+    """Writes and reads until it is stopped. Each value is written only once."""
 
     def __init__(
         self,

@@ -28,14 +28,14 @@ UNKNOWN: Final = math.inf
 
 @dataclass(frozen=True)
 class Request:
-    """What one client wrote or read.
+    """One read or write by a client.
 
     Attributes:
-        value: What the file has after it; None for no file, as in the beginning.
-        began: When it was sent.
-        ended: When it was answered; `UNKNOWN` if it was not, or by 504.
-        is_write: Whether it wrote the value.
-        told: Who asked whom, for people.
+        value: The file's value afterwards. None means no file, which is the initial state.
+        began: The time when the request was sent.
+        ended: The time of the response, or `UNKNOWN` after no response or a 504.
+        is_write: Whether the request wrote the value.
+        told: A description of the client and node, for reports.
     """
 
     value: str | None
@@ -51,7 +51,7 @@ class Request:
 
 
 class _Span(NamedTuple):
-    """The time of one value; see the top."""
+    """The time span of one value. See the module docstring."""
 
     first: float
     last: float

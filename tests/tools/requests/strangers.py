@@ -121,10 +121,10 @@ class Request:
     """One request, ready to be sent.
 
     Attributes:
-        route: As the document has it, like ``/files/{path}``.
+        route: The route in the OpenAPI document, such as ``/files/{path}``.
         url: Path and query.
-        fields: Of the header.
-        body: Bytes; None for none.
+        fields: The header fields.
+        body: The body, or None.
     """
 
     method: str
@@ -138,7 +138,7 @@ class Request:
 
 
 class Memory:
-    """What answers told, by the names of their fields."""
+    """Values from earlier responses, by field name."""
 
     def __init__(self, chance: random.Random) -> None:
         self._chance = chance
@@ -180,10 +180,10 @@ class Memory:
 
 
 class Maker:
-    """Draws requests from a document.
+    """Generates requests from an OpenAPI document.
 
     Attributes:
-        memory: What it puts into them.
+        memory: The values to insert into the requests.
     """
 
     def __init__(self, document: Json, number: int) -> None:
@@ -292,7 +292,7 @@ def _body(value: object) -> bytes | None:
 
 
 class Judge:
-    """Knows the document, and what must hold of every answer."""
+    """Checks responses against the OpenAPI document and the general invariants."""
 
     def __init__(self, document: Json, secrets: tuple[bytes, ...]) -> None:
         """Begin.

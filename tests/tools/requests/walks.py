@@ -42,13 +42,13 @@ SLOW_S: Final = 60.0
 
 @dataclass
 class Outcome:
-    """What came of a walk.
+    """The result of a walk over the API.
 
     Attributes:
         wrong: Violations, each with its request; at most a hundred.
-        statuses: How often each came.
-        successes: Operations that once answered 2xx.
-        asked: Operations that were asked at all.
+        statuses: The number of responses with each status.
+        successes: The operations that returned 2xx at least once.
+        asked: The operations that were requested at least once.
     """
 
     wrong: list[str] = field(default_factory=list)
@@ -102,7 +102,7 @@ async def _node(folder: Path) -> Any:
 
 
 class Walk:
-    """One node in this process, and those who walk over it."""
+    """An in-process node and the callers that send requests to it."""
 
     def __init__(self, folder: Path, number: int, *, masters: bool) -> None:
         """Begin with an empty folder; ``number`` is the seed."""

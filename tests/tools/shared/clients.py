@@ -34,15 +34,15 @@ _PASSING: Final = {429, 502, 503, 504}
 
 
 class Stage(Protocol):
-    """What the clients know of the node.
+    """The clients' view of the node.
 
     Attributes:
         key: The root key.
-        doors: Where it may be asked.
-        findings: Takes what is wrong.
-        names: Which content each version has.
-        is_sick: Whether the bucket gives wrong answers now, or did a moment ago.
-        pause_s: What each client waits after each thing it does.
+        doors: The addresses that accept requests.
+        findings: Collects failures.
+        names: The content of each version.
+        is_sick: Whether the bucket returns wrong responses, or did so a moment ago.
+        pause_s: The pause after each client action.
         failovers: Odd while the database is about to go back to an older state.
     """
 
@@ -59,7 +59,7 @@ class Stage(Protocol):
 
 
 class State:
-    """What one path holds. Safe from any thread."""
+    """The expected content of one path. Thread-safe."""
 
     def __init__(self) -> None:
         self.now: Content = None
@@ -91,7 +91,7 @@ class State:
 
 
 class Client(threading.Thread):
-    """Sends requests to any process until there is an answer."""
+    """Retries each request on any process until it gets a response."""
 
     pauses = 1
     """How many of the stage's pauses it makes after each thing it does."""
@@ -198,7 +198,7 @@ class Client(threading.Thread):
 
 
 class Writer(Client):
-    """Writes small files, of which it knows all."""
+    """Writes small files and tracks their expected state."""
 
     def __init__(self, stage: Stage, number: int, seed: int) -> None:
         super().__init__(stage, f"writer{number}", seed)
@@ -344,7 +344,7 @@ class Carrier(Client):
 
 
 class Locksmith(Client):
-    """Revokes keys, and tries them everywhere."""
+    """Revokes API keys and checks that every process rejects them."""
 
     def work(self) -> None:
         made = self.write("POST", "/auth/keys", 201, json={"label": "short"}).json()
@@ -363,13 +363,13 @@ class Locksmith(Client):
 
 
 class Ear(Client):
-    """Hears of each file that was made, exactly once, whatever happens to the processes.
+    """Checks that each new file is reported exactly once, despite process failures.
 
     Attributes:
-        heard: How often it heard of each path.
-        last: Id of the last event.
-        hears: Set once it has one.
-        is_deaf: Whether it hears no more: after a failover, some events have never happened.
+        heard: The number of events for each path.
+        last: The ID of the last event.
+        hears: Set once the first event ID has arrived.
+        is_deaf: Whether listening has stopped, because a failover undid some events.
     """
 
     def __init__(self, stage: Stage, number: int, seed: int) -> None:

@@ -39,13 +39,13 @@ Say = Callable[[str], None]
 
 @dataclass
 class Record:
-    """What came of a run.
+    """The result of a run.
 
     Attributes:
-        faults: How many of each kind.
+        faults: The number of faults of each kind.
         pauses_s: The longest time without an acknowledged write, by the fault that began last.
-        returns_s: How long after PostgreSQL was back a write was acknowledged.
-        moves_s: How long the node was without a caretaker after it died.
+        returns_s: The time from PostgreSQL's recovery to the next acknowledged write.
+        moves_s: The time without a leader after the leader died.
     """
 
     faults: dict[str, int] = field(default_factory=dict)
@@ -68,7 +68,7 @@ class Record:
 
 
 class Shared:
-    """The node, who works at it, and who breaks it; also the `Stage` of its clients."""
+    """Runs the node, its clients and the faults. Also serves as the clients' `Stage`."""
 
     pause_s = 0.0
     """What each client waits after each thing it does."""

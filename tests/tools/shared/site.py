@@ -21,11 +21,11 @@ KEYS: Final = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "secret"}
 
 
 class Site:
-    """All of it.
+    """A multi-process node and the services that it depends on.
 
     Attributes:
         nodes: The processes.
-        doors: Where clients may ask: each process, then nginx if it is installed.
+        doors: The addresses for clients: each process, then nginx if it is installed.
         database: PostgreSQL.
         bucket: S3.
     """

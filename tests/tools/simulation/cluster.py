@@ -42,7 +42,7 @@ PARTS = (*PATHS, ACKS, MEMBERS)
 
 
 class Wire:
-    """What one node may ask of another, without a network; stands in for `PeerClient`."""
+    """A replacement for `PeerClient` that calls another node without a network."""
 
     def __init__(self, server: Repository) -> None:
         self.address = "http://peer"
@@ -94,12 +94,12 @@ class Wire:
 
 @dataclass
 class Sim:
-    """One node.
+    """One simulated node.
 
     Attributes:
         id: Its node id.
-        held: Each entry it ever held, joined.
-        terms: The filters or the start time of all its links; see `Cluster.narrow`.
+        held: The join of all entries that the node ever stored.
+        terms: The filters or start time of all its peer connections. See `Cluster.narrow`.
         is_quiet: Whether no entries are on their way to it.
     """
 
@@ -137,7 +137,7 @@ class Sim:
 
 
 class Cluster:
-    """All nodes, and what is true of them whether they know it or not."""
+    """All simulated nodes, and the complete record that they are checked against."""
 
     def __init__(self, size: int) -> None:
         self.clock = FakeClock()

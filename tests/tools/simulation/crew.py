@@ -20,7 +20,7 @@ _ENDED = frozenset({"FINISHED", "CANCELLED", "CANCELLED_AND_NOTIFIED"})
 
 
 class Light(Future[Any]):
-    """A future without a lock, which is most of what one costs: there is only one thread."""
+    """A future without a lock. The lock is its main cost, and there is only one thread."""
 
     def __init__(self) -> None:
         self._state = "PENDING"
@@ -68,7 +68,7 @@ def _made(future: "Future[T]", call: Callable[[], T]) -> "Future[T]":
 
 
 class InlineAttendant:
-    """Serves as soon as it is called; what is put in meanwhile is served next."""
+    """Processes work immediately. Work submitted meanwhile is processed next."""
 
     def __init__(self, serve: Callable[[], bool], is_waited_for: Callable[[], bool]) -> None:
         self._serve = serve
@@ -110,7 +110,7 @@ class InlineCrew:
 
 
 class _Promise(Future[Any]):
-    """A future whose owner works while somebody waits for it."""
+    """A future that runs its owner's pending work while a caller waits for it."""
 
     def __init__(self, attendant: InlineAttendant) -> None:
         super().__init__()
@@ -123,7 +123,7 @@ class _Promise(Future[Any]):
 
 
 class DelayedAttendant(InlineAttendant):
-    """Serves a little after it was called."""
+    """Processes work after a short delay."""
 
     def __init__(
         self, crew: "DelayedCrew", serve: Callable[[], bool], is_waited_for: Callable[[], bool]
@@ -143,7 +143,7 @@ class DelayedAttendant(InlineAttendant):
 
 
 class _Outer:
-    """The face of a delayed attendant to those who put something in."""
+    """The interface through which callers submit work to a `DelayedAttendant`."""
 
     def __init__(self, inner: DelayedAttendant) -> None:
         self._inner = inner

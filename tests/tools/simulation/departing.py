@@ -21,7 +21,7 @@ _LOOKS: Final = 5
 
 
 class Unheard:
-    """What a node knows of the others before any has told how far it is: so it compares trees."""
+    """Peer positions before any peer has reported one, which makes the node compare trees."""
 
     positions = SimpleNamespace(filter_generation=None, nodes_with_write=lambda *_: frozenset())
 

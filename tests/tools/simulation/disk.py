@@ -16,7 +16,7 @@ _DICTS = ("_chunks", "_touched", "_nodes", "_node_seqs", "_roots")
 
 
 class CrashedError(BaseException):
-    """The machine under a node is gone; nothing of it may catch this."""
+    """The node's machine has crashed. The node's code must not catch this."""
 
     def __init__(self, disk: "Disk") -> None:
         super().__init__("crashed")
@@ -24,14 +24,14 @@ class CrashedError(BaseException):
 
 
 class Disk(MemoryStore):
-    """See the module.
+    """An in-memory store that crashes at a chosen operation.
 
     Attributes:
         heard: Called with each commit, as soon as it is durable.
-        operations: Changes made so far.
-        fuse: Operations that still go well; below 0 it lives for ever.
-        dies_after: Whether the last one is done.
-        is_dead: It does nothing any more.
+        operations: The number of operations so far.
+        fuse: The number of operations before the crash. A negative value means no crash.
+        dies_after: Whether the last operation completes before the crash.
+        is_dead: Whether the disk has crashed.
     """
 
     def __init__(

@@ -24,7 +24,7 @@ Seen = frozenset[Dot]
 
 
 class BrokenError(AssertionError):
-    """A promise is broken."""
+    """An invariant was violated."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,12 +38,12 @@ class Known:
 
 @dataclass(slots=True)
 class Past:
-    """What one node has been through.
+    """The version history of one node.
 
     Attributes:
-        held: Each version it ever had.
-        stamp: The last one it gave out, before the present commit.
-        fresh: Those of the present commit.
+        held: Every version that the node ever had.
+        stamp: The last timestamp that the node issued before the current commit.
+        fresh: The timestamps of the current commit.
     """
 
     held: set[Dot] = field(default_factory=set)
@@ -61,18 +61,18 @@ def require(holds: object, text: str) -> None:
 
 
 class History:
-    """See the module.
+    """The oracle's record of all versions. See the module docstring.
 
     Attributes:
         known: Every version by its dot.
-        forgotten: Dots of graves that a node has forgotten.
-        claims: What writers had seen, of versions that are about to become durable; without one
-            a writer has seen what is there.
-        saved_over: Files that had stood for a second when somebody wrote another one there, with
-            what that node's clock showed then.
-        contents: The bytes that each content hash stands for.
-        broken: The first promise that was seen broken at a commit.
-        trace: Told of every commit.
+        forgotten: The dots of tombstones that a node has removed.
+        claims: The versions seen by the writers of versions that are about to become durable.
+            Without a claim, a writer has seen the current versions.
+        saved_over: Files that were overwritten after at least a second, with the time on that
+            node's clock.
+        contents: The bytes for each content hash.
+        broken: The first invariant violation found at a commit.
+        trace: Receives every commit.
     """
 
     def __init__(self) -> None:

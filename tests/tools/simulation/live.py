@@ -41,12 +41,12 @@ RETENTION_S = 300
 
 
 class Live:
-    """One life of a node.
+    """One running instance of a node, from a start to the next stop.
 
     Attributes:
-        place: Which node, and which life.
-        member: Its links; None until it has started.
-        app: What answers its requests; None while it does not.
+        place: Identifies the node and the instance.
+        member: The cluster membership with its peer connections. None until the node has started.
+        app: The application that handles requests. None while the node is not serving.
     """
 
     def __init__(

@@ -13,16 +13,16 @@ from random import Random
 
 
 class StuckError(AssertionError):
-    """Something waits for what cannot come."""
+    """A task waits for something that can never happen."""
 
 
 class Loop(asyncio.BaseEventLoop):
-    """See the module.
+    """A deterministic event loop with virtual time.
 
     Attributes:
-        turns: Callbacks that were run so far.
-        may_run: Asked for each callback's context. What gets False is thrown away; what gets None
-            is asked about again after `go_on`.
+        turns: The number of callbacks run so far.
+        may_run: Called with each callback's context. False discards the callback. None defers it
+            until after `go_on`.
     """
 
     def __init__(self, chance: Random | None = None) -> None:

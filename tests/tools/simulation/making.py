@@ -110,7 +110,7 @@ def make_small(seed: int) -> Schedule:
 
 
 class Maker:
-    """Fills in what belongs to each step."""
+    """Generates the arguments of each step."""
 
     def __init__(self, chance: Random, nodes: int, paths: list[str]) -> None:
         self._chance = chance

@@ -90,7 +90,7 @@ def make_placed(seed: int) -> Schedule:
 
 
 class PlacedMaker(Maker):
-    """Fills in what belongs to each step."""
+    """Generates the arguments of each step for a cluster with limited copies."""
 
     def _makers(self) -> dict[str, Callable[[], list[Any]]]:
         chance = self._chance

@@ -80,7 +80,7 @@ def make_meshed(seed: int) -> Schedule:
 
 
 class WholeMaker(Maker):
-    """Fills in what belongs to each step."""
+    """Generates the arguments of each step for a cluster of complete nodes."""
 
     def ties(self, shape: str) -> list[Step]:
         """Links that join all nodes."""

@@ -29,13 +29,13 @@ HERE: contextvars.ContextVar[Place | None] = contextvars.ContextVar("HERE", defa
 
 @dataclass(slots=True)
 class Weather:
-    """How bad the network is; chances from 0 to 1, of each message.
+    """The network's fault rates, as probabilities from 0 to 1 per message.
 
     Attributes:
-        late_s: Most seconds a message takes.
-        lost: That it does not arrive, or its answer.
-        twice: That it arrives twice.
-        torn: That an answer breaks off at one of its pieces.
+        late_s: The maximum delay of a message in seconds.
+        lost: The probability that a request or its response is lost.
+        twice: The probability that a request arrives twice.
+        torn: The probability that a response is truncated at one of its pieces.
     """
 
     late_s: float = 0.01
@@ -45,7 +45,7 @@ class Weather:
 
 
 class Server(Protocol):
-    """Who answers at an address."""
+    """The server at an address."""
 
     @property
     def place(self) -> Place: ...
@@ -56,13 +56,13 @@ class Server(Protocol):
 
 @dataclass(slots=True)
 class Exchange:
-    """One request on its way.
+    """One request in transit.
 
     Attributes:
-        asker: Who asked.
-        server: Whom.
-        pieces: What comes back: the head, pieces of the body, None at the end; or an error.
-        gone: Set when the asker has gone away.
+        asker: The sender of the request.
+        server: The recipient of the request.
+        pieces: The response: the head, pieces of the body and a final None, or an error.
+        gone: Set when the sender has disconnected.
     """
 
     asker: Place
@@ -73,12 +73,12 @@ class Exchange:
 
 
 class Network:
-    """All ways between all nodes.
+    """The simulated network between all nodes.
 
     Attributes:
-        weather: How bad it is.
-        cuts: (from, to) between which nothing passes.
-        requests: How many requests were carried out.
+        weather: The fault rates.
+        cuts: The (from, to) pairs between which no data passes.
+        requests: The number of executed requests.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, chance: Random) -> None:
@@ -208,7 +208,7 @@ class Network:
 
 
 class Way(httpx.AsyncBaseTransport):
-    """The way from one node to whoever answers at an address."""
+    """The HTTP transport from one node to any address."""
 
     def __init__(self, network: Network, address: str) -> None:
         self._network = network
@@ -245,7 +245,7 @@ class Way(httpx.AsyncBaseTransport):
 
 
 class _Body(httpx.AsyncByteStream):
-    """An answer as it comes in."""
+    """The streamed body of a response."""
 
     def __init__(
         self, network: Network, exchange: Exchange, patience: float, following: Callable[..., Any]

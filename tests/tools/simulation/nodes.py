@@ -37,10 +37,10 @@ def note_copy(disk: Disk) -> None:
 
 @dataclass
 class World:
-    """What is true everywhere.
+    """The global state of a simulation.
 
     Attributes:
-        now: What a right clock shows, in milliseconds since the Unix epoch.
+        now: The true time, in milliseconds since the Unix epoch.
     """
 
     now: int = BEGIN_MS
@@ -79,18 +79,18 @@ class Saved:
 
 @dataclass(slots=True)
 class Node:
-    """One node, through all its lives.
+    """One simulated node, across all its restarts.
 
     Attributes:
         id: Its node id.
-        life: How often it was started.
-        is_tending: It is looking after its graves, and may forget some.
-        followed: Whose everything it has pulled since both began to live as they do.
-        pushed: Likewise, to whom it has pushed everything.
-        filters: What it takes from whom.
-        put_backs: How often it was put back to an older copy.
-        commits: How many it made that changed something.
-        saved: Copies of its disk.
+        life: The number of times that the node was started.
+        is_tending: Whether the node is processing its tombstones and may remove some.
+        followed: The peers that it has fully pulled from since either node last started.
+        pushed: The peers that it has fully pushed to since either node last started.
+        filters: The filters that apply to each peer.
+        put_backs: The number of restores from a backup.
+        commits: The number of commits that changed something.
+        saved: The backups of its disk.
     """
 
     id: int

@@ -77,7 +77,7 @@ PLACED: dict[str, StepRun] = dict(DEPARTING)
 
 @dataclass(slots=True)
 class PlacedNode(Node):
-    """A node with what it takes to keep only a part of the files."""
+    """A node with the placement components needed to store only some files."""
 
     cluster: "Placed | None" = None
     placement: Placement = field(init=False)
@@ -125,7 +125,7 @@ class PlacedNode(Node):
 
 
 class Together:
-    """What is on the disks of some nodes, as somebody reads it who borrows chunk by chunk."""
+    """The combined chunks of several nodes' disks, as seen by a reader that borrows them."""
 
     def __init__(self, nodes: Iterable[PlacedNode]) -> None:
         self._disks = [node.disk for node in nodes]
@@ -148,7 +148,7 @@ def _is_whole(content: Content, source: ChunkSource) -> bool:
 
 
 class PlacedWire(Wire):
-    """The way from one node to another, with what only nodes of such a cluster say."""
+    """A connection between two nodes that also supports the placement requests."""
 
     def __init__(self, run: "Placed", asker: PlacedNode, server: PlacedNode, fault: Any) -> None:
         super().__init__(asker.disk, server.repository, server.offers, PushPolicy(), fault)
@@ -196,15 +196,15 @@ class PlacedWire(Wire):
 
 
 class Placed(Small):
-    """One run.
+    """One run of a cluster with limited copies.
 
     Attributes:
         apart: Pairs of nodes that cannot reach each other.
-        missed: Who takes whom to have been away for long.
-        burned: Nodes that are gone with their disks.
-        settled: Files that have had two copies since all was in its place.
-        later: What happens in the middle of the present step, and at how many moments from now.
-        steps: What may happen, by name.
+        missed: The peers that each node considers to have been offline for a long time.
+        burned: Nodes that were destroyed with their disks.
+        settled: Files that have had two copies since placement completed.
+        later: Steps to run during the current step, each with the number of moments until it runs.
+        steps: The available steps, by name.
     """
 
     def __init__(self, schedule: Schedule) -> None:

@@ -35,13 +35,13 @@ Driven = TypeVar("Driven", bound=Small)
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """How a run ended.
+    """The outcome of a run.
 
     Attributes:
-        schedule: What was played.
-        trace: Hash of all that was committed.
-        failure: What went wrong, in one line; None when nothing did.
-        where: The stack of that.
+        schedule: The schedule that was run.
+        trace: The hash of all commits.
+        failure: A one-line description of the failure, or None.
+        where: The stack trace of the failure.
     """
 
     schedule: Schedule

@@ -42,14 +42,14 @@ Base = tuple[Vector, Seen]
 
 
 class Schedule(msgspec.Struct, frozen=True):
-    """What is to happen.
+    """The complete input of a simulation run.
 
     Attributes:
-        seed: What chance is drawn from during the run.
-        nodes: How many there are to begin with.
-        steps: What happens, in this order.
-        size: Which kind of run this is for.
-        is_founded: Whether the nodes have met before.
+        seed: The random seed for the run.
+        nodes: The initial number of nodes.
+        steps: The steps, in order.
+        size: The kind of simulation.
+        is_founded: Whether the nodes already know each other.
     """
 
     seed: int
@@ -60,19 +60,18 @@ class Schedule(msgspec.Struct, frozen=True):
 
 
 class Small:
-    """One run.
+    """One run of a small cluster.
 
     Attributes:
-        nodes: All nodes, also those that were removed.
-        bases: What each client remembers of each path.
-        snapshots: Who made each snapshot, in which life, and what it must show: the content of
-            each live entry; by snapshot id.
-        forks: What each fork began with, likewise as what is seen at each path.
+        nodes: All nodes, including removed ones.
+        bases: Each client's base for each path.
+        snapshots: By snapshot ID, the node and instance that created the snapshot and the expected
+            content of each live entry.
+        forks: The initial content of each path in each fork.
         chunks: How many chunks were sent between nodes.
         thinned_at: When a node last thinned out past versions.
-        has_forgotten: Whether somebody threw away what was deleted or replaced.
-        stowed: Files that a client has brought to a node in one of its lives, and not yet given a
-            name there.
+        has_forgotten: Whether deleted or replaced versions were purged.
+        stowed: Files that a client has uploaded to a node instance but not yet committed there.
     """
 
     def __init__(self, schedule: Schedule, world: World | None = None) -> None:

@@ -44,7 +44,7 @@ WHOLE: dict[str, StepRun] = {}
 
 
 class LoopWorld(World):
-    """Time is that of the loop."""
+    """A `World` whose time is the event loop's time."""
 
     def __init__(self, loop: Loop) -> None:
         self._loop = loop
@@ -60,14 +60,14 @@ class LoopWorld(World):
 
 
 class Whole(Small):
-    """One run.
+    """One run of a cluster of complete nodes.
 
     Attributes:
-        network: Between the nodes.
-        lives: The present life of each node; None while it is down.
+        network: The network between the nodes.
+        lives: The running instance of each node, or None while the node is down.
         said_of: Folders that have a policy.
-        frozen: Ids of nodes that stand still, as after SIGSTOP.
-        answered: What clients were told that a majority holds: tree key and version.
+        frozen: The IDs of frozen nodes, as after SIGSTOP.
+        answered: The tree key and version of each acknowledged quorum write.
     """
 
     def __init__(self, schedule: Schedule, loop: Loop, chance: Random) -> None:

@@ -41,10 +41,10 @@ _decode = msgspec.msgpack.decode
 
 
 class Wire:
-    """What a node may ask of another.
+    """The requests that one node can send to another.
 
     Attributes:
-        chunks_sent: How many chunks went over it, whichever way.
+        chunks_sent: The number of chunks transferred in either direction.
     """
 
     def __init__(

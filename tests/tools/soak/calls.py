@@ -29,12 +29,12 @@ _DOCUMENTED: Final = frozenset({503, 507})
 
 @dataclass(frozen=True, slots=True)
 class Violation:
-    """Something that must not be.
+    """A failed check.
 
     Attributes:
-        kind: In two or three words.
-        where: A path, a node, a stream.
-        what: What was expected and what came.
+        kind: The kind of violation, in two or three words.
+        where: The affected path, node or stream.
+        what: The expected and the actual result.
         at_s: Seconds since the run began.
     """
 
@@ -46,13 +46,13 @@ class Violation:
 
 @dataclass
 class Tally:
-    """What happened so far.
+    """The statistics and violations of the run so far.
 
     Attributes:
-        latencies: By kind of request.
-        counts: Whatever else is counted.
-        violations: The first ones; `violation_count` counts all.
-        notes: What is worth saying besides.
+        latencies: The latencies by kind of request.
+        counts: All other counters.
+        violations: The first violations. `violation_count` counts all of them.
+        notes: Additional remarks for the report.
     """
 
     latencies: dict[str, Latencies] = field(default_factory=dict)
@@ -80,7 +80,7 @@ class Tally:
 
 @dataclass
 class Weather:
-    """Whether all nodes, wires and links are whole; `turn` moves on whenever that changes."""
+    """Whether all nodes, relays and connections are up. `turn` increases on each change."""
 
     is_calm: bool = True
     turn: int = 0
@@ -93,7 +93,7 @@ class Weather:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What a node answered."""
+    """A node's response."""
 
     status: int
     headers: Mapping[str, str]
@@ -106,7 +106,7 @@ class Answer:
 
 
 class Caller:
-    """Asks nodes of a ring."""
+    """Sends requests to the nodes of a ring."""
 
     def __init__(self, ring: Ring, tally: Tally, session: aiohttp.ClientSession) -> None:
         self.ring = ring

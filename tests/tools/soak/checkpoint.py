@@ -21,7 +21,7 @@ _KEPT: Final = 4
 
 @dataclass(frozen=True, slots=True)
 class Kept:
-    """What a snapshot must show."""
+    """The expected content of a snapshot."""
 
     id: str
     files: dict[str, str]
@@ -29,11 +29,11 @@ class Kept:
 
 @dataclass
 class Checkpoint:
-    """Compares, again and again.
+    """Performs the checks at each checkpoint.
 
     Attributes:
-        quiet_s: How long all may take to become equal.
-        sizes: What each node counted, at each checkpoint.
+        quiet_s: The timeout for convergence.
+        sizes: The counts that each node reported at each checkpoint.
     """
 
     caller: Caller

@@ -13,7 +13,7 @@ _LINE = 1 << 26
 
 
 class ChoirProcess:
-    """Starts it, asks it, ends it."""
+    """Starts, queries and stops the event stream process."""
 
     def __init__(self, plan: Plan) -> None:
         self._plan = plan

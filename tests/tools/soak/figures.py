@@ -15,11 +15,11 @@ _MOST_IN_PAIRS: Final = 500
 
 @dataclass
 class Latencies:
-    """How long one kind of thing took, in seconds; percentiles are exact to 4 %.
+    """The latencies of one kind of operation, in seconds. Percentiles are exact to 4 %.
 
     Attributes:
-        count: How many there were.
-        most: The longest, exactly.
+        count: The number of samples.
+        most: The exact maximum.
     """
 
     count: int = 0
@@ -74,11 +74,12 @@ class Latencies:
 
 @dataclass
 class Life:
-    """One process, from its start to its end.
+    """The samples of one process, from its start to its end.
 
     Attributes:
-        began: On the clock of the run, in seconds.
-        samples: Time and value, in order; when there are many, every other one goes.
+        began: The start time, in seconds on the run's clock.
+        samples: Pairs of time and value, in order. Every second sample is dropped when there are
+            many.
     """
 
     began: float
@@ -100,12 +101,12 @@ class Life:
 
 @dataclass(frozen=True, slots=True)
 class Slope:
-    """How something grows.
+    """The growth rate of a metric.
 
     Attributes:
-        per_hour: Growth in an hour.
-        seconds: How long was looked at, of the life that lasted longest.
-        samples: How many samples went in.
+        per_hour: The growth per hour.
+        seconds: The observed duration of the longest process lifetime.
+        samples: The number of samples used.
     """
 
     per_hour: float

@@ -34,7 +34,7 @@ _BUSY: Final = (FileNotFoundError, NotADirectoryError, FileExistsError, IsADirec
 
 
 class Folders:
-    """The clients, their folders, and who works there. Blocking."""
+    """The folder clients, their folders and their users. All methods block."""
 
     def __init__(self, work: Path, nodes: list[NodeProcess], count: int, seed: int) -> None:
         """Start them; each folder is kept equal to one path of a node of its own.

@@ -22,7 +22,7 @@ _ARRIVES_S: Final = 30.0
 
 
 class Keys:
-    """Who makes keys and takes them back."""
+    """Creates and revokes API keys."""
 
     def __init__(self, caller: Caller, weather: Weather, folder: str, seed: int) -> None:
         """Make keys for one folder.

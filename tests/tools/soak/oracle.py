@@ -31,11 +31,11 @@ _LINE: Final = 64
 
 @dataclass(frozen=True)
 class Content:
-    """Bytes that can be made again: random ones, or lines that compress well.
+    """Reproducible file content: random bytes, or lines that compress well.
 
     Attributes:
-        seed: Of this content alone.
-        size: In bytes, at least 24, so that no two seeds give the same.
+        seed: A seed that is unique to this content.
+        size: The size in bytes. It is at least 24, so that different seeds give different content.
     """
 
     seed: int
@@ -60,7 +60,7 @@ class Write:
     """One write.
 
     Attributes:
-        number: Ascending, of no other write.
+        number: A unique, ascending number.
         content: None for a deletion.
     """
 
@@ -75,7 +75,7 @@ class Write:
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """A base, and which writes whoever has it has seen."""
+    """A base, and the writes that it covers."""
 
     etag: str
     covers: frozenset[int]
@@ -83,7 +83,7 @@ class Token:
 
 @dataclass(frozen=True, slots=True)
 class Sent:
-    """A write on its way."""
+    """A write in progress."""
 
     path: str
     write: Write
@@ -93,13 +93,13 @@ class Sent:
 
 @dataclass(frozen=True, slots=True)
 class Look:
-    """What a read that begins now must not come back with.
+    """The constraints on the result of a read that starts now.
 
     Attributes:
-        path: What is read.
-        gone: Contents that this node has said to be ended.
+        path: The path being read.
+        gone: Contents that this node has acknowledged as ended.
         there: Writes that this node has acknowledged and nobody has ended.
-        known: Contents that may be there.
+        known: Contents that the read may return.
     """
 
     path: str
@@ -110,18 +110,18 @@ class Look:
 
 @dataclass
 class Place:
-    """One path.
+    """The expected state of one path.
 
     Attributes:
         alive: Writes that nobody has ended, by number.
-        doubts: Writes of which nobody knows whether they happened.
-        ended: Writes that were ended, the last ones, with the nodes that know it.
+        doubts: Writes whose outcome is unknown.
+        ended: The most recently ended writes, with the nodes that know that they ended.
         told: The nodes that acknowledged a write that is alive.
-        token: What the last writer had seen, in words of the server; None when nobody knows.
-        is_taken: Whether somebody is at it.
-        picked: Writes of a content that was there before, by the ids of their versions.
-        is_muddled: Whether two writes of one content cannot be told apart: nobody may go on, and
-            only the bytes are judged, until all is quiet.
+        token: The server's base for the last writer, or None if it is unknown.
+        is_taken: Whether a writer is using the path.
+        picked: Writes that repeat an earlier content, by version ID.
+        is_muddled: Whether two writes of the same content cannot be distinguished. Until the
+            cluster is idle, writes to the path stop and only the bytes are checked.
     """
 
     alive: dict[int, Write] = field(default_factory=dict)
@@ -153,7 +153,7 @@ class Place:
 
 
 class Oracle:
-    """All paths."""
+    """The expected state of all paths."""
 
     def __init__(self, complain: Callable[[str, str, str], None]) -> None:
         """Know nothing.

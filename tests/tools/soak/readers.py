@@ -20,7 +20,7 @@ from tests.tools.soak.writers import Paths
 
 
 class Readers:
-    """Everybody who reads over HTTP."""
+    """All HTTP readers."""
 
     def __init__(self, caller: Caller, oracle: Oracle, paths: Paths, seed: int) -> None:
         self._caller = caller

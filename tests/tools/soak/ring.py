@@ -24,7 +24,7 @@ _START_S: Final = 120.0
 
 
 class Ring:
-    """The nodes, and the wires between neighbours: one for each direction of a link."""
+    """The nodes and the relays between neighbors, one for each direction of a connection."""
 
     def __init__(self, work: Path, count: int, *flags: str) -> None:
         """Start them all, linked and active.

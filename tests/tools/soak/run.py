@@ -45,26 +45,26 @@ _PATIENCE_S: Final = 90.0
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """What to do, and for how long.
+    """The settings of a soak test.
 
     Attributes:
-        seconds: Of load and checkpoints together.
-        seed: Of all choices.
-        nodes: In the ring, at least 2.
-        streams: Event streams held.
-        clients: Folder clients.
-        rate: Requests a second; reads and writes, without polls and checkpoints.
+        seconds: The total duration, including checkpoints.
+        seed: The random seed.
+        nodes: The number of nodes in the ring, at least 2.
+        streams: The number of event streams.
+        clients: The number of folder clients.
+        rate: Reads and writes per second, excluding polls and checkpoints.
         files: Paths that are written over HTTP.
         reads: Share of the requests that read, 0 to 1.
-        acts: Of people in folders, a second.
-        checkpoint_s: From one checkpoint to the next.
-        trouble_s: Mean pause between two troubles.
-        quiet_s: How long all may take to become equal.
-        sample_s: Between two looks at the processes.
-        latency_limit_s: No request may take longer.
-        memory_most: MiB that a process may have at any time.
-        memory_limit: MiB an hour by which a process may grow.
-        handle_limit: Open files an hour by which a process may grow.
+        acts: User actions in folders per second.
+        checkpoint_s: The interval between checkpoints.
+        trouble_s: The mean interval between faults.
+        quiet_s: The timeout for convergence.
+        sample_s: The interval between resource samples.
+        latency_limit_s: The maximum duration of a request.
+        memory_most: The maximum memory of a process, in MiB.
+        memory_limit: The maximum growth of a process, in MiB per hour.
+        handle_limit: The maximum growth of a process, in open files per hour.
     """
 
     seconds: float

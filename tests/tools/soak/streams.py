@@ -39,15 +39,15 @@ _MOST_TOLD: Final = 20
 
 
 class Plan(msgspec.Struct, frozen=True):
-    """What to hold.
+    """The configuration of the event stream process.
 
     Attributes:
-        urls: Of the nodes.
-        key: That all streams show.
-        count: How many streams.
-        folders: Of which a stream hears one.
-        seed: Of all choices.
-        patience_s: How long a check waits for what must have been told.
+        urls: The URLs of the nodes.
+        key: The API key for all streams.
+        count: The number of streams.
+        folders: The folders from which each stream follows one.
+        seed: The random seed.
+        patience_s: The time that a check waits for expected events.
     """
 
     urls: list[str]
@@ -59,7 +59,7 @@ class Plan(msgspec.Struct, frozen=True):
 
 
 class Told(msgspec.Struct, frozen=True):
-    """An entry, as an event tells it."""
+    """An entry as reported by an event."""
 
     path: str
     entry_type: str = ""
@@ -68,7 +68,7 @@ class Told(msgspec.Struct, frozen=True):
 
 
 class Payload(msgspec.Struct, frozen=True):
-    """What an event is about."""
+    """The payload of an event."""
 
     entries: list[Told] = []
 
@@ -84,13 +84,13 @@ _decoder = msgspec.json.Decoder(Event)
 
 @dataclass
 class Hearer:
-    """What one stream was told; knows nothing of connections.
+    """Records and checks the events of one stream, independently of its connections.
 
     Attributes:
-        folder: It hears of; empty for everything.
-        mark: The last id.
-        heard: What it was told last, by path; None for a deletion.
-        wrong: What must not be.
+        folder: The followed folder, or empty for all paths.
+        mark: The last event ID.
+        heard: The latest reported entry for each path, or None for a deletion.
+        wrong: The violations found.
     """
 
     folder: str
@@ -160,7 +160,7 @@ class Hearer:
 
 
 class Stream:
-    """One connection after the other."""
+    """An event stream that reconnects after each disconnect."""
 
     def __init__(self, url: str, hearer: Hearer, source: random.Random) -> None:
         self.url = url
@@ -223,14 +223,14 @@ class Stream:
 
 @dataclass
 class Calm:
-    """Whether all nodes and wires are whole, and since when."""
+    """Whether all nodes and relays are up, and since when."""
 
     is_calm: bool = True
     since_ms: float = 0.0
 
 
 class Choir:
-    """All streams, and what the one who started them asks."""
+    """Holds all event streams and handles commands from the parent process."""
 
     def __init__(self, plan: Plan) -> None:
         self._plan = plan

@@ -25,7 +25,7 @@ _BACK_S: Final = 90.0
 
 
 class Troubles:
-    """Does them, one at a time."""
+    """Injects the faults, one at a time."""
 
     def __init__(
         self, caller: Caller, folders: Folders, weather: Weather, source: random.Random

@@ -29,13 +29,13 @@ METRICS: Final = ("memory", "handles", "threads", "disk")
 
 @dataclass(frozen=True, slots=True)
 class Watched:
-    """A process that may have several lives.
+    """A monitored process, which may be restarted.
 
     Attributes:
-        name: Of it.
-        pid: Of its present life; None while it does not run.
-        data: Folder whose size is looked at, too.
-        is_judged: Whether its growth is.
+        name: The name of the process.
+        pid: The current process ID, or None while the process is not running.
+        data: A folder whose size is sampled too.
+        is_judged: Whether the growth of the process is checked.
     """
 
     name: str
@@ -46,7 +46,7 @@ class Watched:
 
 @dataclass
 class Lives:
-    """All lives of one process."""
+    """The samples of all lifetimes of one process."""
 
     watched: Watched
     pid: int | None = None
@@ -63,7 +63,7 @@ class Lives:
 
 
 class Watch:
-    """Looks at all processes of a run."""
+    """Monitors all processes of a run."""
 
     def __init__(self, watched: list[Watched], now: Callable[[], float], every_s: float) -> None:
         """Look at nothing yet.

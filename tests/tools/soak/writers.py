@@ -33,11 +33,11 @@ _LARGE: Final = 6 << 20
 
 @dataclass(frozen=True, slots=True)
 class Paths:
-    """Where writers write.
+    """The paths that the writers use.
 
     Attributes:
-        own: Each by one at a time.
-        hot: By several at once.
+        own: Paths with one writer at a time.
+        hot: Paths with several concurrent writers.
     """
 
     own: tuple[str, ...]
@@ -56,14 +56,14 @@ class Paths:
 
 @dataclass(frozen=True, slots=True)
 class Base:
-    """What a writer states to have seen."""
+    """The base that a writer sends with a write."""
 
     headers: dict[str, str]
     covers: frozenset[int]
 
 
 class Writers:
-    """Everybody who writes over HTTP."""
+    """All HTTP writers."""
 
     def __init__(
         self, caller: Caller, oracle: Oracle, paths: Paths, weather: Weather, seed: int

@@ -143,7 +143,7 @@ def _spelled(kind: str, form: str, _folder: Path) -> Iterator[None]:
 
 
 class Mounted:
-    """A subfolder that lies on a disk of its own, or elsewhere on the same one."""
+    """A subfolder that is a mount of another disk, or of another part of the same disk."""
 
     def __init__(self, at: Path, base: Path, *, is_other: bool) -> None:
         """Say where; entering it moves the files there, and mounts it."""

@@ -31,11 +31,11 @@ _LONG_AGO: Final = 1_600_000_000
 
 @dataclass(frozen=True)
 class Kind:
-    """One kind of disturbance.
+    """One kind of fault.
 
     Attributes:
-        name: By which it is asked for.
-        happen: Lets it begin.
+        name: The name that selects this kind.
+        happen: Starts the fault.
     """
 
     name: str

@@ -39,22 +39,23 @@ Tell: TypeAlias = Callable[[str], None]
 
 
 class Person:
-    """Somebody with a folder, a home with the client's records, and a server.
+    """A simulated user with a synced folder, a home directory and a server.
 
     Attributes:
-        name: Who it is.
-        folder: Where the files lie; somebody may move it.
-        home: What ``$HOME`` is.
+        name: The user's name.
+        folder: The synced folder, which may be moved.
+        home: The value of ``$HOME``, which holds the client's records.
         node: Number of the node they sync with.
         key: Their API key.
-        flags: Further words for ``aeorsync sync``.
-        disturbing: What a pass of theirs runs in: a disk that lies, another locale.
-        locale: Variables of a terminal that speaks something else; empty for this one.
+        flags: Additional arguments for ``aeorsync sync``.
+        disturbing: The contexts in which sync passes run, such as a faulty disk or another locale.
+        locale: The environment variables of a different locale, or empty for the default.
         form: The Unicode form in which their disk keeps names.
-        is_away: Whether they are offline, and sync nothing now.
-        hidden: Heads of paths that take no part here: somebody else's, or on another disk.
+        is_away: Whether the user is offline and does not sync.
+        hidden: Path prefixes that are excluded because they belong to someone else or are on
+            another disk.
         code: Exit code of their last pass.
-        problems: Paths that it could not make equal, and said so.
+        problems: The paths that the last pass reported as not synced.
     """
 
     def __init__(self, name: str, base: Path, servers: Servers, truth: Truth, tell: Tell) -> None:

@@ -85,7 +85,7 @@ class Addresses:
 
 
 class Member(Link):
-    """What a node knows of the other one: also where that may write."""
+    """A node's view of the other node, including the paths that the other node may write."""
 
     def __init__(self, servers: "Servers", number: int) -> None:
         super().__init__(servers, number)  # type: ignore[arg-type]  # it has what a link asks for
@@ -121,13 +121,13 @@ class Member(Link):
 
 
 class Servers:
-    """The two nodes of one world: one cluster, which talks when it is told to.
+    """The two nodes of a scenario. They form a cluster and sync only on demand.
 
     Attributes:
-        clock: What time they have.
-        hosts: The nodes; as `tests.tools.histories.histories.Link` wants them.
-        is_cut: Whether they cannot meet.
-        closed: Numbers of those whose changes go nowhere.
+        clock: The nodes' clock.
+        hosts: The nodes, in the form that `tests.tools.histories.histories.Link` expects.
+        is_cut: Whether the nodes are disconnected.
+        closed: The indexes of the nodes whose changes are not replicated.
         key: A root key, which both know.
     """
 

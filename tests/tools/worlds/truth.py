@@ -28,16 +28,16 @@ def link_text(target: str) -> str:
 
 @dataclass(eq=False)
 class Version:
-    """One state of a path, made by somebody.
+    """One state of a path, written by a user.
 
     Attributes:
         place: Its content and path.
-        writer: Who made it.
-        seen: Who had it in front of them: only they can end it.
+        writer: The user who wrote it.
+        seen: The users who have seen it. Only they can end it.
         is_sent: Whether it was on the server.
-        is_kept: Whether it is no new content, but one of several that its writer chose to keep.
-            Of those kept at a path one has to stay, until somebody deletes or renames that file.
-        end: Who ended it, and how; empty while it lives.
+        is_kept: Whether this is an existing version that its writer chose to keep. One of the
+            versions kept at a path must remain until a user deletes or renames the file.
+        end: The user and action that ended it, or empty while it is alive.
     """
 
     place: Place
@@ -53,15 +53,15 @@ class Version:
 
 
 class Truth:
-    """All versions that there ever were.
+    """The record of all versions that were ever written.
 
     Attributes:
-        versions: In the order in which they were made.
-        contested: Paths where somebody gave up one of several versions. What others decide there
-            at the same time may bring it back.
-        may_return: Whether something happened after which what was deleted may be back, such as
-            a first pass over an old copy. Nothing may be lost all the same.
-        strange: Contents that are no person's, and may travel all the same.
+        versions: The versions, in order of creation.
+        contested: Paths where a user discarded one of several versions. A concurrent resolution by
+            another user may restore that version.
+        may_return: Whether deleted files may reappear, for example after a first pass over an old
+            copy. Losing a version is still an error.
+        strange: Contents that belong to no user but may still be synced.
     """
 
     def __init__(self) -> None:

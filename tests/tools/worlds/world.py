@@ -14,22 +14,22 @@ NAMES: Final = ("Ada", "Bob", "Cy")
 
 
 class ViolationError(Exception):
-    """Something is lost, back, or where it may not be."""
+    """A file was lost, was resurrected, or appeared where it is not allowed."""
 
 
 @dataclass
 class World:
-    """All of it.
+    """The users, nodes and oracle of one scenario.
 
     Attributes:
-        base: Where everything lies.
+        base: The working directory.
         servers: The nodes.
-        people: Everybody.
-        truth: What they did.
+        people: All users.
+        truth: The record of the users' actions.
         log: What happened, for a report.
-        wrong: What a disturbance itself found to be wrong.
-        written: How many contents there are.
-        stack: What is undone when all is judged.
+        wrong: Failures that a fault's own checks found.
+        written: The number of contents written.
+        stack: Cleanup actions that run after the final check.
     """
 
     base: Path

@@ -51,12 +51,12 @@ _STEPS: Final = {
 
 @dataclass(frozen=True)
 class Plan:
-    """What happens in a world.
+    """The complete input of a scenario.
 
     Attributes:
-        kinds: The disturbances, and to whom each happens.
-        files: How many there are in the beginning.
-        steps: What everybody does.
+        kinds: The faults, and the user that each affects.
+        files: The initial number of files.
+        steps: The steps, in order.
     """
 
     kinds: tuple[tuple[str, int], ...]
@@ -185,11 +185,11 @@ def _state(world: World) -> list[set[Place]]:
 
 @dataclass(frozen=True)
 class Verdict:
-    """What came of a world.
+    """The result of a scenario.
 
     Attributes:
-        wrong: What is not as it has to be; empty when nobody lost anything.
-        log: What everybody did and saw.
+        wrong: The failed checks. Empty if the scenario passed.
+        log: The log of what each user did and saw.
     """
 
     wrong: tuple[str, ...]
