@@ -48,7 +48,7 @@ class FakeMember:
     """A fake cluster member with the methods that the API uses."""
 
     node_id: int = 7
-    links: dict[int, PeerState] = field(default_factory=dict)
+    peer_states: dict[int, PeerState] = field(default_factory=dict)
     asked: list[Any] = field(default_factory=list)
     absence: MissedDeletionGuard = StandaloneMember.absence
     rejection = StandaloneMember.rejection
@@ -58,16 +58,16 @@ class FakeMember:
         return {7: "here"}
 
     def peers(self) -> list[PeerState]:
-        return list(self.links.values())
+        return list(self.peer_states.values())
 
     async def add_peer(
         self, address: str, terms: PeerSettings, node_id: int | None = None
     ) -> PeerState:
         changes = parse_peer_settings(terms, 0)
         self.asked.append(changes)
-        node_id = node_id or 1000 + len(self.links)
+        node_id = node_id or 1000 + len(self.peer_states)
         peer = peer_state(node_id, parse_address(address), terms.label or None)
-        return self.links.setdefault(node_id, peer)
+        return self.peer_states.setdefault(node_id, peer)
 
     async def admit_joining_node(
         self, address: str, terms: PeerSettings, node_id: int | None
@@ -76,17 +76,17 @@ class FakeMember:
 
     async def change_peer(self, node_id: int, terms: PeerSettings) -> PeerState:
         self.asked.append(parse_peer_settings(terms, 0))
-        if node_id not in self.links:
+        if node_id not in self.peer_states:
             raise NotFoundError("no such peer")
-        return self.links[node_id]
+        return self.peer_states[node_id]
 
     async def remove_peer(self, node_id: int) -> PeerConnectionRemoval:
-        if self.links.pop(node_id, None) is None:
+        if self.peer_states.pop(node_id, None) is None:
             raise NotFoundError("no such peer")
         return PeerConnectionRemoval(node_id, peer_told=False, reason="it is down")
 
     async def forget_peer(self, node_id: int) -> PeerState | None:
-        return self.links.pop(node_id, None)
+        return self.peer_states.pop(node_id, None)
 
     async def trigger_sync(
         self, *, force_activate: bool, node_id: int | None, is_push: bool
@@ -99,7 +99,7 @@ class FakeMember:
         self.addresses.append(address)
 
     def push_policy(self, node_id: int) -> PushPolicy:
-        return PushPolicy(pulls_from_peer=node_id in self.links)
+        return PushPolicy(pulls_from_peer=node_id in self.peer_states)
 
 
 @pytest.fixture
@@ -135,7 +135,7 @@ def test_a_peer_is_added_shown_with_the_status_and_removed(
 
 
 def test_peer_connection_settings_are_updated(call: NodeClient, member: FakeMember) -> None:
-    member.links[9] = peer_state(9, "http://b", None)
+    member.peer_states[9] = peer_state(9, "http://b", None)
     plain = {"label": None, "enabled": False, "bandwidth_limit": 200}
     body = {"sync_paths": ["/p/**"], "excludes": [], "direction": "pull", "compression": "gzip"}
     told = call.json("PATCH", "/sync/peers/9", json={**plain, **body, "address": "http://C:1/"})
@@ -149,7 +149,7 @@ def test_peer_connection_settings_are_updated(call: NodeClient, member: FakeMemb
 def test_invalid_peer_setting_is_rejected_with_the_allowed_values(
     call: NodeClient, member: FakeMember
 ) -> None:
-    member.links[9] = peer_state(9, "http://b", None)
+    member.peer_states[9] = peer_state(9, "http://b", None)
     for name, value, status, told in (
         ("direction", "sideways", 400, "both, pull, push"),
         ("direction", None, 422, "direction"),
@@ -167,7 +167,7 @@ def test_invalid_peer_setting_is_rejected_with_the_allowed_values(
         for method, path in (("PATCH", "/sync/peers/9"), ("POST", "/sync/peers")):
             reply = call(method, path, json={name: value, "address": "http://c:1"})
             assert (reply.status_code, told in reply.json()["error"]) == (status, True), name
-    assert (member.asked, list(member.links)) == ([], [9])
+    assert (member.asked, list(member.peer_states)) == ([], [9])
 
 
 def test_malformed_request_is_rejected(call: NodeClient, member: FakeMember) -> None:
@@ -208,7 +208,7 @@ def test_a_peer_may_leave(call: NodeClient, member: FakeMember) -> None:
     ):
         reply = call("POST", "/sync/leave", json=body, token=token)
         assert (reply.status_code, reply.json()) == (200, {"removed": removed})
-    assert member.links == {}
+    assert member.peer_states == {}
 
 
 def test_trigger_accepts_force_peer_and_direction(call: NodeClient, member: FakeMember) -> None:
@@ -229,7 +229,7 @@ def test_wake_passes_on_the_peer_address_and_reports_whether_it_is_linked(
     token = call.here.mint(scope=SYNC_SCOPE)
     reply = call("POST", "/sync/wake", json={"node_id": 9}, token=token)
     assert (reply.status_code, reply.json()) == (202, {"accepted": True, "linked": False})
-    member.links[9] = peer_state(9, "http://b", None)
+    member.peer_states[9] = peer_state(9, "http://b", None)
     assert call.json("POST", "/sync/wake", json={"node_id": 9, "repair": True})["linked"] is True
     assert (member.asked, member.addresses) == ([9, -9], [None, None])
     for said, heard in (
@@ -284,7 +284,7 @@ def test_a_joining_node_is_given_the_key_and_becomes_a_peer(
     assert base64.b64decode(told["signing_key"]) == KEY.seed
     assert (told["responding_node_id"], told["new_peer_node_id"]) == (7, 99)
     [record] = audits(call)
-    assert (record["address"], member.links[99].address) == ("127.0.0.1", "http://c:1")
+    assert (record["address"], member.peer_states[99].address) == ("127.0.0.1", "http://c:1")
     assert (record["node_url"], record["label"], record["node_id"]) == ("http://c:1", "C", 99)
     assert call.read("/.aeordb-system/join-audit/") is None
     assert join(call).json()["new_peer_node_id"] > 0, "an AeorDB node joins without an id"
