@@ -73,8 +73,8 @@ class WaitingWriter:
         if len(self.exclusions) > _MAX_EXCLUSION_GROUPS:
             self.exclusions = {voters.unknown_path_exclusions}
 
-    def _log_action(self, seq: int) -> None:
-        """See `ChangeObserver._log_action`."""
+    def on_committed(self, seq: int) -> None:
+        """See `ChangeObserver.on_committed`."""
         self.seq = max(self.seq, seq)
 
 

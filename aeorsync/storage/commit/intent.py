@@ -36,7 +36,7 @@ class ChangeObserver(Protocol):
         again.
         """
 
-    def _log_action(self, seq: int) -> None:
+    def on_committed(self, seq: int) -> None:
         """Receive notice that operations have ended and are durable up to change ``seq``."""
 
 

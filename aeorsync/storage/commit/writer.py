@@ -333,7 +333,7 @@ class Writer:
         # If nothing changed, the state already existed, so the feed has it up to here.
         seq = self._store.head().seq
         for observer in {one.by.observer for one in group if one.by.observer is not None}:
-            observer._log_action(seq)
+            observer.on_committed(seq)
         for operation, (value, failure) in zip(group, results, strict=True):
             if failure is None:
                 operation.future.set_result(value)

@@ -186,7 +186,7 @@ async def test_retried_write_waits_for_the_nodes_that_store_its_content(
         cluster.writer = await cluster.guarantees.writers.begin("quorum", named, is_done=True)
         if commits:
             put(ours, path, b"1", by=Intent(observer=cluster.writer))
-        cluster.writer._log_action(ours.head.seq)
+        cluster.writer.on_committed(ours.head.seq)
 
     await repeat()
     assert 3 in await cluster.missing()
