@@ -49,7 +49,7 @@ class WriteAcknowledgment:
             if before.address is not None:
                 await self._call.node.member.guarantees.pull_from(before.address)
             # The change is at or before this position in the feed.
-            self.writer._log_action(self._call.node.repository.head.seq)
+            self.writer.on_committed(self._call.node.repository.head.seq)
         return before.response
 
     async def wait_for_acks(self, response: Response) -> Response:
