@@ -62,7 +62,7 @@ def test_version_from_yesterday_is_found_compared_and_restored(run: Run) -> None
     assert b"-of this morning, longer\n+of now" in run("diff", path).stdout
     assert b"nothing changed" in run("diff", path, "--at", "0s").stdout
     back = run("restore", path, "--at", "yesterday")
-    assert b"is back, as it was written yesterday" in back.stdout
+    assert b"is restored to the version written yesterday" in back.stdout
     assert run("cat", path).stdout == b"first\nof yesterday\n"
     assert b"is unchanged since then" in run("cat", path, "--at", "yesterday").stderr
     run(*command_in(back))
