@@ -54,7 +54,7 @@ def test_version_from_yesterday_is_found_compared_and_restored(run: Run) -> None
     old = lines[6].split()[0]
     done = run("cat", path, "--at", "yesterday")
     assert done.stdout == b"first\nof yesterday\n" == run("cat", path, "--version", old).stdout
-    assert b"/docs/plan.txt as it was written yesterday" in done.stderr
+    assert b"/docs/plan.txt is read from the version written yesterday" in done.stderr
     run("get", path, "--at", "yesterday", "-o", "old.txt")
     changed = run("diff", path, "--at", "yesterday").stdout
     assert changed == run("diff", path, "--version", old).stdout
