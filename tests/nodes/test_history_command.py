@@ -74,7 +74,7 @@ def test_folder_restore_is_previewed_applied_and_undone(run: Run) -> None:
     names = [one["name"] for one in told(run("ls", folder, "--json"))["items"]]
     assert names == ["new.txt", "plan.txt", "same.txt"]
     shown = run("restore", folder, "--at", "yesterday", "--dry-run").stdout.decode()
-    assert "3 paths: 1 back, 1 deleted, 1 older" in shown
+    assert "3 paths: 1 recovered, 1 deleted, 1 reverted" in shown
     assert names == [one["name"] for one in told(run("ls", folder, "--json"))["items"]]
     back = run("restore", folder, "--at", "yesterday", "--yes")
     assert b"3 paths changed" in back.stdout
