@@ -205,7 +205,7 @@ def test_deleted_folder_is_restored_by_one_command(run: Run) -> None:
     for name in ("a", "sub/b"):
         run("put", "-", f"/whole/{name}", give=name.encode())
     run("rm", "-r", "/whole", "--yes")
-    assert b"/whole is back, with 3 paths in it" in run("restore", "/whole").stdout
+    assert b"/whole is restored, with 3 paths in it" in run("restore", "/whole").stdout
     assert run("cat", "/whole/sub/b").stdout == b"sub/b"
     run("rm", "-r", "/whole", "--yes")
     run("put", "-", "/whole/new", give=b"made since")
