@@ -228,7 +228,7 @@ def test_snapshots_are_created_listed_restored_and_deleted(run: Run, empty: Node
 
     assert said("list") == "no snapshots\n"
     empty.put("/a b.txt", b"one")
-    assert "snapshot first one made" in said("create", "first one")
+    assert "snapshot first one created" in said("create", "first one")
     assert "nothing has changed since" in said("create", "first one")
     empty.put("/a b.txt", b"three")
     assert re.search(r"(?s)first one.*manual|manual.*first one", said("list"))
