@@ -27,7 +27,7 @@ def test_piped_commands_run_and_the_exit_code_is_that_of_the_last_failure(run: R
         ("ls 'a", 2, "unterminated quote"),
         ("put - /x", 1, "its commands from standard input"),
         ("login http://127.0.0.1:1", 1, "its commands from standard input"),
-        ("shell", 2, "the shell already"),
+        ("shell", 2, "already in the shell"),
         ("cluster stats", 2, "Did you mean 'status'"),
     ],
     ids=["quote", "content", "key", "shell", "typo"],
