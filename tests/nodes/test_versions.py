@@ -148,7 +148,7 @@ def test_discarded_conflict_version_is_restored_on_a_node_that_was_offline(tmp_p
 
         assert "given up" in said(b, "history", path)
         [named] = [line for line in answer.splitlines() if "aeorsync restore" in line]
-        assert "is back" in said(b, *shlex.split(named)[1:])
+        assert "is restored" in said(b, *shlex.split(named)[1:])
         wait_until(lambda: a.read(path) == b.read(path) == given)
         assert a.get("/sync/conflicts")["items"] == b.get("/sync/conflicts")["items"] == []
 
