@@ -350,7 +350,7 @@ def test_leave_is_cancelled_by_stay_and_refused_without_enough_other_nodes(
 ) -> None:
     with mesh(tmp_path, size=2) as (first, second):
         here = second.client_flags
-        assert b"may be switched off" in run("cluster", "leave", *here).stdout
+        assert b"can be shut down" in run("cluster", "leave", *here).stdout
         run("cluster", "leave", "--stay", "--remove", *here, code=2)
         assert second.get(_LEAVING)["done"]
         assert b"stays" in run("cluster", "leave", "--stay", *here).stdout
