@@ -50,7 +50,7 @@ def test_cluster_leave_hands_over_trash_history_and_snapshots(
         with old.start_peer(tmp_path / "new", *SOON) as new:
             await_peer_connections(old, new)
             left = run("cluster", "leave", "--remove", "--yes", *old.client_flags)
-            assert b"other nodes have everything" in left.stdout
+            assert b"other nodes have all of its data" in left.stdout
             old.kill()
             new.request_json("POST", "/system/gc")
             check_history(new, run)
