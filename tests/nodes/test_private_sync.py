@@ -44,7 +44,7 @@ def test_two_devices_sync_a_private_folder_that_the_node_cannot_read(node, tmp_p
     with Terminal(one.command("--private"), one.environment) as terminal:
         terminal.await_text("(not shown): ")
         terminal.type("green meadow\n")
-        terminal.await_text("The same again: ")
+        terminal.await_text("Repeat the passphrase: ")
         terminal.type("green meadow\n")
         terminal.await_text("1 uploaded")
         (recovery,) = re.findall(r"(?:[a-z2-7]{4}-){7}[a-z2-7]{4}", terminal._seen)
