@@ -57,9 +57,8 @@ class Folder:
         return found
 
     def problems(self) -> list[str]:
-        return [
-            line for line in self.process.log_file.read_text().splitlines() if "refused" in line
-        ]
+        lines = self.process.log_file.read_text().splitlines()
+        return [line for line in lines if "disk error at" in line or "state database" in line]
 
 
 def goes_on(folder: Folder, fill: Callable[[], None], empty: Callable[[], None]) -> None:
