@@ -804,7 +804,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         [JSON(body) for body in BODIES],
         (
             "api.web.json_body:parse_body",
-            "api.web.json_body:_load",
+            "api.web.json_body:_load_json",
             "api.web.endpoint:Call.parse",
             "api.commits:_parse_json",
         ),
