@@ -108,5 +108,5 @@ class UploadMeter:
         if self._uploads.total(self._link, self._wall.now_ms()) + size > self._limit:
             raise TooLargeError(
                 "too many uploads to this link are unfinished or have failed; the file was not"
-                " stored. Try again in two days, or ask whoever sent the link for a new one"
+                " stored. Try again in two days, or ask the sender of the link for a new one"
             )
