@@ -274,14 +274,20 @@ def run_mutants(
         DriftError: A mutant does not match, or a test fails without it.
     """
 
-    def run_one(mutant: Mutant) -> Verdict:
-        verdict = run_mutant(mutant, original, whole=whole)
+    errors: list[str] = []
+
+    def run_one(mutant: Mutant) -> Verdict | None:
+        try:
+            verdict = run_mutant(mutant, original, whole=whole)
+        except DriftError as error:  # the other mutants still run
+            errors.append(f"{mutant.name}: {error}")
+            return None
         print(f"{verdict.seconds:6.1f} s  {mutant.name}: {_describe(verdict)}", file=sys.stderr)
         return verdict
 
     with ThreadPoolExecutor(workers) as pool:
         try:
-            verdicts = list(pool.map(run_one, mutants))
+            verdicts = [verdict for verdict in pool.map(run_one, mutants) if verdict]
         except BaseException:
             pool.shutdown(wait=False, cancel_futures=True)
             for group in tuple(_RUNNING):
@@ -292,7 +298,9 @@ def run_mutants(
     again = sorted(test for test in caught if not test.endswith(")"))
     failed = first_failure(original, again) if again else None
     if failed is not None:
-        raise DriftError(f"{failed} fails without any defect")
+        errors.append(f"{failed} fails without any defect")
+    if errors:
+        raise DriftError("\n".join(errors))
     return verdicts
 
 
