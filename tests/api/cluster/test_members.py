@@ -17,6 +17,7 @@ from tests.api.diff_readers import read_frames
 def call(call: NodeClient) -> NodeClient:
     """A node whose fake member provides little more than the roster."""
     member = SimpleNamespace(
+        node_id=7,
         roster=call.here.node.member.roster,
         absence=StandaloneMember.absence,
         connections=StandaloneMember.connections,
