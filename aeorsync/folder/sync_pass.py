@@ -10,7 +10,8 @@ run in this order, and each takes the result of those before it:
     execute    downloads, uploads, sends edited conflict copies, then writes new copies
     clean up   removes obsolete temporary files
 
-All stages add their statistics, problems and remaining work to the `PassContext`.
+All stages add their statistics, problems and remaining work to the `PassContext`. A *full pass*
+scans the whole folder (``ScanScope.paths`` is None). Other passes scan only the given paths.
 
 The next pass handles paths that changed during this one, the server's report of this pass's
 commits, and large files that are transferred in the background (`transfers`). An interrupted pass
@@ -101,6 +102,7 @@ class SyncPass:
         transfers.requeue_finished(unclaimed)
         transfers.discard_finished(finished - unclaimed)
         self._report_changing_paths()
+        # The cursor is the root hash of the last server state that the pass has read.
         remaining.root_hash = await blocking.run(lambda: self._ledger.journal.cursor or "")
         return remaining
 
@@ -133,7 +135,7 @@ class SyncPass:
             not is_dry
             and plan.local_deletes
             and await blocking.run(apply_case_renames, context, plan)
-        ):
+        ):  # names changed in letter case only were renamed, so the plan is out of date
             context.remaining.needs_full_pass = True
             return
         guard = DeletionGuard(
@@ -193,7 +195,6 @@ class SyncPass:
         ]
 
     async def _execute_plan(self, plan: Plan) -> None:
-        # Most passes find nothing to do.
         context = self._context
         context.report_problems(plan.problems)
         context.conflict_updates.update(plan.conflict_updates)
@@ -204,8 +205,8 @@ class SyncPass:
             await pull(context, first, self._pair.clock)
         if plan.uploads or plan.remote_deletes:
             await push(context, plan)
-        # An edited copy is committed together with the version that readers see, which `push` may
-        # replace: so `push` comes first.
+        # An edited copy is committed together with the conflict's winning version. `push` may
+        # replace that version, so it runs first.
         if plan.copy_edits:
             deletes = self._pair.may_upload and self._options.delete_remote
             await push_copy_edits(

@@ -132,7 +132,7 @@ class _KeyedQuery:
         return blake3(material, derive_key_context=_TREE_NAME_CONTEXT).digest()
 
     def tree_name(self, root: bytes) -> str:
-        """Return the name of a tree in event ids."""
+        """Return a keyed hash of a tree's root, which identifies the tree in event IDs."""
         return blake3(root, key=self._tree_name_key).hexdigest(_TREE_NAME_BYTES)
 
 

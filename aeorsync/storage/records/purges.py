@@ -106,7 +106,7 @@ class PurgeScope(msgspec.Struct, frozen=True):
         return not (self.passes(path) or self._is_at_or_after_purge(self.view.entry(to_key(path))))
 
     def is_undeleted_local_file(self, key: bytes, entry: Entry) -> bool:
-        """Whether an entry belongs to a local file that the purge has not deleted.
+        """Whether an entry's file still exists on this node despite the purge.
 
         Either the deletion has not replicated yet, or the purging node never had the file.
         """
