@@ -176,7 +176,7 @@ class Mesh:
             node_id = connection.record.node_id
             if node_id is None or node_id not in members:
                 continue
-            if connection.record.is_limited:
+            if connection.record.replicates_partially:
                 limited.add(node_id)
                 continue
             limited.discard(node_id)

@@ -129,7 +129,7 @@ class PeerConnectionRecord(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     @property
-    def is_limited(self) -> bool:
+    def replicates_partially(self) -> bool:
         """Whether one node may not have all that the other has."""
         is_late = self.start_time is not None
         return self.is_filtered or is_late or self.direction is not Direction.BOTH
