@@ -46,7 +46,7 @@ from aeorsync.core.replication.peer_state import (
     ClockSample,
     ConnectionEvent,
     estimate_peer_clock,
-    unsettled_reason,
+    clock_unsettled_reason,
 )
 from aeorsync.errors import (
     AeorError,
@@ -270,7 +270,7 @@ class NodeSession:
     def _record_clock_estimate(self) -> str | None:
         """Store the clock estimate in the status; return why data may not flow, or None."""
         self._connection.status.clock = self._clock.estimate
-        return unsettled_reason(self._clock.estimate)
+        return clock_unsettled_reason(self._clock.estimate)
 
     async def _probe_clock_loop(self) -> None:
         missed = 0

@@ -20,7 +20,7 @@ A dash means that the event arrived late and changes nothing. `render_state_diag
 table for `docs/design.md`.
 
 The clocks have *settled* when they were compared often enough, are at most 30 s apart, and the
-network jitter is low enough for timeouts to be meaningful (`unsettled_reason`).
+network jitter is low enough for timeouts to be meaningful (`clock_unsettled_reason`).
 """
 
 from collections.abc import Sequence
@@ -155,7 +155,7 @@ def estimate_peer_clock(samples: Sequence[ClockSample]) -> ClockEstimate:
     )
 
 
-def unsettled_reason(clock: ClockEstimate) -> str | None:
+def clock_unsettled_reason(clock: ClockEstimate) -> str | None:
     """Return why data may not flow yet; None when the clock has settled."""
     if clock.samples < MIN_SAMPLES:
         return f"the clock was compared {clock.samples} times, {MIN_SAMPLES} are needed"

@@ -10,7 +10,7 @@ from aeorsync.core.replication.peer_state import (
     estimate_peer_clock,
     next_state,
     render_state_diagram,
-    unsettled_reason,
+    clock_unsettled_reason,
 )
 
 DISCONNECTED, HONEYMOON, ACTIVE, PAUSED = ConnectionState
@@ -61,7 +61,7 @@ def test_round_trip_is_never_negative() -> None:
 
 
 def test_nothing_is_known_without_samples() -> None:
-    assert (estimate_peer_clock([]).samples, bool(unsettled_reason(estimate_peer_clock([])))) == (
+    assert (estimate_peer_clock([]).samples, bool(clock_unsettled_reason(estimate_peer_clock([])))) == (
         0,
         True,
     )
@@ -90,15 +90,15 @@ def test_slow_exchanges_do_not_spoil_the_estimate() -> None:
 def test_a_clock_settles_when_it_was_compared_often_and_is_near_enough(
     offset: int, count: int, complaint: str | None
 ) -> None:
-    reason = unsettled_reason(estimate_peer_clock([sample(offset, 1, 1)] * count))
+    reason = clock_unsettled_reason(estimate_peer_clock([sample(offset, 1, 1)] * count))
     assert complaint in reason if complaint else reason is None
 
 
 def test_high_jitter_prevents_settling_but_one_slow_probe_is_tolerated() -> None:
     slow = [sample(0, 1, 1), sample(0, 5000, 0)] * 4
-    assert "round trips differ by 5.0 s" in unsettled_reason(estimate_peer_clock(slow))
+    assert "round trips differ by 5.0 s" in clock_unsettled_reason(estimate_peer_clock(slow))
     once = [sample(0, 1, 1)] * 4 + [sample(0, 5000, 0)] + [sample(0, 1, 1)] * 3
-    assert unsettled_reason(estimate_peer_clock(once)) is None
+    assert clock_unsettled_reason(estimate_peer_clock(once)) is None
     assert MAX_JITTER_MS < 5000  # a probe that takes longer gets no answer at all
 
 
