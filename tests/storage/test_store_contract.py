@@ -23,7 +23,7 @@ from aeorsync.storage.store.base import (
     StoredChunk,
 )
 from aeorsync.storage.store.embedded import EmbeddedStore
-from aeorsync.storage.store.movable import MovableStore, StoreMetadata
+from aeorsync.storage.store.movable import MovableStore, MovableStoreState
 from tests.storage.stores import (
     HEAD,
     chunk,
@@ -272,7 +272,7 @@ def test_take_over_replaces_the_store_metadata(store: MovableStore) -> None:
     notes = {("links", "1"): b"2", ("care", "1"): b"3"}
     answers = {b"n" * 16: b"first", b"a" * 16: b"second"}
     store.replace_metadata(
-        taken := StoreMetadata(head, [(12, 1), (11, 30)], 40, [b"a", b"b"], notes, answers)
+        taken := MovableStoreState(head, [(12, 1), (11, 30)], 40, [b"a", b"b"], notes, answers)
     )
     assert (store.metadata(), list(store.metadata().responses)) == (taken, list(answers))
     assert (store.head(), store.own_incarnation) == (head, None)

@@ -30,7 +30,7 @@ from aeorsync.storage.store.base import (
 )
 from aeorsync.storage.store.compression import is_intact
 from aeorsync.storage.store.disk_space import StorageSpace
-from aeorsync.storage.store.movable import StoreMetadata
+from aeorsync.storage.store.movable import MovableStoreState
 
 
 class MemoryStore:
@@ -248,7 +248,7 @@ class MemoryStore:
     def nodes(self, after: bytes, limit: int) -> dict[bytes, bytes]:
         return {name: self._nodes[name] for name in self.node_names(after, limit)}
 
-    def metadata(self) -> StoreMetadata:
+    def metadata(self) -> MovableStoreState:
         notes = {
             (space, name): one
             for space in self._records
@@ -256,11 +256,11 @@ class MemoryStore:
         }
         notes.pop(EPOCHS.key, None)
         conflicts, responses = sorted(self._conflicts), dict(self._responses)
-        return StoreMetadata(
+        return MovableStoreState(
             self._head, known_epochs(self), self._kept, conflicts, notes, responses
         )
 
-    def replace_metadata(self, metadata: StoreMetadata) -> None:
+    def replace_metadata(self, metadata: MovableStoreState) -> None:
         with self._lock:
             self._head, self._kept, self.own_incarnation = metadata.head, metadata.kept, None
             self._feed, self._roots = [], {metadata.head.root: metadata.head.seq}

@@ -31,7 +31,7 @@ from aeorsync.storage.store.base import (
     StoreSizes,
     dropped_at,
 )
-from aeorsync.storage.store.movable import StoreMetadata
+from aeorsync.storage.store.movable import MovableStoreState
 
 _NOTE: Final = (
     "INSERT INTO notes VALUES (%s, %s, %s)"
@@ -253,13 +253,13 @@ class MovableRecords:
         query = "SELECT name, body FROM nodes WHERE name > %s ORDER BY name LIMIT %s"
         return dict(self._postgres.rows(query, (after, limit)))
 
-    def metadata(self) -> StoreMetadata:
+    def metadata(self) -> MovableStoreState:
         """See `MovableStore`."""
         rows = self._postgres.rows
         notes = rows(
             "SELECT space, name, value FROM notes WHERE space <> %s", (UNREADABLE_CHUNKS.space,)
         )
-        return StoreMetadata(
+        return MovableStoreState(
             self.head(),
             rows("SELECT epoch, seq FROM epochs ORDER BY number"),
             rows("SELECT seq FROM kept")[0][0],
@@ -268,7 +268,7 @@ class MovableRecords:
             dict(rows("SELECT name, value FROM answers ORDER BY number")),
         )
 
-    def replace_metadata(self, metadata: StoreMetadata) -> None:
+    def replace_metadata(self, metadata: MovableStoreState) -> None:
         """See `MovableStore`."""
         # The write is idempotent, so it is safe to retry after a lost connection.
         self._postgres.write(lambda db: _replace_metadata(db, metadata))
@@ -276,7 +276,7 @@ class MovableRecords:
         self.refresh_head()
 
 
-def _replace_metadata(db: Db, metadata: StoreMetadata) -> None:
+def _replace_metadata(db: Db, metadata: MovableStoreState) -> None:
     db.execute("SELECT 1 FROM turn FOR UPDATE")
     last = read_newest_head(db)
     number = 0 if last is None else last.number + 1

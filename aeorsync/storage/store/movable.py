@@ -21,7 +21,7 @@ MOVED_TO: Final = LocalRecord(MOVE, "to", TEXT)
 ARRIVED: Final = LocalRecord(MOVE, "arrived", msgpack_encoding(Head))
 
 
-class StoreMetadata(msgspec.Struct, frozen=True):
+class MovableStoreState(msgspec.Struct, frozen=True):
     """The contents of a store other than chunks, tree nodes, the feed and former roots."""
 
     head: Head
@@ -42,10 +42,10 @@ class MovableStore(Store, Protocol):
     def nodes(self, after: bytes, limit: int) -> dict[bytes, bytes]:
         """Return held tree nodes by ascending id, greater than ``after``; unchecked."""
 
-    def metadata(self) -> StoreMetadata:
+    def metadata(self) -> MovableStoreState:
         """Return everything except chunks, tree nodes, the feed and former roots."""
 
-    def replace_metadata(self, metadata: StoreMetadata) -> None:
+    def replace_metadata(self, metadata: MovableStoreState) -> None:
         """Atomically replace the head and its related metadata. Durable on return.
 
         The feed is empty afterward and continues after the head. The caller must have stored the

@@ -51,7 +51,7 @@ from aeorsync.storage.store.base import (
 from aeorsync.storage.store.database import REMEDY, Database, sql_id_batches
 from aeorsync.storage.store.disk_space import DiskSpace, may_use_reserve
 from aeorsync.storage.store.local_records import DECIMAL, LocalRecord, msgpack_encoding
-from aeorsync.storage.store.movable import StoreMetadata
+from aeorsync.storage.store.movable import MovableStoreState
 from aeorsync.storage.store.packs import Location
 
 HEAD: Final = LocalRecord("head", "current", msgpack_encoding(Head))
@@ -168,9 +168,9 @@ class EmbeddedRecords:
         query = "SELECT name, body FROM nodes WHERE name > ? ORDER BY name LIMIT ?"
         return dict(self._database.fetch_typed_rows((bytes, bytes), query, (after, limit)))
 
-    def metadata(self) -> StoreMetadata:
+    def metadata(self) -> MovableStoreState:
         rows = self._database.rows
-        return StoreMetadata(
+        return MovableStoreState(
             self._head,
             known_epochs(self),
             self._kept,
@@ -187,7 +187,7 @@ class EmbeddedRecords:
         )
 
     @may_use_reserve
-    def replace_metadata(self, metadata: StoreMetadata) -> None:
+    def replace_metadata(self, metadata: MovableStoreState) -> None:
         head = metadata.head
         notes = [(*key, value) for key, value in metadata.notes.items()]
         notes += EPOCHS.row(metadata.epochs), RETAINED_SEQ.row(metadata.kept)

@@ -31,7 +31,7 @@ from aeorsync.storage.store.movable import (
     MOVED_TO,
     MOVING_FROM,
     MovableStore,
-    StoreMetadata,
+    MovableStoreState,
     reject_moved_store,
 )
 
@@ -110,7 +110,7 @@ class StoreMove:
                     )
             disable_source()
 
-    def _is_metadata_written(self, rest: StoreMetadata) -> bool:
+    def _is_metadata_written(self, rest: MovableStoreState) -> bool:
         """Whether the target returns the written metadata, so that the source may be disabled."""
         arrived = self._target.metadata()
         return (
@@ -144,7 +144,7 @@ class StoreMove:
             "copies were used since; nothing was changed. Continue with one of them"
         )
 
-    def _build_target_metadata(self) -> StoreMetadata:
+    def _build_target_metadata(self) -> MovableStoreState:
         rest = self._source.metadata()
         notes = {name: value for name, value in rest.notes.items() if name[0] != MOVE}
         notes[ARRIVED.key] = ARRIVED.encoding.encode(rest.head)

@@ -16,7 +16,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.snapshots.snapshots import snapshots
 from aeorsync.storage.store.embedded import EmbeddedStore
-from aeorsync.storage.store.movable import MOVED_TO, MovableStore, StoreMetadata
+from aeorsync.storage.store.movable import MOVED_TO, MovableStore, MovableStoreState
 from aeorsync.storage.transfer.moving import StoreMove
 from tests.storage.shared.backends import SharedBackend
 from tests.storage.shortcuts import snapshot
@@ -241,7 +241,7 @@ def test_move_fails_if_the_target_loses_records(
     with closing(old()) as source, closing(new()) as target:
         take_over = target.replace_metadata
 
-        def lose_one(rest: StoreMetadata) -> None:
+        def lose_one(rest: MovableStoreState) -> None:
             notes = {name: value for name, value in rest.notes.items() if name[0] != "links"}
             take_over(msgspec.structs.replace(rest, notes=notes))
 
