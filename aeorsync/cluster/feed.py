@@ -146,7 +146,7 @@ class PathChangeSpan(msgspec.Struct, frozen=True):
     via: int  # node id of the peer that sent the last change; 0 if it was made on this node
 
 
-def group_spans(rows: Iterable[Change]) -> list[PathChangeSpan]:
+def change_spans_by_path(rows: Iterable[Change]) -> list[PathChangeSpan]:
     """Return one span for each path, in the order of their first rows."""
     found: dict[bytes, tuple[Change, set[int], Change]] = {}
     for row in rows:
@@ -274,7 +274,7 @@ def _read_feed(
             "the change feed was truncated while it was being read; retry the request"
         )
     end = rows[-1].seq if rows else cursor.seq
-    found = group_spans(rows)
+    found = change_spans_by_path(rows)
     kept_back = any(reader_filter.hides_path(span.key) for span in found)
     for at, span in enumerate(found):
         is_echo = reader_filter.reader_id != 0 and span.via == reader_filter.reader_id

@@ -12,7 +12,7 @@ from aeorsync.cluster.feed import (
     PathChangeSpan,
     ReaderFilter,
     deleted_kinds,
-    group_spans,
+    change_spans_by_path,
     read_page,
 )
 from aeorsync.core.globs import Filter
@@ -27,7 +27,7 @@ FILE, FOLDER, LINK, NONE = Kind.FILE, Kind.DIRECTORY, Kind.SYMLINK, 0
 def span_of(*kinds: int) -> PathChangeSpan:
     """Return the span of a path that had these kinds in sequence."""
     rows = [Change(seq, b"a", was, now) for seq, (was, now) in enumerate(pairwise(kinds), 1)]
-    return group_spans(rows)[0]
+    return change_spans_by_path(rows)[0]
 
 
 @pytest.mark.parametrize(
@@ -68,7 +68,7 @@ def test_spans_cover_every_row_and_are_ordered_by_their_first_row(
     for seq, (key, now) in enumerate(history, 1):
         rows.append(Change(seq, key, here.get(key, NONE), now, via=seq))
         here[key] = now
-    found = group_spans(rows)
+    found = change_spans_by_path(rows)
     assert {span.key for span in found} == set(here)
     assert [span.first_seq for span in found] == sorted(span.first_seq for span in found)
     for span in found:
