@@ -37,7 +37,7 @@ _OPEN, _CLOSED, _REOPENED, _CLOSED_AGAIN, _TOO_DEEP = range(1, 6)
 def writable_filter(table: PolicyTable, node_id: int) -> Filters:
     """Return the paths that a node may change, or none if globs cannot express them."""
     try:
-        return _build_filter(_permission_layers(table, node_id))
+        return _build_filter(_write_boundaries_by_level(table, node_id))
     except BadRequestError:
         return NOTHING
 
@@ -46,7 +46,7 @@ def check_writer_policies(table: PolicyTable) -> None:
     """Check that the write permissions of every node can be expressed as globs."""
     named = chain.from_iterable(policy.writers or () for policy in table.applied.values())
     for node_id in {0, *named}:
-        layers = _permission_layers(table, node_id)
+        layers = _write_boundaries_by_level(table, node_id)
         if deep := layers.get(_TOO_DEEP):
             text = f"{deep[0]} is nested in too many folders with different writers"
             raise BadRequestError(f"{text}; nothing was changed")
@@ -72,7 +72,7 @@ def intersect_filters(one: Filters, other: Filters) -> Filters:
         return NOTHING
 
 
-def _permission_layers(table: PolicyTable, node_id: int) -> dict[int, list[TreePath]]:
+def _write_boundaries_by_level(table: PolicyTable, node_id: int) -> dict[int, list[TreePath]]:
     """Return the folders at which a node's write permission changes, grouped by nesting level.
 
     Odd layers are open and even layers are closed. The root is in layer 0 if it is closed, and in

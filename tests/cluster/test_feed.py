@@ -11,8 +11,8 @@ from aeorsync.cluster import feed
 from aeorsync.cluster.feed import (
     PathChangeSpan,
     ReaderFilter,
-    deleted_kinds,
     change_spans_by_path,
+    deleted_kinds,
     read_page,
 )
 from aeorsync.core.globs import Filter

@@ -45,8 +45,8 @@ from aeorsync.core.replication.peer_state import (
     ClockEstimate,
     ClockSample,
     ConnectionEvent,
-    estimate_peer_clock,
     clock_unsettled_reason,
+    estimate_peer_clock,
 )
 from aeorsync.errors import (
     AeorError,

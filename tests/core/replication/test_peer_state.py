@@ -7,10 +7,10 @@ from aeorsync.core.replication.peer_state import (
     ClockSample,
     ConnectionEvent,
     ConnectionState,
+    clock_unsettled_reason,
     estimate_peer_clock,
     next_state,
     render_state_diagram,
-    clock_unsettled_reason,
 )
 
 DISCONNECTED, HONEYMOON, ACTIVE, PAUSED = ConnectionState
@@ -61,7 +61,10 @@ def test_round_trip_is_never_negative() -> None:
 
 
 def test_nothing_is_known_without_samples() -> None:
-    assert (estimate_peer_clock([]).samples, bool(clock_unsettled_reason(estimate_peer_clock([])))) == (
+    assert (
+        estimate_peer_clock([]).samples,
+        bool(clock_unsettled_reason(estimate_peer_clock([]))),
+    ) == (
         0,
         True,
     )
