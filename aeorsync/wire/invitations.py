@@ -4,12 +4,15 @@ POST /invitations/7/hello   HelloRequest -> HelloReply   messages of `core.auth.
 POST /invitations/7/take    TakeRequest -> TakeReply     encrypted `Invitee` and `InvitationGrant`
 """
 
+from typing import Final
 from uuid import UUID
 
 import msgspec
 
 from aeorsync.core.paths import ROOT, TreePath, to_names
 from aeorsync.moved import add_released_names, schema_name
+
+MAX_DEVICE_KEYS: Final = 8
 
 
 class HelloRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -63,6 +66,14 @@ class Invitee(msgspec.Struct, frozen=True):
 
     name: str  # the machine's name
     is_node: bool = False  # whether it is a node that wants to join
+    is_device: bool = False  # whether it wants a device key. Older nodes ignore this.
+    # The keys that the machine already holds for this cluster, at most `MAX_DEVICE_KEYS`. The
+    # first valid device key of the invitation's user receives the folder. Send them only over a
+    # connection that the pinned CA of their login has verified: a code does not prove the cluster.
+    device_keys: tuple[str, ...] = ()
+
+    def __repr__(self) -> str:
+        return f"Invitee({self.name!r})"
 
 
 class InvitationGrant(msgspec.Struct, frozen=True, kw_only=True):
@@ -76,6 +87,7 @@ class InvitationGrant(msgspec.Struct, frozen=True, kw_only=True):
     cluster: str  # fingerprint of the cluster's signing key
     authority: str  # the cluster's CA certificate (PEM)
     addresses: tuple[str, ...] = ()  # base URLs at which the node can be reached, best first
+    is_device: bool = False  # whether `key` is a device key. It may be one of `device_keys`.
 
 
 def local_folder_name(path: TreePath) -> str:

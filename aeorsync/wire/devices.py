@@ -1,0 +1,104 @@
+"""The messages of `/devices`. A device has one API key, and a grant for each of its folders.
+
+GET    /devices                                     -> DevicesReply
+DELETE /devices/{id}?folder=&keep_made=&dry_run=    -> DeviceRevoked
+
+Times are milliseconds since the Unix epoch.
+"""
+
+from typing import Literal
+from uuid import UUID
+
+import msgspec
+
+
+class DeviceFolder(msgspec.Struct, frozen=True, kw_only=True):
+    """A folder that a device has been granted.
+
+    Attributes:
+        path: The folder on the server.
+        may_write: Whether the device can change anything in it.
+        expires_at: When the grant expires.
+    """
+
+    path: str
+    may_write: bool
+    expires_at: int
+
+
+class DeviceItem(msgspec.Struct, frozen=True, kw_only=True):
+    """A device whose key is valid.
+
+    Attributes:
+        id: Id of the device's key.
+        name: Label of the device's key.
+        user_id: The user that the device belongs to.
+        username: Name of the user.
+        created_at: When the device accepted its first invitation.
+        is_current: Whether this device made the request.
+        may_revoke: Whether the caller may revoke the device.
+        folders: The device's folders that the caller may see, ordered by path.
+    """
+
+    id: UUID
+    name: str
+    user_id: UUID
+    username: str | None
+    created_at: int
+    is_current: bool
+    may_revoke: bool
+    folders: tuple[DeviceFolder, ...]
+
+
+class DevicesReply(msgspec.Struct, frozen=True, kw_only=True):
+    """The devices that the caller may see.
+
+    Attributes:
+        items: The devices, oldest first.
+    """
+
+    items: list[DeviceItem]
+
+
+class RevokedItem(msgspec.Struct, frozen=True, kw_only=True):
+    """Something that was made with a device and ends with it.
+
+    Attributes:
+        kind: A public ``link``, an API ``key``, another ``device``, or a ``folder`` that the
+            revoked device granted to a device that remains.
+        id: Id of the key. For a folder, id of the device that loses it.
+        name: Label of the key. For a folder, name of the device that loses it.
+        path: The path of a link or folder. Null if there is none or the caller may not see it.
+    """
+
+    kind: Literal["link", "key", "device", "folder"]
+    id: UUID
+    name: str | None
+    path: str | None = None
+
+
+class DeviceRevoked(msgspec.Struct, frozen=True, kw_only=True):
+    """The result of revoking a device or one of its folders, or the preview of a dry run.
+
+    Attributes:
+        revoked: False for a dry run, which changes nothing.
+        id: Id of the device's key.
+        name: Name of the device.
+        ends_key: Whether the device's key ends. False if only one folder is revoked.
+        folders: The folders that the device loses.
+        remaining: The folders that the device keeps. One of them may contain a lost folder.
+        made: What was made with the lost folders and is still valid. It ends too, unless
+            ``keeps_made`` is true.
+        hidden: Number of further such items, which the caller may not see.
+        keeps_made: Whether the items in ``made`` stay valid.
+    """
+
+    revoked: bool
+    id: UUID
+    name: str
+    ends_key: bool
+    folders: tuple[DeviceFolder, ...]
+    remaining: tuple[DeviceFolder, ...]
+    made: tuple[RevokedItem, ...]
+    hidden: int
+    keeps_made: bool
