@@ -56,6 +56,7 @@ def start(  # noqa: PLR0913  # one flag per setting; a test compares them with t
     cluster_token: Annotated[str | None, setting_option("cluster_token")] = None,
     admin_token: Annotated[str | None, setting_option("admin_token")] = None,
     advertise_url: Annotated[str | None, setting_option("advertise_url")] = None,
+    announce: Annotated[str | None, setting_option("announce")] = None,
     name: Annotated[str | None, setting_option("name")] = None,
     zone: Annotated[str | None, setting_option("zone")] = None,
     topology: Annotated[str | None, setting_option("topology")] = None,

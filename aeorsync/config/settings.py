@@ -83,6 +83,7 @@ __all__ = [
 ]
 
 DEBUG_VARIABLE: Final = "AEORSYNC_DEBUG"
+DISCOVERY_VARIABLE: Final = "AEORSYNC_DISCOVERY"
 PASSPHRASE_VARIABLE: Final = "AEORSYNC_PASSPHRASE"  # noqa: S105  # its name
 NEW_PASSPHRASE_VARIABLE: Final = "AEORSYNC_NEW_PASSPHRASE"  # noqa: S105  # its name
 _PREFIX: Final = "AEORSYNC_"
@@ -163,6 +164,7 @@ class Settings(msgspec.Struct, frozen=True):
     fingerprint: str | None = None
     # The shared database and bucket, or None to store data in the data folder.
     shared: SharedStoreLocation | None = None
+    announce: bool = True  # whether the node announces itself on the local network
 
     @property
     def has_tls(self) -> bool:
@@ -202,6 +204,11 @@ def may_force_color(environment: Mapping[str, str] = os.environ) -> bool:
 def is_debug_enabled(environment: Mapping[str, str] = os.environ) -> bool:
     """Whether ``AEORSYNC_DEBUG`` asks for tracebacks."""
     return environment.get(DEBUG_VARIABLE, "").lower() in {"1", "true", "yes", "on"}
+
+
+def is_discovery_enabled(environment: Mapping[str, str] = os.environ) -> bool:
+    """Whether a client may look for nodes on the local network (``AEORSYNC_DISCOVERY``)."""
+    return environment.get(DISCOVERY_VARIABLE, "").strip().lower() not in {"off", "false", "0"}
 
 
 def read_secret(name: str, environment: Mapping[str, str] = os.environ) -> str:
@@ -248,6 +255,7 @@ def preserve_environment() -> Iterator[None]:
 def misspelled_variable_warnings(environment: Mapping[str, str] = os.environ) -> Iterator[str]:
     """Yield a warning for each unknown variable that looks like a misspelt setting."""
     others = [DEBUG_VARIABLE, URL_VARIABLE, CA_VARIABLE, KEY_VARIABLE, PROFILE_VARIABLE]
+    others += [DISCOVERY_VARIABLE]
     others += [*SECRET_VARIABLES, *(f"{name}_FILE" for name in SECRET_VARIABLES)]
     others += [variable for setting in SETTINGS for variable in setting.variables]
     known = {name.removeprefix(_PREFIX) for name in others}
@@ -356,6 +364,7 @@ def _build_settings(given: Mapping[str, RawValue]) -> Settings:
         console=values.parse_switch(given["console"]),
         share=values.parse_switch(given["share"]),
         share_url=values.parse_optional_url(given["share_url"]),
+        announce=values.parse_switch(given["announce"]),
         search=values.parse_auto(given["search"]),
         cluster_ca=values.parse_optional_path(given["cluster_ca"]),
         replica_only=values.parse_optional_switch(given["replica_only"]),

@@ -151,8 +151,17 @@ SETTINGS: Final = (
     Setting(
         name="advertise_url",
         toml="server.advertise_url",
-        help="URL at which other nodes reach this node.",
+        help="URL at which other nodes and devices reach this node.",
         metavar="URL",
+    ),
+    Setting(
+        name="announce",
+        toml="server.announce",
+        default="on",
+        help="Whether a node with --tls auto announces itself on the local network, so that "
+        "devices find it at a new address.",
+        metavar="on|off",
+        kind=bool,
     ),
     Setting(
         name="name",

@@ -16,6 +16,7 @@ from aeorsync.api.state.download_selections import DownloadSelections
 from aeorsync.api.state.files import FileServices
 from aeorsync.api.state.invitations import Invitations
 from aeorsync.api.state.leader import LeaderTracker
+from aeorsync.api.state.own_addresses import OwnAddresses
 from aeorsync.api.state.sign_in_links import SignInLinks
 from aeorsync.api.state.task_queue import TaskQueue
 from aeorsync.api.state.transient_events import TransientEvents
@@ -159,6 +160,7 @@ class Node:
     previous_fingerprints: tuple[str, ...] = ()
     # Base URL at which others reach the node; None when it does not know.
     address: str | None = None
+    own_addresses: OwnAddresses = field(default_factory=OwnAddresses)  # published to clients
     # Returns a name or address at which other machines in the network reach this one.
     find_lan_host: Callable[[], Awaitable[str]] = loopback_host_name
     # Joins another cluster; None where no server runs that could restart.

@@ -2,11 +2,14 @@
 
     /.aeordb-system/nodes/<node id>.json
         {"name": "nas", "addresses": ["http://nas:6830"], "version": "0.1.0", "zone": "attic",
-         "topology": "mesh"}
+         "topology": "mesh", "published": [{"url": "http://10.0.0.2:6830", "source": "interface"}]}
 
 Each node writes only its own record. It does so before its first exchange with another node, and
 whenever the metadata changes. The record replicates like an ordinary file, so every node has the
 metadata of all other nodes, including offline nodes. Nodes of the first release have no record.
+
+``addresses`` is for peers, and keeps earlier addresses. ``published`` is for clients, and has only
+the current ones. Nodes without ``GET /addresses`` do not write it, and ignore it when they read.
 """
 
 import re
@@ -23,16 +26,25 @@ from aeorsync.core.labels import is_label, unique_names
 from aeorsync.core.paths import SYSTEM, TreePath, join, name
 from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import DECODE_ERRORS, AeorError, BadRequestError
+from aeorsync.runtime.log import get_logger
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.members import MEMBERS, Members
 from aeorsync.storage.records.record_cache import RecordCache, read_record
 from aeorsync.storage.tree.views import Child
+from aeorsync.wire.addresses import MAX_ADDRESSES
 
 NODES: Final = join(SYSTEM, "nodes")
-MAX_ADDRESSES: Final = 6
-"""Maximum number of addresses stored per node."""
 _FILE: Final = re.compile(r"([1-9][0-9]{0,18})\.json\Z", re.ASCII)
+
+log = get_logger(__name__)
+
+
+class PublishedAddress(msgspec.Struct, frozen=True):
+    """An address at which clients may reach a node."""
+
+    url: str
+    source: str  # see `wire.addresses.ClusterAddress`
 
 
 class NodeMetadata(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -46,6 +58,8 @@ class NodeMetadata(msgspec.Struct, frozen=True, omit_defaults=True):
     linked: tuple[int, ...] = ()  # ids of nodes it was ever explicitly connected to
     # Ids of nodes to which it has a filtered or one-way peer connection.
     limited: tuple[int, ...] = ()
+    # The addresses for clients; None if the node is too old to publish them.
+    published: tuple[PublishedAddress, ...] | None = None
 
 
 class _MetadataRecord(msgspec.Struct, frozen=True):
@@ -58,6 +72,7 @@ class _MetadataRecord(msgspec.Struct, frozen=True):
     topology: str = ""
     linked: tuple[int, ...] = ()
     limited: tuple[int, ...] = ()
+    published: list[object] | None = None
 
 
 def parse_node_metadata(data: bytes) -> NodeMetadata:
@@ -80,6 +95,7 @@ def parse_node_metadata(data: bytes) -> NodeMetadata:
         topology=Topology(record.topology) if is_known else Topology.EXPLICIT,
         linked=record.linked,
         limited=record.limited,
+        published=None if record.published is None else _valid_published(record.published),
     )
 
 
@@ -222,4 +238,18 @@ def _valid_addresses(texts: Iterable[str]) -> tuple[str, ...]:
             found.setdefault(parse_address(text))
         if len(found) == MAX_ADDRESSES:
             break
+    return tuple(found)
+
+
+def _valid_published(items: list[object]) -> tuple[PublishedAddress, ...]:
+    """Return the valid addresses among the first `MAX_ADDRESSES` items."""
+    found = []
+    for item in items[:MAX_ADDRESSES]:
+        try:
+            address = msgspec.convert(item, PublishedAddress)
+            if not is_label(address.source):
+                raise BadRequestError("its source cannot be displayed")  # noqa: TRY301
+            found.append(PublishedAddress(parse_address(address.url), address.source))
+        except (BadRequestError, msgspec.ValidationError) as error:
+            log.info("ignoring a malformed address of a node", reason=str(error))
     return tuple(found)

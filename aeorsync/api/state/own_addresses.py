@@ -1,0 +1,43 @@
+"""Holds the addresses that this node determines itself, as opposed to those that root adds."""
+
+import asyncio
+from collections.abc import Iterable
+
+from aeorsync.storage.records.node_metadata import PublishedAddress
+from aeorsync.wire.addresses import (
+    MAX_ADDRESSES,
+    SOURCE_ADVERTISED,
+    SOURCE_INTERFACE,
+    SOURCE_MAPPING,
+)
+
+
+class OwnAddresses:
+    """The current addresses of this node. Belongs to one event loop."""
+
+    def __init__(self, advertised_url: str | None = None) -> None:
+        self._advertised_url = advertised_url
+        self._mapped_url: str | None = None
+        self._interface_urls: tuple[str, ...] = ()
+        self.changed = asyncio.Event()  # wakes `server.address_publisher`
+
+    def set_mapped_url(self, url: str | None) -> None:
+        """Publish the URL of the router's port mapping, or withdraw it with None."""
+        if url != self._mapped_url:
+            self._mapped_url = url
+            self.changed.set()
+
+    def set_interface_urls(self, urls: Iterable[str]) -> None:
+        """Publish the URLs of the network interfaces, best first."""
+        if (current := tuple(urls)) != self._interface_urls:
+            self._interface_urls = current
+            self.changed.set()
+
+    def all(self) -> tuple[PublishedAddress, ...]:
+        """Return the addresses. If there are too many, the last interfaces are left out."""
+        found = (
+            (self._advertised_url, SOURCE_ADVERTISED),
+            (self._mapped_url, SOURCE_MAPPING),
+            *((url, SOURCE_INTERFACE) for url in self._interface_urls),
+        )
+        return tuple(PublishedAddress(url, source) for url, source in found if url)[:MAX_ADDRESSES]

@@ -1,0 +1,126 @@
+"""Finds the nodes of a cluster on the local network with multicast DNS.
+
+A node announces `SERVICE_TYPE`, with the start of its CA's fingerprint in the TXT record
+(`server.announcer`). Anyone on the network can send such an answer, so the results are only
+candidates for a TLS handshake. Clients query, and never announce anything.
+
+The query is sent from the default interface, and asks for unicast answers. Listing the interfaces
+would need ``AF_NETLINK``, which installed sync services may not use.
+"""
+
+import asyncio
+from collections.abc import Iterable
+from contextlib import suppress
+from ipaddress import ip_address
+from typing import TYPE_CHECKING, Final
+
+from aeorsync.core.addresses import replace_host
+from aeorsync.errors import BadRequestError
+from aeorsync.runtime.log import get_logger
+
+if TYPE_CHECKING:
+    from zeroconf.asyncio import AsyncZeroconf
+
+SERVICE_TYPE: Final = "_aeorsync._tcp.local."
+FINGERPRINT_PROPERTY: Final = b"ca"
+FINGERPRINT_DIGITS: Final = 16
+MAX_RESULTS: Final = 8
+_MAX_SERVICES: Final = 64
+"""Maximum number of announced services that one query examines."""
+_MAX_RESULTS_PER_SERVICE: Final = 4
+_LATE_ANSWERS_S: Final = 0.3
+"""How long to wait for further nodes after the first result."""
+_MAX_PORT: Final = 65535
+
+log = get_logger(__name__)
+
+
+async def discover_nodes(fingerprint: str, timeout_s: float = 2.0) -> list[str]:
+    """Return at most `MAX_RESULTS` unverified ``https`` URLs for the CA with this fingerprint.
+
+    The list is empty if no node answers in time, or if there is no network. Callers must respect
+    `config.settings.is_discovery_enabled`.
+    """
+    # Imported late because it is slow to load, and most commands never need it.
+    from zeroconf import Error, InterfaceChoice, IPVersion  # noqa: PLC0415
+    from zeroconf.asyncio import AsyncZeroconf  # noqa: PLC0415
+
+    try:
+        async with AsyncZeroconf(
+            InterfaceChoice.Default, unicast=True, ip_version=IPVersion.V4Only
+        ) as zeroconf:
+            return await _collect_urls(zeroconf, fingerprint, timeout_s)
+    except (OSError, Error) as error:
+        log.debug("the local network cannot be searched for nodes", reason=str(error))
+        return []
+
+
+async def _collect_urls(
+    zeroconf: "AsyncZeroconf", fingerprint: str, timeout_s: float
+) -> list[str]:
+    """Browse for services, and resolve them concurrently so that a silent one delays nothing."""
+    from zeroconf import BadTypeInNameException  # noqa: PLC0415
+    from zeroconf.asyncio import AsyncServiceBrowser, AsyncServiceInfo  # noqa: PLC0415
+
+    urls: dict[str, None] = {}
+    lookups: dict[str, asyncio.Task[None]] = {}
+    has_result = asyncio.Event()
+
+    async def resolve(name: str) -> None:
+        try:
+            info = AsyncServiceInfo(SERVICE_TYPE, name)
+            if await info.async_request(zeroconf.zeroconf, timeout_s * 1000):
+                announced = info.properties.get(FINGERPRINT_PROPERTY)
+                found = parse_answer(fingerprint, announced, info.parsed_addresses(), info.port)
+                urls.update(dict.fromkeys(found))
+        except (BadRequestError, BadTypeInNameException) as error:
+            log.info("ignoring a malformed discovery answer", reason=ascii(str(error))[:200])
+        if urls:
+            has_result.set()
+
+    def on_service(name: str, **_: object) -> None:
+        if name not in lookups and len(lookups) < _MAX_SERVICES:
+            lookups[name] = asyncio.create_task(resolve(name))
+
+    browser = AsyncServiceBrowser(zeroconf.zeroconf, SERVICE_TYPE, handlers=[on_service])
+    try:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                await has_result.wait()
+                await asyncio.sleep(_LATE_ANSWERS_S)
+    finally:
+        await browser.async_cancel()
+        for lookup in lookups.values():
+            lookup.cancel()
+        await asyncio.gather(*lookups.values(), return_exceptions=True)
+    return list(urls)[:MAX_RESULTS]
+
+
+def parse_answer(
+    fingerprint: str, announced: bytes | None, hosts: Iterable[str], port: int | None
+) -> list[str]:
+    """Return the URLs in a discovery answer, or none if it is for another cluster.
+
+    Raises `BadRequestError` if the answer is malformed.
+    """
+    if announced is None or len(announced) != FINGERPRINT_DIGITS:
+        raise BadRequestError("it has no valid fingerprint")
+    if announced != fingerprint[:FINGERPRINT_DIGITS].encode():
+        return []
+    if port is None or not 0 < port <= _MAX_PORT:
+        raise BadRequestError("it has no valid port")
+    urls = [replace_host(f"https://:{port}", host) for host in hosts if _is_remote_host(host)]
+    if not urls:
+        raise BadRequestError("it has no usable IP address")
+    return urls[:_MAX_RESULTS_PER_SERVICE]
+
+
+def _is_remote_host(text: str) -> bool:
+    """Whether a text is an IP address that a node could have published."""
+    try:
+        host = ip_address(text)
+    except ValueError:
+        return False
+    is_special = host.is_loopback or host.is_link_local or host.is_multicast or host.is_reserved
+    is_ipv4_mapped = getattr(host, "ipv4_mapped", None) is not None
+    return not (is_special or host.is_unspecified or is_ipv4_mapped or "%" in text)
