@@ -26,6 +26,10 @@ structlog.dev.ConsoleRenderer.get_active().exception_formatter = structlog.dev.p
 for _name in ("http_proxy", "https_proxy", "all_proxy", "HTTPS_PROXY", "ALL_PROXY"):
     os.environ.pop(_name, None)  # all that is asked here is on this machine
 
+# No test may use multicast on this machine's real networks. The machines of
+# `tests.support.networks` have their own environment, in which discovery is on.
+os.environ.update(AEORSYNC_ANNOUNCE="off", AEORSYNC_DISCOVERY="off")
+
 # Collecting tests makes a million objects that stay, and the default searches them all the time.
 resources.reduce_gc_frequency()
 
@@ -34,7 +38,7 @@ _TESTS: Final = Path(__file__).parent
 _LONGEST: Final = ("test_ring.py", "test_folders.py", "test_kill.py", "test_monitoring.py")
 """Modules of more than twenty seconds, longest first."""
 
-_LONG: Final = ("promises", "nodes", "folder", "client")
+_LONG: Final = ("promises", "networks", "nodes", "folder", "client")
 """Folders whose tests start processes or go through many cases, in the order they begin in."""
 
 

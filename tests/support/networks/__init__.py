@@ -1,0 +1,15 @@
+"""A test bed of machines, routers and networks in namespaces with no route out. Requires root.
+
+    nas, laptop -- home -- router --+-- provider 11.0.0.0/24 -- rented
+                                    |
+    decoy -------- cafe -- router --+
+
+The home and the café both use 192.168.1.0/24. Start with `internet.isolated_internet`.
+
+    internet    the networks, and the machines in them
+    machine     a host: its shell, files, processes and network interfaces
+    router      NAT, port forwarding, miniupnpd and a captive portal
+    decoy       another party's server, which records what it receives
+    programs    finds the programs that ``install`` unpacks
+    systemctl   runs a machine's units without systemd
+"""
