@@ -11,14 +11,22 @@ from uuid import UUID
 import msgspec
 from msgspec import Meta
 
+from aeorsync.core import paths
+from aeorsync.errors import AeorError
+
 REPORT_INTERVAL_S: Final = 15.0
 """A running client repeats its report this often, even if nothing has changed."""
 REPORT_LIFETIME_S: Final = 45.0
 """A report that is older than this no longer shows that its client is running."""
-MAX_REPORTED_FOLDERS: Final = 256
+MAX_KNOWN_FOLDERS: Final = 256
+MAX_TEXT: Final = 64
+MAX_PATH_BYTES: Final = 1024
+MAX_PAGE_REPORTS: Final = 200
+"""Maximum reports in one message between nodes, which then stays below `limits.MAX_JSON`."""
 
 Identifier = Annotated[str, Meta(pattern=r"^[0-9a-f]+$", min_length=16, max_length=16)]
-ShortText = Annotated[str, Meta(max_length=64)]
+ShortText = Annotated[str, Meta(max_length=MAX_TEXT)]
+Count = Annotated[int, Meta(ge=0, le=2**43)]
 
 
 class SyncState(StrEnum):
@@ -50,22 +58,135 @@ class Cause(StrEnum):
     PROBLEMS = "problems"
     # Stopped
     SERVER = "server"
-    UNTRUSTED = "untrusted"
     REFUSED = "refused"
-    OTHER_CLUSTER = "other-cluster"
     FOLDER = "folder"
     PRIVATE = "private"
-    BUSY = "busy"
     DISK = "disk"
     DAMAGED = "damaged"
     ERROR = "error"
-    NOT_RESPONDING = "not-responding"
     EXITED = "exited"
     FINISHED = "finished"
     SILENT = "silent"
     FORGOTTEN = "forgotten"
     # Unknown
     NO_REPORT = "no-report"
+    NODE_RESTARTED = "node-restarted"
+
+
+class FolderReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A sync client's report about one folder.
+
+    Attributes:
+        client_id: A random id of the computer and its user account.
+        name: The host name of the computer.
+        system: Its operating system.
+        version: Its version of aeorsync.
+        folder_id: An id of the local folder that does not reveal its name.
+        path: The path on the server. Inside a private folder, this is the private folder's root.
+        cause: Why the folder is in this state.
+        count: The number of paths that the cause applies to, or 0 if that is unknown.
+        run_id: A random id of this run of the client.
+        sequence: Orders the reports of one run.
+        is_final: Whether the client is exiting.
+    """
+
+    client_id: Identifier
+    name: ShortText
+    system: ShortText
+    version: ShortText
+    folder_id: Identifier
+    path: Annotated[str, Meta(max_length=MAX_PATH_BYTES)]
+    state: SyncState
+    cause: Annotated[str, Meta(pattern=r"^[a-z-]*$", max_length=32)] = ""
+    count: Count = 0
+    run_id: Identifier
+    sequence: Count
+    is_final: bool = False
+
+    def __post_init__(self) -> None:
+        if not f"{self.name}{self.system}{self.version}{self.cause}".isprintable():
+            message = "name, system, version and cause must be printable"
+            raise ValueError(message)
+        if not (_is_normal_path(self.path) and len(self.path.encode()) <= MAX_PATH_BYTES):
+            message = f"path must be a normalized absolute path of up to {MAX_PATH_BYTES} bytes"
+            raise ValueError(message)
+
+
+def _is_normal_path(text: str) -> bool:
+    try:
+        return paths.parse(text) == text
+    except AeorError:
+        return False
+
+
+class ReportRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The body of ``POST /devices/reports``.
+
+    Attributes:
+        known_folders: The ids of all folders that the computer has records of. The node stops
+            listing its other folders. Null leaves them listed.
+    """
+
+    report: FolderReport
+    known_folders: Annotated[list[Identifier], Meta(max_length=MAX_KNOWN_FOLDERS)] | None = None
+
+
+class ReportReply(msgspec.Struct, frozen=True):
+    """Confirms that the node has received a report."""
+
+    ok: bool = True
+
+
+class ReceivedReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A report with its sender, as nodes exchange and store it.
+
+    Attributes:
+        key_id: The key that sent it; null if there was none.
+        account_id: The key or user whose share of the table it counts toward.
+        age_ms: The time since a node received it. Unlike a date, this needs no agreeing clocks.
+        in_sync_age_ms: The age of the folder's last report that said ``in-sync``, or null.
+    """
+
+    report: FolderReport
+    key_id: UUID | None
+    user_id: UUID
+    account_id: UUID
+    age_ms: Count
+    in_sync_age_ms: Count | None = None
+
+
+ReportPage = Annotated[list[ReceivedReport], Meta(max_length=MAX_PAGE_REPORTS)]
+
+
+class ExchangeRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The body of ``POST /sync/device-reports``.
+
+    Attributes:
+        reports: Reports that the caller has not sent to this node yet.
+        table_id: The value from the previous response; null in the first request.
+        after: The ``revision`` of the previous response.
+    """
+
+    reports: ReportPage = []
+    table_id: Identifier | None = None
+    after: Count = 0
+
+
+class ExchangeReply(msgspec.Struct, frozen=True, kw_only=True):
+    """The reports that the calling node does not have yet.
+
+    Attributes:
+        table_id: Changes when the node restarts. The caller then sends all its reports again.
+        revision: The value of ``after`` for the next request.
+        has_more: Whether more reports follow this page.
+        will_push: Whether this node sends new reports to the caller, which then need not poll.
+    """
+
+    reports: ReportPage
+    table_id: Identifier
+    revision: Count
+    has_more: bool
+    will_push: bool
 
 
 class FolderStatus(msgspec.Struct, frozen=True, kw_only=True):

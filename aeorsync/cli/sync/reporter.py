@@ -1,0 +1,309 @@
+"""Reports the state of a synced folder to its cluster, for ``aeorsync devices list``.
+
+A report is sent within a second of a new state or a finished pass, every `REPORT_INTERVAL_S`
+otherwise, and when the client exits. Reports use a connection of their own, and their failures are
+ignored, so they never disturb syncing.
+
+A report names the path on the server and nothing else. Of a path inside a private folder it names
+only the private folder's root. No report is sent until the client knows which case applies.
+"""
+
+import asyncio
+import math
+import os
+import sys
+import threading
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from blake3 import blake3
+
+from aeorsync import __version__
+from aeorsync.cli.sync.failures import exit_code
+from aeorsync.cli.sync.status_writer import StatusWriter
+from aeorsync.client.folder_client import FolderClient
+from aeorsync.config.folders import SyncFolder
+from aeorsync.config.settings import Exit
+from aeorsync.config.xdg import app_directory
+from aeorsync.errors import AeorError, NotFoundError, UnavailableError
+from aeorsync.folder.ledger import pause
+from aeorsync.folder.ledger.private_key import read_key
+from aeorsync.folder.ledger.registry import FolderRegistry, FolderState, StatusRecord
+from aeorsync.folder.model import events
+from aeorsync.folder.watch.retry import cause_of
+from aeorsync.runtime import blocking, randomness
+from aeorsync.runtime.concurrency.task_group import cancel_and_wait
+from aeorsync.runtime.disk import durable
+from aeorsync.wire.device_reports import (
+    MAX_KNOWN_FOLDERS,
+    MAX_TEXT,
+    REPORT_INTERVAL_S,
+    Cause,
+    FolderReport,
+    ReportRequest,
+    SyncState,
+)
+
+CHECK_INTERVAL_S: Final = 1.0
+_REQUEST_TIMEOUT_S: Final = 10.0
+_FINAL_TIMEOUT_S: Final = 2.0
+"""The longest time by which the last report delays the exit."""
+_UNSUPPORTED_PAUSE_S: Final = 300.0
+"""The pause after a node of an older release has refused a report."""
+_SECRET_FILE: Final = "client-id"  # noqa: S105  # a file name
+_SECRET_BYTES: Final = 32
+_secret_lock: Final = threading.Lock()
+
+
+class FolderCondition(NamedTuple):
+    """The part of a report that changes while a client runs."""
+
+    state: SyncState
+    cause: str = Cause.NONE
+    paths: int = 0
+
+
+_STARTING: Final = FolderCondition(SyncState.SYNCING, Cause.STARTING)
+_PAUSED: Final = FolderCondition(SyncState.PAUSED, Cause.COMMAND)
+_EXITED: Final = FolderCondition(SyncState.STOPPED, Cause.EXITED)
+_FORGOTTEN: Final = FolderCondition(SyncState.STOPPED, Cause.FORGOTTEN)
+_UNREPORTED_CAUSES: Final = frozenset(
+    one.value for one in (events.Cause.BUSY, events.Cause.UNTRUSTED, events.Cause.OTHER_CLUSTER)
+)
+"""Another process has the folder and reports it, or the server is not the folder's cluster."""
+
+
+def condition_of_status(status: StatusRecord) -> FolderCondition:
+    """Return the condition of a folder whose client is working and has completed a pass."""
+    reasons = [problem.why for problem in status.problems]
+    if events.ProblemReason.HELD.value in reasons:
+        return FolderCondition(SyncState.HELD, Cause.DELETIONS)
+    if status.state is FolderState.PROBLEMS:
+        is_withheld = reasons.count(events.ProblemReason.WITHHELD.value) == status.problem_count
+        cause = Cause.WITHHELD if is_withheld else Cause.PROBLEMS
+        return FolderCondition(SyncState.HELD, cause, status.problem_count)
+    if status.is_starting:
+        return _STARTING
+    if status.state in {FolderState.SYNCED, FolderState.CONFLICTS}:
+        cause = Cause.CONFLICTS if status.conflict_count else Cause.NONE
+        return FolderCondition(SyncState.IN_SYNC, cause, status.conflict_count)
+    return FolderCondition(SyncState.SYNCING, Cause.CHANGES, status.waiting)
+
+
+def condition_of_error(error: Exception) -> FolderCondition:
+    """Return the condition of a folder whose client exits with an error."""
+    code = exit_code(error)
+    if code == Exit.MASS_DELETION:
+        return FolderCondition(SyncState.HELD, Cause.DELETIONS)
+    if code == Exit.LOCKED:
+        return FolderCondition(SyncState.STOPPED, Cause.PRIVATE)
+    if code in {Exit.FAILED, Exit.USAGE, Exit.CONFIG}:
+        return FolderCondition(SyncState.STOPPED, Cause.ERROR)
+    return FolderCondition(SyncState.STOPPED, cause_of(error).value)
+
+
+class Reporter:
+    """Sends the reports about one folder. Belongs to one event loop."""
+
+    def __init__(
+        self,
+        folder: SyncFolder,
+        status: StatusWriter,
+        connect: Callable[[], FolderClient],
+        is_forgotten: Callable[[], bool],
+    ) -> None:
+        """Both functions may block. ``connect`` returns a new client for the current login."""
+        self._folder = folder
+        self._status = status
+        self._connect = connect
+        self._is_forgotten = is_forgotten
+        self._client: FolderClient | None = None
+        self._run_id = randomness.token_hex(8)
+        self._sequence = 0
+        self._secret = b""
+        self._path: str | None = None
+        self._has_opened_as_plain = False
+        self._has_sent_known_folders = False
+        # The status record may still describe an earlier run, so these come from events.
+        self._passes = 0
+        self._has_compared = False
+        self._failure: events.Failure | None = None
+        self._attempted: tuple[FolderCondition, int] | None = None
+        self._repeat_at_s = self._paused_until_s = -math.inf
+
+    def handle_event(self, event: events.Event) -> None:
+        """Track the passes and failures of this run."""
+        match event:
+            case events.PassStarted():
+                self._has_opened_as_plain = not self._status.status_record.is_private
+            case events.PassEnded():
+                self._passes += 1
+                self._has_compared, self._failure = True, None
+            case events.Offline() | events.Blocked():
+                self._has_compared, self._failure = False, event
+            case events.Online() | events.Resumed():
+                self._failure = None
+            case _:
+                pass
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        """Send reports during the block, and a last one that says how it ended."""
+        task = asyncio.create_task(self._report_forever())
+        final: FolderCondition | None = None
+        try:
+            yield
+            final = self._condition_from_events()
+        except asyncio.CancelledError:
+            is_unreported = self._condition_from_events().cause in _UNREPORTED_CAUSES
+            final = None if is_unreported or isinstance(self._failure, events.Offline) else _EXITED
+            raise
+        except Exception as error:
+            final = None if isinstance(error, UnavailableError) else condition_of_error(error)
+            raise
+        finally:
+            await cancel_and_wait([task])
+            try:
+                if final is not None and final.cause not in _UNREPORTED_CAUSES:
+                    await self._send_final(final)
+            finally:
+                await self._disconnect()
+
+    async def _report_forever(self) -> None:
+        while True:
+            await asyncio.sleep(CHECK_INTERVAL_S)
+            await self.report_if_due(asyncio.get_running_loop().time())
+
+    async def report_if_due(self, now_s: float) -> None:
+        """Send a report if there is news, or if the last one must be repeated."""
+        if now_s < self._paused_until_s:
+            return
+        condition = await blocking.run(self._read_interruption)
+        if condition is not None:
+            self._has_compared, self._failure = False, None
+        condition = condition or self._condition_from_events()
+        is_repeat = self._attempted == (condition, self._passes)
+        if condition.cause in _UNREPORTED_CAUSES or (is_repeat and now_s < self._repeat_at_s):
+            return
+        self._attempted = condition, self._passes
+        self._repeat_at_s = now_s + REPORT_INTERVAL_S
+        try:
+            await self._send(condition, _REQUEST_TIMEOUT_S)
+        except NotFoundError:
+            self._paused_until_s = now_s + _UNSUPPORTED_PAUSE_S
+            await self._disconnect()
+        except (AeorError, OSError, TimeoutError):
+            await self._disconnect()  # the next report uses the login and address of its time
+        else:
+            if condition == _FORGOTTEN:
+                self._repeat_at_s = math.inf  # once is enough
+
+    def _read_interruption(self) -> FolderCondition | None:
+        """Return the condition if another command has paused or forgotten the folder. Blocking."""
+        # This hangs with the folder's disk, and so stops the reports.
+        os.access(self._folder.local, os.R_OK)
+        if self._is_forgotten():
+            return _FORGOTTEN
+        return _PAUSED if pause.is_requested(self._status.record.folder) else None
+
+    def _condition_from_events(self) -> FolderCondition:
+        if self._failure is not None:
+            return FolderCondition(SyncState.STOPPED, self._failure.cause.value)
+        return condition_of_status(self._status.status_record) if self._has_compared else _STARTING
+
+    async def _send_final(self, condition: FolderCondition) -> None:
+        is_supported = asyncio.get_running_loop().time() >= self._paused_until_s
+        if is_supported and not await blocking.run(self._is_forgotten):
+            with suppress(AeorError, OSError, TimeoutError):
+                await self._send(condition, _FINAL_TIMEOUT_S, is_final=True)
+
+    async def _send(
+        self, condition: FolderCondition, timeout_s: float, *, is_final: bool = False
+    ) -> None:
+        request = await blocking.run(self._build_request, condition, is_final=is_final)
+        if request is None:
+            return
+        if self._client is None:
+            self._client = await blocking.run(self._connect)
+        async with asyncio.timeout(timeout_s):
+            await self._client.call("POST", "/devices/reports", request)
+        self._has_sent_known_folders = True
+
+    async def _disconnect(self) -> None:
+        client, self._client = self._client, None
+        if client is not None:
+            await client.close()
+
+    def _build_request(
+        self, condition: FolderCondition, *, is_final: bool
+    ) -> ReportRequest | None:
+        """Return the next request; None if the folder cannot be reported. Blocking."""
+        if (path := self._find_public_path()) is None:
+            return None
+        self._secret = self._secret or _load_secret(app_directory("XDG_STATE_HOME"))
+        self._sequence += 1
+        try:
+            report = FolderReport(
+                client_id=self._derive_id(),
+                name="".join(filter(str.isprintable, os.uname().nodename))[:MAX_TEXT],
+                system=system_name(),
+                version=__version__,
+                folder_id=self._derive_id(str(self._folder.local), self._folder.remote.path),
+                path=path,
+                state=condition.state,
+                cause=str(condition.cause),
+                count=condition.paths,
+                run_id=self._run_id,
+                sequence=self._sequence,
+                is_final=is_final,
+            )
+        except ValueError:  # the path is too long
+            return None
+        return ReportRequest(report, None if self._has_sent_known_folders else self._known_ids())
+
+    def _find_public_path(self) -> str | None:
+        """Return the part of the remote path that nodes may know; None if unsure. Blocking."""
+        key = None
+        with suppress(AeorError):
+            key = read_key(self._status.record.folder)
+        status = self._status.status_record
+        was_synced_plain = status.last_pass and not (status.is_private or self._folder.private)
+        if key is not None:
+            self._path = key.root
+        elif self._path is None and (self._has_opened_as_plain or was_synced_plain):
+            self._path = self._folder.remote.path
+        return self._path
+
+    def _known_ids(self) -> list[str] | None:
+        """Return the ids of all folders that have a record; None if there are too many."""
+        records = FolderRegistry(app_directory("XDG_STATE_HOME")).all()
+        known = {self._derive_id(status.local, status.path) for _, status in records}
+        return sorted(known) if len(known) <= MAX_KNOWN_FOLDERS else None
+
+    def _derive_id(self, *names: str) -> str:
+        """Return an id that is stable on this computer, and that cannot confirm a guessed name."""
+        text = "\0".join(names).encode(errors="surrogateescape")
+        return blake3(text, key=self._secret).hexdigest(8)
+
+
+def _load_secret(state: Path) -> bytes:
+    """Return the random bytes from which ids are derived, creating them if needed. Blocking."""
+    file = state / _SECRET_FILE
+    with _secret_lock:
+        with suppress(OSError):
+            if len(secret := file.read_bytes()) == _SECRET_BYTES:
+                return secret
+        secret = randomness.token_bytes(_SECRET_BYTES)
+        with suppress(OSError):  # a full disk is worth reporting, even under a temporary id
+            durable.write_atomically(file, secret)
+        return secret
+
+
+def system_name() -> str:
+    """Return the name by which users know this operating system."""
+    if hasattr(sys, "getandroidapilevel"):
+        return "Android"
+    kernel = os.uname().sysname
+    return "macOS" if kernel == "Darwin" else kernel[:MAX_TEXT]
