@@ -285,6 +285,12 @@ class UntrustedError(UnavailableError):
     is_unknown_ca = False  # whether the certificate was signed by an unknown CA
 
 
+class NodeChangedError(UnavailableError):
+    """Work that must stay on one node cannot continue there, but another node is available."""
+
+    is_transient = False
+
+
 class UnconfirmedError(AeorError):
     """The change is stored, but too few nodes acknowledged it before the timeout."""
 

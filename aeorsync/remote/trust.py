@@ -16,7 +16,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
-from aeorsync.core.auth.fingerprints import ORGANIZATION
+from aeorsync.core.auth.fingerprints import ORGANIZATION, fingerprint
 from aeorsync.errors import StartupError, UntrustedError
 
 TLS_EXIT_CODE: Final = 9
@@ -55,6 +55,12 @@ def load_trust(authorities: Path) -> ssl.SSLContext:
     known = trust.get_ca_certs()  # excludes any server certificates in the file
     trust.check_hostname = not known or not all(map(_is_cluster_ca, known))
     return trust
+
+
+def pinned_fingerprint(trust: ssl.SSLContext) -> str | None:
+    """Return the fingerprint of the only CA of a context, or None unless it is a cluster's."""
+    known = [] if trust.check_hostname else trust.get_ca_certs(binary_form=True)
+    return fingerprint(ssl.DER_cert_to_PEM_cert(known[0])) if len(known) == 1 else None
 
 
 def _relax_x509_checks(trust: ssl.SSLContext) -> ssl.SSLContext:
