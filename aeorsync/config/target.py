@@ -2,10 +2,9 @@
 
 import os
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
-
-import msgspec
 
 from aeorsync.config import values
 from aeorsync.config.profiles import DEFAULT_PROFILE, PROFILE_VARIABLE, Profile, Profiles
@@ -19,12 +18,15 @@ FINGERPRINT_VARIABLE: Final = "AEORSYNC_FINGERPRINT"
 DEFAULT_URL: Final = "http://localhost:6830"
 
 
-class TargetNode(msgspec.Struct, frozen=True):
+@dataclass(frozen=True, slots=True)
+class TargetNode:
     """A running node that a command talks to."""
 
     url: str  # without a trailing slash
     key: str | None  # API key or token; None where auth is disabled. Not in the `repr`.
     cluster_ca: Path | None = None  # PEM file of trusted CAs; None for the system's
+    # Whether the user typed this URL, so that no other address of the cluster may replace it.
+    is_explicit: bool = field(default=False, compare=False)
 
     def __repr__(self) -> str:
         return f"Target({self.url!r})"
@@ -61,7 +63,8 @@ def resolve_target(
     if secret is None and stored is not None:
         secret = RawValue(stored.key or "", f"profile {stored.name}")
     ca = ca_file_from_environment(environment) or (None if stored is None else stored.cluster_ca)
-    return TargetNode(address, None if secret is None else _checked_key(secret), ca)
+    checked = None if secret is None else _checked_key(secret)
+    return TargetNode(address, checked, ca, is_explicit=given is not None)
 
 
 def resolve_folder_target(
@@ -77,7 +80,7 @@ def resolve_folder_target(
     named = _flag_or_variable(None, "--url", URL_VARIABLE, environment)
     if named is not None and values.parse_url(named) not in urls:
         environment = {name: text for name, text in environment.items() if name != KEY_VARIABLE}
-    return resolve_target(urls[0], key, environment, profile=profile)
+    return replace(resolve_target(urls[0], key, environment, profile=profile), is_explicit=False)
 
 
 def ca_file_from_environment(environment: Mapping[str, str] = os.environ) -> Path | None:
