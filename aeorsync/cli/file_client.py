@@ -123,17 +123,22 @@ def starts_with_dot(text: str) -> bool:
 
 @contextmanager
 def hint_if_not_synced_yet(where: ServerPath) -> Iterator[None]:
-    """Add to a "not found" error that the local path exists, if only the server lacks it."""
+    """Add to a "not found" error that the local path exists, or that another login syncs it."""
     try:
         yield
     except CommandError as error:
-        exists_locally = where.local is not None and os.path.lexists(where.local)
-        if error.exit_code != Exit.NOT_FOUND or not exists_locally:
-            raise
-        text = f"If {where.local} is new, it has to be synced first; see aeorsync sync status"
-        if error.message.endswith(text):  # an inner block has added it
+        text = _not_found_hint(where) if error.exit_code == Exit.NOT_FOUND else None
+        if text is None or error.message.endswith(text):  # an inner block may have added it
             raise
         raise CommandError(f"{error.message.rstrip('.')}. {text}", Exit.NOT_FOUND) from error
+
+
+def _not_found_hint(where: ServerPath) -> str | None:
+    if where.local is not None and os.path.lexists(where.local):
+        return f"If {where.local} is new, it has to be synced first; see aeorsync sync status"
+    from aeorsync.cli.other_logins import other_login_hint  # noqa: PLC0415  # loads the registry
+
+    return other_login_hint(where.node, where.path)
 
 
 def parse_server_path(text: str, server: ServerOptions) -> ServerPath:
