@@ -1,5 +1,6 @@
 """``aeorsync accept``: redeems an invitation, and keeps a folder in sync from then on."""
 
+import os
 import sys
 from pathlib import Path
 from typing import Annotated, Final
@@ -26,8 +27,8 @@ aeorsync accept nas.local 7-river-lamp ~/notes
 
 aeorsync accept https://files.example 7-river-lamp
 
-The key you receive is limited to that folder. The key and the list of synced
-folders are stored in ~/.config/aeorsync.
+This computer gets one key, which is limited to the folders that it accepts. The
+key and the list of synced folders are stored in ~/.config/aeorsync.
 """
 _MAX_CODE_BYTES: Final = 200
 
@@ -81,16 +82,20 @@ def accept(
         set_up_folder,
     )
     from aeorsync.cli.devices.service import ServiceManager, describe_service_limits  # noqa: PLC0415
+    from aeorsync.cli.devices.writable import (  # noqa: PLC0415
+        require_writable_directory,
+        require_writable_settings,
+    )
 
     given = parse_code(_read_code() if code is None else code)
     local = None if folder is None else parse_local(RawValue(folder, "FOLDER"))
+    listed = {one.local for one in configured_folders()}
+    require_writable_settings("Nothing was sent, so the code still works")
     if local is not None:
+        if local not in listed and not os.path.isfile(local):  # noqa: PTH113  # does not raise
+            require_writable_directory(local, "The code still works: name another folder")
         require_valid_location(local)
-        if (
-            not yes
-            and _has_user_files(local)
-            and all(one.local != local for one in configured_folders())
-        ):
+        if not yes and local not in listed and _has_user_files(local):
             # The inviter wrote this name into the line that was pasted.
             advice = "The code still works: name an empty folder, or add --yes to share this one"
             _confirm_sharing(local, advice)
@@ -100,9 +105,11 @@ def accept(
     if local is None:
         local = Path.home() / local_folder_name(path)
         require_valid_location(local)
-        is_sensitive = local.name.startswith(".") or _has_user_files(local)
-        if is_sensitive and all(one.local != local for one in configured_folders()):
-            _confirm_sharing(local, "Ask for a new code, and specify a folder after the code")
+        if local not in listed:
+            advice = "Ask for a new code, and specify a folder after the code"
+            require_writable_directory(local, advice)
+            if local.name.startswith(".") or _has_user_files(local):
+                _confirm_sharing(local, advice)
     if not node.url.startswith("https:"):
         print_lines(Text(UNENCRYPTED_WARNING.format(node.url), "yellow"), err=True)
     setup = set_up_folder(

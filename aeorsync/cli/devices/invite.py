@@ -28,9 +28,10 @@ from aeorsync.cli.suggested_commands import node_command
 from aeorsync.cli.synced_paths import find_local_path
 from aeorsync.config.folders import RemoteLocation, parse_local
 from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.target import resolve_folder_target
 from aeorsync.config.values import RawValue
 from aeorsync.core.paths import ROOT, TreePath, is_inside, parse
-from aeorsync.errors import AeorError, BadRequestError
+from aeorsync.errors import AeorError, BadRequestError, DeniedError, NotFoundError, ReadOnlyError
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
@@ -91,8 +92,8 @@ def invite(
 ) -> None:
     """Invite another computer, a phone or a node with a single-use code.
 
-    The other computer gets its own key, limited to this folder. If no node is running yet, one is
-    started as a service.
+    The other computer gets access to this folder only, in addition to those that it has accepted
+    before. If no node is running yet, one is started as a service.
     """
     if (path is None) == (not node) or (node and (read or user is not None)):
         raise CommandError("specify either PATH, or --node on its own", Exit.USAGE)
@@ -178,9 +179,7 @@ def _resolve_invited_folder(
         where = "" if is_url else " here, nor on the node"
         raise CommandError(f"there is no folder {escape_unprintable(text)}{where}", Exit.NOT_FOUND)
     if found is not None:
-        from aeorsync.config.settings import resolve_target  # noqa: PLC0415
-
-        node = resolve_target(found.status.url, caller.key, profile=found.status.profile)
+        node = resolve_folder_target((found.status.url,), caller.key, found.status.profile)
         _reject_private_folder(node, parse(found.path))
         _finish_setup(Path(found.status.local), has_service=has_service, quiet=caller.as_json)
         return node, parse(found.path)
@@ -229,7 +228,11 @@ def _set_up_sync(
     local: Path, caller: RequestOptions, *, has_service: bool, may_merge: bool
 ) -> tuple[TargetNode, TreePath]:
     """Set up the sync of a local folder with the folder of the same name on the node."""
-    from aeorsync.cli.devices.folder_setup import configured_folders, set_up_folder  # noqa: PLC0415
+    from aeorsync.cli.devices.folder_setup import (  # noqa: PLC0415
+        configured_folders,
+        require_valid_location,
+        set_up_folder,
+    )
 
     try:
         path = parse(f"/{local.name}")
@@ -245,15 +248,33 @@ def _set_up_sync(
             )
             raise CommandError(f"{text}; nothing was sent. Rename {local} first", Exit.USAGE)
     is_listed = any(other.local == local for other in configured_folders())
-    if not (may_merge or is_listed) and run_with_client(
-        node, lambda client: is_folder(client, path)
-    ):
-        _confirm_merge(node, path, local)
+    if not is_listed:
+        require_valid_location(local)
+        if not run_with_client(node, lambda client: is_folder(client, path)):
+            _create_remote_folder(node, path, local)
+        elif not may_merge:
+            _confirm_merge(node, path, local)
     setup = set_up_folder(
         node, path, local, may_write=True, has_service=has_service, quiet=caller.as_json
     )
     _warn_of_service_limits(local, setup.stays)
     return node, path
+
+
+def _create_remote_folder(node: TargetNode, path: TreePath, local: Path) -> None:
+    """Create the folder on the node. This shows that the key may, before the folder is listed."""
+    try:
+        run_with_client(node, lambda client: client.mkdir(path))
+    except CommandError as error:
+        cause = error.__cause__
+        if isinstance(cause, ReadOnlyError) or not isinstance(cause, NotFoundError | DeniedError):
+            raise
+        raise CommandError(
+            f"this computer's key may not create {path} on the node, so {local} cannot be shared"
+            f" from here; nothing was changed. Create {path} on the computer that invited you,"
+            " invite this one to it, and accept that invitation into this folder",
+            Exit.NODE_REFUSED,
+        ) from error
 
 
 def _confirm_merge(node: TargetNode, path: TreePath, local: Path) -> None:

@@ -34,7 +34,7 @@ from aeorsync.core.addresses import DEFAULT_PORT
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import AeorError, ResponseTimeoutError, UnavailableError
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.trust import trust_any_certificate
+from aeorsync.remote.trust import load_trust, trust_any_certificate
 from aeorsync.runtime.disk import durable
 from aeorsync.storage.data_folder import DataFolder
 
@@ -55,11 +55,14 @@ def ensure_node_running(
     which the user has a key. ``is_named`` tells whether the command specified the node's URL.
     Without a service, the block ends when the node is stopped.
     """
-    if asyncio.run(_responds(node.url)):
+    address = urlsplit(node.url)
+    is_remote = not is_loopback(address.hostname or "")
+    # A cluster has other addresses too, which the command's own requests try.
+    is_remote_cluster = is_remote and node.cluster_ca is not None
+    if is_remote_cluster or asyncio.run(_responds(node.url, ca_file=node.cluster_ca)):
         yield
         return
-    address = urlsplit(node.url)
-    if not is_loopback(address.hostname or ""):
+    if is_remote:
         text = f"No response from {address.netloc}. Is that machine on, and in this network?"
         raise CommandError(text, Exit.NODE_UNREACHABLE)
     if not may_start:
@@ -166,9 +169,12 @@ async def _wait_until_ready(
     raise CommandError(f"{text} journalctl --user -u aeorsync-node", Exit.NODE_UNREACHABLE)
 
 
-async def _responds(url: str, path: str = "/system/health") -> bool:
-    """Whether a server responds, even with an error status."""
-    connection = Connection(url, trust=trust_any_certificate())
+async def _responds(
+    url: str, path: str = "/system/health", *, ca_file: Path | None = None
+) -> bool:
+    """Whether a server responds, even with an error status or an untrusted certificate."""
+    trust = trust_any_certificate() if ca_file is None else load_trust(ca_file)
+    connection = Connection(url, trust=trust)
     try:
         await connection.look(path, deadline_s=_PROBE_TIMEOUT_S)
     except AeorError as error:

@@ -1,0 +1,45 @@
+"""Checks that a folder can be set up before anything irreversible happens, like using a code."""
+
+import os
+import tempfile
+from contextlib import ExitStack, suppress
+from itertools import takewhile
+from pathlib import Path
+
+from aeorsync.cli.node_requests import CommandError
+from aeorsync.config import folders
+from aeorsync.config.profiles import Profiles
+from aeorsync.config.settings import Exit
+from aeorsync.config.xdg import app_directory
+from aeorsync.folder.disk.temp_names import PREFIX
+
+
+def require_writable_directory(directory: Path, advice: str) -> None:
+    """Raise `CommandError` unless a directory can be created and written to. Nothing is left.
+
+    Permission bits do not show a read-only disk or a name that is too long, so this really tries.
+    """
+    missing = takewhile(lambda one: not os.path.lexists(one), (directory, *directory.parents))
+    try:
+        with ExitStack() as cleanup:
+            for one in reversed(list(missing)):
+                one.mkdir()
+                cleanup.callback(_remove_if_empty, one)
+            os.scandir(directory).close()
+            tempfile.TemporaryFile(dir=directory, prefix=PREFIX).close()
+    except OSError as error:
+        text = f"cannot write to {directory}: {error.strerror}. {advice}"
+        raise CommandError(text, Exit.USAGE) from error
+
+
+def require_writable_settings(advice: str) -> None:
+    """Raise `CommandError` unless the login, the folder list and the sync state can be stored."""
+    files = (Profiles.for_current_user().file, folders.find_config_file(None))
+    directories = [file.resolve().parent for file in files if file is not None]
+    for directory in dict.fromkeys((*directories, app_directory("XDG_STATE_HOME"))):
+        require_writable_directory(directory, advice)
+
+
+def _remove_if_empty(directory: Path) -> None:
+    with suppress(OSError):
+        directory.rmdir()
