@@ -38,6 +38,7 @@ from aeorsync.api.cluster import (
     comparisons,
     cycles,
     deleted_paths,
+    device_reports,
     diff,
     diverged,
     joining,
@@ -117,7 +118,7 @@ API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
         ),
         *(diff, seen_versions, chunks, push, comparisons, peers, cycles, status),
         *(members, certificates, policies, joining, roles, placement, diverged),
-        *(deleted_paths, absence, orphans, conflicts, events, peer_events),
+        *(deleted_paths, absence, orphans, conflicts, events, peer_events, device_reports),
         *(reading, dav_changes, moving, proppatch, locking),
         *(
             metrics,

@@ -281,6 +281,8 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ],
     ("POST", "/sync/deletions"): [Row("/sync/deletions", SOMEBODY, {"versions": {}})],
     ("POST", "/sync/seen"): [Row("/sync/seen", SOMEBODY, {"versions": {}})],
+    ("POST", "/devices/reports"): [Row("/devices/reports", SOMEBODY, {}, LET_IN)],
+    ("POST", "/sync/device-reports"): [Row("/sync/device-reports", ROOT, {})],
     ("POST", "/sync/trash"): [Row("/sync/trash", SOMEBODY, {"paths": []})],
     ("POST", "/sync/chunks"): [Row("/sync/chunks", SOMEBODY, {"hashes": []})],
     ("POST", "/sync/nodes"): [

@@ -12,6 +12,7 @@ from starlette.types import Scope
 
 from aeorsync.api.state.caller_limits import Limits
 from aeorsync.api.state.counters import Counters
+from aeorsync.api.state.device_reports import DeviceReports
 from aeorsync.api.state.download_selections import DownloadSelections
 from aeorsync.api.state.files import FileServices
 from aeorsync.api.state.invitations import Invitations
@@ -147,6 +148,7 @@ class Node:
         default_factory=DownloadSelections
     )  # paths that browsers are about to download
     invitations: Invitations = field(default_factory=Invitations)
+    device_reports: DeviceReports = field(default_factory=DeviceReports)
     sync_stats: SyncStats = field(default_factory=SyncStats)
     counters: Counters = field(default_factory=Counters)
     # Receives changes from peers that this node cannot connect to.
