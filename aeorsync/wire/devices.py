@@ -11,6 +11,8 @@ from uuid import UUID
 
 import msgspec
 
+from aeorsync.wire.device_reports import Cause, ClientStatus, SyncState
+
 
 class DeviceFolder(msgspec.Struct, frozen=True, kw_only=True):
     """A folder that a device has been granted.
@@ -19,11 +21,19 @@ class DeviceFolder(msgspec.Struct, frozen=True, kw_only=True):
         path: The folder on the server.
         may_write: Whether the device can change anything in it.
         expires_at: When the grant expires.
+        state: The state of the folder on the device. Only `GET /devices` fills this in.
+        cause: Why the folder is in this state, for programs; empty if it is simply in sync.
+        reason: The same for people.
+        last_in_sync: When the device last reported it as in sync; null if it never did.
     """
 
     path: str
     may_write: bool
     expires_at: int
+    state: SyncState = SyncState.UNKNOWN
+    cause: str = Cause.NO_REPORT.value
+    reason: str = ""
+    last_in_sync: int | None = None
 
 
 class DeviceItem(msgspec.Struct, frozen=True, kw_only=True):
@@ -38,6 +48,9 @@ class DeviceItem(msgspec.Struct, frozen=True, kw_only=True):
         is_current: Whether this device made the request.
         may_revoke: Whether the caller may revoke the device.
         folders: The device's folders that the caller may see, ordered by path.
+        system: Its operating system, such as ``Linux`` or ``macOS``; null if it never reported.
+        version: Its version of aeorsync; null if it never reported.
+        last_contact: When its last report arrived; null if it never reported.
     """
 
     id: UUID
@@ -48,6 +61,9 @@ class DeviceItem(msgspec.Struct, frozen=True, kw_only=True):
     is_current: bool
     may_revoke: bool
     folders: tuple[DeviceFolder, ...]
+    system: str | None = None
+    version: str | None = None
+    last_contact: int | None = None
 
 
 class DevicesReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -55,9 +71,11 @@ class DevicesReply(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         items: The devices, oldest first.
+        clients: The computers that have synced with an ordinary key in the last 30 days.
     """
 
     items: list[DeviceItem]
+    clients: list[ClientStatus] = []
 
 
 class RevokedItem(msgspec.Struct, frozen=True, kw_only=True):
