@@ -250,7 +250,8 @@ def path_hints(folder: bytes, access: Access) -> Iterator[str]:
                 *(expression for path in bounds for expression in _ancestor_expressions(path)),
             ]
         )
-    for rules in access.layers:
+    # The grants of a device are folders, which the hint above already names.
+    for rules in access.layers if len(access.alternatives) == 1 else ():
         expressions = set(_rule_expressions(rules))
         if "" not in expressions and len(expressions) <= _MAX_HINT_ALTERNATIVES:
             yield _join_with_or(expressions)

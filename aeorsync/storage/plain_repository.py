@@ -36,6 +36,7 @@ class PlainRepository:
         """
         self._store = store
         self._wall = wall
+        self.now_ms = wall.now_ms
         # The next two calls fail if the store is damaged or read-only, so they run before any
         # thread starts. The id is random and assigned at creation, and copies of the database
         # share it.

@@ -7,16 +7,21 @@ The key is created when the code is redeemed, and is derived from the inviter's 
 never has more permissions than that key, and the code stops working if that key is revoked. A code
 for a folder grants access to nothing else. Only root can create a code that lets a node join,
 because a node receives the signing key.
+
+A machine that asks for it becomes a device (`core.auth.devices`): it gets a grant for the folder,
+and a key only if it has no device key of the invitation's user yet.
 """
 
 import shlex
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from typing import Final
 from uuid import UUID
 
 import msgspec
 
-from aeorsync.api.accounts.keys import new_key_owner, visible_keys
+from aeorsync.api.accounts.key_visibility import may_write, visible_keys
+from aeorsync.api.accounts.keys import new_key_owner, parent_key_id
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import base_url
 from aeorsync.api.state.invitations import LIFETIME_S, Admission, Invitation, InvitationTerms
@@ -25,9 +30,8 @@ from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Routes, json
 from aeorsync.api.web.json_body import parse_body
 from aeorsync.core import dots, paths
 from aeorsync.core.addresses import expand_address, parse_address, replace_host, shorten_address
-from aeorsync.core.auth import delegation, tokens
-from aeorsync.core.auth.access import Op, subtree_rules
-from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
+from aeorsync.core.auth import delegation, devices, tokens
+from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.core.auth.tokens import ROOT
@@ -43,6 +47,7 @@ from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.records.accounts import new_key
 from aeorsync.wire import limits
 from aeorsync.wire.invitations import (
+    MAX_DEVICE_KEYS,
     HelloReply,
     HelloRequest,
     InvitationGrant,
@@ -52,9 +57,6 @@ from aeorsync.wire.invitations import (
     local_folder_name,
 )
 
-_READ_FLAGS: Final = "-r--l---"
-_WRITE_FLAGS: Final = "crudl---"
-_NO_FLAGS: Final = "--------"
 _LOOPBACK: Final = ("localhost", "127.", "[::1]")
 _JOIN_TOKEN_LIFETIME_S: Final = 15 * 60
 """Lifetime of the token with which a node joins, in seconds."""
@@ -138,12 +140,17 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
             )
     else:
         permissions.require_folder_access(call, path)
+    parent_id = caller.key_id
+    if not caller.is_root:
+        rules = devices.folder_rules(path, may_write=request.may_write)
+        parent_id = await blocking.run(parent_key_id, node, caller, rules)
     terms = InvitationTerms(
         path=path,
         may_write=request.may_write,
         user_id=user_id,
         is_for_node=request.is_for_node,
         inviter_key_id=caller.key_id,
+        grant_id=None if parent_id == caller.key_id else parent_id,
     )
     url = await _reachable_url(call, request.address)
     created = node.invitations.create(terms, node.wall.monotonic())
@@ -210,16 +217,16 @@ async def redeem_invitation(call: Call) -> Json[RedeemReply]:
         raise
     guest = parse_body(plain, Invitee, is_lenient=True)
     admission = await admit_guest(node, found, guest, by=request.exchange)
-    may_write = await blocking.run(_may_write, node, found.terms, admission.record)
     grant = InvitationGrant(
         key=admission.key,
         key_id=None if admission.record is None else admission.record.key_id,
         label=admission.label,
         path=found.terms.path,
-        may_write=may_write,
+        may_write=await blocking.run(_may_write, node, found.terms, admission.record),
         cluster=node.cluster,
         authority=(await blocking.run(get_cluster_ca, node.signing_key)).certificate,
         addresses=tuple(dict.fromkeys(filter(None, (base_url(call.request.scope), node.address)))),
+        is_device=admission.record is not None and admission.record.is_device,
     )
     return json_response(RedeemReply(secret.encrypt(msgspec.json.encode(grant))), headers=NO_STORE)
 
@@ -275,42 +282,72 @@ async def admit_guest(node: Node, found: Invitation, guest: Invitee, by: str) ->
                 key_id=terms.inviter_key_id,
             )
             return Admission(name, token, None)
-        text, record = new_key(_guest_key_record(node, terms, _unused_label(name, keys)))
+        record = _guest_key_record(node, terms, _unused_label(name, keys))
         by = Intent(
             author=dots.NO_AUTHOR
             if terms.inviter_key_id is None
             else dots.author_mark_of_key(terms.inviter_key_id)
         )
-        adding = await blocking.run(node.accounts.add, record, terms.inviter_key_id, by)
+        if guest.is_device:
+            return await _admit_device(node, terms, guest, record, by)
+        text, record = new_key(record)
+        adding = await blocking.run(node.accounts.add, record, terms.parent_key_id, by)
         created = await blocking.await_result(adding)
         return Admission(created.label or name, text, created)
 
     return await found.redeem(by, create_credential, node.wall.monotonic())
 
 
-def _may_write(node: Node, terms: InvitationTerms, record: KeyRecord | None) -> bool:
-    """Whether a key can write to its folder. The inviter's or user's rules may prevent it."""
-    access = None if record is None else node.accounts.access(record)
-    if access is None:
-        return terms.may_write
-    return (
-        access.may_inside_or_above(terms.path, Op.CREATE, Op.UPDATE)
-        and access.may_write_somewhere()
+async def _admit_device(
+    node: Node, terms: InvitationTerms, guest: Invitee, template: KeyRecord, by: Intent
+) -> Admission:
+    """Grant the folder to the guest's device, which is created if the guest has none."""
+    existing = await blocking.run(_find_device, node, guest.device_keys, terms.user_id)
+    if existing is None:
+        text, record = new_key(template)
+        device = devices.as_device_key(record)
+    else:
+        text, device = existing
+    grant = devices.as_grant(new_key(template)[1], device.key_id, terms.path)
+    new_device = device if existing is None else None
+    await blocking.await_result(
+        await blocking.run(node.accounts.add_grant, grant, new_device, terms.parent_key_id, by)
     )
+    return Admission(device.label or _machine_name(guest.name), text, device)
+
+
+def _find_device(node: Node, texts: Sequence[str], user_id: UUID) -> tuple[str, KeyRecord] | None:
+    """Return the first valid device key of a user. Other keys may be shared, so never grow."""
+    for text in texts[:MAX_DEVICE_KEYS]:
+        with suppress(UnauthorizedError):
+            found = node.accounts.find(text)
+            is_own_device = found is not None and found.is_device and found.user_id == user_id
+            if found is not None and is_own_device and found.is_usable(node.wall.now_ms()):
+                return text, found
+    return None
+
+
+def _may_write(node: Node, terms: InvitationTerms, record: KeyRecord | None) -> bool:
+    """Whether the guest can write to the folder, also through an earlier grant. Blocking."""
+    if record is None:
+        return terms.may_write
+    grants = [one for one in node.accounts.valid_grants(record) if devices.covers(one, terms.path)]
+    return any(may_write(node.accounts, one, terms.path) for one in grants or [record])
 
 
 def _keys_visible_to_inviter(node: Node, terms: InvitationTerms) -> list[KeyRecord]:
     """Return the valid keys visible to the inviter. Fail if the inviter's key is invalid."""
     now = node.wall.now_ms()
     known: Sequence[KeyRecord] = node.accounts.all()
-    if terms.inviter_key_id is not None:
-        inviter = node.accounts.by_id(terms.inviter_key_id)
+    if terms.parent_key_id is not None:
+        inviter = node.accounts.by_id(terms.parent_key_id)
         if inviter is None or not inviter.is_usable(now):
             raise UnauthorizedError(
                 "the API key that created this code has expired or was revoked"
             )
         if inviter.user_id != ROOT or inviter.is_limited:
-            known = visible_keys(node, Caller(inviter.user_id, key_id=inviter.key_id)).records
+            caller = Caller(inviter.user_id, key_id=terms.inviter_key_id)
+            known = visible_keys(node, caller).records
     return [one for one in known if one.is_usable(now)]
 
 
@@ -324,20 +361,8 @@ def _guest_key_record(node: Node, terms: InvitationTerms, label: str) -> KeyReco
         created_at=now,
         expires_at=delegation.expiry_ms(now, delegation.MAX_DAYS),
         label=label,
-        rules=_guest_key_rules(terms),
+        rules=devices.folder_rules(terms.path, may_write=terms.may_write),
     )
-
-
-def _guest_key_rules(terms: InvitationTerms) -> tuple[KeyRule, ...]:
-    """Return the rules of the new key, in the form that the console can edit.
-
-    The guest may not delete or move the folder itself.
-    """
-    flags = _WRITE_FLAGS if terms.may_write else _READ_FLAGS
-    if terms.path == paths.ROOT:
-        return (KeyRule("**", flags),)
-    (folder, _), (inside, _) = subtree_rules(paths.to_names(terms.path), flags)
-    return (KeyRule(inside, flags), KeyRule(folder, _READ_FLAGS), KeyRule("**", _NO_FLAGS))
 
 
 def _machine_name(requested: str) -> str:

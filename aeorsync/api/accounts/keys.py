@@ -8,10 +8,11 @@
 
 A key that the caller may not see is reported as missing. A root key with rules is rejected under
 ``admin``, where it could create a more powerful key or learn the rules of other keys.
+
+The grants of a device (`core.auth.devices`) are not keys here: only `/devices` shows them.
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TypeVar
 from uuid import UUID
@@ -19,6 +20,7 @@ from uuid import UUID
 import msgspec
 from msgspec import UNSET
 
+from aeorsync.api.accounts.key_visibility import usernames, visible_folders, visible_keys
 from aeorsync.api.accounts.link_warnings import link_warnings
 from aeorsync.api.accounts.public_links import (
     PublicLinkMade,
@@ -54,11 +56,12 @@ from aeorsync.api.web.endpoint import (
     json_response,
 )
 from aeorsync.core import paths
-from aeorsync.core.auth import delegation
+from aeorsync.core.auth import delegation, devices
+from aeorsync.core.auth.access import NOTHING, Op
+from aeorsync.core.auth.access import Access as KeyAccess
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule, access_of, read_rules
 from aeorsync.core.auth.public_links import DEFAULT_DAYS
 from aeorsync.core.auth.tokens import ROOT
-from aeorsync.core.auth.users import ROOT_NAME
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,
@@ -66,15 +69,15 @@ from aeorsync.errors import (
     NotFoundError,
 )
 from aeorsync.runtime import blocking
-from aeorsync.storage.records.accounts import Accounts, key_not_found_error, new_key
+from aeorsync.storage.records.accounts import key_not_found_error, new_key
 from aeorsync.wire.limits import MAX_JSON
 
 T = TypeVar("T")
-_DENY_ALL_RULES = (KeyRule("**", "--------"),)
 WITH_DESCENDANTS_PARAMETER = Parameter(
     "with_made",
     {"type": "boolean", "default": False},
-    "Also revoke all keys that were created with this key, directly or indirectly.",
+    "Also revoke all keys that were created with this key, directly or indirectly. "
+    "Always true for the key of a device.",
 )
 routes = Routes()
 
@@ -238,7 +241,11 @@ async def update_key_as_admin(call: Call) -> Json[KeyUpdated]:
 
 
 def _list_all_keys(node: Node, caller: Caller, base: str) -> KeysReply:
-    return KeysReply(key_items(node, base, node.accounts.all(), caller, shows_bounds=True))
+    return KeysReply(key_items(node, base, _all_keys(node), caller, shows_bounds=True))
+
+
+def _all_keys(node: Node) -> list[KeyRecord]:
+    return [one for one in node.accounts.all() if not one.is_grant]
 
 
 # Shared by both sets of endpoints
@@ -263,7 +270,7 @@ async def create_public_link(call: Call, request: KeyRequest) -> Json[PublicLink
 def _link_warnings(node: Node, caller: Caller, request: KeyRequest) -> tuple[str, ...]:
     if (link := request.public_link) is None:
         return ()
-    known = node.accounts.all() if caller.is_root else visible_keys(node, caller).records
+    known = _all_keys(node) if caller.is_root else visible_keys(node, caller).records
     return link_warnings(node, caller, known, paths.parse(link.path), is_upload=link.hand_in)
 
 
@@ -297,11 +304,25 @@ async def issue_key(
     )
     if link is not None:
         record = await as_public_link(call, record, link)
+    parent_id = await blocking.run(parent_key_id, node, caller, record.rules)
     return await call.commit(
-        lambda by: node.accounts.add(record, caller.key_id, by),
+        lambda by: node.accounts.add(record, parent_id, by),
         lambda created: reply(text, created),
         blocks=True,
     )
+
+
+def parent_key_id(node: Node, caller: Caller, rules: Sequence[KeyRule]) -> UUID | None:
+    """Return what bounds a new key with these rules: the caller's key, or one grant. Blocking."""
+    accounts = node.accounts
+    key = None if caller.key_id is None else accounts.by_id(caller.key_id)
+    if key is None or not key.is_device:
+        return caller.key_id
+    wanted = KeyAccess.from_rule_lists([[(rule.glob, rule.permitted) for rule in rules]])
+    return devices.choose_grant(
+        [(one, accounts.access(one) or NOTHING) for one in accounts.valid_grants(key)],
+        [(path, op) for op in Op for path in wanted.allowed_roots(op)],
+    ).key_id
 
 
 def new_key_owner(caller: Caller, wanted: UUID | None) -> UUID:
@@ -323,7 +344,8 @@ async def commit_revocation(
         ConflictError: The key is stored in an identity file.
     """
     accounts = call.node.accounts
-    if await blocking.run(accounts.by_id, key_id) is None:
+    record = await blocking.run(accounts.by_id, key_id)
+    if record is None or record.is_grant:
         raise key_not_found_error()
     return await call.commit(
         lambda by: accounts.revoke([key_id], by, with_descendants=with_descendants),
@@ -375,6 +397,7 @@ async def update_key(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdat
 
     if not changes:
         raise BadRequestError("specify what to change: label, rules or expires_in_days")
+    folders = await blocking.run(_device_rules, call.node, call.caller, key_id)
     return await call.commit(
         lambda by: call.node.accounts.update_key(key_id, apply_changes, by),
         lambda record: json_response(
@@ -383,7 +406,7 @@ async def update_key(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdat
                 key_id=key_id,
                 label=record.label,
                 expires_at=record.expires_at,
-                rules=_displayed_rules(call.caller, record),
+                rules=folders if record.is_device else _displayed_rules(call.caller, record),
             )
         ),
     )
@@ -397,30 +420,6 @@ def uuid_path_parameter(call: Call, name: str) -> UUID:
         raise BadRequestError("the id must be a UUID") from error
 
 
-def usernames(accounts: Accounts) -> dict[UUID, str]:
-    """Return the names of all users by id, root first."""
-    named = {user.user_id: user.username for user in accounts.users.all()}
-    return {ROOT: ROOT_NAME, **named}
-
-
-@dataclass(frozen=True, slots=True)
-class VisibleKeys:
-    """The keys that are visible to a caller."""
-
-    records: Sequence[KeyRecord]
-    is_limited: bool
-
-
-def visible_keys(node: Node, caller: Caller) -> VisibleKeys:
-    """Return the keys visible to a caller; see the module docstring. Blocking."""
-    known = node.accounts.all()
-    caller_key = next((one for one in known if one.key_id == caller.key_id), None)
-    if caller_key is None or not caller_key.is_limited:
-        return VisibleKeys([one for one in known if one.user_id == caller.user], is_limited=False)
-    ids = delegation.descendant_key_ids(known, caller_key.key_id) | {caller_key.key_id}
-    return VisibleKeys([one for one in known if one.key_id in ids], is_limited=True)
-
-
 def key_items(
     node: Node,
     base: str,
@@ -431,6 +430,7 @@ def key_items(
 ) -> list[KeyItem]:
     """Return the listing items for keys. ``base`` is the base URL of public links. Blocking."""
     names = usernames(node.accounts)
+    holders = {one.key_id: one.device for one in node.accounts.all() if one.device}
     return [
         KeyItem(
             key_id=record.key_id,
@@ -440,13 +440,16 @@ def key_items(
             is_revoked=record.is_revoked,
             expires_at=record.expires_at,
             label=record.label,
-            rules=_displayed_rules(caller, record),
+            rules=_device_rules(node, caller, record.key_id)
+            if record.is_device
+            else _displayed_rules(caller, record),
             bounds=record.bounds if shows_bounds else (),
-            made_by=record.made_by,
+            made_by=record.made_by and holders.get(record.made_by, record.made_by),
             is_current=record.key_id == caller.key_id,
             public_link=UNSET
             if record.public_link is None
             else link_item(node, base, record, record.public_link, caller.access),
+            is_device=record.is_device or UNSET,
         )
         for record in records
     ]
@@ -454,7 +457,22 @@ def key_items(
 
 def _displayed_rules(caller: Caller, record: KeyRecord) -> tuple[KeyRule, ...]:
     """Return a key's rules for display, hiding them if they reveal a hidden link path."""
-    return _DENY_ALL_RULES if is_link_path_hidden(record, caller.access) else record.rules
+    return devices.NO_RIGHTS if is_link_path_hidden(record, caller.access) else record.rules
+
+
+def _device_rules(node: Node, caller: Caller, key_id: UUID) -> tuple[KeyRule, ...]:
+    """Return rules that summarize the folders of a device that the caller may see. Blocking."""
+    record = node.accounts.by_id(key_id)
+    grants = [] if record is None else node.accounts.valid_grants(record)
+    folders = visible_folders(node.accounts, caller, grants)
+    rules = [
+        rule
+        for one in sorted(folders, key=lambda folder: not folder.may_write)
+        for rule in devices.folder_rules(paths.TreePath(one.path), may_write=one.may_write)
+        if rule not in devices.NO_RIGHTS
+    ]
+    is_everywhere = any(one.path == paths.ROOT for one in folders)
+    return (*rules, *(() if is_everywhere else devices.NO_RIGHTS))
 
 
 def _list_visible_keys(node: Node, caller: Caller, base: str) -> list[KeyItem]:

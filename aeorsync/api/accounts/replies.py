@@ -116,6 +116,8 @@ class KeyItem(msgspec.Struct, frozen=True, kw_only=True):
             it.
         is_current: Whether this is the key that made the request.
         public_link: Details of the public link. Absent for ordinary keys.
+        is_device: True for the key of a device, and absent otherwise. Its ``rules`` summarize the
+            folders that the caller may see.
     """
 
     key_id: UUID
@@ -130,6 +132,7 @@ class KeyItem(msgspec.Struct, frozen=True, kw_only=True):
     made_by: UUID | None
     is_current: bool
     public_link: PublicLinkItem | UnsetType = UNSET
+    is_device: bool | UnsetType = UNSET
 
 
 class KeysReply(ListReply, frozen=True):

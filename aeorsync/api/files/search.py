@@ -184,13 +184,17 @@ async def _search_all_nodes(
     node = call.node
     remotes = {remote.address: remote for remote in node.member.dial_active_peers()}
     peers = await peer_states(node)
-    body = NodeSearch(
-        search_request.words,
-        search_request.folder,
-        search_request.fields,
-        search_request.limit,
-        search_request.access.rule_lists,
-    )
+    # A request holds one set of rules, so a device needs one for each grant.
+    bodies = [
+        NodeSearch(
+            search_request.words,
+            search_request.folder,
+            search_request.fields,
+            search_request.limit,
+            access.rule_lists,
+        )
+        for access in search_request.access.alternatives
+    ]
 
     async def search_this_node() -> SearchReply:
         await index.prepare()
@@ -199,14 +203,17 @@ async def _search_all_nodes(
 
     own, peer_results = await asyncio.gather(
         search_this_node(),
-        asyncio.gather(*(_search_peer(remote, body) for remote in remotes.values())),
+        asyncio.gather(*(_search_peer(remote, bodies) for remote in remotes.values())),
     )
     reasons = {
         remote: found
         for remote, found in zip(remotes, peer_results, strict=True)
         if isinstance(found, str)
     }
-    replies = [own, *(found for found in peer_results if not isinstance(found, str))]
+    replies = [
+        own,
+        *(one for found in peer_results if not isinstance(found, str) for one in found),
+    ]
     best = _merge_ranked_lists([reply.items for reply in replies])
     return SearchReply(
         items=await node.limits.walks.run(
@@ -231,19 +238,25 @@ def _describe_unresponsive(peer: PeerState, reason: str, access: rules.Access) -
     return UnsearchedNode(peer.node_id, None, "it did not respond")
 
 
-async def _search_peer(remote: PeerClient, body: NodeSearch) -> SearchReply | str:
+async def _search_peer(
+    remote: PeerClient, bodies: Sequence[NodeSearch]
+) -> list[SearchReply] | str:
     """Return the results of another node, or the reason why it returned none."""
     try:
-        found = await remote.connection.call(
-            "POST", "/sync/search", msgspec.json.encode(body), deadline_s=PEER_TIMEOUT_S
-        )
-        return msgspec.json.decode(found, type=SearchReply)
+        replies = []
+        for body in bodies:
+            found = await remote.connection.call(
+                "POST", "/sync/search", msgspec.json.encode(body), deadline_s=PEER_TIMEOUT_S
+            )
+            replies.append(msgspec.json.decode(found, type=SearchReply))
     except NotFoundError:
         return "search is unavailable: it runs an older version, or its search setting is off"
     except AeorError as error:
         return error.message
     except msgspec.MsgspecError:
         return "its response is malformed"
+    else:
+        return replies
     finally:
         await remote.close()
 

@@ -22,6 +22,7 @@ With authentication disabled, only the loopback address protects the node. A web
 that address through its own host name, so the request's host must also be a loopback host.
 """
 
+import math
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
@@ -78,6 +79,7 @@ class _CachedKey:
     record: KeyRecord | None  # the record of the key; None if there is none
     access: rules.Access | None  # what the key allows; None if its rules cannot be read
     ancestor_key_id: UUID | None = None  # see `Caller`
+    stale_at: float = math.inf  # when the first grant of a device expires, in ms since the epoch
 
 
 @dataclass(slots=True)
@@ -94,7 +96,7 @@ class Authenticator:
     """Authenticates callers, and caches verified tokens and key records.
 
     *The cache is never stale*: token expiry is checked on each request, and a key record is
-    reloaded after any change in the system namespace.
+    reloaded after any change in the system namespace, and when one of its grants expires.
     """
 
     def __init__(self, node: Node, *, has_console: bool = True) -> None:
@@ -230,8 +232,8 @@ class Authenticator:
         self, name: UUID | bytes, find: Callable[[], KeyRecord | None]
     ) -> tuple[KeyRecord, Caller]:
         """Return the record of a currently valid key, and the corresponding caller."""
-        known = self._cache.keys.get(name)
-        if known is None or known.generation != self._generation:
+        known, now = self._cache.keys.get(name), self.node.wall.now_ms()
+        if known is None or known.generation != self._generation or now >= known.stale_at:
             known = await blocking.run(self._look_up_key, self._generation, find)
             _add_to_cache(self._cache.keys, name, known)
         record = known.record
@@ -262,6 +264,8 @@ class Authenticator:
 
     def _look_up_key(self, generation: int, find: Callable[[], KeyRecord | None]) -> _CachedKey:
         record = find()
+        # Read before the access, so that a grant that expires in between causes a reload.
+        grants = () if record is None else self.node.accounts.valid_grants(record)
         try:
             access = None if record is None else self.node.accounts.access(record)
         except BadRequestError:
@@ -271,7 +275,11 @@ class Authenticator:
                 generation, None, None
             )  # a key whose user was deleted counts as revoked
         return _CachedKey(
-            generation, record, access, self.node.accounts.find_ancestor_key_id(record)
+            generation,
+            record,
+            access,
+            self.node.accounts.find_ancestor_key_id(record),
+            min((one.expires_at for one in grants), default=math.inf),
         )
 
     def _verify_token(self, token: str) -> Claims:

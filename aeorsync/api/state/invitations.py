@@ -40,6 +40,12 @@ class InvitationTerms(msgspec.Struct, frozen=True):
     user_id: UUID  # the user that the key belongs to
     is_for_node: bool  # whether it lets a node join instead
     inviter_key_id: UUID | None  # the inviter's key; None for root without a key
+    grant_id: UUID | None = None  # the grant that bounds the new key, if a device invited
+
+    @property
+    def parent_key_id(self) -> UUID | None:
+        """The key or grant whose limits the new key inherits."""
+        return self.grant_id or self.inviter_key_id
 
 
 class Admission(msgspec.Struct, frozen=True):

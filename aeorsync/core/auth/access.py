@@ -288,6 +288,11 @@ class Access:
         return cls((Rules(tuple(_Rule.parse(*pair) for pair in pairs), covers_stores=False),))
 
     @property
+    def alternatives(self) -> tuple["Access", ...]:
+        """The parts that are each described by their `layers`: several for a device's grants."""
+        return (self,)
+
+    @property
     def is_unrestricted(self) -> bool:
         """Whether no rule restricts the caller."""
         return not self.layers and not self.is_nobody
@@ -340,7 +345,7 @@ class Access:
             targets = rules.allowed_roots(op)
             if ROOT not in targets:
                 found = targets
-        return [path for path in sorted(found) if not any(_is_below(path, o) for o in found)]
+        return outermost_paths(found)
 
     def may_inside_or_above(self, folder: TreePath, *ops: Op) -> bool:
         """Whether an operation may be allowed inside a folder or at one of its ancestors."""
@@ -414,6 +419,11 @@ def subtree_rules(names: Iterable[str], flags: str) -> list[tuple[str, str]]:
     """
     glob = "".join(f"/{escape(name)}" for name in names)
     return [(glob, flags), (f"{glob}/**", flags)] if glob else [(_ALL, flags)]
+
+
+def outermost_paths(found: Collection[str]) -> list[str]:
+    """Return the paths that are not below another one, in order."""
+    return [path for path in sorted(found) if not any(_is_below(path, o) for o in found)]
 
 
 def _glob_literal_suffix(glob: str) -> str:

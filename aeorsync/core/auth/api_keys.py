@@ -26,6 +26,7 @@ from uuid import UUID
 
 import msgspec
 from blake3 import blake3
+from msgspec import UNSET, UnsetType
 
 from aeorsync.core.auth.access import MAX_RULES, NOTHING, Access, parse_flags
 from aeorsync.core.auth.public_links import PublicLink
@@ -121,6 +122,20 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
     # once the user has no rules.
     leans_on_user: bool = False
     public_link: PublicLink | None = None  # set only if the key is a public link
+    # For the remaining fields, see `core.auth.devices`. Other keys are stored without them.
+    device: UUID | UnsetType = UNSET  # the id of the device, in its key and in its grants
+    folder: str | UnsetType = UNSET  # the folder of a grant
+    keeps_made: bool | UnsetType = UNSET  # whether its revocation spares what was made with it
+
+    @property
+    def is_device(self) -> bool:
+        """Whether this is the key of a device."""
+        return self.device == self.key_id
+
+    @property
+    def is_grant(self) -> bool:
+        """Whether this record gives a folder to a device, and is not a key itself."""
+        return self.device is not UNSET and not self.is_device
 
     @property
     def is_limited(self) -> bool:
@@ -199,8 +214,13 @@ def merge_records(versions: Sequence[KeyRecord]) -> KeyRecord:
         if rules
     ]
     all_bounds = (*winner.bounds, *(rules for rules in others if rules != winner.rules))
+    revoked = [one for one in versions if one.is_revoked]
+    of_device = next((one for one in versions if one.device), winner)  # older nodes drop the field
     return msgspec.structs.replace(
         winner,
+        device=of_device.device,
+        folder=of_device.folder,
+        keeps_made=(bool(revoked) and all(one.keeps_made for one in revoked)) or UNSET,
         is_revoked=any(one.is_revoked for one in versions),
         expires_at=min(one.expires_at for one in versions),
         bounds=tuple(dict.fromkeys(all_bounds)),

@@ -68,18 +68,25 @@ def check_inherited_match_cost(record: KeyRecord, parent_key: KeyRecord) -> None
             raise BadRequestError(text) from error
 
 
-def descendant_key_ids(records: Sequence[KeyRecord], key_id: UUID) -> set[UUID]:
-    """Return the ids of all keys that were made with a key, directly or through other keys."""
+def descendant_key_ids(
+    records: Sequence[KeyRecord], key_id: UUID, *more: UUID, with_grants: bool = False
+) -> set[UUID]:
+    """Return the ids of all keys that were made with these keys, directly or through other keys.
+
+    ``with_grants`` also counts every grant of a device as its descendant, whoever made it.
+    """
     made: dict[UUID | None, list[UUID]] = {}
     for record in records:
         made.setdefault(record.made_by, []).append(record.key_id)
+        if with_grants and record.device:
+            made.setdefault(record.device, []).append(record.key_id)
     found: set[UUID] = set()
-    waiting = [key_id]
+    waiting = [key_id, *more]
     while waiting:
         children = [one for one in made.get(waiting.pop(), []) if one not in found]
         found.update(children)
         waiting += children
-    return found - {key_id}
+    return found - {key_id, *more}
 
 
 def expiry_ms(now_ms: int, days: int | None, minutes: int | None = None) -> int:

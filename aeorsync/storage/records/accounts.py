@@ -8,16 +8,17 @@ The records are files in the system namespace, so they replicate to every node l
 `core.auth.refresh_tokens` describes how login sessions are renewed and ended.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from uuid import UUID
 
 import msgspec
 
-from aeorsync.core.auth import api_keys, delegation, refresh_tokens, users
+from aeorsync.core.auth import api_keys, delegation, devices, refresh_tokens, users
 from aeorsync.core.auth.access import Access
-from aeorsync.core.auth.api_keys import ApiKey, KeyRecord
+from aeorsync.core.auth.access_union import unite
+from aeorsync.core.auth.api_keys import ApiKey, KeyRecord, KeyRule
 from aeorsync.core.auth.refresh_tokens import LoginSession, RefreshToken, TokenStatus
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.auth.users import UserRecord, normalize_username
@@ -27,6 +28,7 @@ from aeorsync.runtime import randomness
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.json_records import RecordEditor, RecordSchema, RecordStore
+from aeorsync.storage.records.key_lookup import KeyLookup
 from aeorsync.storage.records.public_links import PublicLinks
 from aeorsync.storage.tree.private_folders import has_private_store
 
@@ -55,11 +57,15 @@ SESSION_RETENTION_MS = DAY_MS
 
 
 class Accounts:
-    """The API keys in the current tree and in this node's identity file."""
+    """The API keys in the current tree and in this node's identity file.
+
+    The records that it returns are effective records; see `core.auth.devices`.
+    """
 
     def __init__(self, repository: PlainRepository, given: tuple[KeyRecord, ...] = ()) -> None:
         """``given`` are the keys of the identity file, valid on this node only."""
         self._keys = RecordStore(repository, KEY_SCHEMA)
+        self._lookup = KeyLookup.in_store(self._keys)
         self._identity_keys = given
         self.users = Users(repository)
         self.sessions = LoginSessions(repository)  # login sessions started with these keys
@@ -78,16 +84,16 @@ class Accounts:
         half = f"{key.id_prefix[:8]}-{key.id_prefix[8:12]}-{key.id_prefix[12:]}"
         for record in (*self._identity_keys, *(found for _, found in self._keys.all(half))):
             if record.matches_key(key):
-                return record
+                return devices.effective_record(record, self._lookup)
         return None
 
     def by_id(self, key_id: UUID) -> KeyRecord | None:
         """Return the record of a key, or None."""
-        return self._find_identity_key(key_id) or self._keys.get(str(key_id))
+        return self._find_identity_key(key_id) or self._lookup.effective(key_id)
 
     def all(self) -> list[KeyRecord]:
-        """Return all keys, expired and revoked ones included, oldest first."""
-        found = [*self._identity_keys, *(record for _, record in self._keys.all())]
+        """Return all keys and grants, expired and revoked ones included, oldest first."""
+        found = [*self._identity_keys, *self._lookup.all_effective()]
         return sorted(found, key=lambda record: (record.created_at, record.key_id))
 
     def access(self, record: KeyRecord) -> Access | None:
@@ -96,12 +102,24 @@ class Accounts:
         Raises `BadRequestError` if a rule cannot be read.
         """
         if record.user_id == ROOT:
-            access = api_keys.access_of(record)
+            limits: Sequence[Sequence[KeyRule]] = ()
         elif (user := self.users.get(record.user_id)) and user.is_active:
-            access = api_keys.access_of(record, user.rule_lists)
+            limits = user.rule_lists
         else:
             return None
+        if record.is_device:
+            # A grant without rules would make a device of root an administrator.
+            grants = [one for one in self.valid_grants(record) if one.is_limited]
+            access = unite(api_keys.access_of(one, limits) for one in grants)
+        else:
+            access = api_keys.access_of(record, limits)
         return access.with_private_folders(self._is_private_folder)
+
+    def valid_grants(self, record: KeyRecord) -> list[KeyRecord]:
+        """Return the grants of a device that are valid now. Other keys have none."""
+        if not record.is_device:
+            return []
+        return self._lookup.valid_grants(record.key_id, self._keys.repository.now_ms())
 
     def _is_private_folder(self, root: TreePath) -> bool:
         # Damage to one part of the tree must not block a key's access to other parts.
@@ -112,7 +130,12 @@ class Accounts:
     def find_ancestor_key_id(self, record: KeyRecord) -> UUID:
         """Return the id of the root-issued key from which this key descends."""
         for _ in range(MAX_KEYS):
-            parent_key = None if record.made_by is None else self.by_id(record.made_by)
+            parent_id = record.device if record.is_grant else record.made_by
+            parent_key = (
+                self._find_identity_key(parent_id) or self._lookup.get(parent_id)
+                if parent_id
+                else None
+            )
             if parent_key is None or (parent_key.user_id == ROOT and not parent_key.is_limited):
                 break
             record = parent_key
@@ -136,46 +159,74 @@ class Accounts:
         fails if the rules are too long, if the delegation chain from root is too long, or if the
         user or the parent key is gone.
         """
+        self._check_new_key(record, parent_key)
+        return self._keys.commit(lambda keys: self._put_new_key(keys, record, parent_key), by)
+
+    def add_grant(
+        self,
+        grant: KeyRecord,
+        new_device: KeyRecord | None,
+        parent_key: UUID | None,
+        by: Intent = NODE_INTENT,
+    ) -> "Future[KeyRecord]":
+        """Write a grant as `add` writes a key, and in the same commit its device if that is new.
+
+        The future also fails if the device has ended or has too many grants.
+        """
+        self._check_new_key(grant, parent_key)
+
+        def operation(keys: RecordEditor[KeyRecord]) -> KeyRecord:
+            if new_device is None:
+                _require_room_for_grant(keys, grant)
+            made = self._put_new_key(keys, grant, parent_key)
+            if new_device is not None:
+                # The inviter's rules and expiry bound only this grant, and not later ones.
+                device = msgspec.structs.replace(new_device, made_by=made.made_by)
+                keys.put(str(device.key_id), device)
+            return made
+
+        return self._keys.commit(operation, by)
+
+    def _check_new_key(self, record: KeyRecord, parent_key: UUID | None) -> None:
         parent_record = None if parent_key is None else self.by_id(parent_key)
         if record.user_id != ROOT or (parent_record is not None and parent_record.is_limited):
             self._check_key_limit(record)
         if parent_record is not None:
             delegation.check_inherited_match_cost(record, parent_record)
 
-        def operation(keys: RecordEditor[KeyRecord]) -> KeyRecord:
-            user = self.users.records.edit(keys.draft).get(str(record.user_id))
-            if record.user_id != ROOT and (user is None or not user.is_active):
-                raise NotFoundError("there is no such user, or they were deactivated")
-            made = delegation.inherit_parent_limits(
-                record, self._require_parent_key(keys, parent_key)
-            )
-            if len(made.to_json()) > MAX_NEW_RECORD_BYTES:
-                text = (
-                    "the rules of this key, combined with those of its parent keys, are too long"
-                )
-                raise BadRequestError(text)
-            keys.put(str(made.key_id), made)
-            return made
-
-        return self._keys.commit(operation, by)
+    def _put_new_key(
+        self, keys: RecordEditor[KeyRecord], record: KeyRecord, parent_key: UUID | None
+    ) -> KeyRecord:
+        user = self.users.records.edit(keys.draft).get(str(record.user_id))
+        if record.user_id != ROOT and (user is None or not user.is_active):
+            raise NotFoundError("there is no such user, or they were deactivated")
+        made = delegation.inherit_parent_limits(record, self._require_parent_key(keys, parent_key))
+        if len(made.to_json()) > MAX_NEW_RECORD_BYTES:
+            text = "the rules of this key, combined with those of its parent keys, are too long"
+            raise BadRequestError(text)
+        keys.put(str(made.key_id), made)
+        return made
 
     def update_key(
         self, key_id: UUID, change: Callable[[KeyRecord], KeyRecord], by: Intent = NODE_INTENT
     ) -> "Future[KeyRecord]":
         """Apply ``change`` to the current record of a key, and store the result.
 
-        Raises `ConflictError` if the key is in the identity file of this node. The future raises
-        `NotFoundError` if the key does not exist.
+        A new expiry of a device also applies to its folders. Raises `ConflictError` if the key is
+        in the identity file of this node. The future raises `NotFoundError` if the key does not
+        exist, and `BadRequestError` for new rules of a device.
         """
         self._reject_identity_key(key_id)
 
         def operation(keys: RecordEditor[KeyRecord]) -> KeyRecord:
             old = keys.get(str(key_id))
-            if old is None:
+            if old is None or old.is_grant:
                 raise key_not_found_error()
-            new = change(old)
+            new, lookup = change(old), KeyLookup.in_draft(keys)
+            if devices.effective_record(old, lookup).is_device:
+                _update_grants(keys, old, new)
             keys.put(str(key_id), new)
-            return new
+            return devices.effective_record(new, lookup)
 
         return self._keys.commit(operation, by)
 
@@ -184,19 +235,44 @@ class Accounts:
     ) -> "Future[set[UUID]]":
         """Revoke keys and end their login sessions in one commit.
 
-        ``with_descendants`` also revokes all their descendants as of that commit. The future
-        returns the newly revoked keys. Raises `ConflictError` if a key is in the identity file of
-        this node.
+        ``with_descendants`` also revokes all their descendants as of that commit; for a device,
+        that always happens. The future returns the newly revoked keys, without grants. Raises
+        `ConflictError` if a key is in the identity file of this node.
         """
         for key_id in key_ids:
             self._reject_identity_key(key_id)
 
         def operation(keys: RecordEditor[KeyRecord]) -> set[UUID]:
-            known = keys.all() if with_descendants else []
-            made = [
-                one for key_id in key_ids for one in delegation.descendant_key_ids(known, key_id)
+            lookup = KeyLookup.in_draft(keys)
+            makers = [
+                key_id
+                for key_id in key_ids
+                if with_descendants or ((found := lookup.effective(key_id)) and found.is_device)
             ]
+            made = devices.dependent_ids(keys.all() if makers else [], makers)
             return self._revoke(keys, [*key_ids, *sorted(made)])
+
+        return self._keys.commit(operation, by)
+
+    def revoke_device(
+        self,
+        device_id: UUID,
+        grant_ids: Collection[UUID] | None,
+        by: Intent = NODE_INTENT,
+        *,
+        keeps_made: bool = False,
+    ) -> "Future[set[UUID]]":
+        """Revoke grants of a device, or the whole device for None; see `revoke`.
+
+        What was made with them is revoked too, unless ``keeps_made`` is set.
+        """
+
+        def operation(keys: RecordEditor[KeyRecord]) -> set[UUID]:
+            known, start = keys.all(), {device_id} if grant_ids is None else set(grant_ids)
+            made = devices.dependent_ids(known, start)
+            if keeps_made:
+                made &= {one.key_id for one in known if one.device == device_id}
+            return self._revoke(keys, sorted(start | made), keeps_made=keeps_made)
 
         return self._keys.commit(operation, by)
 
@@ -236,16 +312,21 @@ class Accounts:
     def remove_expired(self, now_ms: int) -> "Future[tuple[int, int]]":
         """Delete expired login sessions, and keys that have been invalid for `KEY_RETENTION_MS`.
 
-        The future returns the numbers of deleted login sessions and keys.
+        Keys that ended with a device are stored as revoked first, so they stay revoked when the
+        device's records are deleted. The future returns the numbers of deleted sessions and keys.
         """
         expired_sessions = [
             name for name, chain in self.sessions.records.all() if _is_expired(chain, now_ms)
         ]
-        unusable_keys = [name for name, record in self._keys.all() if not record.is_usable(now_ms)]
+        unusable_keys = [
+            str(one.key_id) for one in self._lookup.all_effective() if not one.is_usable(now_ms)
+        ]
 
         def operation(keys: RecordEditor[KeyRecord]) -> tuple[int, int]:
+            self._store_inherited_revocations(keys, unusable_keys)
             idle = [name for name in unusable_keys if _is_past_retention(keys, name, now_ms)]
             if idle:
+                self._store_inherited_revocations(keys, keys.names())
                 idle = sorted(set(idle) - _intermediate_keys(keys.all(), set(idle)))
             for name in idle:
                 keys.remove(name)
@@ -258,14 +339,33 @@ class Accounts:
 
         return self._keys.commit(operation)
 
-    def _revoke(self, keys: RecordEditor[KeyRecord], key_ids: Sequence[UUID]) -> set[UUID]:
+    def _store_inherited_revocations(
+        self, keys: RecordEditor[KeyRecord], names: Sequence[str]
+    ) -> None:
+        lookup = KeyLookup.in_draft(keys)
+        for stored in filter(None, map(keys.get, names)):
+            if stored.is_revoked or not devices.effective_record(stored, lookup).is_revoked:
+                continue
+            device = lookup.get(stored.device) if stored.device else None
+            # A grant can arrive before its device, and is then only not valid yet.
+            if device is not None or not stored.is_grant:
+                keeps_made = device is not None and bool(device.keeps_made)
+                self._revoke(keys, [stored.key_id], keeps_made=keeps_made)
+
+    def _revoke(
+        self, keys: RecordEditor[KeyRecord], key_ids: Sequence[UUID], *, keeps_made: bool = False
+    ) -> set[UUID]:
         revoked = set()
         sessions = self.sessions.records.edit(keys.draft)
         for key_id in key_ids:
             old = keys.get(str(key_id))
-            if old is not None and not old.is_revoked:
-                keys.put(str(key_id), msgspec.structs.replace(old, is_revoked=True))
-                revoked.add(key_id)
+            # Revoking again can end what was spared the first time, but cannot spare anything.
+            if old is not None and (not old.is_revoked or (old.keeps_made and not keeps_made)):
+                spares = keeps_made or msgspec.UNSET
+                new = msgspec.structs.replace(old, is_revoked=True, keeps_made=spares)
+                keys.put(str(key_id), new)
+                if not (old.is_revoked or old.is_grant):
+                    revoked.add(key_id)
             for name in sessions.names(key_id.hex[:16]):
                 chain = sessions.get(name)
                 # The ids of two keys may have the same first half.
@@ -278,7 +378,7 @@ class Accounts:
     ) -> KeyRecord | None:
         if key_id is None:
             return None
-        parent_key = self._find_identity_key(key_id) or keys.get(str(key_id))
+        parent_key = self._find_identity_key(key_id) or KeyLookup.in_draft(keys).effective(key_id)
         if parent_key is None or not parent_key.is_usable(keys.draft.now_ms):
             raise NotFoundError("the parent key has been revoked")
         return parent_key
@@ -310,8 +410,39 @@ def _key_ids_of_user(keys: RecordEditor[KeyRecord], user_id: UUID) -> list[UUID]
     return [record.key_id for record in keys.all() if record.user_id == user_id]
 
 
+def _require_room_for_grant(keys: RecordEditor[KeyRecord], grant: KeyRecord) -> None:
+    lookup, now_ms = KeyLookup.in_draft(keys), keys.draft.now_ms
+    device = lookup.effective(grant.device) if grant.device else None
+    if device is None or not device.is_usable(now_ms):
+        raise ConflictError("this device has just been revoked; the code was not used")
+    if len(lookup.valid_grants(device.key_id, now_ms)) >= devices.MAX_GRANTS:
+        raise ConflictError(
+            f"this device has already accepted {devices.MAX_GRANTS} invitations; to remove a "
+            "folder: aeorsync devices revoke NAME --folder PATH"
+        )
+
+
+def _update_grants(keys: RecordEditor[KeyRecord], old: KeyRecord, new: KeyRecord) -> None:
+    """Apply the change of a device's key to its grants."""
+    if new.rules != old.rules:
+        raise BadRequestError(
+            "the rules of a device cannot be set. To add a folder: aeorsync invite PATH. To "
+            "remove one: aeorsync devices revoke NAME --folder PATH"
+        )
+    if new.expires_at != old.expires_at:
+        grants = [one for one in KeyLookup.in_draft(keys).grants(old.key_id) if not one.is_revoked]
+        # An expired device gets back only the folders that it had last.
+        since = min(keys.draft.now_ms, max((one.expires_at for one in grants), default=0))
+        for one in grants:
+            if one.expires_at >= since:
+                keys.put(str(one.key_id), msgspec.structs.replace(one, expires_at=new.expires_at))
+
+
 def _is_past_retention(keys: RecordEditor[KeyRecord], name: str, now_ms: int) -> bool:
-    """Whether a key expired or was revoked more than `KEY_RETENTION_MS` ago."""
+    """Whether a key expired or was revoked more than `KEY_RETENTION_MS` ago.
+
+    Only the stored record counts, because related records may not have arrived on this node yet.
+    """
     record = keys.get(name)
     if record is None or record.is_usable(now_ms):
         return False
@@ -327,6 +458,11 @@ def _intermediate_keys(records: Sequence[KeyRecord], idle: set[str]) -> set[str]
     the key limit.
     """
     makers = {str(record.key_id): str(record.made_by) for record in records}
+    holders = {str(one.key_id): str(one.device) for one in records if one.is_grant}
+    return _idle_links(makers, idle) | _idle_links(makers | holders, idle)
+
+
+def _idle_links(makers: dict[str, str], idle: set[str]) -> set[str]:
     found: set[str] = set()
     for name in makers.keys() - idle:
         row, parent_key = list[str](), makers[name]

@@ -26,6 +26,7 @@ from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import DECODE_ERRORS, BadRequestError, LinkExpiredError, TooLargeError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.json_records import RecordEditor, RecordSchema, RecordStore
+from aeorsync.storage.records.key_lookup import KeyLookup
 from aeorsync.storage.records.record_cache import RecordCache
 from aeorsync.storage.tree.move_records import Move, later_paths
 from aeorsync.storage.tree.private_folders import is_private_part
@@ -87,7 +88,7 @@ class PublicLinks:
         return RecordCache(self._repository, self._keys.schema.path, self._read, {})
 
     def _read(self) -> Mapping[str, KeyRecord]:
-        records = (record for _, record in self._keys.all())
+        records = KeyLookup.in_store(self._keys).all_effective()
         return {one.public_link.secret_hash: one for one in records if one.public_link}
 
     def find(self, secret: str) -> KeyRecord | None:

@@ -1,0 +1,212 @@
+"""Defines devices: one API key without rights of its own, and a grant for each folder.
+
+    record         `device`           `rules`           `made_by`
+    ------         --------           -------           ---------
+    device key     its own id         deny everything   the first inviter
+    grant          the device's id    one folder        that folder's inviter
+    what it made   absent             as requested      the grant that bounds it
+
+A grant is a separate record because concurrent edits of one record keep only the stricter value.
+No key text matches a grant. An older node ignores `device`, and sees a key that may do nothing.
+
+Revoking a device or a grant also ends what was made with it, unless it has `keeps_made`. Records
+that another node made in the meantime cannot be rewritten in that commit, so `effective_record`
+applies the revocation whenever a record is read.
+"""
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from typing import Final, Protocol
+from uuid import UUID
+
+import msgspec
+from blake3 import blake3
+
+from aeorsync.core.auth.access import Access, Op, subtree_rules
+from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
+from aeorsync.core.auth.delegation import descendant_key_ids
+from aeorsync.core.equivalent_paths import private_store_path, to_nfc
+from aeorsync.core.paths import ROOT, TreePath, is_inside, to_names
+from aeorsync.errors import BadRequestError
+
+MAX_GRANTS: Final = 100
+"""Maximum number of valid grants of one device."""
+NO_RIGHTS: Final = (KeyRule("**", "--------"),)
+_NO_SECRET: Final = "0" * 64
+_READ_FLAGS: Final = "-r--l---"
+_WRITE_FLAGS: Final = "crudl---"
+_PREFIX_CONTEXT: Final = "aeorsync 2026 grant id prefix v1"
+
+
+class StoredKeys(Protocol):
+    """Key records as they are stored."""
+
+    def get(self, key_id: UUID) -> KeyRecord | None:
+        """Return a record, or None."""
+
+    def grants(self, device_id: UUID) -> list[KeyRecord]:
+        """Return all grants of a device, including revoked and expired ones."""
+
+
+def folder_rules(folder: TreePath, *, may_write: bool) -> tuple[KeyRule, ...]:
+    """Return the rules for an invited machine, in the form that the console can edit.
+
+    The machine may not delete or move the folder itself.
+    """
+    flags = _WRITE_FLAGS if may_write else _READ_FLAGS
+    if folder == ROOT:
+        return (KeyRule("**", flags),)
+    (itself, _), (inside, _) = subtree_rules(to_names(folder), flags)
+    return (KeyRule(inside, flags), KeyRule(itself, _READ_FLAGS), *NO_RIGHTS)
+
+
+def grant_id_prefix(device_id: UUID) -> bytes:
+    """Return the 8 bytes with which the ids of a device's grants begin, so they sort together."""
+    return blake3(device_id.bytes, derive_key_context=_PREFIX_CONTEXT).digest(8)
+
+
+def as_device_key(record: KeyRecord) -> KeyRecord:
+    """Convert the record of a new key into that of a device."""
+    return msgspec.structs.replace(record, device=record.key_id, rules=NO_RIGHTS)
+
+
+def as_grant(record: KeyRecord, device_id: UUID, folder: TreePath) -> KeyRecord:
+    """Convert the record of a new key for ``folder`` into a grant of a device."""
+    return msgspec.structs.replace(
+        record,
+        key_id=UUID(bytes=grant_id_prefix(device_id) + record.key_id.bytes[8:]),
+        key_hash=_NO_SECRET,
+        label=None,
+        device=device_id,
+        folder=folder,
+    )
+
+
+def folder_of(grant: KeyRecord) -> TreePath:
+    """Return the folder of a grant."""
+    return TreePath(grant.folder or ROOT)
+
+
+def covers(grant: KeyRecord, path: str) -> bool:
+    """Whether a path is in the folder of a grant, or in the store if that folder is private."""
+    folder, inner = TreePath(to_nfc(folder_of(grant))), TreePath(to_nfc(path))
+    return is_inside(inner, folder) or is_inside(inner, private_store_path(folder))
+
+
+def effective_record(record: KeyRecord, stored: StoredKeys) -> KeyRecord:
+    """Return a record with the revocation and expiry that follow from related records.
+
+    A grant ends with its device. A device expires with its last grant, so that it never outlives
+    all the keys that invited it.
+    """
+    if record.device and record.is_grant:
+        device = stored.get(record.device)
+        if device is None or device.is_revoked or device.user_id != record.user_id:
+            return msgspec.structs.replace(record, is_revoked=True)
+        expires_at = min(record.expires_at, device.expires_at)
+        record = msgspec.structs.replace(record, expires_at=expires_at)
+    elif record.is_device or record.rules == NO_RIGHTS:
+        grants = stored.grants(record.key_id)
+        if record.is_device or grants:  # an older node drops `device` when it changes the key
+            last = max((one.expires_at for one in grants), default=record.created_at)
+            expires_at = min(record.expires_at, last)
+            record = msgspec.structs.replace(record, device=record.key_id, expires_at=expires_at)
+    if not record.is_revoked and _was_made_by_revoked_device(record, stored):
+        return msgspec.structs.replace(record, is_revoked=True)
+    return record
+
+
+def _was_made_by_revoked_device(record: KeyRecord, stored: StoredKeys) -> bool:
+    if not (record.bounds or record.device):
+        return False  # whatever else a device makes inherits the rules of a grant
+    seen, waiting = {record.key_id}, [record]
+    while waiting:
+        child = waiting.pop()
+        for parent_id in _parent_ids(child):
+            parent = stored.get(parent_id)
+            # A link that was transferred to another user outlives its creator's account.
+            if parent is None or parent.user_id != record.user_id:
+                continue
+            is_part_of_device = bool(parent.device) or child.device == parent_id
+            if is_part_of_device and parent.is_revoked and not parent.keeps_made:
+                return True
+            if parent_id not in seen:
+                seen.add(parent_id)
+                waiting.append(parent)
+    return False
+
+
+def _parent_ids(record: KeyRecord) -> list[UUID]:
+    """Return the key that made a record and, for a grant, its device."""
+    return [one for one in (record.made_by, record.device) if one and one != record.key_id]
+
+
+def dependent_ids(records: Sequence[KeyRecord], key_ids: Collection[UUID]) -> set[UUID]:
+    """Return the ids of all that was made with these keys or with the grants of their devices."""
+    return descendant_key_ids(records, *key_ids, with_grants=True) if key_ids else set()
+
+
+def made_ids(records: Sequence[KeyRecord], key_id: UUID) -> set[UUID]:
+    """Return the ids of a key's own grants, and of all that inherits its rules or theirs.
+
+    This leaves out the folders that others gave to a device that the key invited, and what that
+    device made with them.
+    """
+    own = {one.key_id for one in records if one.is_grant and one.device == key_id}
+    return own | descendant_key_ids(records, key_id, *own)
+
+
+@dataclass(frozen=True, slots=True)
+class Revocation:
+    """What ends when a device, or some of its grants, is revoked. Lists only valid records."""
+
+    lost: list[KeyRecord]  # the grants that the device loses
+    made: list[KeyRecord]  # what was made with them
+    remaining: list[KeyRecord]  # the grants that the device keeps
+
+
+def plan_revocation(
+    records: Sequence[KeyRecord], device_id: UUID, grant_ids: Collection[UUID] | None, now_ms: int
+) -> Revocation:
+    """Return the effect of revoking grants of a device, or the whole device for None.
+
+    A grant that the device obtained for itself with a lost grant is lost too.
+    """
+    start = {device_id} if grant_ids is None else set(grant_ids)
+    ending = start | dependent_ids(records, start)
+    valid = [one for one in records if one.is_usable(now_ms) and one.key_id != device_id]
+    return Revocation(
+        lost=[one for one in valid if one.device == device_id and one.key_id in ending],
+        made=[one for one in valid if one.device != device_id and one.key_id in ending],
+        remaining=[one for one in valid if one.device == device_id and one.key_id not in ending],
+    )
+
+
+def choose_grant(
+    grants: Sequence[tuple[KeyRecord, Access]], wanted: Sequence[tuple[str, Op]]
+) -> KeyRecord:
+    """Return the grant that bounds a new key, link or invitation with the ``wanted`` rights.
+
+    Among the grants that cover all wanted paths, it is the one that allows most of them, and then
+    the innermost. Raises `BadRequestError` if the device has several folders and none covers them.
+    """
+    folders = sorted({folder_of(grant) for grant, _ in grants})
+    candidates = [
+        (grant, access)
+        for grant, access in grants
+        if len(folders) == 1 or all(covers(grant, path) for path, _ in wanted)
+    ]
+    if not candidates:
+        raise BadRequestError(
+            "a key, link or invitation made by a device must stay within one of its folders "
+            f"({', '.join(folders) or 'it has none'}); nothing was created"
+        )
+
+    def rank(candidate: tuple[KeyRecord, Access]) -> tuple[int, ...]:
+        grant, access = candidate
+        allowed = sum(
+            access.may(path, op) or access.may_inside(TreePath(path), op) for path, op in wanted
+        )
+        return allowed, -len(grant.bounds), len(folder_of(grant)), grant.expires_at
+
+    return max(candidates, key=rank)[0]
