@@ -12,8 +12,9 @@ feed, so they survive a restart.
 Events about sync cycles, tasks and similar activity are not in the feed. They do not advance the
 client's position, and a disconnected client misses them.
 
-A caller with rules receives only events about paths that it may read and about the stream itself
-(greeting, heartbeat, reset). Its event ids are encrypted (`api.request.positions`).
+A caller with rules receives only events about paths that it may read, about the cluster's
+addresses, and about the stream itself (greeting, heartbeat, reset). Its event ids are encrypted
+(`api.request.positions`).
 """
 
 import re
@@ -60,6 +61,7 @@ from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change
 from aeorsync.storage.tree.views import is_system_key
+from aeorsync.wire.addresses import ADDRESSES_EVENT
 from aeorsync.wire.event_kinds import AEORDB_ONLY_KINDS, AEORDB_ONLY_PREFIXES, EVENT_KINDS
 from aeorsync.wire.peers import Heartbeat
 
@@ -351,7 +353,11 @@ class _EventProducer:
         ]
 
     def _may_receive(self, one: TransientEvent) -> bool:
-        """Whether the client may receive a transient event. Pathless ones require full root."""
+        """Whether the client may receive a transient event. Most require full root."""
+        if one.kind == ADDRESSES_EVENT:
+            # A synced folder needs it in the same stream as the events of its path.
+            is_named = one.kind in (self._filter.kinds or ())
+            return is_named or self._filter.accepts_pathless(one.kind)
         if isinstance(one.payload, LinksUsed):
             return self._filter.accepts(one.kind) and self._filter.accepts_path(
                 one.payload.links[0].path

@@ -1,6 +1,8 @@
 """Parses node addresses: base URLs, and DNS services whose SRV records list hosts."""
 
 import re
+from contextlib import suppress
+from ipaddress import IPv6Address, ip_address
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -20,6 +22,7 @@ _SERVICE_PATTERN: Final = re.compile(
     r"(?:@(?P<server>[0-9.]{7,15}|\[[0-9A-Fa-f:.]{2,45}\])(?::(?P<port>[0-9]{1,5}))?)?"
 )
 _MAX_NAME: Final = 253
+_HOST_NAME: Final = re.compile(r"(?:[a-z0-9_-]{1,63}\.)*[a-z0-9_-]{1,63}\.?")
 
 
 def parse_address(text: str) -> str:
@@ -54,6 +57,51 @@ def expand_address(text: str, scheme: str = "http") -> str:
     except ValueError:
         has_port = True  # validation rejects the URL later
     return f"{scheme}://{text}" if has_port else f"{scheme}://{text}:{DEFAULT_PORT}"
+
+
+def expand_user_address(text: str) -> str:
+    """Return the base URL for a host, host and port, or URL. The default scheme is ``https``."""
+    with suppress(ValueError):
+        text = f"[{IPv6Address(text)}]"
+    try:
+        return parse_address(expand_address(text, "https"))
+    except BadRequestError as error:
+        raise BadRequestError(
+            f"{text!r:.100} is not an address; expected HOST, HOST:PORT or https://HOST:PORT"
+        ) from error
+
+
+def parse_added_address(text: str) -> str:
+    """Parse an address that is to be published to devices; see `expand_user_address`."""
+    url = expand_user_address(text)
+    parts = urlsplit(url)
+    if parts.scheme != "https":
+        raise BadRequestError(
+            f"{url:.100} is not encrypted, and devices use only https:// addresses; the node must "
+            "run with --tls auto"
+        )
+    if parts.port == 0 or not _is_connectable_host(parts.hostname or ""):
+        raise BadRequestError(f"{url:.100} is not an address that a device can connect to")
+    return url
+
+
+def _is_connectable_host(host: str) -> bool:
+    """Whether a host is an ASCII DNS name, or an IP address that needs no interface name."""
+    try:
+        ip = ip_address(host)
+    except ValueError:
+        is_numeric = host.rstrip(".").rpartition(".")[2].isdigit()  # a mistyped IP address
+        return len(host) <= _MAX_NAME and not is_numeric and bool(_HOST_NAME.fullmatch(host))
+    return not (ip.is_unspecified or ip.is_multicast or ip.is_link_local or "%" in host)
+
+
+def is_local_address(address: str) -> bool:
+    """Whether a base URL has a private IP address, or a name that only a local network knows."""
+    host = (urlsplit(address).hostname or "").rstrip(".")
+    try:
+        return ip_address(host).is_private
+    except ValueError:
+        return "." not in host or host.endswith((".local", ".lan", ".home.arpa", ".internal"))
 
 
 def shorten_address(address: str) -> str:

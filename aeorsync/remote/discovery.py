@@ -9,6 +9,7 @@ would need ``AF_NETLINK``, which installed sync services may not use.
 """
 
 import asyncio
+import logging
 from collections.abc import Iterable
 from contextlib import suppress
 from ipaddress import ip_address
@@ -16,7 +17,6 @@ from typing import TYPE_CHECKING, Final
 
 from aeorsync.core.addresses import replace_host
 from aeorsync.errors import BadRequestError
-from aeorsync.runtime.log import get_logger
 
 if TYPE_CHECKING:
     from zeroconf.asyncio import AsyncZeroconf
@@ -27,12 +27,12 @@ FINGERPRINT_DIGITS: Final = 16
 MAX_RESULTS: Final = 8
 _MAX_SERVICES: Final = 64
 """Maximum number of announced services that one query examines."""
-_MAX_RESULTS_PER_SERVICE: Final = 4
 _LATE_ANSWERS_S: Final = 0.3
 """How long to wait for further nodes after the first result."""
 _MAX_PORT: Final = 65535
 
-log = get_logger(__name__)
+# Commands do not set up `runtime.log`, which would then write to standard output.
+log = logging.getLogger(__name__)
 
 
 async def discover_nodes(fingerprint: str, timeout_s: float = 2.0) -> list[str]:
@@ -51,7 +51,7 @@ async def discover_nodes(fingerprint: str, timeout_s: float = 2.0) -> list[str]:
         ) as zeroconf:
             return await _collect_urls(zeroconf, fingerprint, timeout_s)
     except (OSError, Error) as error:
-        log.debug("the local network cannot be searched for nodes", reason=str(error))
+        log.debug("the local network cannot be searched for nodes: %s", error)
         return []
 
 
@@ -74,7 +74,7 @@ async def _collect_urls(
                 found = parse_answer(fingerprint, announced, info.parsed_addresses(), info.port)
                 urls.update(dict.fromkeys(found))
         except (BadRequestError, BadTypeInNameException) as error:
-            log.info("ignoring a malformed discovery answer", reason=ascii(str(error))[:200])
+            log.warning("ignoring a malformed discovery answer: %.200a", str(error))
         if urls:
             has_result.set()
 
@@ -112,7 +112,7 @@ def parse_answer(
     urls = [replace_host(f"https://:{port}", host) for host in hosts if _is_remote_host(host)]
     if not urls:
         raise BadRequestError("it has no usable IP address")
-    return urls[:_MAX_RESULTS_PER_SERVICE]
+    return urls[:MAX_RESULTS]
 
 
 def _is_remote_host(text: str) -> bool:

@@ -14,13 +14,13 @@ from aeorsync import __version__
 from aeorsync.config.settings import SETTINGS, Settings
 from aeorsync.config.values import is_loopback
 from aeorsync.core.replication.topology import Topology
+from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
+from aeorsync.server.interfaces import list_interface_addresses, resolve_listen_host
 from aeorsync.storage.records.node_metadata import NodeMetadata
 
 _DEFAULT_PORT: Final = int(next(one.default for one in SETTINGS if one.name == "port"))
 _RESOLVE_TIMEOUT_S: Final = 2.0
-_VIRTUAL_INTERFACES: Final = ("docker", "br-", "veth", "virbr", "cni", "podman", "lxc")
-"""Name prefixes of the host-only interfaces for containers and virtual machines."""
 log = get_logger(__name__)
 _WILDCARD_AND_LOOPBACK_HOSTS = ("0.0.0.0", "::", "127.0.0.1", "::1", "localhost")  # noqa: S104
 
@@ -77,37 +77,24 @@ def _own_addresses(host: str) -> list[str]:
 
 
 async def lan_host(settings: Settings) -> str:
-    """Return a name or address at which others in the local network reach this machine.
+    """Return a name or address at which others in the local network reach this node.
 
-    This is its multicast DNS name if that resolves locally, or else an IP address. A node that
-    listens only on loopback is not reachable from elsewhere.
+    This is the machine's multicast DNS name if that resolves to a local network address on which
+    the node listens, or else an IP address. A VPN address is the last resort. A node that listens
+    only on loopback is not reachable from elsewhere.
     """
     if is_loopback(settings.host):
         return settings.host
+    listening = await blocking.run(resolve_listen_host, settings.host)
+    addresses = await blocking.run(list_interface_addresses, listening)
+    local = {one.ip for one in addresses if not one.is_vpn}
     name = f"{socket.gethostname().partition('.')[0]}.local"
     with contextlib.suppress(OSError, TimeoutError, UnicodeError):
         async with asyncio.timeout(_RESOLVE_TIMEOUT_S):
             found = await asyncio.get_running_loop().getaddrinfo(name, None)
-        if any(not ip_address(one[4][0]).is_loopback for one in found):
+        if any(ip_address(one[4][0]) in local for one in found):
             return name
-    return _lan_address() or "localhost"
-
-
-def _lan_address() -> str | None:
-    """Return the IPv4 address that others most likely reach, else an IPv6 one."""
-    try:
-        adapters = [
-            one for one in ifaddr.get_adapters() if not one.name.startswith(_VIRTUAL_INTERFACES)
-        ]
-    except OSError:
-        return None
-    found = [
-        ip_address(ip.ip if isinstance(ip.ip, str) else ip.ip[0])
-        for one in adapters
-        for ip in one.ips
-    ]
-    usable = [one for one in found if not (one.is_loopback or one.is_link_local)]
-    return next((str(one) for one in sorted(usable, key=lambda one: one.version)), None)
+    return str(addresses[0].ip) if addresses else "localhost"
 
 
 def known_external_url(settings: Settings, port: int) -> str | None:

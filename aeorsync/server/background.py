@@ -1,4 +1,4 @@
-"""Starts a node's background work: peer connections, scheduled tasks and the key scan.
+"""Starts a node's background work: addresses, peer connections, scheduled tasks, the key scan.
 
 Scheduled tasks are only submitted here. `api.state.task_queue` runs them one at a time:
 
@@ -37,6 +37,7 @@ from aeorsync.runtime.concurrency.supervisor import Supervisor
 from aeorsync.runtime.log import get_logger
 from aeorsync.search import database
 from aeorsync.search.service import SearchService
+from aeorsync.server.address_publisher import start_publishing_addresses
 from aeorsync.server.open_data import OpenedData
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.data_folder import DataFolder
@@ -90,19 +91,21 @@ class BackgroundServices:
         """
         self.supervisor.start("keys", exposed_keys_loop(self.node))
         if self.settings.shared is None:
-            await self._start_leader_work()
+            await self._start_leader_work(port)
             return
         from aeorsync.server.leader_election import LeaderElection  # noqa: PLC0415  # needs psycopg
 
         store = cast("SharedStore", self.node.repository.store)
         url = process_url(self.settings, port, await blocking.run(store.own_address))
-        election = LeaderElection(self.node, store, url, self._start_leader_work, restart)
+        start_work = partial(self._start_leader_work, port)
+        election = LeaderElection(self.node, store, url, start_work, restart)
         await election.check_lease()
         self.supervisor.start("caretaker", election.run)
         self.supervisor.start("news", election.follow_other_processes)
 
-    async def _start_leader_work(self) -> None:
+    async def _start_leader_work(self, port: int) -> None:
         node, supervisor = self.node, self.supervisor
+        await start_publishing_addresses(node, self.settings, port, supervisor)
         await node.member.start()
         await complete_pending_join(
             DataFolder(self.settings.data), node.member, self.data, node.bus

@@ -34,6 +34,7 @@ from aeorsync.api.state.counters import Counters
 from aeorsync.api.state.files import FileServices
 from aeorsync.api.state.leader import LeaderTracker
 from aeorsync.api.state.node import Node, PublicLinkSettings
+from aeorsync.api.state.own_addresses import OwnAddresses
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cluster.acknowledgements.guarantees import ConsistencySettings
 from aeorsync.cluster.member import Member
@@ -275,6 +276,7 @@ async def _start(
         gc_interval=settings.gc_interval,
         previous_fingerprints=await blocking.run(former_cluster_names, data.repository, data.key),
         address=known_external_url(settings, port),
+        own_addresses=OwnAddresses(settings.advertise_url, has_cluster_certificate=settings.tls),
         find_lan_host=partial(lan_host, settings),
         srv_peers=srv,
         joiner=Joiner(settings, folder, data, member, gate, port, dialer(tls.trust), restart),

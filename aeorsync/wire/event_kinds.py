@@ -14,6 +14,7 @@ EVENT_KINDS: Final = (
     "syncs_failed",
     "peers_changed",
     "placement_changed",
+    "addresses",
     "versions_created",
     "versions_deleted",
     "versions_promoted",

@@ -15,8 +15,11 @@ from aeorsync.wire.addresses import (
 class OwnAddresses:
     """The current addresses of this node. Belongs to one event loop."""
 
-    def __init__(self, advertised_url: str | None = None) -> None:
-        self._advertised_url = advertised_url
+    def __init__(
+        self, advertised_url: str | None = None, *, has_cluster_certificate: bool = False
+    ) -> None:
+        self.advertised_url = advertised_url
+        self.has_cluster_certificate = has_cluster_certificate  # whether it runs with --tls auto
         self._mapped_url: str | None = None
         self._interface_urls: tuple[str, ...] = ()
         self.changed = asyncio.Event()  # wakes `server.address_publisher`
@@ -33,10 +36,15 @@ class OwnAddresses:
             self._interface_urls = current
             self.changed.set()
 
+    @property
+    def lan_url(self) -> str | None:
+        """The URL that other machines nearby most likely reach, or None if there is none."""
+        return self.advertised_url or next(iter(self._interface_urls), None)
+
     def all(self) -> tuple[PublishedAddress, ...]:
         """Return the addresses. If there are too many, the last interfaces are left out."""
         found = (
-            (self._advertised_url, SOURCE_ADVERTISED),
+            (self.advertised_url, SOURCE_ADVERTISED),
             (self._mapped_url, SOURCE_MAPPING),
             *((url, SOURCE_INTERFACE) for url in self._interface_urls),
         )

@@ -1,0 +1,219 @@
+"""``/addresses``: lists the addresses of all nodes, and adds and removes addresses."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Set as AbstractSet
+from typing import Final
+
+from aeorsync.api.request import permissions
+from aeorsync.api.request.parameters import Query
+from aeorsync.api.state.node import Node
+from aeorsync.api.web.endpoint import (
+    IDEMPOTENCY_KEY,
+    Access,
+    Call,
+    Json,
+    Parameter,
+    Routes,
+    json_response,
+)
+from aeorsync.core.addresses import expand_user_address, is_local_address, parse_added_address
+from aeorsync.core.auth.cluster_ca import get_cluster_ca
+from aeorsync.errors import (
+    BadRequestError,
+    ConflictError,
+    DeniedError,
+    NotFoundError,
+    UnavailableError,
+)
+from aeorsync.remote.address_probe import probe_node_id
+from aeorsync.runtime import blocking
+from aeorsync.storage.records.added_addresses import AddedAddresses, AddressRecord
+from aeorsync.storage.records.node_metadata import NodeMetadata, PublishedAddress
+from aeorsync.wire import addresses as wire
+from aeorsync.wire.addresses import (
+    AddAddressRequest,
+    AddedAddress,
+    AddressList,
+    ClusterAddress,
+    ClusterNode,
+)
+
+_HOW_TO_WITHDRAW: Final = {
+    wire.SOURCE_ADVERTISED: "is the --advertise-url of {node}; change that setting there",
+    wire.SOURCE_MAPPING: "is the port mapping of {node}; run there: aeorsync addresses map off",
+    wire.SOURCE_INTERFACE: "belongs to a network interface of {node}; to exclude it, start that "
+    "node with --host",
+}
+
+routes = Routes()
+
+
+@routes.add("GET", "/addresses", access=Access.USER, errors=(DeniedError,))
+async def list_addresses(call: Call) -> Json[AddressList]:
+    """List the addresses and roles of all nodes."""
+    permissions.require_login(call)
+    return json_response(await build_address_list(call.node))
+
+
+@routes.add(
+    "POST",
+    "/addresses",
+    request=AddAddressRequest,
+    status=201,
+    errors=(ConflictError,),
+    parameters=(IDEMPOTENCY_KEY,),
+)
+async def add_address(call: Call) -> Json[AddedAddress]:
+    """Publish an address, such as a dynamic DNS name or a tunnel, to all devices.
+
+    The address belongs to the node that answers there, or else to the responding node.
+    """
+    node = call.node
+    url = parse_added_address((await call.body(AddAddressRequest)).url)
+    nodes = _nodes_by_id(await build_address_list(node))
+    node_id, warning = await _verify_address(node, url, nodes)
+    owner = nodes[node_id]
+    reply = AddedAddress(url, node_id, owner.name, wire.SOURCE_ADDED, owner.role, warning)
+    return await call.commit(
+        lambda by: AddedAddresses(node.repository).add(AddressRecord(url, node_id), by),
+        lambda _: json_response(reply, 201),
+    )
+
+
+@routes.add(
+    "DELETE",
+    "/addresses",
+    errors=(NotFoundError, ConflictError),
+    parameters=(IDEMPOTENCY_KEY, Parameter("url", {"type": "string"}, "The address to remove.")),
+)
+async def remove_address(call: Call) -> Json[ClusterAddress]:
+    """Remove an address that was added."""
+    text = Query.from_call(call).text("url")
+    if not text:
+        raise BadRequestError("specify the address to remove with the parameter url")
+    url, listed = expand_user_address(text), await build_address_list(call.node)
+    matches = [one for one in listed.items if one.url == url]
+    if matches and all(one.source in _HOW_TO_WITHDRAW for one in matches):
+        advice = _HOW_TO_WITHDRAW[matches[0].source].format(node=matches[0].node)
+        raise ConflictError(f"only added addresses can be removed, and {url} {advice}")
+    nodes = _nodes_by_id(listed)
+
+    def reply(record: AddressRecord) -> Json[ClusterAddress]:
+        unknown = ClusterNode(record.node_id, str(record.node_id), wire.ROLE_REMOVED)
+        owner = nodes.get(record.node_id, unknown)
+        return json_response(
+            ClusterAddress(url, owner.node_id, owner.name, wire.SOURCE_ADDED, owner.role)
+        )
+
+    return await call.commit(
+        lambda by: AddedAddresses(call.node.repository).remove(url, by), reply
+    )
+
+
+async def find_outside_url(node: Node) -> str | None:
+    """Return the best URL at which other networks reach this node, or None if it has none."""
+    own = [
+        one
+        for one in (await build_address_list(node)).items
+        if one.node_id == node.member.node_id and one.source != wire.SOURCE_INTERFACE
+    ]
+    public = (one.url for one in own if not is_local_address(one.url))
+    # A private address that was added is that of a VPN.
+    added = (one.url for one in own if one.source == wire.SOURCE_ADDED)
+    return next(public, None) or next(added, None)
+
+
+async def build_address_list(node: Node) -> AddressList:
+    """Return the addresses and roles of all nodes, as this node sees them."""
+    roster, own_id = node.member.roster, node.member.node_id
+    node_ids = dict.fromkeys((own_id, *await roster.members()))
+    removed, unfiltered = await roster.removed_ids(), await roster.unfiltered_group()
+    own_addresses = node.own_addresses.all()
+
+    def build() -> AddressList:
+        metadata, names = roster.facts.all(), roster.facts.names()
+        added = AddedAddresses(node.repository).all()
+        reply = AddressList([], [], own_id)
+        for node_id in node_ids:
+            role = _role_of(node, node_id, removed, unfiltered)
+            one = ClusterNode(node_id, names.get(node_id, str(node_id)), role)
+            reply.nodes.append(one)
+            if role != wire.ROLE_REMOVED:
+                published = (
+                    own_addresses if node_id == own_id else _published_by(metadata.get(node_id))
+                )
+                reply.items.extend(_addresses_of(one, added, published))
+        return reply
+
+    return await blocking.run(build)
+
+
+def _role_of(
+    node: Node, node_id: int, removed: AbstractSet[int], unfiltered: AbstractSet[int]
+) -> str:
+    """Return the first reason why a client must not switch to a node, or ``full``. Blocking."""
+    member = node.member
+    role, metadata = member.roles.get_role(node_id), member.roster.facts.all().get(node_id)
+    is_self = node_id == member.node_id
+    is_revoked = member.roster.revocations.revoked_at(node_id) is not None
+    reasons = {
+        wire.ROLE_REMOVED: node_id in removed or is_revoked,
+        wire.ROLE_LEAVING: role.leaving,
+        wire.ROLE_REPLICA: role.replica_only,
+        wire.ROLE_READ_ONLY: role.reject_local_writes
+        or (is_self and member.rejection.reason is not None),
+        wire.ROLE_OUTDATED: not is_self and (metadata is None or metadata.published is None),
+        wire.ROLE_FILTERED: node_id not in unfiltered,
+    }
+    return next((name for name, applies in reasons.items() if applies), wire.ROLE_FULL)
+
+
+def _published_by(metadata: NodeMetadata | None) -> Sequence[PublishedAddress]:
+    """Return the addresses of another node. An older node has only its addresses for peers."""
+    if metadata is None:
+        return ()
+    if metadata.published is None:
+        return [PublishedAddress(url, wire.SOURCE_ADVERTISED) for url in metadata.addresses]
+    return metadata.published
+
+
+def _addresses_of(
+    owner: ClusterNode, added: Iterable[AddressRecord], published: Iterable[PublishedAddress]
+) -> Iterator[ClusterAddress]:
+    """Yield the distinct addresses of a node, at most `MAX_ADDRESSES`."""
+    sources = {one.url: wire.SOURCE_ADDED for one in added if one.node_id == owner.node_id}
+    for one in published:
+        sources.setdefault(one.url, one.source)
+    for url, source in list(sources.items())[: wire.MAX_ADDRESSES]:
+        yield ClusterAddress(url, owner.node_id, owner.name, source, owner.role)
+
+
+def _nodes_by_id(listed: AddressList) -> dict[int, ClusterNode]:
+    return {one.node_id: one for one in listed.nodes}
+
+
+async def _verify_address(
+    node: Node, url: str, nodes: Mapping[int, ClusterNode]
+) -> tuple[int, str | None]:
+    """Return the id of the node that an address belongs to, and a warning if it is unverified."""
+    own_id = node.member.node_id
+    if not node.own_addresses.has_cluster_certificate:
+        return own_id, (
+            "Devices use this address only for a node that runs with --tls auto, and this node "
+            "does not."
+        )
+    authority = await blocking.run(get_cluster_ca, node.signing_key)
+    try:
+        node_id = await probe_node_id(url, authority.certificate)
+    except UnavailableError as error:
+        return own_id, (
+            f"The address could not be verified: {error.message}. Many routers do not let a node "
+            "reach its own outside address. To check it, run on a device in another network: "
+            f"aeorsync addresses try {url}"
+        )
+    if node_id not in nodes or nodes[node_id].role == wire.ROLE_REMOVED:
+        raise ConflictError(
+            f"{url} leads to node {node_id}, which is not a member of this cluster; nothing was "
+            "changed"
+        )
+    return node_id, None

@@ -1,0 +1,104 @@
+"""``aeorsync addresses``: lists and changes the addresses at which devices reach a cluster."""
+
+from typing import Annotated, Final
+from urllib.parse import urlencode
+
+import typer
+from rich.console import RenderableType
+from rich.text import Text
+
+from aeorsync.cli.commands import Commands, RequestOptions
+from aeorsync.cli.node_requests import CommandError, JsonResponse
+from aeorsync.cli.output.text import aligned_lines, print_lines
+from aeorsync.config.settings import Exit
+from aeorsync.core.addresses import parse_added_address
+from aeorsync.errors import AeorError, BadRequestError
+from aeorsync.runtime.redact import escape_unprintable
+from aeorsync.wire.addresses import ROLE_FULL
+
+EPILOG: Final = """\
+Examples:
+
+aeorsync addresses list
+
+aeorsync addresses add home.example.org
+
+aeorsync addresses remove home.example.org
+"""
+AddressArgument = Annotated[
+    str,
+    typer.Argument(metavar="ADDRESS", help="A host (port 6830), HOST:PORT, or an https:// URL."),
+]
+
+commands = Commands()
+
+
+@commands.group("addresses", EPILOG)
+def addresses() -> None:
+    """List and change the addresses at which devices reach the cluster."""
+
+
+@addresses.command("list")
+def list_addresses(*, caller: RequestOptions) -> None:
+    """List the addresses of all nodes, and where each one comes from."""
+    caller.show(_fetch_addresses(caller), _render_addresses)
+
+
+@addresses.command("add", epilog=EPILOG)
+def add(address: AddressArgument, *, caller: RequestOptions) -> None:
+    """Publish a dynamic DNS name, tunnel or VPN address to all devices.
+
+    This needs a root key. An address that does not answer is added with a warning, because many
+    routers do not let a node reach its own outside address.
+    """
+    try:
+        url = parse_added_address(address)
+    except BadRequestError as error:
+        raise CommandError(error.message, Exit.USAGE) from error
+    reply = _request(caller, "POST", "/addresses", {"url": url})
+    text = f"Added {reply['url']} for {reply['node']}. Devices learn it when they next connect."
+    caller.show(reply, lambda _: [Text(escape_unprintable(text))])
+    if reply["warning"]:
+        print_lines(Text(escape_unprintable(reply["warning"]), "yellow"), err=True)
+
+
+@addresses.command("remove", epilog=EPILOG)
+def remove(address: AddressArgument, *, caller: RequestOptions) -> None:
+    """Stop publishing an address that was added. This needs a root key."""
+    query = urlencode({"url": address}, errors="replace")
+    reply = _request(caller, "DELETE", f"/addresses?{query}")
+    caller.show(reply, lambda _: [Text(escape_unprintable(f"Removed {reply['url']}."))])
+
+
+def _fetch_addresses(caller: RequestOptions) -> JsonResponse:
+    return _request(caller, "GET", "/addresses")
+
+
+def _request(caller: RequestOptions, method: str, path: str, body: object = None) -> JsonResponse:
+    """Send a request, and explain the refusal of a node that has no ``/addresses``."""
+    from aeorsync.remote.invitations import is_unsupported_by_node  # noqa: PLC0415  # loads HTTP
+
+    try:
+        return caller.request(method, path, body)
+    except CommandError as error:
+        if isinstance(error.__cause__, AeorError) and is_unsupported_by_node(error.__cause__):
+            text = f"{caller.node.url} runs an older version without addresses. Upgrade it first"
+            raise CommandError(text, Exit.NOT_FOUND) from error
+        raise
+
+
+def _render_addresses(reply: JsonResponse) -> list[RenderableType]:
+    if not reply["items"]:
+        text = "no addresses: the node has no network address, or listens only on loopback"
+        return [Text(text, "dim")]
+    rows = [
+        (
+            Text(escape_unprintable(one["url"]), "bold"),
+            escape_unprintable(
+                one["node"] if one["role"] == ROLE_FULL else f"{one['node']} ({one['role']})"
+            ),
+            escape_unprintable(one["source"]),
+        )
+        for one in reply["items"]
+    ]
+    return [*aligned_lines(("URL", "NODE", "SOURCE"), rows)]
