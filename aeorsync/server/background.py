@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 
+from aeorsync.api.cluster.device_reports import exchange_with_peers
 from aeorsync.api.operations.jobs import make_task_runner, open_task_queue, publish_placement_event
 from aeorsync.api.state.node import Node
 from aeorsync.cluster.member import Member
@@ -116,6 +117,10 @@ class BackgroundServices:
         supervisor.start("tasks", partial(node.tasks.serve, make_task_runner(node)))
         supervisor.start("timetable", scheduler_loop(node))
         supervisor.start("srv", self.srv.run)
+        supervisor.start(
+            "saved reports", partial(node.device_reports.persist, node.repository, node.wall)
+        )
+        supervisor.start("report exchange", partial(exchange_with_peers, node))
         purging = await blocking.run(self._create_purge_worker)
         supervisor.start("purges", partial(process_purges_periodically, node.repository, purging))
         if node.search is not None:
