@@ -76,3 +76,5 @@ class Announcer:
             # The name is unique, so there is no need to probe for conflicts.
             await (await zeroconf.async_register_service(service, cooperating_responders=True))
             await self._changed.wait()
+            # Send no goodbye: the old address may be gone, and the service continues.
+            zeroconf.zeroconf.registry.async_remove(service)

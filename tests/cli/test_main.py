@@ -53,6 +53,7 @@ FLAGS = {
     "cluster_token": ("u", "u"),
     "admin_token": ("v", "v"),
     "advertise_url": ("http://a:1", "http://a:1"),
+    "announce": ("off", False),
     "name": ("nas", "nas"),
     "zone": ("attic", "attic"),
     "topology": ("explicit", Topology.EXPLICIT),
