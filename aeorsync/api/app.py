@@ -33,6 +33,7 @@ from aeorsync.api import blobs, commits, conflicts, events
 from aeorsync.api.accounts import invitations, keys, logins, users
 from aeorsync.api.cluster import (
     absence,
+    addresses,
     certificates,
     chunks,
     comparisons,
@@ -120,6 +121,7 @@ API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
         *(members, certificates, policies, joining, roles, placement, diverged),
         *(deleted_paths, absence, orphans, conflicts, events, peer_events, device_reports),
         *(reading, dav_changes, moving, proppatch, locking),
+        addresses,
         *(
             metrics,
             stats,

@@ -60,6 +60,7 @@ _COMMAND_MODULES: Final = {
         "status": "status",
         "cluster": "cluster.command",
         "peers": "admin.peers",
+        "addresses": "admin.addresses",
         "certificates": "admin.certificates",
         "trigger": "files.events",
         "policies": "admin.policies",

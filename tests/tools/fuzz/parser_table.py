@@ -50,7 +50,7 @@ from aeorsync.core import (
 )
 from aeorsync.core import etags as seals
 from aeorsync.core import globs as filters
-from aeorsync.core.addresses import expand_address, parse_address
+from aeorsync.core.addresses import expand_address, parse_added_address, parse_address
 from aeorsync.core.auth import (
     access,
     api_keys,
@@ -79,6 +79,7 @@ from aeorsync.folder.plan.git_checkouts import parse_index
 from aeorsync.folder.scan import ignore, patterns
 from aeorsync.remote import messages as remote_asking
 from aeorsync.remote import peer, sse
+from aeorsync.remote.discovery import parse_answer
 from aeorsync.remote.framed import error_from_frame
 from aeorsync.remote.peer import read_diff_page, read_tree_nodes, read_unchanged_reply
 from aeorsync.runtime import redact
@@ -88,6 +89,7 @@ from aeorsync.search.words import parse_query
 from aeorsync.storage.commit import replaced_versions
 from aeorsync.storage.records import dav_reads, node_metadata, purges
 from aeorsync.storage.records import policies as policy_records
+from aeorsync.storage.records.added_addresses import parse_address_record
 from aeorsync.storage.records.public_links import LinkUsage
 from aeorsync.storage.records.roles import parse_role
 from aeorsync.storage.snapshots import snapshots as version_names
@@ -1361,6 +1363,24 @@ PARSERS: Final[tuple[Parser, ...]] = (
         lines("nas", "nas:6830", "[::1]", "wss://nas:6830"),
         ("core.addresses:expand_address",),
     ),
+    Parser(
+        "added address",
+        lambda data: parse_added_address(text(data)),
+        lines("home.example", "10.0.0.2:7000", "2001:db8::1", "https://[2001:db8::1]:443"),
+        ("core.addresses:parse_added_address", "core.addresses:expand_user_address"),
+    ),
+    Parser(
+        "record of an added address",
+        parse_address_record,
+        lines('{"url":"https://home.example:6830","node_id":7}'),
+        ("storage.records.added_addresses:parse_address_record",),
+    ),
+    Parser(
+        "discovery answer",
+        lambda data: parse_answer("0a" * 32, data[:16], text(data[16:]).split(), 6830),
+        lines("0a" * 8 + "10.0.0.2 2001:db8::1", "0b" * 8 + "10.0.0.3"),
+        ("remote.discovery:parse_answer",),
+    ),
     # exports
     Parser(
         "export",
@@ -1502,7 +1522,10 @@ PARSERS: Final[tuple[Parser, ...]] = (
     Parser(
         "facts about a node",
         node_metadata.parse_node_metadata,
-        lines('{"name":"nas","addresses":["http://nas:1"],"zone":"a","topology":"mesh"}'),
+        lines(
+            '{"name":"nas","addresses":["http://nas:1"],"zone":"a","topology":"mesh"}',
+            '{"name":"nas","published":[{"url":"https://10.0.0.2:1","source":"interface"}]}',
+        ),
         ("storage.records.node_metadata:parse_node_metadata",),
     ),
     Parser(
