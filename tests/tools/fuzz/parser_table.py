@@ -22,12 +22,14 @@ from aeorsync.adapters.dnsplane import messages as dns_messages
 from aeorsync.adapters.dnsplane import records as dns_records
 from aeorsync.api import events
 from aeorsync.api.cluster import diff, peers
+from aeorsync.api.cluster.device_reports import parse_exchange_reply
 from aeorsync.api.commits import CommitChunks
 from aeorsync.api.commits import _parse_header as parse_commit
 from aeorsync.api.dav import preconditions, properties, proppatch, resources, xml_documents
 from aeorsync.api.files import change_groups
 from aeorsync.api.files.listing import parse_glob
 from aeorsync.api.request import credentials, parameters, positions
+from aeorsync.api.state.device_reports import parse_saved_reports
 from aeorsync.api.web.json_body import parse_body
 from aeorsync.cli.sync.overlaps import parse_sync_marker
 from aeorsync.client.private import pieces, vault
@@ -128,6 +130,15 @@ HASH: Final = hashing.chunk_id(b"x")
 HEX: Final = HASH.hex()
 PACK: Final = msgspec.msgpack.encode
 JSON: Final = msgspec.json.encode
+DEVICE_REPORT: Final = {
+    "report": {
+        **dict.fromkeys(("client_id", "folder_id", "run_id"), HEX[:16]),
+        **{"name": "laptop", "system": "Linux", "version": "1", "path": "/a/b", "sequence": 1},
+        **{"state": "held", "cause": "problems", "count": 2},
+    },
+    **dict.fromkeys(("key_id", "user_id", "account_id"), NAME),
+    "age_ms": 5,
+}
 TOMBSTONE: Final = PACK([[[2, True, [b"", 0], "", "", False, 0, 0, 1 << 16, 7, 1, 1]]])
 
 
@@ -1527,6 +1538,25 @@ PARSERS: Final[tuple[Parser, ...]] = (
             '{"name":"nas","published":[{"url":"https://10.0.0.2:1","source":"interface"}]}',
         ),
         ("storage.records.node_metadata:parse_node_metadata",),
+    ),
+    Parser(
+        "device reports from a peer",
+        parse_exchange_reply,
+        [
+            JSON(
+                {"reports": [DEVICE_REPORT], "table_id": HEX[:16], "revision": 1}
+                | {"has_more": False, "will_push": True}
+            )
+        ],
+        ("api.cluster.device_reports:parse_exchange_reply",),
+        JSON,
+    ),
+    Parser(
+        "saved device reports",
+        parse_saved_reports,
+        [JSON({"saved_at": 1, "reports": [DEVICE_REPORT]})],
+        ("api.state.device_reports:parse_saved_reports",),
+        JSON,
     ),
     Parser(
         "record of a purge",
