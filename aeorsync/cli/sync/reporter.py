@@ -27,7 +27,7 @@ from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
-from aeorsync.errors import AeorError, NotFoundError, UnavailableError
+from aeorsync.errors import AeorError, NotFoundError
 from aeorsync.folder.ledger import pause
 from aeorsync.folder.ledger.private_key import read_key
 from aeorsync.folder.ledger.registry import FolderRegistry, FolderState, StatusRecord
@@ -161,7 +161,7 @@ class Reporter:
             final = None if is_unreported or isinstance(self._failure, events.Offline) else _EXITED
             raise
         except Exception as error:
-            final = None if isinstance(error, UnavailableError) else condition_of_error(error)
+            final = condition_of_error(error)
             raise
         finally:
             await cancel_and_wait([task])
