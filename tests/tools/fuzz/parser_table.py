@@ -133,8 +133,11 @@ JSON: Final = msgspec.json.encode
 DEVICE_REPORT: Final = {
     "report": {
         **dict.fromkeys(("client_id", "folder_id", "run_id"), HEX[:16]),
-        **{"name": "laptop", "system": "Linux", "version": "1", "path": "/a/b", "sequence": 1},
-        **{"state": "held", "cause": "problems", "count": 2},
+        **dict.fromkeys(("name", "system", "version"), "a"),
+        "path": "/a/b",
+        "state": "held",
+        "cause": "problems",
+        "sequence": 1,
     },
     **dict.fromkeys(("key_id", "user_id", "account_id"), NAME),
     "age_ms": 5,
