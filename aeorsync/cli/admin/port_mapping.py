@@ -1,0 +1,55 @@
+"""The argument and the output of ``aeorsync addresses map``."""
+
+import shutil
+import textwrap
+from enum import StrEnum
+from typing import Annotated, Final
+
+import typer
+from rich.console import RenderableType
+from rich.text import Text
+
+from aeorsync.cli.node_requests import JsonResponse
+
+MAPPING_DEADLINE_S: Final = 120.0
+"""A slow router may use up the node's deadline for each protocol."""
+_PROTOCOL_NAMES: Final = {"pcp": "PCP", "nat-pmp": "NAT-PMP", "upnp": "UPnP"}
+
+
+class Switch(StrEnum):
+    """The new setting of port mapping."""
+
+    ON = "on"
+    OFF = "off"
+
+
+SwitchArgument = Annotated[
+    Switch | None,
+    typer.Argument(metavar="[on|off]", help="Omit it to show the state.", show_default=False),
+]
+
+
+def render_mapping(status: JsonResponse) -> list[RenderableType]:
+    """Return the state of port mapping, and what to do if something failed."""
+    colour = "yellow" if status["reason"] else "green" if status["url"] else ""
+    lines: list[RenderableType] = [Text.assemble("state   ", (status["state"], colour))]
+    if status["url"]:
+        lines.append(Text.assemble("url     ", (status["url"], "bold")))
+    if status["protocol"]:
+        protocol = _PROTOCOL_NAMES.get(status["protocol"], status["protocol"])
+        lines.append(Text(f"router  {status['gateway']} ({protocol})"))
+    paragraphs = [status["reason"], status["advice"]]
+    if status["url"]:
+        paragraphs.append(
+            "The node is open to the internet. Devices learn this URL when they connect."
+        )
+    elif status["enabled"] and status["reason"] and not status["unavailable"]:
+        paragraphs.append("The node tries again every minute. To stop: aeorsync addresses map off")
+    for paragraph in filter(None, paragraphs):
+        lines += [Text(), Text(_wrap(paragraph))]
+    return lines
+
+
+def _wrap(paragraph: str) -> str:
+    width = shutil.get_terminal_size().columns
+    return textwrap.fill(paragraph, width, break_long_words=False, break_on_hyphens=False)
