@@ -49,6 +49,7 @@ from aeorsync.api.cluster import (
     peers,
     placement,
     policies,
+    port_mapping,
     push,
     roles,
     seen_versions,
@@ -121,7 +122,7 @@ API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
         *(members, certificates, policies, joining, roles, placement, diverged),
         *(deleted_paths, absence, orphans, conflicts, events, peer_events, device_reports),
         *(reading, dav_changes, moving, proppatch, locking),
-        addresses,
+        *(addresses, port_mapping),
         *(
             metrics,
             stats,

@@ -330,6 +330,8 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ("DELETE", "/sync/members/{node_id}"): [Row("/sync/members/5", ADMIN, status=LET_IN)],
     ("PATCH", "/sync/members/{node_id}"): [Row("/sync/members/5", ADMIN, {}, LET_IN)],
     ("GET", "/addresses"): [Row("/addresses", SOMEBODY)],
+    ("GET", "/addresses/mapping"): [Row("/addresses/mapping", ADMIN)],
+    ("PUT", "/addresses/mapping"): [Row("/addresses/mapping", ADMIN, {"enabled": False})],
     ("POST", "/addresses"): [Row("/addresses", ADMIN, {"url": REFUSING_URL}, 400)],
     ("DELETE", "/addresses"): [Row("/addresses?url=127.0.0.1", ADMIN, status=404)],
     ("GET", "/system/authority.pem"): [Row("/system/authority.pem", ANYBODY)],

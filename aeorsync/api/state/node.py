@@ -40,6 +40,7 @@ from aeorsync.storage.records.public_links import LinkUsage
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.revisions import Revision
 from aeorsync.wire.peers import JoiningReply, JoiningRequest
+from aeorsync.wire.port_mapping import PortMappingStatus
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +86,17 @@ class ClusterJoiner(Protocol):
 
     async def join(self, request: JoiningRequest, *, is_host: bool = False) -> JoiningReply:
         """Merge this node's cluster with that of another node."""
+
+
+class PortMappingSwitch(Protocol):
+    """Opens a port for this node on its router; see `server.port_mapper`."""
+
+    @property
+    def status(self) -> PortMappingStatus:
+        """The result of the last attempt."""
+
+    async def set_enabled(self, *, enabled: bool) -> PortMappingStatus:
+        """Turn port mapping on or off, and return the first result."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,6 +179,7 @@ class Node:
     find_lan_host: Callable[[], Awaitable[str]] = loopback_host_name
     # Joins another cluster; None where no server runs that could restart.
     joiner: ClusterJoiner | None = None
+    port_mapper: PortMappingSwitch | None = None  # None where no server listens on a port
     # Peer connections discovered by SRV records. None if not configured.
     srv_peers: SrvPeerDiscovery | None = None
     search: SearchService | None = None  # the search index; None if search is disabled

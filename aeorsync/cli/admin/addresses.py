@@ -7,14 +7,21 @@ import typer
 from rich.console import RenderableType
 from rich.text import Text
 
+from aeorsync.cli.admin.port_mapping import (
+    MAPPING_DEADLINE_S,
+    Switch,
+    SwitchArgument,
+    render_mapping,
+)
 from aeorsync.cli.commands import Commands, RequestOptions
-from aeorsync.cli.node_requests import CommandError, JsonResponse
+from aeorsync.cli.node_requests import REQUEST_TIMEOUT_S, CommandError, JsonResponse
 from aeorsync.cli.output.text import aligned_lines, print_lines
 from aeorsync.config.settings import Exit
 from aeorsync.core.addresses import parse_added_address
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.addresses import ROLE_FULL
+from aeorsync.wire.port_mapping import MAPPING_ROUTE
 
 EPILOG: Final = """\
 Examples:
@@ -24,6 +31,8 @@ aeorsync addresses list
 aeorsync addresses add home.example.org
 
 aeorsync addresses remove home.example.org
+
+aeorsync addresses map on
 """
 AddressArgument = Annotated[
     str,
@@ -70,16 +79,40 @@ def remove(address: AddressArgument, *, caller: RequestOptions) -> None:
     caller.show(reply, lambda _: [Text(escape_unprintable(f"Removed {reply['url']}."))])
 
 
+@addresses.command("map", epilog=EPILOG)
+def map_port(switch: SwitchArgument = None, *, caller: RequestOptions) -> None:
+    """Ask the router to forward a port from the internet to this node.
+
+    This needs a root key, and a node that runs with --tls auto. The node uses PCP, NAT-PMP or
+    UPnP. If it gets no port, the exit code is 1 and the node keeps trying.
+    """
+    if switch is None:
+        status = _request(caller, "GET", MAPPING_ROUTE)
+    else:
+        body = {"enabled": switch is Switch.ON}
+        status = _request(caller, "PUT", MAPPING_ROUTE, body, deadline_s=MAPPING_DEADLINE_S)
+    caller.show(status, render_mapping)
+    if status["reason"]:
+        raise CommandError(status["reason"], is_reported=True)
+
+
 def _fetch_addresses(caller: RequestOptions) -> JsonResponse:
     return _request(caller, "GET", "/addresses")
 
 
-def _request(caller: RequestOptions, method: str, path: str, body: object = None) -> JsonResponse:
+def _request(
+    caller: RequestOptions,
+    method: str,
+    path: str,
+    body: object = None,
+    *,
+    deadline_s: float = REQUEST_TIMEOUT_S,
+) -> JsonResponse:
     """Send a request, and explain the refusal of a node that has no ``/addresses``."""
     from aeorsync.remote.invitations import is_unsupported_by_node  # noqa: PLC0415  # loads HTTP
 
     try:
-        return caller.request(method, path, body)
+        return caller.request(method, path, body, deadline_s=deadline_s)
     except CommandError as error:
         if isinstance(error.__cause__, AeorError) and is_unsupported_by_node(error.__cause__):
             text = f"{caller.node.url} runs an older version without addresses. Upgrade it first"
