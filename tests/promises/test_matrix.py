@@ -125,6 +125,8 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ("GET", "/auth/keys/users"): [Row("/auth/keys/users", TOKEN)],
     ("DELETE", "/auth/keys/{key_id}"): [Row(f"/auth/keys/{UNKNOWN}", TOKEN, status=404)],
     ("PATCH", "/auth/keys/{key_id}"): [Row(f"/auth/keys/{UNKNOWN}", TOKEN, {"label": "x"}, 404)],
+    ("GET", "/devices"): [Row("/devices", TOKEN)],
+    ("DELETE", "/devices/{key_id}"): [Row(f"/devices/{UNKNOWN}", TOKEN, status=404)],
     ("POST", "/auth/keys/admin"): [Row("/auth/keys/admin", ROOT, {}, 201)],
     ("GET", "/auth/keys/admin"): [Row("/auth/keys/admin", ROOT)],
     ("DELETE", "/auth/keys/admin/{key_id}"): [
