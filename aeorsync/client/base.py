@@ -3,6 +3,7 @@
 from typing import ClassVar
 
 from aeorsync.client.calls.conflicts import ConflictCalls
+from aeorsync.client.calls.devices import DeviceCalls
 from aeorsync.client.calls.downloads import DownloadCalls
 from aeorsync.client.calls.keys import KeyCalls
 from aeorsync.client.calls.queries import QueryCalls
@@ -24,6 +25,7 @@ class BaseClient(
     ConflictCalls,
     QueryCalls,
     KeyCalls,
+    DeviceCalls,
     NodeCalls,
 ):
     """All asynchronous calls on a server's files, versions, conflicts and keys.

@@ -210,6 +210,7 @@ class Key(msgspec.Struct, frozen=True, kw_only=True):
         key: The secret, set only on a newly created key. It is omitted from the ``repr``.
         warnings: For a newly created key, warnings about rules that may not grant the intended
             access.
+        is_device: Whether this is the key of a device.
     """
 
     key_id: str
@@ -221,6 +222,7 @@ class Key(msgspec.Struct, frozen=True, kw_only=True):
     rules: list[Any] = []
     key: str | None = None
     warnings: list[str] = []
+    is_device: bool = False
 
     def __repr__(self) -> str:
         return f"Key(key_id={self.key_id!r}, label={self.label!r})"

@@ -177,10 +177,10 @@ def set_profile(file: Path, local: Path, name: str) -> None:
             _write_table(file, number, {"profile": name})
 
 
-def rename_profile(file: Path, url: str, old: str, new: str) -> None:
-    """Replace a profile name in all listed folders of a server."""
+def rename_profile(file: Path, url: str | None, old: str, new: str) -> None:
+    """Replace a profile name in the listed folders with a URL, or in all of them."""
     for number, one in enumerate(load_if_exists(file)):
-        if (one.remote.url, one.profile) == (url, old):
+        if one.profile == old and url in {None, one.remote.url}:
             _write_table(file, number, {"profile": new})
 
 

@@ -6,7 +6,7 @@
     {"profiles": {"default": {"url": "https://files.example:6830", "key": "aeor_k_..."}}}
 
 The file must be readable only by its owner (mode 0600) and is rejected otherwise. A key is only
-ever sent to the server it was stored with.
+ever sent to the server it was stored with, or to a node that its cluster's CA has verified.
 """
 
 import json
@@ -45,6 +45,20 @@ class Profile(msgspec.Struct, frozen=True):
     def __repr__(self) -> str:
         return f"Profile({self.name!r}, {self.url!r})"
 
+    def pinned_cluster(self) -> str | None:
+        """Return the fingerprint of the cluster CA that this login trusts, if it trusts only one.
+
+        Such a login belongs to the cluster, at any address. Other logins belong to their URL.
+        """
+        if self.cluster_ca is None or not self.url.startswith("https:"):
+            return None
+        from aeorsync.remote.address_cache import cluster_fingerprint  # noqa: PLC0415  # loads TLS
+
+        try:
+            return cluster_fingerprint(self.cluster_ca)
+        except StartupError:  # a command that uses this login reports its unreadable file
+            return None
+
 
 class Profiles:
     """The stored logins. Each call reads the file, and each change rewrites all of it."""
@@ -72,9 +86,14 @@ class Profiles:
         """Return the login with this name; None if there is none."""
         return self._load().get(name)
 
-    def names_for_key(self, url: str, key: str | None) -> list[str]:
-        """Return the names under which a key is stored for a server."""
-        return [one.name for one in self.all() if (one.url, one.key) == (url, key)]
+    def names_for_key(self, url: str, key: str | None, ca_file: Path | None = None) -> list[str]:
+        """Return the names under which a key is stored for a URL, or with a CA file."""
+        return [
+            one.name
+            for one in self.all()
+            if one.key == key
+            and (one.url == url or (ca_file is not None and one.cluster_ca == ca_file))
+        ]
 
     def unused_name(self, preferred: str) -> str:
         """Return an unused profile name based on ``preferred``."""

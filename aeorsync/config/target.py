@@ -9,6 +9,7 @@ from typing import Final
 from aeorsync.config import values
 from aeorsync.config.profiles import DEFAULT_PROFILE, PROFILE_VARIABLE, Profile, Profiles
 from aeorsync.config.values import RawValue, config_error, read_env_variable
+from aeorsync.config.xdg import app_directory
 
 URL_VARIABLE: Final = "AEORSYNC_URL"
 CA_VARIABLE: Final = "AEORSYNC_CLUSTER_CA"
@@ -43,7 +44,8 @@ def resolve_target(
 
         --url, --key  >  --profile  >  AEORSYNC_URL, AEORSYNC_KEY  >  AEORSYNC_PROFILE, default
 
-    The stored key of a profile goes to the server it was stored with, and nowhere else.
+    The stored key of a profile goes to the server it was stored with. If the profile trusts only a
+    cluster's CA, the key also goes to other addresses, but always with that CA to verify them.
 
     ``url``, ``key`` and ``profile`` are the texts of the flags; None if not given.
     """
@@ -52,17 +54,17 @@ def resolve_target(
     address = DEFAULT_URL if stored is None else stored.url
     if given := _flag_or_variable(url, "--url", URL_VARIABLE, unless_profile):
         address = values.parse_url(given)
-    matches_profile = stored is not None and stored.url == address
-    if profile is not None and not matches_profile:
-        raise config_error(
-            f"--profile {profile} is for {stored.url if stored else '?'}, not for {address}"
-        )
-    if not matches_profile:
-        stored = next((one for one in _all_profiles(environment) if one.url == address), None)
     secret = _flag_or_variable(key, "--key", KEY_VARIABLE, unless_profile)
+    if stored is not None and profile is not None:
+        if stored.url != address and not _may_try_address(stored, address, environment):
+            raise config_error(f"--profile {profile} is for {stored.url}, not for {address}")
+    elif stored is None or stored.url != address:
+        stored = _login_for_url(address, stored, environment, has_key=secret is not None)
     if secret is None and stored is not None:
         secret = RawValue(stored.key or "", f"profile {stored.name}")
-    ca = ca_file_from_environment(environment) or (None if stored is None else stored.cluster_ca)
+    ca = None if stored is None else stored.cluster_ca
+    if stored is None or stored.url == address:  # elsewhere, only its own CA protects its key
+        ca = ca_file_from_environment(environment) or ca
     checked = None if secret is None else _checked_key(secret)
     return TargetNode(address, checked, ca, is_explicit=given is not None)
 
@@ -116,7 +118,7 @@ def stored_ca_file(
 def uses_stored_key(node: TargetNode, environment: Mapping[str, str] = os.environ) -> bool:
     """Whether the key of a node is that of a stored login."""
     return node.key is not None and bool(
-        Profiles.for_current_user(environment).names_for_key(node.url, node.key)
+        Profiles.for_current_user(environment).names_for_key(node.url, node.key, node.cluster_ca)
     )
 
 
@@ -135,6 +137,40 @@ def _selected_profile(profile: str | None, environment: Mapping[str, str]) -> Pr
         hint = f"known are {known}" if known else "log in first: aeorsync login URL"
         raise config_error(f"{given.origin}: there is no profile {given.text!r:.80}; {hint}")
     return found
+
+
+def _login_for_url(
+    url: str, preferred: Profile | None, environment: Mapping[str, str], *, has_key: bool
+) -> Profile | None:
+    """Return the login with this URL, or else one whose cluster is known to have this address.
+
+    A key from a flag or a variable may be meant for another server, so it borrows no cluster's CA.
+    """
+    logins = _all_profiles(environment)
+    exact = next((one for one in logins if one.url == url), None)
+    if exact is not None or has_key:
+        return exact
+    logins.sort(key=lambda one: one != preferred)
+    return next((one for one in logins if _is_learned_address(one, url, environment)), None)
+
+
+def _may_try_address(login: Profile, url: str, environment: Mapping[str, str]) -> bool:
+    """Whether a login that the user named may be used with another URL than its own."""
+    cluster = login.pinned_cluster() if url.startswith("https:") else None
+    if cluster is None:
+        return False
+    owners = {one.pinned_cluster() for one in _all_profiles(environment) if one.url == url}
+    return not owners or cluster in owners or _is_learned_address(login, url, environment)
+
+
+def _is_learned_address(login: Profile, url: str, environment: Mapping[str, str]) -> bool:
+    """Whether the address cache of a login's cluster lists a URL."""
+    cluster = login.pinned_cluster() if url.startswith("https:") else None
+    if cluster is None:
+        return False
+    from aeorsync.remote.address_cache import AddressCache  # noqa: PLC0415  # loaded by now
+
+    return url in AddressCache(app_directory("XDG_STATE_HOME", environment), cluster).read().urls
 
 
 def _all_profiles(environment: Mapping[str, str]) -> list[Profile]:

@@ -1,10 +1,15 @@
 """Redeems an invitation code at the node that issued it.
 
-Any TLS certificate is accepted, because the key exchange authenticates the node and its response
-names the CA to trust from then on. If the response is lost, the node repeats it for one minute.
+On first contact any TLS certificate is accepted, because the key exchange authenticates the node
+and its response names the CA to trust from then on. If the response is lost, the node repeats it
+for one minute.
+
+The code proves only that the node issued it, and anyone can issue codes. So keys that this machine
+already has are sent only over connections that their cluster's CA has verified.
 """
 
 import asyncio
+from pathlib import Path
 from typing import Final, TypeVar
 from urllib.parse import urlsplit
 
@@ -22,7 +27,7 @@ from aeorsync.errors import (
     UntrustedError,
 )
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.trust import trust_any_certificate
+from aeorsync.remote.trust import load_trust, trust_any_certificate
 from aeorsync.runtime import blocking, randomness
 from aeorsync.wire.invitations import (
     HelloReply,
@@ -45,12 +50,20 @@ def is_unsupported_by_node(error: AeorError) -> bool:
     return error.remote_message == "no such endpoint"
 
 
-async def redeem_invitation(address: str, code: InvitationCode, guest: Invitee) -> InvitationGrant:
+async def redeem_invitation(
+    address: str, code: InvitationCode, guest: Invitee, ca_file: Path | None = None
+) -> InvitationGrant:
     """Redeem a code at the node that issued it. ``guest`` describes this machine.
+
+    With ``ca_file``, only a node that this CA verifies is contacted. Without it, or without TLS,
+    the guest's keys are left out.
 
     If the code is wrong or has expired, raises UnauthorizedError with a message for the user.
     """
-    connection = Connection(address, trust=trust_any_certificate())
+    if ca_file is None or not address.startswith("https:"):
+        guest = msgspec.structs.replace(guest, device_keys=())
+    trust = trust_any_certificate() if ca_file is None else load_trust(ca_file)
+    connection = Connection(address, trust=trust)
     try:
         try:
             return await _redeem(connection, code, guest)

@@ -17,14 +17,22 @@ from rich.table import Table
 from rich.text import Text
 
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
+from aeorsync.cli.admin.key_names import (
+    find_key,
+    key_state,
+    list_all_users_keys,
+    list_visible_keys,
+    warn_of_numbered_keys,
+)
 from aeorsync.cli.admin.rules import AccessOptions, format_rules, warn_of_unmatched_denials
 from aeorsync.cli.admin.users import find_user_id
 from aeorsync.cli.commands import Commands, RequestOptions
-from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
+from aeorsync.cli.devices.revocation import revoke_device
+from aeorsync.cli.node_requests import CommandError, JsonResponse
 from aeorsync.cli.output.confirm import YesOption, confirm, confirm_at_terminal
 from aeorsync.cli.output.text import make_table, print_lines
 from aeorsync.cli.suggested_commands import node_command
-from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.settings import Exit
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
 
@@ -41,7 +49,6 @@ aeorsync keys create upload --rule '/inbox/**=c---l---'
 
 aeorsync keys revoke guest
 """
-_MIN_ID_PREFIX: Final = 8
 _ROOT_USER_ID: Final = str(UUID(int=0))
 
 KeyArgument = Annotated[str, typer.Argument(metavar="KEY", help="Key id, id prefix or label.")]
@@ -66,7 +73,7 @@ def list_keys(
     reply = list_visible_keys(caller.node)
     now = SystemClock().now_ms()
     if not revoked:
-        reply["items"] = [one for one in reply["items"] if _key_state(one, now) == "works"]
+        reply["items"] = [one for one in reply["items"] if key_state(one, now) == "works"]
     none = Text("no keys", "dim")
     caller.show(reply, lambda it: [_keys_table(it["items"], now) if it["items"] else none])
 
@@ -101,7 +108,7 @@ def create(
         raise CommandError("--root cannot be combined with rules or --user", Exit.USAGE)
     node = caller.node
     should_confirm = not (api_rules or user is not None or root) and sys.stdin.isatty()
-    if (root or should_confirm) and _list_all_users_keys(node) is not None:
+    if (root or should_confirm) and list_all_users_keys(node) is not None:
         question = (
             "Without --read, --write or another rule, the key has full access. Create a root key?"
         )
@@ -143,17 +150,26 @@ def revoke(
 
     This node rejects the key immediately, and other nodes do so after they sync. Asks for
     confirmation in a terminal, and always if you revoke the key you are using.
+
+    A device's key is revoked with everything that the device made, as by aeorsync devices revoke.
     """
-    found = _find_key(caller.node, name)
-    if found["is_current"]:
-        confirm("This is the key you are using. Revoke it?", assume_yes=yes)
-    else:
-        confirm_at_terminal(
-            f"Revoke the key {escape_unprintable(name)} permanently?", assume_yes=yes
-        )
+    found = find_key(caller.node, name)
+
+    def ask(question: str) -> None:
+        if found["is_current"]:
+            confirm("This is the key you are using. Revoke it?", assume_yes=yes)
+        else:
+            confirm_at_terminal(question, assume_yes=yes)
+
+    if found.get("is_device") and key_state(found, SystemClock().now_ms()) == "works":
+        revoke_device(caller.node, found["key_id"], ask, as_json=caller.as_json)
+        return
+    ask(f"Revoke the key {escape_unprintable(name)} permanently?")
     query = urlencode({"with_made": str(with_descendants).lower()})
     reply = caller.request("DELETE", f"/auth/keys/{found['key_id']}?{query}")
     caller.show(reply, _render_revoked_key)
+    if "public_link" not in found:
+        warn_of_numbered_keys(caller.node, found["key_id"], found["label"])
     warn_of_disconnected_peers(caller.node)
 
 
@@ -165,7 +181,7 @@ def rename(
     caller: RequestOptions,
 ) -> None:
     """Change the label of a key."""
-    found = _find_key(caller.node, name)
+    found = find_key(caller.node, name)
     reply = caller.request("PATCH", f"/auth/keys/{found['key_id']}", {"label": label})
     caller.show(reply, lambda it: [Text(f"key {it['key_id']} is now labeled {it['label']}")])
 
@@ -193,58 +209,13 @@ def _is_root_key(key: JsonResponse) -> bool:
     return key["user_id"] == _ROOT_USER_ID and not key["rules"]
 
 
-def _list_all_users_keys(node: TargetNode) -> JsonResponse | None:
-    """Return the keys of all users; None unless the caller is root without rules."""
-    try:
-        return send_request(node, "GET", "/auth/keys/admin")
-    except CommandError as error:
-        if error.exit_code != Exit.NODE_REFUSED:
-            raise
-        return None
-
-
-def list_visible_keys(node: TargetNode) -> JsonResponse:
-    """Return the keys that the caller may see: those of all users, or only its own."""
-    return _list_all_users_keys(node) or send_request(node, "GET", "/auth/keys")
-
-
-def _find_key(node: TargetNode, name: str) -> dict[str, Any]:
-    """Return the key that the user named, which may be revoked or expired."""
-    keys: list[dict[str, Any]] = list_visible_keys(node)["items"]
-    by_id = [one for one in keys if str(one["key_id"]) == name.lower()]
-    by_start = [
-        one
-        for one in keys
-        if len(name) >= _MIN_ID_PREFIX and one["key_id"].startswith(name.lower())
-    ]
-    by_label = [one for one in keys if one["label"] == name]
-    # A new key often gets the label of a revoked one.
-    working = [one for one in by_label if _key_state(one, SystemClock().now_ms()) == "works"]
-    found = by_id or [*by_start, *(one for one in working or by_label if one not in by_start)]
-    if len(found) == 1:
-        return found[0]
-    if found:
-        ids = ", ".join(str(one["key_id"]) for one in found)
-        raise CommandError(
-            f"{name} matches {len(found)} keys; nothing was changed. Give a full id instead: {ids}"
-        )
-    text = f"there is no key {name}; see aeorsync keys list --revoked"
-    raise CommandError(text, Exit.NOT_FOUND)
-
-
-def _key_state(key: dict[str, Any], now: int) -> str:
-    if key["is_revoked"]:
-        return "revoked"
-    return "works" if now < key["expires_at"] else "expired"
-
-
 def _keys_table(keys: list[dict[str, Any]], now: int) -> Table:
     rows = make_table("KEY", "USER", "EXPIRES", "PERMISSIONS", no_wrap={"KEY", "EXPIRES"})
     for one in keys:
         name = Text(str(one["label"] or "-"), "bold")
         if one["is_current"]:
             name.append(" (this one)", "green")
-        state = _key_state(one, now)
+        state = key_state(one, now)
         until = _format_date(one["expires_at"]) if state == "works" else state
         rows.add_row(
             name.append(f"\n{one['key_id']}", "not bold"),
@@ -258,6 +229,8 @@ def _keys_table(keys: list[dict[str, Any]], now: int) -> Table:
 def _format_permissions(key: dict[str, Any]) -> str:
     """Return the rules of a key, one on each line."""
     lines = [format_rules(key["rules"])] if key["rules"] else []
+    if key.get("is_device"):
+        lines.insert(0, "a device's folders")
     if key["bounds"]:
         lines.append("limited by the rules of the key that created it")
     if lines:

@@ -186,10 +186,11 @@ def _preserve_replaced_profile(replaced_name: str, new: TargetNode) -> None:
     from aeorsync.config import folders  # noqa: PLC0415  # loads much
 
     is_needed = old.key not in {None, new.key}
+    url = old.url if old.pinned_cluster() is None else None  # a cluster's login has any URL
     with suppress(StartupError):
         listed = folders.load_if_exists(folders.find_config_file(None))
         is_needed |= any(
-            (one.remote.url, one.profile) == (old.url, replaced_name) for one in listed
+            one.profile == replaced_name and url in {None, one.remote.url} for one in listed
         )
     if not is_needed:
         return
@@ -198,7 +199,7 @@ def _preserve_replaced_profile(replaced_name: str, new: TargetNode) -> None:
     profiles.save(Profile(name, old.url, old.key, old.cluster_ca))
     print_lines(Text(f"the login to {old.url} is now profile {name}", "yellow"), err=True)
     try:
-        folders.rename_profile(folders.find_config_file(None), old.url, old.name, name)
+        folders.rename_profile(folders.find_config_file(None), url, old.name, name)
     except StartupError as error:
         print_lines(
             Text(f'its folders need profile = "{name}": {error.message}', "yellow"), err=True

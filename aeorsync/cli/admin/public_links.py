@@ -16,7 +16,7 @@ import typer
 from rich.console import RenderableType
 from rich.text import Text
 
-from aeorsync.cli.admin.api_keys import list_visible_keys
+from aeorsync.cli.admin.key_names import list_visible_keys
 from aeorsync.cli.amounts import parse_size
 from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import hint_if_not_synced_yet

@@ -8,6 +8,7 @@ login.
 import asyncio
 import socket
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
@@ -17,7 +18,7 @@ import msgspec
 from aeorsync.cli.node_requests import CommandError, to_command_error
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.config import values
-from aeorsync.config.profiles import Profiles
+from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.target import expected_fingerprint
 from aeorsync.core.addresses import DEFAULT_PORT, expand_address, is_tls_downgrade
@@ -31,6 +32,7 @@ from aeorsync.errors import (
     UntrustedError,
 )
 from aeorsync.remote.ca_bootstrap import (
+    fetch_trusted_ca,
     fetch_untrusted_ca,
     is_signed_by,
     is_trusted,
@@ -38,7 +40,7 @@ from aeorsync.remote.ca_bootstrap import (
 )
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.invitations import redeem_invitation
-from aeorsync.wire.invitations import InvitationGrant, Invitee
+from aeorsync.wire.invitations import MAX_DEVICE_KEYS, InvitationGrant, Invitee
 
 UNENCRYPTED_WARNING: Final = (
     "The connection to {} is not encrypted: anyone who can monitor the network can read the "
@@ -134,10 +136,15 @@ def redeem_code(address: str, code: InvitationCode) -> RedeemedCode:
 
 
 async def _redeem_at_first_url(urls: list[str], code: InvitationCode) -> RedeemedCode:
-    invitee = Invitee(socket.gethostname().partition(".")[0])
+    name = socket.gethostname().partition(".")[0]
+    clusters = _logins_by_cluster()
     for url in urls:
         try:
-            grant = await redeem_invitation(url, code, invitee)
+            logins = await _logins_verified_at(url, clusters)
+            keys = tuple(dict.fromkeys(one.key for one in logins if one.key))[:MAX_DEVICE_KEYS]
+            invitee = Invitee(name, is_device=True, device_keys=keys)
+            ca_file = logins[0].cluster_ca if logins else None
+            grant = await redeem_invitation(url, code, invitee, ca_file)
         except UnauthorizedError as error:
             raise CommandError(error.message, Exit.NODE_REFUSED) from error
         except UnavailableError as error:
@@ -148,6 +155,28 @@ async def _redeem_at_first_url(urls: list[str], code: InvitationCode) -> Redeeme
         else:
             return await _choose_address(url, grant)
     raise AssertionError(urls)
+
+
+def _logins_by_cluster() -> list[list[Profile]]:
+    """Return the logins that belong to a cluster, grouped by its CA, the default login first."""
+    groups: dict[str, list[Profile]] = {}
+    logins = Profiles.for_current_user().all()
+    for login in sorted(logins, key=lambda one: one.name != DEFAULT_PROFILE):
+        if (cluster := login.pinned_cluster()) is not None:
+            groups.setdefault(cluster, []).append(login)
+    return list(groups.values())
+
+
+async def _logins_verified_at(url: str, clusters: list[list[Profile]]) -> list[Profile]:
+    """Return the logins of the cluster whose CA verifies the server at a URL, if there is one.
+
+    Raises UnavailableError if the server does not respond.
+    """
+    for logins in clusters if url.startswith("https:") else ():
+        with suppress(UntrustedError):
+            await fetch_trusted_ca(url, logins[0].cluster_ca)
+            return logins
+    return []
 
 
 def _unreachable_error(url: str, error: UnavailableError) -> CommandError:

@@ -1,6 +1,6 @@
 """Sets up a folder to stay in sync with a path on a server, for ``invite`` and ``accept``.
 
-    1. the login      profiles.json
+    1. the login      profiles.json (`cli.devices.logins`)
     2. the folder     aeorsync.toml
     3. the service    enabled, to run ``aeorsync sync --all --watch`` (`cli.devices.service`)
     4. a first pass
@@ -17,11 +17,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stdout
 from pathlib import Path
 from typing import Final
-from urllib.parse import urlsplit
 
 import msgspec
 from rich.text import Text
 
+from aeorsync.cli.devices.logins import is_outside_pinned_cluster, needs_new_login, store_login
 from aeorsync.cli.devices.reinstalled_node import (
     confirm_merge_with_new_node,
     forget_old_cluster,
@@ -29,7 +29,7 @@ from aeorsync.cli.devices.reinstalled_node import (
 )
 from aeorsync.cli.devices.service import SYNC_SERVICE, ServiceManager, install, restart_command
 from aeorsync.cli.devices.service_check import ServiceCheck, find_folder_record
-from aeorsync.cli.node_requests import CommandError, send_request
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.private.local import require_not_private
 from aeorsync.cli.sync import runner
@@ -37,13 +37,13 @@ from aeorsync.cli.sync.folder_status import ClientState, read_status
 from aeorsync.cli.sync.runner import SyncOptions
 from aeorsync.config import folders, service_environment
 from aeorsync.config.folders import RemoteLocation, SyncFolder
-from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
+from aeorsync.config.profiles import DEFAULT_PROFILE
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.target import stored_ca_file
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import TreePath
 from aeorsync.core.reconcile import Direction
-from aeorsync.errors import AeorError, StartupError, UntrustedError
+from aeorsync.errors import AeorError
 from aeorsync.folder.disk.temp_names import PREFIX
 from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.remote.proxies import proxy_for
@@ -89,8 +89,8 @@ def set_up_folder(
 
     The folder is made if it is missing; a listed one keeps its options. With ``has_service`` it
     stays in sync. ``quiet`` says that standard output belongs to a program. ``cluster`` is the
-    name of the server's cluster, if it has proved that. ``may_merge`` is the user's consent to
-    sync a listed folder with a new cluster at its old address.
+    name that the server gives for its cluster. ``may_merge`` is the user's consent to sync a
+    listed folder with a server that is not known to be in its cluster.
     """
     require_not_private(local, _NOT_ENCRYPTED_REASON)
     file, remote = folders.find_config_file(None), RemoteLocation(node.url, path)
@@ -98,19 +98,25 @@ def set_up_folder(
     known = next((one for one in configured_folders() if one.local == local), None)
     is_moved = known is not None and known.remote != remote
     if known is not None and is_moved:
-        _require_same_remote(known, remote, cluster, file)
+        is_proven = may_merge or not is_outside_pinned_cluster(known, node)
+        _require_same_remote(known, remote, cluster if is_proven else None, file)
     is_new_cluster = known is not None and not is_moved and is_reinstalled(known, node, cluster)
     if is_new_cluster and not may_merge:
         confirm_merge_with_new_node(local, node)
-    name = _choose_profile_name(node, local, known)
     # Store the login first, so an interruption here leaves only an unused profile.
-    Profiles.for_current_user().save(Profile(name, node.url, node.key, node.cluster_ca))
-    wanted = known or SyncFolder(local, remote, direction=direction)
-    folder = folders.add(file, msgspec.structs.replace(wanted, remote=remote, profile=name))
-    if is_new_cluster:
-        # After the login: a crash in between leaves a client that refuses the new cluster.
+    login = store_login(node, local, known)
+    name = login.name
+    if known is None:  # the folders of a login share its URL, whichever address was typed
+        wanted = SyncFolder(local, RemoteLocation(login.url, path), name, direction)
+    else:
+        wanted = msgspec.structs.replace(known, remote=remote, profile=name)
+    folder = folders.add(file, wanted)
+    has_other_login = (folder.profile or DEFAULT_PROFILE) != name
+    if is_new_cluster or (has_other_login and needs_new_login(folder, node)):
         folders.set_profile(file, local, name)
         folder = msgspec.structs.replace(folder, profile=name)
+    if is_new_cluster:
+        # After the login: a crash in between leaves a client that refuses the new cluster.
         forget_old_cluster(folder)
     if known is not None and is_moved:
         text = f"{local} now syncs through {node.url} instead of {known.remote.url}."
@@ -265,33 +271,3 @@ def _require_same_remote(
             f"{file}. If you entered a code, it is used up: ask for a new one",
             Exit.USAGE,
         )
-
-
-def _choose_profile_name(node: TargetNode, local: Path, entry: SyncFolder | None) -> str:
-    """Return the profile name for a new login, without replacing a working login."""
-    known = {one.name: one for one in Profiles.for_current_user().all()}
-    for name, one in known.items():
-        if (one.url, one.key) == (node.url, node.key):
-            return name
-    if entry is not None:
-        old = known.get(entry.profile or DEFAULT_PROFILE)
-        if old is None or _is_login_invalid(old, node):
-            return entry.profile or DEFAULT_PROFILE
-    if DEFAULT_PROFILE not in known:
-        return DEFAULT_PROFILE
-    return Profiles.for_current_user().unused_name(f"{urlsplit(node.url).hostname}-{local.name}")
-
-
-def _is_login_invalid(login: Profile, node: TargetNode) -> bool:
-    """Whether its server refuses a login, or is ``node`` and has a new certificate authority.
-
-    A login whose server cannot be asked may still be good.
-    """
-    try:
-        send_request(TargetNode(login.url, login.key, login.cluster_ca), "GET", "/auth/keys")
-    except CommandError as error:
-        is_replaced = login.url == node.url and isinstance(error.__cause__, UntrustedError)
-        return is_replaced or error.exit_code == Exit.NODE_REFUSED
-    except StartupError:  # the login's CA file cannot be read
-        return False
-    return False

@@ -279,7 +279,7 @@ def _create_remote_folder(node: TargetNode, path: TreePath, local: Path) -> None
 
 def _confirm_merge(node: TargetNode, path: TreePath, local: Path) -> None:
     """Ask before a local folder is merged into one of the node that is public or not empty."""
-    from aeorsync.cli.admin.api_keys import list_visible_keys  # noqa: PLC0415
+    from aeorsync.cli.admin.key_names import list_visible_keys  # noqa: PLC0415
 
     links = (
         key["public_link"] for key in list_visible_keys(node)["items"] if "public_link" in key
@@ -321,6 +321,10 @@ def _print_invitation(invitation: JsonResponse) -> None:
             "On the other computer:  ", (escape_unprintable(invitation["command"]), "bold")
         )
     )
+    if outside := invitation.get("outside_command"):
+        print_lines(
+            Text.assemble("From another network:   ", (escape_unprintable(outside), "bold"))
+        )
     if invitation["url"].startswith("http:"):
         from aeorsync.cli.admin.trust import UNENCRYPTED_WARNING  # noqa: PLC0415  # loads HTTP
 

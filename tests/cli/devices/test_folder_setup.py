@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.devices import folder_setup
+from aeorsync.cli.devices import folder_setup, logins
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.config import folders
 from aeorsync.config.folders import RemoteLocation, SyncFolder
@@ -26,7 +26,7 @@ def test_a_new_key_replaces_only_an_invalid_login(
         return []
 
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    monkeypatch.setattr(folder_setup, "send_request", ask)
+    monkeypatch.setattr(logins, "send_request", ask)
     monkeypatch.setattr(folder_setup.runner, "run", lambda *_: Exit.OK)
     notes, path = tmp_path / "notes", parse("/notes")
     Profiles.for_current_user().save(Profile(DEFAULT_PROFILE, URL, "old"))
@@ -60,7 +60,7 @@ def test_a_listed_folder_that_stays_pull_only_is_reported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    monkeypatch.setattr(folder_setup, "send_request", lambda *_: [])
+    monkeypatch.setattr(logins, "send_request", lambda *_: [])
     monkeypatch.setattr(folder_setup.runner, "run", lambda *_: Exit.OK)
     notes, path = tmp_path / "notes", parse("/notes")
     for key, may_write in (("reads", False), ("writes", True)):

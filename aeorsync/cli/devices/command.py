@@ -1,0 +1,169 @@
+"""``aeorsync devices``: lists the computers that accepted an invitation, and revokes them."""
+
+from collections.abc import Iterator
+from typing import Annotated, Any, Final
+
+import typer
+from rich.console import RenderableType
+from rich.padding import Padding
+from rich.text import Text
+
+from aeorsync.cli.admin.key_names import ambiguous_name_error, is_id_prefix, list_visible_keys
+from aeorsync.cli.commands import Commands, RequestOptions
+from aeorsync.cli.devices.revocation import format_access, revoke_device
+from aeorsync.cli.file_client import parse_server_path
+from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
+from aeorsync.cli.output.confirm import YesOption, confirm
+from aeorsync.cli.output.tables import format_time_ago
+from aeorsync.cli.suggested_commands import node_command
+from aeorsync.config.settings import Exit, TargetNode
+
+EPILOG: Final = """\
+Examples:
+
+aeorsync devices list
+
+aeorsync devices revoke laptop
+
+aeorsync devices revoke laptop --folder /photos
+
+aeorsync devices revoke old-laptop --keep-made
+
+To add a device, or a folder to a device, use aeorsync invite.
+"""
+_STATE_STYLES: Final = {
+    "in-sync": "green",
+    "syncing": "cyan",
+    "paused": "yellow",
+    "held": "yellow",
+    "stopped": "red",
+}
+
+commands = Commands()
+
+
+@commands.group("devices", EPILOG)
+def devices() -> None:
+    """List and revoke the computers that accepted an invitation."""
+
+
+@devices.command("list")
+def list_devices(*, caller: RequestOptions) -> None:
+    """List the devices with their folders, and whether each folder is in sync.
+
+    A root key lists the devices of all users. Computers that sync with an ordinary key are listed
+    after the devices.
+    """
+    caller.show(fetch_devices(caller.node), _render_devices)
+
+
+@devices.command("revoke", epilog=EPILOG)
+def revoke(
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Device name, id or id prefix.")],
+    *,
+    folder: Annotated[
+        str | None, typer.Option(metavar="PATH", help="Revoke only this folder of the device.")
+    ] = None,
+    keep_made: Annotated[
+        bool,
+        typer.Option("--keep-made", help="Keep the links, keys and devices that it made."),
+    ] = False,
+    yes: YesOption = False,
+    caller: RequestOptions,
+) -> None:
+    """Revoke a device permanently, with the links, keys and devices that it made.
+
+    The command lists all of these first and asks for confirmation. The files on the device are not
+    deleted. This node rejects the device immediately, and other nodes do so after they sync.
+    """
+    where = None if folder is None else parse_server_path(folder, caller)
+    node = caller.node if where is None else where.node
+    found = _find_device(node, name)
+    notice = "This is the device you are using. " if found["is_current"] else ""
+    revoke_device(
+        node,
+        found["id"],
+        lambda question: confirm(notice + question, assume_yes=yes),
+        folder=None if where is None else where.path,
+        keep_made=keep_made,
+        as_json=caller.as_json,
+    )
+
+
+def fetch_devices(node: TargetNode) -> JsonResponse:
+    """Return the devices that the caller may see."""
+    try:
+        return send_request(node, "GET", "/devices")
+    except CommandError as error:
+        if error.exit_code != Exit.NOT_FOUND:
+            raise
+        raise CommandError(
+            f"{node.url} runs an older version, which has a key for each invitation instead of "
+            f"devices. To list them: {node_command(node, 'keys', 'list')}",
+            Exit.NOT_FOUND,
+        ) from error
+
+
+def _find_device(node: TargetNode, name: str) -> dict[str, Any]:
+    known: list[dict[str, Any]] = fetch_devices(node)["items"]
+    found = [one for one in known if one["id"] == name.lower()] or [
+        one for one in known if one["name"] == name or is_id_prefix(name, one["id"])
+    ]
+    if len(found) == 1:
+        return found[0]
+    if found:
+        raise ambiguous_name_error(name, [one["id"] for one in found], "devices")
+    keys = list_visible_keys(node)["items"]
+    if any(one["label"] == name and not one["is_revoked"] for one in keys):
+        command = node_command(node, "keys", "revoke", name, "--with-descendants")
+        text = f"{name} is an ordinary key, not a device; nothing was changed. To revoke it:"
+        raise CommandError(f"{text} {command}", Exit.NOT_FOUND)
+    text = f"there is no device {name}; see {node_command(node, 'devices', 'list')}"
+    raise CommandError(text, Exit.NOT_FOUND)
+
+
+def _render_devices(reply: JsonResponse) -> Iterator[RenderableType]:
+    if not reply["items"]:
+        yield Text("no devices. To add one: aeorsync invite PATH", "dim")
+    for number, device in enumerate(reply["items"]):
+        if number:
+            yield Text()
+        yield Text.assemble(
+            (device["name"], "bold"),
+            (" (this one)" if device["is_current"] else "", "green"),
+            (f"  {device['id']}", "dim"),
+        )
+        yield from _render_status(device, f"user {device['username'] or '(deleted)'}")
+    for client in reply.get("clients", ()):
+        yield Text()
+        yield Text.assemble((client["name"], "bold"), ("  not a device", "dim"))
+        key = client["key_label"] or client["key_id"]
+        yield from _render_status(client, f"key {key}" if key else "no key")
+
+
+def _render_status(computer: dict[str, Any], owner: str) -> Iterator[RenderableType]:
+    """Yield the lines about a device or a sync client, and about each of its folders."""
+    contact, version = computer.get("last_contact"), computer.get("version")
+    facts = (
+        owner,
+        computer.get("system"),
+        version and f"aeorsync {version}",
+        f"last contact {format_time_ago(contact)}" if contact else "has not reported yet",
+    )
+    yield _indented(Text(", ".join(filter(None, facts))))
+    if not computer["folders"]:
+        yield _indented(Text("no folders", "dim"))
+    for folder in computer["folders"]:
+        state, reason = folder.get("state", "unknown"), folder.get("reason")
+        yield _indented(
+            Text.assemble(
+                folder["path"],
+                f" ({format_access(folder)}): " if "may_write" in folder else ": ",
+                (state.replace("-", " "), _STATE_STYLES.get(state, "dim")),
+                f"; {reason}" if reason else "",
+            )
+        )
+
+
+def _indented(line: Text) -> Padding:
+    return Padding(line, (0, 0, 0, 2), expand=False)

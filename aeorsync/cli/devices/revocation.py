@@ -1,0 +1,105 @@
+"""Revokes a device or one of its folders, for ``devices revoke`` and ``keys revoke``."""
+
+from collections.abc import Callable
+from typing import Any
+from urllib.parse import urlencode
+
+from rich.text import Text
+
+from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
+from aeorsync.cli.admin.key_names import warn_of_numbered_keys
+from aeorsync.cli.node_requests import JsonResponse, send_request
+from aeorsync.cli.output.text import format_count, join_printable, print_json, print_lines
+from aeorsync.config.settings import TargetNode
+from aeorsync.core.paths import TreePath, is_inside, parse
+from aeorsync.runtime.redact import escape_unprintable
+
+
+def revoke_device(
+    node: TargetNode,
+    device_id: str,
+    ask: Callable[[str], None],
+    *,
+    folder: TreePath | None = None,
+    keep_made: bool = False,
+    as_json: bool,
+) -> None:
+    """List what would end, get confirmation, then revoke it and print the result.
+
+    ``ask`` receives the question, and raises unless the user agrees.
+    """
+
+    def send(*, dry_run: bool) -> JsonResponse:
+        query = {"keep_made": str(keep_made).lower(), "dry_run": str(dry_run).lower()}
+        query |= {} if folder is None else {"folder": folder}
+        return send_request(node, "DELETE", f"/devices/{device_id}?{urlencode(query)}")
+
+    plan = send(dry_run=True)
+    print_lines(*map(_printable, _describe_plan(plan)), err=as_json)
+    ask("Revoke it permanently?")
+    result = send(dry_run=False)
+    if as_json:
+        ended = 0 if result["keeps_made"] else len(result["made"]) + result["hidden"]
+        print_json({**result, "key_id": result["id"], "others": ended})
+    else:
+        print_lines(*map(_printable, _describe_result(plan, result)))
+    if result["ends_key"]:
+        warn_of_numbered_keys(node, result["id"], result["name"])
+    _warn_of_covering_folders(result)
+    warn_of_disconnected_peers(node)
+
+
+def format_access(folder: dict[str, Any]) -> str:
+    """Return what a device may do in a folder."""
+    return "read-write" if folder["may_write"] else "read-only"
+
+
+def _printable(line: str) -> Text:
+    return Text(escape_unprintable(line))
+
+
+def _describe_plan(plan: JsonResponse) -> list[str]:
+    lines = [f"{plan['name']} loses:"]
+    lines += ["  its key"] if plan["ends_key"] else []
+    lines += [f"  {one['path']} ({format_access(one)})" for one in plan["folders"]]
+    if plan["made"] or plan["hidden"]:
+        fate = "stays valid" if plan["keeps_made"] else "is revoked too"
+        lines += [f"What it made {fate}:", *map(_describe_made, plan["made"])]
+    if plan["hidden"]:
+        lines.append(f"  {format_count(plan['hidden'], 'item')} that your key may not see")
+    return lines
+
+
+def _describe_made(item: dict[str, Any]) -> str:
+    name = item["name"] or item["id"]
+    if item["kind"] == "folder":
+        return f"  access of the device {name} to {item['path'] or 'a folder'}"
+    return f"  {item['kind']} {name}" + (f" ({item['path']})" if item["path"] else "")
+
+
+def _describe_result(plan: JsonResponse, result: JsonResponse) -> list[str]:
+    lines = []
+    late = [one for one in result["made"] if one not in plan["made"]]
+    if late and not result["keeps_made"]:
+        lines += ["Made in the meantime, and revoked too:", *map(_describe_made, late)]
+    if result["ends_key"]:
+        lines.append(f"{result['name']} is revoked. The files on it are not deleted.")
+    else:
+        lost = ", ".join(one["path"] for one in result["folders"])
+        lines.append(f"{lost} is revoked for {result['name']}. The files on it are not deleted.")
+    return lines
+
+
+def _warn_of_covering_folders(result: JsonResponse) -> None:
+    """Name the remaining folders through which a device still reaches revoked files."""
+    lost = [parse(one["path"]) for one in result["folders"]]
+    remaining = (parse(one["path"]) for one in result["remaining"])
+    overlapping = [
+        kept
+        for kept in remaining
+        if any(is_inside(path, kept) or is_inside(kept, path) for path in lost)
+    ]
+    if overlapping:
+        name = escape_unprintable(result["name"])
+        text = f"warning: {name} keeps its access to {join_printable(overlapping)}"
+        print_lines(Text(f"{text}, which overlaps the revoked folder", "yellow"), err=True)
