@@ -5,6 +5,7 @@ import tempfile
 from base64 import b64encode
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
+from ipaddress import IPv4Address
 from pathlib import Path
 from struct import error as StructError  # noqa: N812
 from typing import Any, Final
@@ -107,6 +108,7 @@ from aeorsync.wire import (
     deltas,
     framing,
     headers,
+    router_messages,
     sync,
 )
 from aeorsync.wire import (
@@ -1764,6 +1766,38 @@ PARSERS: Final[tuple[Parser, ...]] = (
         ),
         [PACK(private_seals.Seal("file", "a", [(1, 2)], 1, HASH, HASH, 0, 0o644, ""))],
         ("core.private.seals:decrypt_seal",),
+    ),
+    Parser(
+        "PCP response of a router",
+        partial(router_messages.parse_pcp_response, nonce=bytes(12), internal_port=6830),
+        [
+            bytes.fromhex(f"0281000000000e10{'00' * 28}060000001aae1aae{'00' * 10}ffff0b000002"),
+            bytes.fromhex("0081000100000001"),
+        ],
+        ("wire.router_messages:parse_pcp_response", "wire.router_messages:_parse_result"),
+    ),
+    Parser(
+        "NAT-PMP mapping of a router",
+        partial(router_messages.parse_nat_pmp_response, internal_port=6830),
+        [bytes.fromhex("00820000000000011aae1aae00000e10")],
+        ("wire.router_messages:parse_nat_pmp_response",),
+    ),
+    Parser(
+        "NAT-PMP address of a router",
+        router_messages.parse_nat_pmp_address,
+        [bytes.fromhex("00800000000000010b000002")],
+        ("wire.router_messages:parse_nat_pmp_address",),
+    ),
+    Parser(
+        "SSDP response of a router",
+        partial(router_messages.parse_ssdp_response, gateway=IPv4Address("192.168.1.1")),
+        [
+            (
+                b"HTTP/1.1 200 OK\r\nST: urn:schemas-upnp-org:device:InternetGatewayDevice:1\r\n"
+                b"LOCATION: http://192.168.1.1:5000/rootDesc.xml\r\n\r\n"
+            )
+        ],
+        ("wire.router_messages:parse_ssdp_response",),
     ),
     Parser(
         "note that a member wrote",
