@@ -12,7 +12,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from aeorsync.api.cluster.addresses import build_address_list
+from aeorsync.api.address_list import build_address_list
 from aeorsync.api.state.node import Node
 from aeorsync.config.settings import Settings
 from aeorsync.core.addresses import replace_host

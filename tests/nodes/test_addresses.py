@@ -1,172 +1,115 @@
-"""A folder keeps its synced state when it reaches one cluster at different addresses."""
+"""The addresses of a cluster, with real nodes on loopback."""
 
 import json
-import shutil
-import sqlite3
-from contextlib import closing
-from pathlib import Path
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
 
 import pytest
 
-from aeorsync.folder.ledger.registry import FolderRegistry
-from aeorsync.folder.model.options import Options
-from tests.support.nodes import Pair, await_same_tree, pair, wait_until
+from aeorsync.config.settings import Exit
+from tests.nodes.conftest import Run
+from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
 from tests.support.ports import free_port
-from tests.support.synced_folders import SyncedFolder
-from tests.tools.folders.clients import FolderProcess
-from tests.tools.folders.trees import look
+
+AUTO = ("--tls", "auto")
+Cluster = tuple[NodeProcess, NodeProcess]
 
 
-@pytest.fixture
-def folder(nodes: Pair, tmp_path: Path) -> FolderProcess:
-    return FolderProcess(tmp_path, "docs", "", nodes[0].key or "")
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    folder = tmp_path_factory.mktemp("addresses")
+    with NodeProcess(folder / "a", *AUTO, "--name", "nas") as a:
+        joining = (*AUTO, "--name", "far", "--fingerprint", a.fingerprint or "")
+        with a.start_peer(folder / "b", *joining) as b:
+            await_peer_connections(a, b)
+            yield a, b
 
 
-def sync(folder: FolderProcess, url: str, code: int = 0) -> str:
-    folder.url = f"{url}/{folder.root.parent.name}"
-    done = folder.once()
-    assert done.returncode == code, done.stdout + done.stderr
-    return done.stdout
+def urls(node: NodeProcess) -> dict[str, str]:
+    return {one["url"]: one["node"] for one in node.get("/addresses")["items"]}
 
 
-def age(folder: FolderProcess) -> None:
-    """Rewrite a folder's state in the format of a release that recorded no cluster name."""
-    places = FolderRegistry(folder.state / "aeorsync")
-    ((place, note),) = places.all()
-    path = place.folder / "note.json"
-    old = json.loads(path.read_text())
-    path.write_text(json.dumps({**old, "cluster": "", "addresses": []}))
-    with closing(sqlite3.connect(place.ledger)) as ledger:
-        ledger.execute("DELETE FROM notes WHERE name = 'cluster'")
-        ledger.commit()
-    place.folder.rename(places.new_record(folder.root, note.url, note.path).folder)
+def add(node: NodeProcess, url: str) -> Any:
+    return node.request_json("POST", "/addresses", json={"url": url})
 
 
-def test_alternating_between_two_nodes_causes_no_conflict_with_own_edits(
-    nodes: Pair, folder: FolderProcess
+def remove(node: NodeProcess, url: str) -> None:
+    node.request_json("DELETE", "/addresses", params={"url": url})
+
+
+@contextmanager
+def event_types(node: NodeProcess, key: str, **query: Any) -> Iterator[Iterator[str]]:
+    """Provide the types of the events that a key receives from now on."""
+    with node.client(key) as client, client.stream("GET", "/system/events", params=query) as reply:
+        lines = reply.iter_lines()
+        next(lines)  # the stream has started
+        yield (line.removeprefix("event: ") for line in lines if line.startswith("event: "))
+
+
+def test_nodes_of_this_version_have_the_role_full(cluster: Cluster) -> None:
+    for node in cluster:
+        wait_until(
+            lambda node=node: (
+                [one["role"] for one in node.get("/addresses")["nodes"]] == ["full"] * 2
+            )
+        )
+
+
+def test_an_added_address_belongs_to_the_node_that_answers_and_any_node_removes_it(
+    cluster: Cluster,
 ) -> None:
-    for name in ("edited", "moved", "deleted"):
-        (folder.root / name).write_text("0")
-    for turn in range(1, 5):
-        sync(folder, nodes[turn % 2].url)
-        (folder.root / "edited").write_text(f"{turn}")
-        (folder.root / "deleted").unlink(missing_ok=True)
-        next(folder.root.glob("moved*")).rename(folder.root / f"moved {turn}")
-    sync(folder, nodes[0].url)
-    await_same_tree(*nodes)
-    assert sync(folder, nodes[1].url).startswith("nothing to do")
-    assert {path.name for path in folder.root.iterdir()} == {"edited", "moved 4"}
-    status = json.loads(folder.aeorsync("sync", "status", "--json").stdout)
-    assert [one["state"] for one in status["folders"]] == ["in-sync"]
+    a, b = cluster
+    reply = add(a, b.url)
+    assert (reply["node_id"], reply["warning"]) == (b.node_id, None)
+    wait_until(lambda: urls(b).get(b.url) == "far")
+    remove(b, b.url)
+    wait_until(lambda: b.url not in urls(a))
 
 
-def test_sync_waits_for_a_lagging_node(tmp_path: Path) -> None:
-    with pair(tmp_path) as (a, b):
-        folder = FolderProcess(tmp_path, "docs", "", a.key or "")
-        (folder.root / "edited").write_text("1")
-        (folder.root / "deleted").write_text("1")
-        sync(folder, a.url)
-        await_same_tree(a, b)
-        b.stop()
-        (folder.root / "edited").write_text("2")
-        (folder.root / "deleted").unlink()
-        sync(folder, a.url)
-        a.stop()
-        b.start()
-        assert "problem edited" in sync(folder, b.url, 31)
-        assert {problem["why"] for problem in folder.status()["problems"]} == {"unheard"}
-        (folder.root / "edited").write_text("3")
-        sync(folder, b.url, 31)
-        a.start()
-        await_same_tree(a, b)
-        for node in (a, b):
-            sync(folder, node.url)
-            assert look(folder.root).tree.keys() == {"edited"}
-            assert (folder.root / "edited").read_text() == "3"
-
-
-def test_ledger_without_a_cluster_name_is_recognized_at_another_address(
-    nodes: Pair, folder: FolderProcess
+def test_an_address_that_is_silent_or_of_another_cluster_is_added_with_a_warning(
+    cluster: Cluster, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    (folder.root / "edited").write_text("1")
-    (folder.root / "deleted").write_text("1")
-    sync(folder, nodes[0].url)
-    age(folder)
-    (folder.root / "edited").write_text("2")
-    (folder.root / "deleted").unlink()
-    told = sync(folder, nodes[0].url.replace("127.0.0.1", "localhost"))
-    assert "deleted on the server deleted" in told
-    assert {path.name for path in folder.root.iterdir()} == {"edited"}
+    a, _ = cluster
+    with NodeProcess(tmp_path_factory.mktemp("other") / "data", *AUTO) as other:
+        silent = f"https://127.0.0.1:{free_port()}"
+        for url, words in (silent, "does not answer"), (other.url, "not a node of this cluster"):
+            assert words in add(a, url)["warning"]
+            assert urls(a)[url] == "nas"
+            remove(a, url)
 
 
-def test_synced_state_recorded_by_an_older_release_in_between_is_used(
-    nodes: Pair, folder: FolderProcess, tmp_path: Path
-) -> None:
-    (folder.root / "edited").write_text("1")
-    sync(folder, nodes[0].url)
-    ((place, _),) = FolderRegistry(folder.state / "aeorsync").all()
-    shutil.copytree(place.folder, tmp_path / "stale")
-    (folder.root / "edited").write_text("2")
-    (folder.root / "deleted").write_text("2")
-    sync(folder, nodes[0].url)
-    age(folder)
-    shutil.copytree(tmp_path / "stale", place.folder)
-    (folder.root / "edited").write_text("3")
-    (folder.root / "deleted").unlink()
-    sync(folder, nodes[0].url)
-    assert {path.name: path.read_text() for path in folder.root.iterdir()} == {"edited": "3"}
-    assert len(FolderRegistry(folder.state / "aeorsync").all()) == 1
+def test_a_limited_key_is_notified_of_an_address_added_on_another_node(cluster: Cluster) -> None:
+    a, b = cluster
+    key = a.post("/auth/keys", rules=[{"/notes/**": "-r--l---"}, {"**": "--------"}])["key"]
+    with event_types(a, key, events="addresses,entries_created", path_prefix="/notes") as events:
+        add(b, a.url)
+        assert next(events) == "addresses"
+        assert a.url in urls(a)
+    remove(a, a.url)
 
 
-def test_mistyped_address_is_forgotten_after_a_pass_at_the_right_address(
-    nodes: Pair, folder: FolderProcess
-) -> None:
-    sync(folder, f"http://127.0.0.1:{free_port()}", 10)
-    assert folder.aeorsync("sync", "status").returncode == 10
-    sync(folder, nodes[0].url)
-    done = folder.aeorsync("sync", "status", "--json")
-    assert (done.returncode, len(json.loads(done.stdout)["folders"])) == (0, 1)
+def test_a_stream_for_one_folder_gets_no_address_event_unless_it_asks(cluster: Cluster) -> None:
+    a, key = cluster[0], cluster[0].key or ""
+    with (
+        event_types(a, key, path_prefix="/notes") as in_folder,
+        event_types(a, key, events="addresses") as named,
+    ):
+        add(a, a.url)
+        assert next(named) == "addresses"
+        a.put("/notes/a")
+        assert next(in_folder) == "entries_created"
+    remove(a, a.url)
 
 
-def test_two_processes_cannot_sync_one_folder_even_at_different_addresses(
-    nodes: Pair, folder: FolderProcess
-) -> None:
-    sync(folder, nodes[0].url)
-    folder.start()
-    wait_until(lambda: folder.status()["is_running"])
-    sync(folder, nodes[1].url, 4)
-    assert folder.stop() == 0
-
-
-def test_deleting_file_and_conflict_copy_on_partitioned_nodes_keeps_both_versions(
-    tmp_path: Path,
-) -> None:
-    with pair(tmp_path) as (a, b):
-        ada = SyncedFolder(tmp_path / "ada", a, "/notes", Options())
-        bob = SyncedFolder(tmp_path / "bob", b, "/notes", Options())
-        a.put("/notes/f.txt", b"old")
-        await_same_tree(a, b)
-        for who in (ada, bob):
-            who.sync()
-            who.write("f.txt", f"by {who.path.parent.name}")
-        for who in (ada, bob, ada, bob):
-            who.sync()
-            await_same_tree(a, b)
-        assert ada.names == bob.names
-        assert len(ada.copies) == 1
-        shown, beside = ada.read("f.txt"), ada.read(ada.copies[0])
-        b.stop()
-        (ada.path / ada.copies[0]).unlink()
-        ada.sync()
-        a.stop()
-        b.start()
-        (bob.path / "f.txt").unlink()
-        bob.sync()
-        bob.sync()
-        assert [bob.read(name) for name in bob.names] == [beside]
-        a.start()
-        await_same_tree(a, b)
-        for who in (ada, bob, ada, bob):
-            who.sync()
-        for who in (ada, bob):
-            assert sorted(who.read(name) for name in who.names) == sorted((shown, beside))
+def test_the_commands_add_list_and_remove_an_address(run: Run) -> None:
+    done = run("addresses", "add", "home.example.org")
+    assert b"Added https://home.example.org:6830" in done.stdout
+    assert b"--tls auto" in done.stderr
+    assert b"https://home.example.org:6830" in run("addresses", "list").stdout
+    [item] = json.loads(run("addresses", "list", "--json").stdout)["items"]
+    assert (item["url"], item["source"]) == ("https://home.example.org:6830", "added")
+    assert b"not encrypted" in run("addresses", "add", "http://a.example", code=Exit.USAGE).stderr
+    run("addresses", "remove", "home.example.org")
+    run("addresses", "remove", "home.example.org", code=Exit.NOT_FOUND)
+    assert b"no addresses" in run("addresses", "list").stdout

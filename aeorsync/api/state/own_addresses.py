@@ -37,9 +37,9 @@ class OwnAddresses:
             self.changed.set()
 
     @property
-    def lan_url(self) -> str | None:
-        """The URL that other machines nearby most likely reach, or None if there is none."""
-        return self.advertised_url or next(iter(self._interface_urls), None)
+    def best_interface_url(self) -> str | None:
+        """The interface URL that machines nearby most likely reach, or None if there is none."""
+        return next(iter(self._interface_urls), None)
 
     def all(self) -> tuple[PublishedAddress, ...]:
         """Return the addresses. If there are too many, the last interfaces are left out."""
