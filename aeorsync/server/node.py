@@ -66,6 +66,7 @@ from aeorsync.server.addresses import (
 from aeorsync.server.background import BackgroundServices, create_srv_discovery, open_search
 from aeorsync.server.joining import Joiner
 from aeorsync.server.open_data import OpenedData, open_data, peer_token
+from aeorsync.server.port_mapper import PortMapper
 from aeorsync.server.reload import Reloader, SettingsReader
 from aeorsync.server.tls import NodeTls
 from aeorsync.server.web_server import WebServer, listen, listen_on_cluster_port, make_server
@@ -257,6 +258,9 @@ async def _start(
         terms=ConsistencySettings(settings.consistency, settings.ack_timeout),
     )
     srv = create_srv_discovery(settings, member)
+    own_addresses = OwnAddresses(settings.advertise_url, has_cluster_certificate=settings.tls)
+    port_mapper = PortMapper(settings, port, data.repository, own_addresses.set_mapped_url, wall)
+    await port_mapper.load()
     node = Node(
         repository=data.repository,
         tree=data.repository,
@@ -276,7 +280,8 @@ async def _start(
         gc_interval=settings.gc_interval,
         previous_fingerprints=await blocking.run(former_cluster_names, data.repository, data.key),
         address=known_external_url(settings, port),
-        own_addresses=OwnAddresses(settings.advertise_url, has_cluster_certificate=settings.tls),
+        own_addresses=own_addresses,
+        port_mapper=port_mapper,
         find_lan_host=partial(lan_host, settings),
         srv_peers=srv,
         joiner=Joiner(settings, folder, data, member, gate, port, dialer(tls.trust), restart),
@@ -294,6 +299,7 @@ async def _start(
     await BackgroundServices(node, data, settings, srv, supervisor).start(port, restart)
     gate.open(node)
     supervisor.start("certificate", tls.renew_periodically)
+    supervisor.start("port mapping", port_mapper.run)
     supervisor.start(
         "link uses", partial(node.limits.link_usage.flush_periodically, node.record_link_use)
     )
