@@ -49,6 +49,7 @@ _COMMAND_MODULES: Final = {
     "Local folders": {
         "invite": "devices.invite",
         "accept": "devices.accept",
+        "devices": "devices.command",
         "sync": "sync.command",
         "hash": "files.hashes",
     },

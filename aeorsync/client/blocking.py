@@ -407,6 +407,8 @@ class Client:
     make_key = _wrap_coroutine(AsyncClient.make_key)
     share = _wrap_coroutine(AsyncClient.share)
     revoke_key = _wrap_coroutine(AsyncClient.revoke_key)
+    devices = _wrap_coroutine(AsyncClient.devices)
+    revoke_device = _wrap_coroutine(AsyncClient.revoke_device)
 
     health = _wrap_coroutine(AsyncClient.health)
     status = _wrap_coroutine(AsyncClient.status)

@@ -86,6 +86,14 @@ from aeorsync.wire.blobs import (
     ConfigReply,
 )
 from aeorsync.wire.deltas import Delta
+from aeorsync.wire.device_reports import ClientStatus, FolderStatus, SyncState
+from aeorsync.wire.devices import (
+    DeviceFolder,
+    DeviceItem,
+    DeviceRevoked,
+    DevicesReply,
+    RevokedItem,
+)
 from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.sync import (
     Changes,
@@ -115,6 +123,7 @@ __all__ = [
     "Changes",
     "Chunk",
     "Client",
+    "ClientStatus",
     "ClientVersion",
     "Codec",
     "CommitDelete",
@@ -139,6 +148,10 @@ __all__ = [
     "DeletedVersion",
     "Delta",
     "DeniedError",
+    "DeviceFolder",
+    "DeviceItem",
+    "DeviceRevoked",
+    "DevicesReply",
     "DiffReply",
     "Difference",
     "DiskFullError",
@@ -149,6 +162,7 @@ __all__ = [
     "FileAdded",
     "FolderAdded",
     "FolderMismatchError",
+    "FolderStatus",
     "ForgedEntry",
     "ForgedError",
     "Fork",
@@ -191,6 +205,7 @@ __all__ = [
     "RestoreResult",
     "Restored",
     "RetainedVersion",
+    "RevokedItem",
     "SavedConflictCopy",
     "SearchResults",
     "SeenReply",
@@ -201,6 +216,7 @@ __all__ = [
     "Source",
     "StaleError",
     "StartupError",
+    "SyncState",
     "Timeline",
     "TimelineEntry",
     "TooDeepError",
