@@ -6,8 +6,14 @@
     another key of root            itself, and the devices that it invited
     a key of another user          the devices of that user
 
-Of each device, it sees only the folders that it may see itself.
+Of each device, it sees only the folders that it may see itself. The same rules apply to computers
+that sync with an ordinary key. The states come from reports (`api.state.device_status`).
 """
+
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec.structs import replace
 
 from aeorsync.api.accounts.key_visibility import (
     revocable_ids,
@@ -15,19 +21,73 @@ from aeorsync.api.accounts.key_visibility import (
     visible_device_keys,
     visible_folders,
 )
+from aeorsync.api.state.device_status import client_statuses, granted_folder_status
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Routes, json_response
-from aeorsync.runtime import blocking
-from aeorsync.wire.devices import DeviceItem, DevicesReply
+from aeorsync.core.auth.tokens import ROOT
+from aeorsync.wire.device_reports import ClientStatus
+from aeorsync.wire.devices import DeviceFolder, DeviceItem, DevicesReply
+
+_CLIENT_LISTED_MS: Final = 30 * 86_400_000
+"""How long a computer with an ordinary key stays listed after its last report."""
 
 routes = Routes()
 
 
 @routes.add("GET", "/devices", access=Access.USER)
 async def list_devices(call: Call) -> Json[DevicesReply]:
-    """List the devices that the caller may see, with their folders."""
-    items = await blocking.run(visible_devices, call.node, call.caller)
-    return json_response(DevicesReply(items=items), headers=NO_STORE)
+    """List the devices that the caller may see, with the state of their folders."""
+    reply = await call.run_queued(lambda: _describe_devices(call.node, call.caller))
+    return json_response(reply, headers=NO_STORE)
+
+
+def _describe_devices(node: Node, caller: Caller) -> DevicesReply:
+    """Return the devices and other sync clients that a caller may see. Blocking."""
+    clients = client_statuses(node, caller.access)
+    items = [
+        _with_status(device, [one for one in clients if one.key_id == device.id])
+        for device in visible_devices(node, caller)
+    ]
+    return DevicesReply(items=items, clients=_visible_clients(node, caller, clients))
+
+
+def _with_status(device: DeviceItem, clients: Sequence[ClientStatus]) -> DeviceItem:
+    """Return a device with what the clients that use its key have reported."""
+
+    def with_state(folder: DeviceFolder) -> DeviceFolder:
+        status = granted_folder_status(folder.path, clients)
+        return replace(
+            folder,
+            state=status.state,
+            cause=status.cause,
+            reason=status.reason,
+            last_in_sync=status.last_in_sync,
+        )
+
+    device = replace(device, folders=tuple(map(with_state, device.folders)))
+    if not clients:
+        return device
+    latest = max(clients, key=lambda client: client.last_contact)
+    return replace(
+        device, system=latest.system, version=latest.version, last_contact=latest.last_contact
+    )
+
+
+def _visible_clients(
+    node: Node, caller: Caller, clients: Sequence[ClientStatus]
+) -> list[ClientStatus]:
+    """Return the clients without a device key that a caller may see. Blocking."""
+    known, now = node.accounts.all(), node.wall.now_ms()
+    revocable = revocable_ids(known, caller)
+    ordinary = {one.key_id for one in known if one.is_usable(now) and not one.is_device}
+    return [
+        client
+        for client in clients
+        if client.folders
+        and now - client.last_contact < _CLIENT_LISTED_MS
+        and (client.key_id is None or client.key_id in ordinary)
+        and (caller.is_root or client.key_id in revocable or client.user_id == caller.user != ROOT)
+    ]
 
 
 def visible_devices(node: Node, caller: Caller) -> list[DeviceItem]:
