@@ -32,6 +32,7 @@ from aeorsync.cluster.members.join import (
     MergeError,
     as_startup_errors,
     dialer,
+    lockout_warning,
     obtain_token,
     redeem_code,
 )
@@ -196,13 +197,14 @@ class Joiner:
                 "an AeorDB node does not support start_time; nothing was changed on this node"
             )
         granted = msgspec.structs.replace(granted, settled=self.settings.join, terms=terms)
+        warning = await blocking.run(lockout_warning, repository) or UNSET
         await blocking.run(folder.save_granted_join, granted)
         self._has_joined = True
         # A readiness check after the response must not reach the instance that is stopping.
         self.gate.close()
         self.restart()
         name = tokens.SigningKey.from_text(granted.signing_key).fingerprint
-        return JoiningReply(address, granted.node_id, name, is_restarting=True)
+        return JoiningReply(address, granted.node_id, name, is_restarting=True, warning=warning)
 
     async def _invite_standalone_node(
         self, remote: PeerClient, request: JoiningRequest, *, is_host: bool
@@ -228,13 +230,17 @@ class Joiner:
         node_id = (await remote.probe_clock(0)).node_id
         terms = msgspec.structs.replace(terms, start_time=UNSET)
         async with self._provisional_peer_connection(address, terms, node_id):
-            await remote.connection.call(
+            response = await remote.connection.call(
                 "POST", "/sync/joining", msgspec.json.encode(join_request)
             )
         # Use the address that works from here, whatever the node has advertised since.
         await self.member.add_peer(address, terms, node_id)
         await _wait_until_ready(remote)
-        return JoiningReply(address, node_id, self.data.key.fingerprint, is_restarting=False)
+        reply = JoiningReply(address, node_id, self.data.key.fingerprint, is_restarting=False)
+        with suppress(*DECODE_ERRORS):
+            warning = msgspec.json.decode(response, type=JoiningReply).warning
+            reply = msgspec.structs.replace(reply, warning=warning)
+        return reply
 
     @asynccontextmanager
     async def _provisional_peer_connection(

@@ -25,6 +25,7 @@ from aeorsync.cluster.members.join import (
     dial,
     dialer,
     join,
+    lockout_warning,
     redeem_code,
     require_merge_consent,
 )
@@ -35,6 +36,7 @@ from aeorsync.errors import DeniedError, StartupError, UnauthorizedError
 from aeorsync.remote.trust import load_trust
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock, WallClock
+from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.shared_location import SharedStoreLocation
 from aeorsync.server.addresses import own_url
 from aeorsync.server.first_contact import establish_join_trust
@@ -227,6 +229,10 @@ async def join_existing(
         before = partial(auto_snapshot, repository, reason="join")
         with contextlib.suppress(DeniedError):  # automatic snapshots are switched off
             await blocking.run(lambda: commit(repository, before).result())
+        key = _current_signing_key(folder, identity)
+        is_replaced = key and granted and granted.signing_key != key.to_text()
+        if is_replaced and (warning := await blocking.run(lockout_warning, repository)):
+            get_logger(__name__).warning(warning)
     return granted
 
 

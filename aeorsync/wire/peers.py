@@ -64,12 +64,14 @@ class JoiningReply(msgspec.Struct, frozen=True):
         cluster: The name of the cluster.
         is_restarting: Whether this node is adopting the key of that cluster, and briefly responds
             with 503. False if it was already a member, or if the other node joined this cluster.
+        warning: Names the devices that the join locks out. Absent if there are none.
     """
 
     address: str
     node_id: int
     cluster: str
     is_restarting: bool
+    warning: str | msgspec.UnsetType = msgspec.UNSET
 
 
 class ClockRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

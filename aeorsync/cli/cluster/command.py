@@ -347,6 +347,8 @@ def _render_join_result(reply: JsonResponse, requested: str, other: str) -> list
     """Render which node joined which cluster. A standalone node joins the other node."""
     joined, host = (requested, other) if reply["is_restarting"] else (other, requested)
     lines: list[RenderableType] = [Text(f"{joined} is in the cluster of {host}")]
+    if "warning" in reply:
+        lines.append(Text(reply["warning"], "yellow"))
     if Profiles.for_current_user().ca_fingerprint_of(joined) not in {
         None,
         Profiles.for_current_user().ca_fingerprint_of(host),

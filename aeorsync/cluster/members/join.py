@@ -62,6 +62,7 @@ example after a merge prompt."""
 EXIT_WOULD_MERGE: Final = 13
 """Exit code: joining would merge two clusters, and the user has not agreed to that."""
 _MAX_LISTED_PEERS: Final = 3
+_MAX_LISTED_DEVICES: Final = 20
 _SYSTEM_KEYS: Final = (to_key(SYSTEM), key_range_inside(to_key(SYSTEM))[1])
 
 
@@ -256,7 +257,7 @@ def count_cluster_contents(repository: Repository) -> ClusterContents:
         files=files,
         other_members=sum(one.node_id != repository.head.node for one in members),
         users=len(accounts.users.all()),
-        keys=sum(not key.is_revoked for key in accounts.all()),
+        keys=sum(not (key.is_revoked or key.is_grant) for key in accounts.all()),
         snapshots=len(snapshots(repository)),
         peer_addresses=tuple(
             connection.address for connection in PeerConnectionStore(repository).load_all()
@@ -293,9 +294,29 @@ async def require_merge_consent(
     with as_startup_errors():
         cluster = await _fetch_cluster_identity(parse_address(target), secret, ours, dial)
     if not (cluster.is_ours or cluster.names & {*names}):
-        raise MergeError(
-            _describe_merge(contents, next(iter(names), "without a key"), target, cluster.name)
-        )
+        lines = _describe_merge(contents, next(iter(names), "without a key"), target, cluster.name)
+        locked_out = await blocking.run(lockout_warning, repository)
+        if locked_out is not None:
+            lines[-1:-1] = [locked_out, "To avoid that, let the other node join this one instead."]
+        raise MergeError(lines)
+
+
+def lockout_warning(repository: Repository) -> str | None:
+    """Return a warning that names the devices a merge locks out; None without any. Blocking."""
+    now = repository.now_ms()
+    names = sorted(
+        key.label or str(key.key_id)
+        for key in Accounts(repository).all()
+        if key.is_device and key.is_usable(now)
+    )
+    if not names:
+        return None
+    more = len(names) - _MAX_LISTED_DEVICES
+    listed = ", ".join(names[:_MAX_LISTED_DEVICES]) + (f" and {more} more" if more > 0 else "")
+    return (
+        "Joining replaces this node's certificate authority. Over HTTPS, that locks out these "
+        f"devices until they are invited again: {listed}."
+    )
 
 
 async def _fetch_cluster_identity(
