@@ -93,6 +93,12 @@ def _prepare(
     device = visible.get(request.device_id)
     if device is None:
         raise NotFoundError("there is no such device")
+    if request.keeps_made and device.key_id == caller.key_id:
+        # A stolen device could otherwise leave the list of devices and keep its access.
+        raise DeniedError(
+            "a device cannot revoke itself and keep what it made; nothing was revoked. Revoke it "
+            "from the machine that invited it"
+        )
     grant_ids = None
     if request.folder is not None:
         grant_ids = _grants_of_folder(known, caller, device, request.folder)

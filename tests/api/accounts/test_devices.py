@@ -285,6 +285,15 @@ def test_keep_made_spares_what_a_retired_device_made_until_it_is_revoked_again(
     assert all(one.is_revoked for one in accounts.all())
 
 
+def test_a_device_can_revoke_itself_but_not_keep_what_it_made(
+    call: NodeClient, laptop: Json
+) -> None:
+    spare = make_key(call, laptop["key"], "/notes")
+    assert revoke(call, laptop, laptop["key"], keep_made=True).status_code == 403
+    assert revoke(call, laptop, laptop["key"]).status_code == 200
+    assert not works(call, spare)
+
+
 def test_what_a_retired_device_made_outlives_its_records(call: NodeClient, laptop: Json) -> None:
     spare = make_key(call, laptop["key"], "/notes")
     revoke(call, laptop, keep_made=True)
