@@ -203,6 +203,7 @@ def run_with_client(
     import asyncio  # noqa: PLC0415
 
     from aeorsync.client import AsyncClient  # noqa: PLC0415
+    from aeorsync.config.roaming import roaming_for  # noqa: PLC0415
 
     async def working() -> T:
         task = asyncio.current_task()
@@ -215,7 +216,11 @@ def run_with_client(
 
         loop.add_signal_handler(signal.SIGINT, interrupt)
         async with AsyncClient(
-            node.url, node.key, authorities=node.cluster_ca, consistency=consistency
+            node.url,
+            node.key,
+            authorities=node.cluster_ca,
+            consistency=consistency,
+            roaming=roaming_for(node, "one"),
         ) as client:
             return await work(client)
 

@@ -73,6 +73,15 @@ ProfileOption = Annotated[
 JsonOption = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
 
 REQUEST_TIMEOUT_S: Final = 30.0
+_CLUSTER_WIDE_ROUTES: Final = (
+    "/auth/keys",
+    "/blobs/config",
+    "/devices",
+    "/files",
+    "/sync/conflicts",
+    "/sync/policies",
+    "/system/users",
+)
 _SERVER_SIDE_ERRORS: Final = UnexpectedResponseError | DiskFullError | QuorumError
 """Errors that come from a reachable server."""
 _EXIT_CODES: Final = {
@@ -106,6 +115,7 @@ def to_command_error(node: TargetNode, error: AeorError) -> CommandError:
     if isinstance(error, UnavailableError):
         # A server that responded is running, so do not explain how to start one.
         steps = "" if isinstance(error, _SERVER_SIDE_ERRORS) else hints.getting_started_hint(node)
+        steps += hints.other_address_hint(node, error)
         return CommandError(error.message + steps, Exit.NODE_UNREACHABLE)
     if isinstance(error, UnconfirmedError):
         return CommandError(error.message, Exit.NODE_UNREACHABLE)
@@ -147,6 +157,7 @@ def send_request(
     # Imported here: HTTP takes a while to load, and help and usage errors do not need it.
     import asyncio  # noqa: PLC0415
 
+    from aeorsync.config.roaming import roaming_for  # noqa: PLC0415
     from aeorsync.remote import admin  # noqa: PLC0415
 
     call = admin.request_json(
@@ -157,6 +168,7 @@ def send_request(
         body,
         ca_file=node.cluster_ca,
         deadline_s=deadline_s,
+        roaming=roaming_for(node, "one" if _is_cluster_wide(method, path) else "named"),
     )
     try:
         return asyncio.run(call)
@@ -164,6 +176,11 @@ def send_request(
         raise
     except AeorError as error:
         raise to_command_error(node, error) from error
+
+
+def _is_cluster_wide(method: str, path: str) -> bool:
+    """Whether any node can handle a request. All others concern the node that the login names."""
+    return path.startswith(_CLUSTER_WIDE_ROUTES) or (method, path) == ("GET", "/addresses")
 
 
 def print_response(

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Literal
 from aeorsync.client.base import BaseClient
 from aeorsync.client.call import RETRY_TIMEOUT_S, connect, consistency_headers
 from aeorsync.core.paths import parse
+from aeorsync.remote.address_cache import Roaming
 from aeorsync.remote.connection import Connection
 
 if TYPE_CHECKING:
@@ -37,6 +38,7 @@ class AsyncClient(BaseClient, metaclass=ABCMeta):
         consistency: str | int | None = None,
         read: Literal["local", "quorum"] | None = None,
         connection: Connection | None = None,
+        roaming: Roaming | None = None,
     ) -> None:
         """Create the client without connecting.
 
@@ -53,13 +55,15 @@ class AsyncClient(BaseClient, metaclass=ABCMeta):
             read: With ``quorum``, reads return the state of a majority of the nodes.
             connection: An existing connection to use. If given, ``url``, ``key`` and
                 ``authorities`` are ignored.
+            roaming: Use the cluster's other addresses and nodes when ``url`` does not respond.
+                This requires the cluster's own CA in ``authorities``.
 
         Raises:
             BadRequestError: ``url`` or ``consistency`` is invalid.
             StartupError: ``authorities`` cannot be loaded.
         """
         if connection is None:
-            connection = connect(url, key, authorities)
+            connection = connect(url, key, authorities, roaming)
         connection.ask_for(consistency_headers(consistency, read))
         super().__init__(connection, patience_s)
 

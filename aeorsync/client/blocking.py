@@ -28,6 +28,7 @@ from aeorsync.client.call import RETRY_TIMEOUT_S
 from aeorsync.client.calls.reads import Download
 from aeorsync.client.model import Entry
 from aeorsync.moved import add_released_names
+from aeorsync.remote.address_cache import Roaming
 from aeorsync.runtime.concurrency.loop_thread import CallbackQueue, LoopThread
 from aeorsync.wire.limits import MIB
 
@@ -305,6 +306,7 @@ class Client:
         patience_s: float = RETRY_TIMEOUT_S,
         consistency: str | int | None = None,
         read: Literal["local", "quorum"] | None = None,
+        roaming: Roaming | None = None,
     ) -> None:
         """Create the client without connecting. See `AsyncClient` for the arguments."""
         self._create_inner = partial(
@@ -315,6 +317,7 @@ class Client:
             patience_s=patience_s,
             consistency=consistency,
             read=read,
+            roaming=roaming,
         )
         self.inner: AsyncClient | AsyncPrivateFolder = self._create_inner()
         self.portal = LoopThread()

@@ -41,6 +41,7 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.moved import add_released_names
+from aeorsync.remote.address_cache import Roaming
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.messages import (
     CALL_TIMEOUT_S,
@@ -150,7 +151,9 @@ def call_consistency_headers(consistency: Consistency | None) -> dict[str, str]:
     }
 
 
-def connect(url: str, key: str | None, authorities: Path | None) -> Connection:
+def connect(
+    url: str, key: str | None, authorities: Path | None, roaming: Roaming | None = None
+) -> Connection:
     """Return an unopened connection for the given `AsyncClient` arguments.
 
     Raises:
@@ -167,7 +170,9 @@ def connect(url: str, key: str | None, authorities: Path | None) -> Connection:
             "the key contains characters that are not valid in an API key or token"
         )
     get_token = None if secret is None else lambda: secret
-    return Connection(url.rstrip("/"), get_token, trust=trust, size=_MAX_CONNECTIONS)
+    return Connection(
+        url.rstrip("/"), get_token, trust=trust, size=_MAX_CONNECTIONS, roaming=roaming
+    )
 
 
 class BaseCalls:

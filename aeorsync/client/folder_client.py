@@ -1,13 +1,22 @@
 """Defines the client for `aeorsync sync`, which loads only the calls that it needs."""
 
+import asyncio
 from collections.abc import AsyncGenerator, Iterable
+from contextlib import aclosing
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from aeorsync.client.call import RETRY_TIMEOUT_S, Call, connect, consistency_headers, url_path
-from aeorsync.client.calls.events import EventCalls
+from aeorsync.client.calls.events import CONNECTED, EventCalls
 from aeorsync.client.calls.sync import SyncCalls
+from aeorsync.errors import AeorError, NodeChangedError
 from aeorsync.moved import add_released_names
+from aeorsync.remote.address_cache import Roaming
+from aeorsync.wire.addresses import ADDRESSES_EVENT
+
+_RESUBSCRIBE_S: Final = 5.0
+_REFRESH_OLD_NODE_S: Final = 300.0
+"""The refresh interval for a node that does not list addresses, and may be upgraded later."""
 
 
 class FolderClient(SyncCalls):
@@ -21,6 +30,7 @@ class FolderClient(SyncCalls):
         authorities: Path | None = None,
         patience_s: float = RETRY_TIMEOUT_S,
         consistency: str | int | None = None,
+        roaming: Roaming | None = None,
     ) -> None:
         """Create the client without connecting. See `AsyncClient` for the arguments.
 
@@ -28,7 +38,7 @@ class FolderClient(SyncCalls):
             BadRequestError: ``url`` is invalid.
             StartupError: ``authorities`` cannot be loaded.
         """
-        connection = connect(url, key, authorities)
+        connection = connect(url, key, authorities, roaming)
         connection.ask_for(consistency_headers(consistency))
         super().__init__(connection, patience_s)
 
@@ -51,6 +61,33 @@ class FolderClient(SyncCalls):
     ) -> AsyncGenerator[Any, None]:
         """Yield server events until closed. See `EventCalls`."""
         return self.with_same_connection(EventCalls).events(kinds, prefix, last_id)
+
+    @property
+    def is_roaming(self) -> bool:
+        """Whether the client uses all addresses of its cluster."""
+        return self._connection.is_roaming
+
+    async def follow_addresses(self) -> None:
+        """Keep the cluster's addresses up to date until cancelled.
+
+        Raises:
+            NodeChangedError: Syncing must continue with a new client, on another node.
+        """
+        refresh = self._connection.refresh_addresses
+        while True:
+            try:
+                if self.is_roaming:
+                    await self.blob_config()  # fails while the client is offline
+                if not await refresh():
+                    await asyncio.sleep(_REFRESH_OLD_NODE_S)
+                    continue
+                async with aclosing(self.events([CONNECTED, ADDRESSES_EVENT])) as events:
+                    async for _ in events:
+                        await refresh()
+            except NodeChangedError:
+                raise
+            except AeorError:  # the next pass reports it
+                await asyncio.sleep(_RESUBSCRIBE_S)
 
 
 add_released_names(__name__)

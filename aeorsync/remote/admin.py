@@ -6,6 +6,7 @@ from typing import Any
 import msgspec
 
 from aeorsync.errors import DECODE_ERRORS, BadRequestError
+from aeorsync.remote.address_cache import Roaming
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.messages import CALL_TIMEOUT_S, request_id_header
 from aeorsync.remote.trust import load_trust
@@ -20,6 +21,7 @@ async def request_json(  # the parts of a request
     *,
     ca_file: Path | None = None,
     deadline_s: float = CALL_TIMEOUT_S,
+    roaming: Roaming | None = None,
 ) -> dict[str, Any]:
     """Send one request and return its JSON response. A list is returned under ``items``.
 
@@ -27,7 +29,9 @@ async def request_json(  # the parts of a request
     trust instead of the system's. For errors, see `remote.connection`.
     """
     trust = None if ca_file is None else load_trust(ca_file)
-    connection = Connection(url, None if bearer is None else lambda: bearer, trust=trust)
+    connection = Connection(
+        url, None if bearer is None else lambda: bearer, trust=trust, roaming=roaming
+    )
     payload = b"" if body is None else msgspec.json.encode(body)
     try:
         response = await connection.call(

@@ -25,6 +25,7 @@ from aeorsync.errors import (
     ResponseTimeoutError,
     UnavailableError,
 )
+from aeorsync.remote.address_cache import KnownAddresses, Roaming
 from aeorsync.remote.messages import (
     CALL_TIMEOUT_S,
     CONNECT_TIMEOUT_S,
@@ -36,7 +37,8 @@ from aeorsync.remote.messages import (
 )
 from aeorsync.remote.pool import STREAM_EXTENSION, ConnectionPool
 from aeorsync.remote.proxies import Proxy, proxy_for
-from aeorsync.remote.trust import MemberTrust, system_trust, tls_error
+from aeorsync.remote.roaming_pool import RECEIVERS_EXTENSION, RoamingPool
+from aeorsync.remote.trust import MemberTrust, pinned_fingerprint, system_trust, tls_error
 from aeorsync.runtime.redact import redact
 from aeorsync.wire.compression import Decompressor
 from aeorsync.wire.headers import (
@@ -73,20 +75,25 @@ class Connection:
         size: int = _DEFAULT_POOL_SIZE,
         *,
         is_node: bool = False,
+        roaming: Roaming | None = None,
     ) -> None:
         """Create the pool without connecting.
 
         ``address`` is a base URL without a trailing slash. Each token from ``mint`` is used for
         two minutes. ``transport`` replaces the network in tests. Without ``trust``, the system's
         CAs are trusted. At most ``size`` requests run concurrently. Connections between nodes use
-        a proxy only for TLS, and only if the node is not directly reachable.
+        a proxy only for TLS, and only if the node is not directly reachable. With ``roaming``,
+        and if ``trust`` is a cluster's CA, the cluster's other addresses are used too.
         """
         self.address = address
         self._mint = mint
         self._token = ""
         self._token_expires_at = 0.0
         trust = _default_trust(address) if trust is None else trust
+        self._roaming_pool: RoamingPool | None = None
         try:
+            if roaming is not None and transport is None:
+                self._roaming_pool = _create_roaming_pool(address, mint, trust, size, roaming)
             proxy = None if transport else _select_proxy(address, is_node=is_node)
             self._via_proxy = "" if proxy is None else f" through {proxy}"
             self._client = httpx.AsyncClient(
@@ -95,7 +102,9 @@ class Connection:
                 timeout=httpx.Timeout(IDLE_TIMEOUT_S, connect=CONNECT_TIMEOUT_S),
                 trust_env=False,
                 follow_redirects=False,
-                transport=transport or ConnectionPool(trust, size, _KEEP_ALIVE_S, proxy=proxy),
+                transport=transport
+                or self._roaming_pool
+                or ConnectionPool(trust, size, _KEEP_ALIVE_S, proxy=proxy),
             )
         except (httpx.InvalidURL, ValueError) as error:
             raise BadRequestError(f"{redact(address)} is not an address: {error}") from error
@@ -123,6 +132,32 @@ class Connection:
     def look_only(self) -> None:
         """Mark all further requests as compare-only, so this node accepts no changes."""
         self._client.headers[COMPARE_ONLY_HEADER] = "1"
+
+    @property
+    def is_roaming(self) -> bool:
+        """Whether the cluster's other addresses are used too."""
+        return self._roaming_pool is not None
+
+    @property
+    def current_address(self) -> str:
+        """The base URL that requests go to now, which differs from `address` while roaming."""
+        return self.address if self._roaming_pool is None else self._roaming_pool.selector.url
+
+    @property
+    def known_addresses(self) -> KnownAddresses:
+        """The addresses of the cluster, as far as this connection has learned them."""
+        pool = self._roaming_pool
+        return KnownAddresses() if pool is None else pool.selector.known
+
+    async def refresh_addresses(self) -> bool:
+        """Fetch the cluster's addresses again if roaming, and return whether the node lists them.
+
+        Raises NodeChangedError if the node should be left, but this connection must stay on it.
+        """
+        if self._roaming_pool is None:
+            return False
+        await self._roaming_pool.recheck_node()
+        return self._roaming_pool.selector.lists_addresses
 
     async def close(self) -> None:
         """Close all connections."""
@@ -196,6 +231,9 @@ class Connection:
         with self._translate_errors():
             response = await self._send(request, headers)
             try:
+                if await self._moves_after_rejection(request, response):
+                    await response.aclose()
+                    response = await self._send(request, headers)
                 if response.status_code // 100 != HTTPStatus.OK // 100:
                     raise await self._error_from_response(response)
                 pieces = _decompress_stream(response, _throttle_stream(response.aiter_raw(), pace))
@@ -204,6 +242,17 @@ class Connection:
                 )
             finally:
                 await response.aclose()
+
+    async def _moves_after_rejection(self, request: Request, response: httpx.Response) -> bool:
+        """Whether the node rejected the key, and another node that accepts it is now in use."""
+        pool, fields = self._roaming_pool, response.request.headers
+        if pool is None or response.status_code != HTTPStatus.UNAUTHORIZED:
+            return False
+        if not await pool.finds_other_node():
+            return False
+        if RETRY_HEADER not in fields:
+            request.receivers.clear()  # the only attempt was rejected, so nothing was applied
+        return True
 
     def _build_request(self, original: Request, headers: dict[str, str]) -> httpx.Request:
         # httpx would normalize the path into one that the caller did not specify.
@@ -216,7 +265,10 @@ class Connection:
             content=cast("bytes | AsyncIterator[bytes] | None", body),
             headers=headers,
             timeout=httpx.Timeout(original.idle_s, connect=CONNECT_TIMEOUT_S),
-            extensions={STREAM_EXTENSION: original.is_stream},
+            extensions={
+                STREAM_EXTENSION: original.is_stream,
+                RECEIVERS_EXTENSION: original.receivers if original.is_write else None,
+            },
         )
         # httpx also accepts a full URL as the path, which would send the key to another host.
         own = self._client.base_url
@@ -274,7 +326,7 @@ class Connection:
         location = response.headers.get("Location", "")
         # A body that is not JSON comes from a proxy or another server, not from a node.
         by = "" if body.startswith(b"{") else self._via_proxy
-        error = error_from_response(self.address + by, status, wait, bytes(body), location)
+        error = error_from_response(self.current_address + by, status, wait, bytes(body), location)
         error.may_have_been_applied = RETRY_HEADER in response.request.headers
         return error
 
@@ -306,6 +358,31 @@ class Connection:
             raise UnavailableError(text) from error
         except (httpx.HTTPError, httpx.InvalidURL, httpx.StreamError) as error:
             raise UnavailableError(f"{self.address}: {redact(str(error))}") from error
+
+
+def _create_roaming_pool(
+    address: str,
+    mint: TokenFactory | None,
+    trust: ssl.SSLContext | MemberTrust,
+    size: int,
+    roaming: Roaming,
+) -> RoamingPool | None:
+    """Return a roaming pool, or None if only a host name or a path identifies the server."""
+    url = httpx.URL(address)
+    if isinstance(trust, MemberTrust) or url.scheme != "https" or url.raw_path != b"/":
+        return None
+    fingerprint = pinned_fingerprint(trust)
+    if fingerprint is None or url.userinfo:
+        return None
+    return RoamingPool(
+        address,
+        trust,
+        size,
+        _KEEP_ALIVE_S,
+        fingerprint=fingerprint,
+        roaming=roaming,
+        get_token=mint,
+    )
 
 
 def _select_proxy(address: str, *, is_node: bool) -> Proxy | None:

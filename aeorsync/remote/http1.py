@@ -46,9 +46,10 @@ class Http1Connection(asyncio.BufferedProtocol):
         proxy: Proxy | None = None,
     ) -> None:
         self.proxy = proxy  # the HTTP proxy, or None for a direct connection
-        # Serial of the server's certificate, if it is a member of this node's cluster.
+        # Serial of the server's certificate, if the cluster's own CA has verified it.
         self.serial: int | None = None
         self.origin = origin  # scheme, host and port it leads to
+        self.url = ""  # the base URL that a roaming client dialed
         self.wire = wire
         self.idle_since = (
             0.0  # when it was last returned to the pool, in seconds of the loop's clock
@@ -78,10 +79,14 @@ class Http1Connection(asyncio.BufferedProtocol):
         self._waiter: asyncio.Future[None] | None = None
 
     @property
+    def is_open(self) -> bool:
+        """Whether the connection has neither failed nor been closed."""
+        return not self._transport.is_closing() and self._failure is None
+
+    @property
     def is_reusable(self) -> bool:
         """Whether another request may be sent."""
-        is_open = not self._transport.is_closing() and self._failure is None
-        return is_open and self._is_complete and self._is_sent and self._keeps_alive
+        return self.is_open and self._is_complete and self._is_sent and self._keeps_alive
 
     @property
     def is_paused(self) -> bool:

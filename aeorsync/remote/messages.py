@@ -109,6 +109,14 @@ class Request(msgspec.Struct, frozen=True):
     idle_s: float = IDLE_TIMEOUT_S  # idle timeout during the exchange
     # Whether the response is long-lived, like an event stream. It then does not block other calls.
     is_stream: bool = False
+    # The nodes that a roaming client has sent this write to. Retries share the set.
+    receivers: set[int] = msgspec.field(default_factory=set)
+
+    @property
+    def is_write(self) -> bool:
+        """Whether repeating the request on another node could apply a change twice."""
+        is_query = self.method == "POST" and self.may_repeat
+        return not (is_query or self.method in {"GET", "HEAD"})
 
 
 def request_id_header() -> dict[str, str]:

@@ -22,6 +22,7 @@ from urllib.parse import unquote
 
 import httpx
 
+from aeorsync.remote.address_race import HEAD_START_S, close_late_connection
 from aeorsync.remote.http1 import Http1Connection
 from aeorsync.remote.liveness import LivenessCheck, LivenessTimeouts
 from aeorsync.remote.proxies import Proxy
@@ -32,8 +33,6 @@ from aeorsync.wire.limits import MIB
 
 READ_BUFFER_SIZE: Final = MIB
 """Maximum bytes read from a connection at a time."""
-_HEAD_START_S: Final = 0.25
-"""Delay before the next address of a host is tried in parallel."""
 _RETRY_ADDRESSES_S: Final = 2.0
 """Time after which all addresses are tried again, in addition to attempts that still run."""
 STREAM_EXTENSION: Final = "aeorsync stream"
@@ -105,11 +104,12 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             connect_s = (
                 self._times.reused_s if self._liveness.is_unresponsive else limits.get("connect")
             )
-            origin = _origin(request.url)
+            origin = origin_of(request.url)
             line = self._acquire_idle(origin) or await self._connect(origin, connect_s)
             self._busy.add(line)
             if self._members is not None and line.serial is not None:
                 self._members.check_not_revoked(line.serial)
+            self._prepare(line, request)
             self._liveness.begin_exchange(line, request)
             await line.send_request(request, limits.get("read"), limits.get("write"))
             self._liveness.check_response(line)
@@ -131,6 +131,9 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         """Release a connection whose response was read or is no longer wanted."""
         if line in self._busy:
             self._release(line, semaphore)
+
+    def _prepare(self, line: Http1Connection, request: httpx.Request) -> None:
+        """Let a subclass adapt or refuse a request that is about to be sent on a connection."""
 
     def _release(self, line: Http1Connection | None, semaphore: asyncio.Semaphore) -> None:
         semaphore.release()
@@ -167,7 +170,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
 
     async def _probe(self, url: httpx.URL) -> Http1Connection:
         """Send a probe over a new connection, and return the connection once it responds."""
-        line = await self._connect(_origin(url), None)
+        line = await self._connect(origin_of(url), None)
         try:
             await line.send_request(
                 httpx.Request("OPTIONS", url.copy_with(raw_path=b"/")), None, None
@@ -216,7 +219,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
                     trying.add(asyncio.create_task(self._open(origin, waiting.pop(0), proxy)))
                 done, trying = await asyncio.wait(
                     trying,
-                    timeout=_HEAD_START_S if waiting else _RETRY_ADDRESSES_S,
+                    timeout=HEAD_START_S if waiting else _RETRY_ADDRESSES_S,
                     return_when=asyncio.FIRST_COMPLETED,
                 )
                 if not (waiting or done):
@@ -232,7 +235,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
                         failure = error
         finally:
             for task in trying:
-                task.add_done_callback(_close_late_connection)
+                task.add_done_callback(close_late_connection)
                 task.cancel()
         raise failure
 
@@ -286,12 +289,16 @@ class ConnectionPool(httpx.AsyncBaseTransport):
                 ssl=trust,
                 server_hostname=None if trust is None else host.partition("%")[0],
             )
-            if self._members is not None and trust is self._members.members:
+            if trust is not None and self._is_cluster_trust(trust):
                 line.serial = int(transport.get_extra_info("peercert")["serialNumber"], 16)
         except BaseException:
             sock.close()
             raise
         return line
+
+    def _is_cluster_trust(self, trust: ssl.SSLContext) -> bool:
+        """Whether a context verifies certificates whose serials identify nodes."""
+        return self._members is not None and trust is self._members.members
 
 
 class _ResponseBody(httpx.AsyncByteStream):
@@ -316,7 +323,8 @@ class _ResponseBody(httpx.AsyncByteStream):
         self._pool.release_connection(self._line, self._semaphore)
 
 
-def _origin(url: httpx.URL) -> tuple[str, str, int]:
+def origin_of(url: httpx.URL) -> tuple[str, str, int]:
+    """Return the scheme, host and port of a URL."""
     if url.scheme not in _PORTS:
         raise httpx.UnsupportedProtocol(f"unsupported URL scheme {url.scheme}")
     port = url.port or _PORTS[url.scheme]
@@ -330,12 +338,6 @@ def _describe_connect_error(error: OSError) -> str:
     if isinstance(error, ssl.SSLError) or error.errno is None or error.errno <= 0:
         return error.strerror or str(error)
     return os.strerror(error.errno)
-
-
-def _close_late_connection(task: "asyncio.Task[Http1Connection]") -> None:
-    """Close a connection that was made too late."""
-    if not task.cancelled() and task.exception() is None:
-        task.result().abort()
 
 
 async def resolve_host(host: str, port: int) -> list[tuple[socket.AddressFamily, SocketAddress]]:

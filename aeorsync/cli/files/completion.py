@@ -60,10 +60,12 @@ async def _list_matching_names(context: typer.Context, folder: str, start: str) 
     from aeorsync.client.calls.reads import ReadCalls  # noqa: PLC0415
     from aeorsync.client.calls.trees import TreeCalls  # noqa: PLC0415
     from aeorsync.client.private.roots import PrivateRootFinder  # noqa: PLC0415
+    from aeorsync.config.roaming import roaming_for  # noqa: PLC0415
 
     node = server_from_context(context)
     async with TreeCalls(
-        connect(node.url, node.key, node.cluster_ca), _COMPLETION_TIMEOUT_S
+        connect(node.url, node.key, node.cluster_ca, roaming_for(node, "one")),
+        _COMPLETION_TIMEOUT_S,
     ) as client:
         found: list[str] = []
         if await PrivateRootFinder(client.with_same_connection(ReadCalls)).containing_root(

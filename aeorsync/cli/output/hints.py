@@ -1,5 +1,7 @@
 """Advice that several commands print; imports nothing large."""
 
+from typing import Final
+
 from aeorsync.config.settings import (
     DEFAULT_PROFILE,
     DEFAULT_URL,
@@ -7,7 +9,16 @@ from aeorsync.config.settings import (
     Profiles,
     TargetNode,
 )
-from aeorsync.errors import ReadOnlyError, UnauthorizedError
+from aeorsync.errors import (
+    AeorError,
+    ReadOnlyError,
+    ResponseTimeoutError,
+    UnauthorizedError,
+    UnavailableError,
+    UntrustedError,
+)
+
+_TRY_ADVICE: Final = "If you know an address that works from here: aeorsync addresses try ADDRESS"
 
 
 def getting_started_hint(node: TargetNode) -> str:
@@ -17,6 +28,31 @@ def getting_started_hint(node: TargetNode) -> str:
     return ". Start a node here: aeorsync start; or use another server: aeorsync login URL"
 
 
+def is_connection_failure(error: Exception) -> bool:
+    """Whether an error means that no node of the cluster has responded."""
+    kinds = {UnavailableError, ResponseTimeoutError, UntrustedError}
+    return isinstance(error, AeorError) and type(error) in kinds and not error.remote_message
+
+
+def other_address_hint(node: TargetNode, error: Exception) -> str:
+    """Return advice for a cluster that responds at none of its known addresses, or ""."""
+    if not is_connection_failure(error) or not _may_be_on_other_network(node):
+        return ""
+    return f". No other known address responds either. {_TRY_ADVICE}"
+
+
+def _may_be_on_other_network(node: TargetNode) -> bool:
+    # Imported here because it is needed only after a failure.
+    from aeorsync.remote.address_cache import cluster_fingerprint, is_loopback_url  # noqa: PLC0415
+
+    if node.is_explicit or not node.url.startswith("https://") or is_loopback_url(node.url):
+        return False
+    try:
+        return cluster_fingerprint(node.cluster_ca) is not None
+    except AeorError:
+        return False
+
+
 def unknown_ca_hint(node: TargetNode) -> str:
     """Return advice for a server whose certificate is signed by an unknown CA."""
     if Profiles.for_current_user().ca_fingerprint_of(node.url) is None:
@@ -24,9 +60,12 @@ def unknown_ca_hint(node: TargetNode) -> str:
             f"{node.url} has a certificate from an untrusted certificate authority, so "
             f"nothing was sent. To review its fingerprint: {_login_command(node)}"
         )
+    elsewhere = ""
+    if _may_be_on_other_network(node):
+        elsewhere = f"On another network, this is a different machine. {_TRY_ADVICE}. "
     return (
         f"{node.url} does not prove that it belongs to the cluster that you logged in to, so "
-        "nothing was sent. If the node joined another cluster, or the signing key was "
+        f"nothing was sent. {elsewhere}If the node joined another cluster, or the signing key was "
         f"replaced, log in again: {_login_command(node)}. Otherwise, someone may be impersonating "
         "it"
     )

@@ -100,6 +100,7 @@ def explain_failure(error: Exception, folder: SyncFolder, node: TargetNode | Non
             return hints.explain_key_refusal(node, error, reason)
         if isinstance(error, UntrustedError) and error.is_unknown_ca:
             return hints.unknown_ca_hint(node)
+        reason += hints.other_address_hint(node, error)
     if isinstance(error, FolderMismatchError) and not isinstance(error, PrivateFolderError):
         forget = forget_command(folder.local)
         return f"{reason}. {_FORGET_AND_RESYNC_ADVICE.format(forget=forget)}"

@@ -16,7 +16,7 @@ import signal
 import sqlite3
 import sys
 from collections.abc import Sequence
-from contextlib import AsyncExitStack, closing, suppress
+from contextlib import AsyncExitStack, closing, nullcontext, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Final
@@ -41,17 +41,20 @@ from aeorsync.cli.sync.overlaps import (
 )
 from aeorsync.cli.sync.private_marking import mark_private
 from aeorsync.cli.sync.record_lookup import find_record_and_cluster
+from aeorsync.cli.sync.reporter import Reporter
 from aeorsync.cli.sync.screen import JsonScreen, LineScreen, Screen
 from aeorsync.cli.sync.status_writer import StatusWriter
-from aeorsync.cli.sync.watcher import Watcher, run_until_first_done
+from aeorsync.cli.sync.watcher import NODE_CHANGED_MESSAGE, Watcher, run_until_first_done
 from aeorsync.client.call import RETRY_TIMEOUT_S
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.client.private.roots import find_root
 from aeorsync.config.folders import SyncFolder
+from aeorsync.config.roaming import roaming_options
 from aeorsync.config.settings import Exit, TargetNode, may_force_color, resolve_target
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import (
     AeorError,
+    NodeChangedError,
     StartupError,
 )
 from aeorsync.folder.disk.root import RootGoneError
@@ -76,6 +79,8 @@ if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer
 
 
+_MAX_NODE_CHANGES: Final = 3
+"""How often a single run starts again on another node."""
 _WATCH_RETRY_TIMEOUT_S: Final = 1.0
 """The retry timeout of a request with ``--watch``.
 
@@ -207,15 +212,22 @@ class FolderRunner:
             self._watcher = Watcher(
                 folder, registry, self._status, self._find_node, self._report_event
             )
+        self._reporter = Reporter(
+            folder,
+            self._status,
+            lambda: self._create_client(self._find_node()),
+            lambda: self._watcher is not None and self._watcher.is_forgotten(),
+        )
 
     async def run(self) -> int:
         """Sync the folder until that is done, and return the exit code."""
         code: int = Exit.OK
         try:
-            if self._watcher is None:
-                code = await self._run_once()
-            else:
-                await self._watcher.run(self._sync)
+            async with nullcontext() if self._sync_options.dry_run else self._reporter.running():
+                if self._watcher is None:
+                    code = await self._run_once()
+                else:
+                    await self._watcher.run(self._sync)
         except asyncio.CancelledError:
             if not self._sync_options.watch:
                 text = f"after {self._change_count} changes; the next run resumes from there"
@@ -248,10 +260,26 @@ class FolderRunner:
             self._folder.remote.url, self._sync_options.key, profile=self._folder.profile
         )
 
+    def _create_client(self, node: TargetNode) -> FolderClient:
+        return FolderClient(
+            node.url,
+            node.key,
+            authorities=node.cluster_ca,
+            patience_s=_WATCH_RETRY_TIMEOUT_S if self._sync_options.watch else RETRY_TIMEOUT_S,
+            consistency=self._folder.consistency,
+            roaming=roaming_options("one"),
+        )
+
     async def _run_once(self) -> int:
+        node_changes = 0
         while True:
             try:
                 return await self._sync(self._find_node())
+            except NodeChangedError:
+                node_changes += 1
+                if node_changes > _MAX_NODE_CHANGES:
+                    raise
+                self._report_event(events.Noted("", NODE_CHANGED_MESSAGE))
             except LedgerLostError as error:
                 self._report_event(events.Noted("", error.message))
 
@@ -259,17 +287,7 @@ class FolderRunner:
         """Open the connection, the folder and the ledger, and run sync passes."""
         self._node = node
         async with AsyncExitStack() as stack:
-            retry_timeout_s = (
-                _WATCH_RETRY_TIMEOUT_S if self._sync_options.watch else RETRY_TIMEOUT_S
-            )
-            client = FolderClient(
-                node.url,
-                node.key,
-                authorities=node.cluster_ca,
-                patience_s=retry_timeout_s,
-                consistency=self._folder.consistency,
-            )
-            await stack.enter_async_context(client)
+            client = await stack.enter_async_context(self._create_client(node))
             if self._watcher is not None:
                 await self._watcher.check_server(client)
             self._status.switch_record(
@@ -325,7 +343,7 @@ class FolderRunner:
                     private_folders=self._private_folders,
                 )
                 try:
-                    return await self._run_passes(sync)
+                    return await self._run_passes(sync, client)
                 except MassDeletionError as error:
                     if not await self._confirm_mass_deletion(error):
                         raise
@@ -370,13 +388,14 @@ class FolderRunner:
         for warning in mark_private(local, self._registry):
             self._report_event(events.Noted("", warning))
 
-    async def _run_passes(self, sync: FolderSync) -> int:
+    async def _run_passes(self, sync: FolderSync, client: FolderClient) -> int:
         async with sync, self._status.write_in_background(sync.status):
             if watcher := self._watcher:
                 await watcher.on_folder_opened()
                 await run_until_first_done(
                     sync.watch(self._report_event, watcher.retry),
                     self._check_after_each_pass(watcher),
+                    client.follow_addresses(),
                 )
             await blocking.run(self._status.record_start)
             outcome = await sync.run_once(self._report_event)
@@ -422,6 +441,7 @@ class FolderRunner:
     def _report_event(self, event: Event) -> None:
         # Update the status first, because a program that receives the event may read it.
         self._status.handle_event(event)
+        self._reporter.handle_event(event)
         self._screen.show_event(self._name, event)
         match event:
             case events.Uploaded() | events.Downloaded() | events.Deleted() | events.Moved():

@@ -23,13 +23,14 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
+from aeorsync.cli.output.hints import is_connection_failure
 from aeorsync.cli.sync.failures import explain_failure, is_permanent, sync_command
 from aeorsync.cli.sync.known_pair import KnownFolderAndCluster
 from aeorsync.cli.sync.status_writer import StatusWriter
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import TargetNode
-from aeorsync.errors import AeorError, BusyError, DeniedError
+from aeorsync.errors import AeorError, BusyError, DeniedError, NodeChangedError
 from aeorsync.folder.ledger import heartbeat, pause
 from aeorsync.folder.ledger.database import LedgerLostError
 from aeorsync.folder.ledger.registry import FolderRegistry, StoredOptions
@@ -39,7 +40,10 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.concurrency.task_group import cancel_and_wait
 
+NODE_CHANGED_MESSAGE: Final = "the node is not available; continuing with another node"
 _POLL_S: Final = 0.5
+_MAX_ROAMING_PAUSE_S: Final = 5.0
+"""The longest pause of a roaming client that is offline, so it notices a new network soon."""
 
 
 class _ForgottenError(Exception):
@@ -72,6 +76,7 @@ class Watcher:
         self._pair = KnownFolderAndCluster(folder)
         self._started_at = SystemClock().now_ms()
         self._was_paused = False
+        self._is_roaming = False
         self._heartbeat = heartbeat.Heartbeat()
         self._heartbeat_lock = threading.Lock()
         self._responsible_for: Path | None = None
@@ -85,6 +90,7 @@ class Watcher:
 
     async def check_server(self, client: FolderClient) -> None:
         """Before the folder is opened again, make sure that its cluster responds."""
+        self._is_roaming = client.is_roaming
         if self.retry.failure is not None or self._pair.has_lost_ledger:
             await self._pair.require_cluster(client)
         await blocking.run(self._raise_if_forgotten)
@@ -111,15 +117,21 @@ class Watcher:
                 await run_until_first_done(self._attempt_sync(sync), self._wait_until_paused())
             except _ForgottenError:
                 await self._wait_until_synced_again()
+            except NodeChangedError:
+                # Starting again discards all that the open folder has learned from the old node.
+                self._report(Noted("", NODE_CHANGED_MESSAGE))
+                await asyncio.sleep(FIRST_PAUSE_S)
             except LedgerLostError as error:
                 self._report(Noted("", error.message))
                 await asyncio.sleep(FIRST_PAUSE_S)
             except Exception as error:
-                if await blocking.run(self._is_forgotten):
+                if await blocking.run(self.is_forgotten):
                     continue
                 if is_permanent(error, self._status.record):
                     raise
                 seconds = self.retry.record_failure(error)
+                if self._is_roaming and is_connection_failure(error):
+                    seconds = min(seconds, _MAX_ROAMING_PAUSE_S)
                 with suppress(OSError):  # the missing heartbeat shows that the status is stale
                     await blocking.run(self._publish_waiting_status)
                 await self.retry.wait(seconds, self._wait_for_user_action)
@@ -161,12 +173,13 @@ class Watcher:
 
     # After ``sync forget``
 
-    def _is_forgotten(self) -> bool:
+    def is_forgotten(self) -> bool:
+        """Whether ``sync forget`` has dismissed this client. Blocking."""
         with self._heartbeat_lock:
             return self._heartbeat.is_dismissed()
 
     def _raise_if_forgotten(self) -> None:
-        if self._is_forgotten():
+        if self.is_forgotten():
             raise _ForgottenError
 
     async def _wait_until_synced_again(self) -> None:

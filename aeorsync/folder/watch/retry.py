@@ -24,6 +24,7 @@ from aeorsync.errors import (
     DeniedError,
     FolderMismatchError,
     ForgedError,
+    NodeChangedError,
     StartupError,
     UnauthorizedError,
     UntrustedError,
@@ -72,7 +73,7 @@ def cause_of(error: Exception) -> Cause:
 
 def keeps_folder_open(error: AeorError) -> bool:
     """Whether the next attempt can use the same open folder, ledger and client."""
-    return error.retry and not isinstance(error, RootGoneError | UntrustedError)
+    return error.retry and not isinstance(error, RootGoneError | UntrustedError | NodeChangedError)
 
 
 def describe_error(error: Exception) -> str:

@@ -1,0 +1,374 @@
+"""Selects the node and the address that a roaming client uses.
+
+The *named* URL is the one in the login or the synced folder. The serial of a certificate
+identifies its node, so a node is recognized at any address before a request is sent to it.
+
+    order of candidates    the last good address, that node's local addresses and its others, and
+                           then the other nodes
+    the preferred node     is the one in use, or used last, because a change costs a full listing.
+                           Other nodes are considered `_GRACE_S` after one of them has responded
+    before a node is used  ``GET /addresses`` shows whether it accepts the key and what its role
+                           is, and refreshes the cache
+
+    the node                                         result
+    --------                                         ------
+    rejects the key                                  last resort, so the caller sees the 401
+    was named by the user                            used; last resort if removed or leaving
+    is removed or filtered, according to the cache   skipped, since it may not know that itself
+    has the role ``full``                            used
+    has another role, or is too old to report one    skipped; last resort if it is preferred
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+from enum import Enum, auto
+from functools import partial
+from http import HTTPStatus
+from typing import Final
+
+import httpx
+from msgspec.structs import replace
+
+from aeorsync.core.auth.serials import Serial
+from aeorsync.errors import BadRequestError
+from aeorsync.remote.address_cache import (
+    MAX_LIST_SIZE,
+    AddressCache,
+    KnownAddresses,
+    Roaming,
+    Route,
+    is_local_url,
+    is_loopback_url,
+    parse_address_list,
+)
+from aeorsync.remote.address_race import AddressRace, Dial
+from aeorsync.remote.http1 import Http1Connection
+from aeorsync.remote.messages import CONNECT_TIMEOUT_S, DEFAULT_HEADERS
+from aeorsync.runtime import blocking
+from aeorsync.wire.addresses import (
+    ROLE_FILTERED,
+    ROLE_FULL,
+    ROLE_LEAVING,
+    ROLE_REMOVED,
+    AddressList,
+)
+
+_RACE_TIMEOUT_S: Final = CONNECT_TIMEOUT_S - 0.5
+"""Shorter than a request's own timeout, so that the caller learns why the race failed."""
+_GRACE_S: Final = 2.0
+_SHORT_RACE_S: Final = 3.0
+"""Time to look for something better while a node is available."""
+_LIST_TIMEOUT_S: Final = 4.0
+_MAX_REDIALS: Final = 8
+"""Attempts to reach the same node again through an address that may be a load balancer's."""
+
+_log: Final = logging.getLogger(__name__)
+
+
+class _Verdict(Enum):
+    USE = auto()
+    LAST_RESORT = auto()
+    SKIP = auto()
+
+
+class NodeSelector:
+    """The node and address of one client, bound to one event loop. Run one race at a time.
+
+    Attributes:
+        node_id: The node in use, or None before the first connection.
+        url: The address in use.
+        known: The cluster's addresses.
+        lists_addresses: Whether the node in use has responded to ``GET /addresses``.
+    """
+
+    def __init__(
+        self,
+        named_url: str,
+        fingerprint: str,
+        roaming: Roaming,
+        dial: Dial,
+        get_token: Callable[[], str] | None,
+    ) -> None:
+        """``fingerprint`` is that of the CA with which ``dial`` verifies each server."""
+        self.node_id: int | None = None
+        self.url = named_url
+        self.known = KnownAddresses()
+        self.lists_addresses = False
+        self._named_url = named_url
+        self._fingerprint = fingerprint
+        self._is_named_only = roaming.nodes == "named"
+        self._cache = None if roaming.state is None else AddressCache(roaming.state, fingerprint)
+        self._may_discover = roaming.discovery and not is_loopback_url(named_url)
+        self._dial = dial
+        self._get_token = get_token
+        self._lists: dict[Http1Connection, AddressList] = {}
+
+    @property
+    def has_other_nodes(self) -> bool:
+        """Whether the client knows another node that it might move to."""
+        nodes = set(self.known.nodes_by_url.values()) - {self.node_id}
+        return bool(nodes) and not self._is_named_only
+
+    async def select(
+        self, *, recheck: bool, is_alive_since: Callable[[float], bool]
+    ) -> Http1Connection:
+        """Race the addresses, record the winner, and return its connection, which may be closed.
+
+        With ``recheck``, the node in use is examined again. ``is_alive_since`` tells whether that
+        node has sent data on another connection since a loop time.
+
+        Raises:
+            OSError: No usable node responded.
+        """
+        await self._load_cache()
+        preferred = self._preferred_node()
+        race = AddressRace(
+            self._candidates(preferred),
+            partial(self._dial_preferred, preferred),
+            self._discover if self._may_discover else None,
+        )
+        opened: list[Http1Connection] = []
+        try:
+            winner = await self._find_winner(race, preferred, opened, recheck, is_alive_since)
+            if winner is None:
+                raise self._failure(race, has_skipped=bool(opened))
+            await self._record(winner)
+            opened.remove(winner)
+        finally:
+            race.close()
+            self._lists.clear()
+            for line in opened:
+                line.abort()
+        return winner
+
+    async def return_to_local_address(self) -> None:
+        """Use a local address of the node in use from now on, if one responds."""
+        urls = [url for url in self._urls_of(self.node_id) if is_local_url(url)]
+        race = AddressRace(urls, self._dial, self._discover if self._may_discover else None)
+        until = _now() + _SHORT_RACE_S
+        try:
+            while line := await race.next_connection(until):
+                line.abort()
+                if node_of(line) == self.node_id:
+                    self.url = line.url  # the next race starts there, and stores it
+                    return
+        finally:
+            race.close()
+
+    # Candidates
+
+    @property
+    def _route(self) -> Route:
+        return self.known.routes.get(self._named_url, Route())
+
+    def _named_node(self) -> int | None:
+        known = self._route.named_node
+        return self.known.nodes_by_url.get(self._named_url) if known is None else known
+
+    def _preferred_node(self) -> int | None:
+        if self.node_id is not None:
+            return self.node_id
+        if self._starts_at_named_url() or self._route.last_node is None:
+            return self._named_node()
+        return self._route.last_node
+
+    def _starts_at_named_url(self) -> bool:
+        """Whether the named URL goes first. A node on this machine is always the best one."""
+        return self._is_named_only or is_loopback_url(self._named_url)
+
+    def _last_url(self) -> str:
+        if self.node_id is not None:
+            return self.url
+        return (None if self._starts_at_named_url() else self._route.last_url) or self._named_url
+
+    def _urls_of(self, node_id: int | None) -> list[str]:
+        urls = [url for url, node in self.known.nodes_by_url.items() if node in {node_id, None}]
+        return sorted(urls, key=lambda url: not is_local_url(url))
+
+    def _candidates(self, preferred: int | None) -> list[str]:
+        urls = [self._last_url(), *self._urls_of(preferred), self._named_url]
+        if preferred is None or not self._is_named_only:
+            roles = _roles(self.known.published)
+            nodes = self.known.nodes_by_url
+            urls += sorted(
+                nodes,
+                key=lambda url: (
+                    url not in self.known.tried and roles.get(nodes[url]) != ROLE_FULL,
+                    not is_local_url(url),
+                ),
+            )
+        return list(dict.fromkeys(urls))
+
+    async def _dial_preferred(self, preferred: int | None, url: str) -> Http1Connection:
+        line = await self._dial(url)
+        for _ in range(_MAX_REDIALS if url == self._last_url() else 0):
+            if preferred in {None, node_of(line)}:
+                break
+            line.abort()
+            line = await self._dial(url)
+        return line
+
+    async def _discover(self) -> list[str]:
+        from aeorsync.remote.discovery import discover_nodes  # noqa: PLC0415  # rarely needed
+
+        return await discover_nodes(self._fingerprint)
+
+    # Judging
+
+    async def _find_winner(
+        self,
+        race: AddressRace,
+        preferred: int | None,
+        opened: list[Http1Connection],
+        recheck: bool,  # noqa: FBT001
+        is_alive_since: Callable[[float], bool],
+    ) -> Http1Connection | None:
+        """Return the connection to use, and add all connections to ``opened``."""
+        began = _now()
+        deadline = grace_ends = began + _RACE_TIMEOUT_S
+        others: list[Http1Connection] = []
+        judged: set[int] = set()
+        last_resort = None
+        while True:
+            line = await race.next_connection(min(grace_ends, deadline) if others else deadline)
+            if line is not None:
+                opened.append(line)
+            elif not others:
+                return last_resort
+            elif not recheck and is_alive_since(began):
+                others.clear()  # the node in use is slow, but works
+                continue
+            else:
+                line, grace_ends = others.pop(0), began
+            node = node_of(line)
+            if node == self.node_id and not recheck:
+                return line
+            if node in judged or not self._is_in_scope(line, preferred):
+                continue
+            if preferred not in {None, node, *judged} and _now() < grace_ends:
+                others.append(line)
+                grace_ends = min(grace_ends, _now() + _GRACE_S)
+                continue
+            judged.add(node)
+            verdict = await self._judge(line, preferred)
+            if verdict is _Verdict.USE:
+                return line
+            if verdict is _Verdict.LAST_RESORT:
+                last_resort = line if node == preferred else last_resort or line
+                deadline = min(deadline, _now() + _SHORT_RACE_S)
+                if set(self.known.nodes_by_url.values()) <= judged:
+                    return last_resort
+
+    def _is_in_scope(self, line: Http1Connection, preferred: int | None) -> bool:
+        is_first_at_named_url = self.node_id is None and line.url == self._named_url
+        return (
+            not self._is_named_only or is_first_at_named_url or preferred in {None, node_of(line)}
+        )
+
+    async def _judge(self, line: Http1Connection, preferred: int | None) -> _Verdict:
+        """Apply the table in the module docstring."""
+        node = node_of(line)
+        is_named = line.url == self._named_url or node == self._named_node()
+        cached_role = _roles(self.known.published).get(node)
+        if not self._is_named_only:
+            is_named |= line.url in self.known.tried or node in self.known.tried.values()
+        if not is_named and cached_role in {ROLE_REMOVED, ROLE_FILTERED}:
+            return _Verdict.SKIP
+        status = await self._fetch_list(line)
+        roles = _roles(self._lists.get(line))
+        if self._is_named_only:
+            return _Verdict.USE if is_named or len(roles) == 1 else _Verdict.SKIP
+        role = None if status == HTTPStatus.NOT_FOUND else roles.get(node, cached_role)
+        is_ending = cached_role == ROLE_REMOVED or role in {ROLE_REMOVED, ROLE_LEAVING}
+        if status == HTTPStatus.UNAUTHORIZED or (is_named and is_ending):
+            return _Verdict.LAST_RESORT
+        if is_named or (role == ROLE_FULL and roles.get(preferred) != ROLE_FILTERED):
+            return _Verdict.USE
+        return _Verdict.LAST_RESORT if node == preferred else _Verdict.SKIP
+
+    async def _fetch_list(self, line: Http1Connection) -> int | None:
+        """Request a node's address list, and return the status, or None without a response."""
+        headers = {**DEFAULT_HEADERS, "Accept": "application/json"}
+        if self._get_token is not None:
+            headers["Authorization"] = f"Bearer {self._get_token()}"
+        body = bytearray()
+        try:
+            async with asyncio.timeout(_LIST_TIMEOUT_S):
+                request = httpx.Request("GET", f"{line.url}/addresses", headers=headers)
+                await line.send_request(request, None, None)
+                async for piece in line.iter_body(None):
+                    body += piece
+                    if len(body) > MAX_LIST_SIZE:
+                        line.abort()
+                        break
+            if line.status == HTTPStatus.OK:
+                self._lists[line] = parse_address_list(bytes(body))
+        except (TimeoutError, httpx.TransportError):
+            line.abort()
+            return None
+        except BadRequestError as error:
+            _log.warning("ignoring the addresses from %s: %s", line.url, error.message)
+        if not line.is_reusable:
+            line.abort()
+        return line.status
+
+    def _failure(self, race: AddressRace, *, has_skipped: bool) -> OSError:
+        """Return the error of a race, which is mainly that of the named URL."""
+        error = race.errors.get(self._named_url)
+        if has_skipped:
+            return OSError(None, "only nodes that cannot take its place respond")
+        return error or TimeoutError()
+
+    # The cache
+
+    async def _load_cache(self) -> None:
+        """Read the cache again, since other commands add to it."""
+        if self._cache is not None:
+            stored = await blocking.run(self._cache.read)
+            self.known = KnownAddresses(
+                stored.published or self.known.published,
+                self.known.routes | stored.routes,
+                stored.tried,
+            )
+
+    async def _record(self, line: Http1Connection) -> None:
+        node, published = node_of(line), self._lists.get(line)
+        # A node that does not know of its own removal must not overwrite that fact.
+        cached = self.known.published
+        if cached and cached.node_id != node and _roles(cached).get(node) == ROLE_REMOVED:
+            published = None
+
+        def change(known: KnownAddresses) -> KnownAddresses:
+            route = known.routes.get(self._named_url, Route())
+            if line.url == self._named_url:
+                route = replace(route, named_node=node)
+            if not self._is_named_only:
+                route = replace(route, last_url=line.url, last_node=node)
+            if route != known.routes.get(self._named_url):
+                known = known.with_route(self._named_url, route)
+            return replace(known, published=published or known.published)
+
+        is_unchanged = change(self.known) == self.known and published is None
+        self.known = change(self.known)
+        if self._cache is not None and not is_unchanged:
+            with suppress(OSError):  # the addresses stay in memory
+                await blocking.run(self._cache.update, change)
+        self.lists_addresses = line in self._lists or (
+            self.lists_addresses and node == self.node_id
+        )
+        self.node_id, self.url = node, line.url
+
+
+def node_of(line: Http1Connection) -> int:
+    """Return the ID of the node whose certificate a connection has verified."""
+    return Serial.from_int(line.serial or 0).node_id
+
+
+def _roles(published: AddressList | None) -> dict[int | None, str]:
+    return {} if published is None else {one.node_id: one.role for one in published.nodes}
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()

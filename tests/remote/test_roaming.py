@@ -1,0 +1,406 @@
+"""A roaming client finds its cluster at any address, and changes nodes only when that is safe."""
+
+import asyncio
+import json
+import ssl
+from contextlib import AsyncExitStack, suppress
+from datetime import UTC, datetime
+
+import pytest
+
+from aeorsync.client.call import BaseCalls, connect
+from aeorsync.core.auth.certificates import KEY_SIZE, CertificateAuthority
+from aeorsync.core.auth.fingerprints import fingerprint
+from aeorsync.core.auth.tokens import SigningKey
+from aeorsync.errors import (
+    BadRequestError,
+    NodeChangedError,
+    UnauthorizedError,
+    UnavailableError,
+    UntrustedError,
+)
+from aeorsync.remote import discovery, node_selection, roaming_pool
+from aeorsync.remote.address_cache import (
+    MAX_LIST_SIZE,
+    AddressCache,
+    KnownAddresses,
+    Roaming,
+    cluster_fingerprint,
+    parse_address_list,
+)
+from tests.support import certificates
+
+OURS, FOREIGN = (CertificateAuthority(SigningKey(letter * 32)) for letter in (b"k", b"f"))
+
+
+class FakeAddress:
+    """One address of a fake node, which responds with its node's ID."""
+
+    def __init__(self, cluster, node_id):
+        self.cluster, self.node_id = cluster, node_id
+        self.requests = []
+        self.hosts = set()
+        self.status = self.list_status = 200
+        self.list_body = None
+        self.dies_on_write = False
+        self.writers = []
+
+    def stop(self):
+        self.server.close()
+        for writer in self.writers:
+            if not writer.is_closing():
+                writer.transport.abort()
+
+    async def serve(self, reader, writer):
+        self.writers.append(writer)
+        with suppress(OSError, asyncio.IncompleteReadError):
+            while True:
+                first, *lines = (await reader.readuntil(b"\r\n\r\n")).decode().split("\r\n")
+                fields = dict(line.lower().split(": ", 1) for line in lines if line)
+                await reader.readexactly(int(fields.get("content-length", 0)))
+                self.requests.append(first.removesuffix(" HTTP/1.1"))
+                self.hosts.add(fields["host"])
+                if self.dies_on_write and not first.startswith("GET"):
+                    return self.stop()
+                status, body = self.status, json.dumps({"node": self.node_id}).encode()
+                if first.startswith("GET /addresses"):
+                    status = self.list_status if status == 200 else status
+                    body = self.list_body or self.cluster.list_from(self.node_id)
+                writer.write(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n" % (status, len(body)))
+                writer.write(body)
+        return writer.transport.abort()
+
+
+class FakeCluster:
+    """Fake nodes on loopback, and clients that share an address cache."""
+
+    def __init__(self, folder):
+        self.folder = folder
+        self.stack = AsyncExitStack()
+        self.published, self.roles = [], {}
+        self.ca_file = folder / "ca.pem"
+        self.ca_file.write_text(OURS.certificate)
+        self.cache = AddressCache(folder / "state", fingerprint(OURS.certificate))
+
+    async def __aenter__(self):
+        return self
+
+    async def __aexit__(self, *_):
+        await self.stack.aclose()
+        for _ in range(20):  # closing a TLS connection takes several iterations of the loop
+            await asyncio.sleep(0)
+
+    def context(self, node_id, authority=OURS):
+        file = self.folder / "node.pem"
+        file.write_bytes(authority.issue(b"s" * KEY_SIZE, node_id, ["x"], datetime.now(UTC)).pem)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(file)
+        return context
+
+    async def add(self, node_id, *, authority=OURS, publish=True, port=0):
+        made = FakeAddress(self, node_id)
+        made.tls = self.context(node_id, authority)
+        made.server = await asyncio.start_server(made.serve, "127.0.0.1", port, ssl=made.tls)
+        made.port = made.server.sockets[0].getsockname()[1]
+        made.url = f"https://127.0.0.1:{made.port}"
+        self.stack.callback(made.stop)
+        self.roles.setdefault(node_id, "full")
+        if publish:
+            self.published.append(made)
+        return made
+
+    def list_from(self, node_id):
+        items = [
+            {"url": one.url, "node_id": one.node_id, "node": "n", "source": "added", "role": "x"}
+            for one in self.published
+        ]
+        nodes = [{"node_id": one, "name": "n", "role": role} for one, role in self.roles.items()]
+        return json.dumps({"items": items, "nodes": nodes, "node_id": node_id}).encode()
+
+    def client(self, named, nodes="any", **options):
+        roaming = Roaming(state=self.folder / "state", nodes=nodes, **options)
+        client = BaseCalls(connect(named.url, "key", self.ca_file, roaming), 1)
+        self.stack.push_async_callback(client.close)
+        return client
+
+
+async def node_of(client, method="GET"):
+    return (await client.call(method, "/x"))["node"]
+
+
+@pytest.fixture
+def fakes(tmp_path, monkeypatch):
+    # These addresses stand for those of other machines.
+    monkeypatch.setattr(node_selection, "is_loopback_url", lambda _: False)
+    return FakeCluster(tmp_path)
+
+
+async def test_new_client_reaches_a_learned_address_and_then_starts_there(fakes):
+    async with fakes:
+        named, outside = await fakes.add(1), await fakes.add(1)
+        assert await node_of(fakes.client(named)) == 1
+        named.stop()
+        assert await node_of(fakes.client(named)) == 1
+        assert outside.requests[-2:] == ["GET /addresses", "GET /x"]
+        assert outside.hosts == {f"127.0.0.1:{outside.port}"}
+        assert fakes.cache.read().routes[named.url].last_url == outside.url
+
+
+async def test_server_with_a_wrong_certificate_is_sent_no_http_byte(fakes):
+    async with fakes:
+        named, outside = await fakes.add(1), await fakes.add(1)
+        await node_of(fakes.client(named))
+        named.stop()
+        decoy = await fakes.add(1, authority=FOREIGN, publish=False, port=named.port)
+        assert await node_of(fakes.client(named)) == 1
+        outside.stop()
+        with pytest.raises(UntrustedError):
+            await node_of(fakes.client(named))
+        assert decoy.requests == []
+
+
+async def test_silent_address_and_captive_portal_are_failed_candidates(fakes):
+    async def portal(_reader, writer):
+        writer.write(b"HTTP/1.1 302 Found\r\nLocation: http://portal/\r\n\r\n")
+        writer.close()
+
+    async with fakes:
+        named, silent, outside = [await fakes.add(1) for _ in range(3)]
+        await node_of(fakes.client(named))
+        named.stop()
+        silent.stop()
+        held = []
+        mute = await asyncio.start_server(
+            lambda _, end: held.append(end), "127.0.0.1", silent.port
+        )
+        async with await asyncio.start_server(portal, "127.0.0.1", named.port):
+            assert await node_of(fakes.client(named)) == 1
+            outside.stop()
+            mute.close()
+            for end in held:
+                end.close()
+            with pytest.raises(UnavailableError, match="login page") as caught:
+                await node_of(fakes.client(named))
+        assert "http://" not in caught.value.message
+
+
+async def test_client_prefers_another_address_of_its_node_to_another_node(fakes):
+    async with fakes:
+        named, other_node, _ = await fakes.add(1), await fakes.add(2), await fakes.add(1)
+        client = fakes.client(named, "one")
+        await node_of(client)
+        named.stop()
+        assert await asyncio.gather(*(node_of(client) for _ in range(5))) == [1] * 5
+        assert "GET /x" not in other_node.requests
+
+
+async def test_client_for_one_node_never_sends_a_request_to_a_second_node(fakes):
+    async with fakes:
+        named, other = await fakes.add(1), await fakes.add(2)
+        client = fakes.client(named, "one")
+        await node_of(client)
+        named.stop()
+        for _ in range(2):
+            with pytest.raises(NodeChangedError):
+                await node_of(client)
+        assert other.requests == ["GET /addresses"]
+        # The next client starts on the new node, although the old one is back.
+        await fakes.add(1, port=named.port)
+        assert await node_of(fakes.client(named, "one")) == 2
+
+
+async def test_client_for_one_node_stays_on_it_behind_a_load_balancer(fakes):
+    async def balance(reader, writer):
+        async def copy(source, target):
+            with suppress(OSError):
+                while data := await source.read(65536):
+                    target.write(data)
+            target.close()
+
+        nodes.reverse()
+        far_reader, far_writer = await asyncio.open_connection("127.0.0.1", nodes[0].port)
+        await asyncio.gather(copy(reader, far_writer), copy(far_reader, writer))
+
+    async with fakes:
+        nodes = [await fakes.add(number, publish=False) for number in (1, 2)]
+        balancer = await asyncio.start_server(balance, "127.0.0.1", 0)
+        fakes.stack.callback(balancer.close)
+        named = FakeAddress(fakes, 0)
+        named.url = f"https://127.0.0.1:{balancer.sockets[0].getsockname()[1]}"
+        client = fakes.client(named, "one")
+        assert len(set(await asyncio.gather(*(node_of(client) for _ in range(4))))) == 1
+
+
+@pytest.mark.parametrize("method", ["PUT", "DELETE", "POST"])
+async def test_unanswered_write_is_not_repeated_on_another_node(fakes, method):
+    async with fakes:
+        named, other = await fakes.add(1), await fakes.add(2)
+        client = fakes.client(named)
+        client._deduplicates = True
+        await node_of(client)
+        named.dies_on_write = True
+        with pytest.raises(NodeChangedError, match="may have been applied"):
+            await node_of(client, method)
+        assert f"{method} /x" not in other.requests
+        assert await node_of(client, method) == 2
+
+
+async def test_unanswered_write_is_repeated_at_another_address_of_the_same_node(fakes):
+    async with fakes:
+        named, outside = await fakes.add(1), await fakes.add(1)
+        named.dies_on_write = True
+        assert await node_of(fakes.client(named), "PUT") == 1
+        assert outside.requests == ["PUT /x"]
+
+
+async def test_request_for_the_named_node_reaches_its_other_address_but_no_other_node(fakes):
+    async with fakes:
+        named, outside, other = await fakes.add(1), await fakes.add(1), await fakes.add(2)
+        await node_of(fakes.client(named))
+        named.stop()
+        assert await node_of(fakes.client(named, "named")) == 1
+        outside.stop()
+        assert await node_of(fakes.client(named)) == 2
+        other.requests.clear()
+        with pytest.raises(UnavailableError, match="connection refused"):
+            await node_of(fakes.client(named, "named"))
+        assert other.requests == []
+
+
+@pytest.mark.parametrize("role", ["filtered", "removed", "leaving", "replica", "read-only", "new"])
+async def test_unsuitable_node_is_skipped_unless_the_user_named_it(fakes, role):
+    async with fakes:
+        named, other = await fakes.add(1), await fakes.add(2)
+        fakes.roles[2] = role
+        await node_of(fakes.client(named))
+        named.stop()
+        if role in {"filtered", "removed"}:
+            fakes.roles[2] = "full"  # the node itself does not know
+        with pytest.raises(UnavailableError, match="cannot take its place"):
+            await node_of(fakes.client(named))
+        assert await node_of(fakes.client(other)) == 2
+
+
+async def test_node_that_is_too_old_to_list_addresses_is_used_only_if_named(fakes):
+    async with fakes:
+        named, old = await fakes.add(1), await fakes.add(2)
+        old.list_status = 404
+        await node_of(fakes.client(named))
+        named.stop()
+        with pytest.raises(UnavailableError):
+            await node_of(fakes.client(named))
+        assert await node_of(fakes.client(old)) == 2
+
+
+async def test_client_leaves_a_node_that_is_leaving_the_cluster(fakes):
+    async with fakes:
+        named, _ = await fakes.add(1), await fakes.add(2)
+        client = fakes.client(named, "one")
+        await node_of(client)
+        assert await client._connection.refresh_addresses()
+        fakes.roles[1] = "leaving"
+        with pytest.raises(NodeChangedError):
+            await client._connection.refresh_addresses()
+        assert await node_of(fakes.client(named, "one")) == 2
+
+
+async def test_401_is_believed_only_after_asking_the_other_nodes(fakes):
+    async with fakes:
+        named, other = await fakes.add(1), await fakes.add(2)
+        client = fakes.client(named)
+        await node_of(client)
+        named.status = 401
+        assert await node_of(client, "PUT") == 2
+        other.status = 401
+        with pytest.raises(UnauthorizedError):
+            await node_of(client)
+
+
+async def test_discovery_is_queried_only_if_enabled_and_no_address_responds(fakes, monkeypatch):
+    async def discover(_fingerprint):
+        queries.append(1)
+        return [decoy.url, moved.url]
+
+    queries = []
+    monkeypatch.setattr(discovery, "discover_nodes", discover)
+    async with fakes:
+        named, moved = await fakes.add(1), await fakes.add(1, publish=False)
+        decoy = await fakes.add(1, authority=FOREIGN, publish=False)
+        named.stop()
+        with pytest.raises(UnavailableError):
+            await node_of(fakes.client(named))
+        assert queries == []
+        assert await node_of(fakes.client(named, discovery=True)) == 1
+        assert (queries, decoy.requests) == ([1], [])
+
+
+async def test_client_on_an_outside_address_returns_to_a_local_one(fakes, monkeypatch):
+    async with fakes:
+        outside, local = await fakes.add(1), await fakes.add(1)
+        for module in (node_selection, roaming_pool):
+            monkeypatch.setattr(module, "is_local_url", lambda url: url == local.url)
+        client = fakes.client(outside, "one")
+        await node_of(client)
+        pool = client._connection._roaming_pool
+        pool._local_retry_at = 0
+        pool._check_network()
+        await pool._local_search
+        await node_of(client)
+        assert local.requests[-1] == "GET /x"
+
+
+async def test_login_without_a_cluster_ca_keeps_its_single_url(tmp_path):
+    other = certificates.CertificateAuthority(tmp_path, "company").file
+    ours, both = tmp_path / "ours.pem", tmp_path / "both.pem"
+    ours.write_text(OURS.certificate)
+    both.write_text(OURS.certificate + FOREIGN.certificate)
+    assert cluster_fingerprint(ours) == fingerprint(OURS.certificate)
+    for url, file in [
+        ("https://a", other),
+        ("https://a", both),
+        ("https://a", None),
+        ("http://a", ours),
+    ]:
+        connection = connect(url, "key", file, Roaming())
+        assert not connection.is_roaming
+        await connection.close()
+
+
+@pytest.mark.parametrize("body", [b"<html>", b"{}", b" " * (MAX_LIST_SIZE + 1)], ids=len)
+async def test_malformed_address_list_is_ignored_with_a_log_line(fakes, body, caplog):
+    async with fakes:
+        named = await fakes.add(1)
+        named.list_body = body
+        assert await node_of(fakes.client(named)) == 1
+        assert "ignoring the addresses" in caplog.text
+        with pytest.raises(BadRequestError):
+            parse_address_list(body)
+
+
+def test_only_plain_https_origins_are_learned():
+    good = ["https://nas:6830", "https://a.example", "https://[fd00::1]:1"]
+    bad = [
+        "http://nas",
+        "https://u@nas",
+        "https://nas/x",
+        "https://nas:99999",
+        "https://nas\n",
+        "",
+    ]
+    items = [
+        {"url": url, "node_id": 1, "node": "", "source": "", "role": ""} for url in good + bad
+    ]
+    body = json.dumps({"items": items, "nodes": [], "node_id": 1}).encode()
+    assert [one.url for one in parse_address_list(body).items] == good
+
+
+async def test_damaged_or_unwritable_address_cache_does_not_stop_a_client(fakes):
+    async with fakes:
+        named = await fakes.add(1)
+        fakes.cache.file.mkdir(parents=True)
+        assert await node_of(fakes.client(named)) == 1
+        fakes.cache.file.rmdir()
+        fakes.cache.file.write_text("{")
+        assert fakes.cache.read() == KnownAddresses()
+        assert await node_of(fakes.client(named)) == 1
+        assert fakes.cache.read().urls == [named.url]
