@@ -18,7 +18,7 @@ from aeorsync.wire import addresses as wire
 from aeorsync.wire.addresses import (
     AddressList,
     ClusterAddress,
-    ClusterNode,
+    ListedNode,
 )
 
 _LOOPBACK_URL: Final = re.compile(r"https?://(localhost|127\.[0-9.]+|\[::1\])(:[0-9]+)?")
@@ -65,7 +65,7 @@ async def build_address_list(node: Node) -> AddressList:
         reply = AddressList([], [], own_id)
         for node_id in node_ids:
             role = _role_of(node, node_id, removed, unfiltered)
-            one = ClusterNode(node_id, names.get(node_id, str(node_id)), role)
+            one = ListedNode(node_id, names.get(node_id, str(node_id)), role)
             reply.nodes.append(one)
             if role != wire.ROLE_REMOVED:
                 published = (
@@ -107,7 +107,7 @@ def _published_by(metadata: NodeMetadata | None) -> Sequence[PublishedAddress]:
 
 
 def _addresses_of(
-    owner: ClusterNode, added: Iterable[AddressRecord], published: Iterable[PublishedAddress]
+    owner: ListedNode, added: Iterable[AddressRecord], published: Iterable[PublishedAddress]
 ) -> Iterator[ClusterAddress]:
     """Yield the distinct addresses of a node, at most `MAX_ADDRESSES`."""
     sources = {one.url: wire.SOURCE_ADDED for one in added if one.node_id == owner.node_id}

@@ -39,7 +39,7 @@ class ClusterAddress(msgspec.Struct, frozen=True):
         node: Name of the node.
         source: ``advertised`` (its ``--advertise-url``), ``added`` (by root), ``mapping`` (a port
             mapping on its router) or ``interface`` (a network interface).
-        role: The role of the node; see `ClusterNode`.
+        role: The role of the node; see `ListedNode`.
     """
 
     url: str
@@ -49,7 +49,7 @@ class ClusterAddress(msgspec.Struct, frozen=True):
     role: str
 
 
-class ClusterNode(msgspec.Struct, frozen=True):
+class ListedNode(msgspec.Struct, frozen=True):
     """A current or removed node of the cluster.
 
     Attributes:
@@ -76,7 +76,7 @@ class AddressList(msgspec.Struct, frozen=True):
     """
 
     items: list[ClusterAddress]
-    nodes: list[ClusterNode]
+    nodes: list[ListedNode]
     node_id: int
 
 

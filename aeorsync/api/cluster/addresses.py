@@ -34,7 +34,7 @@ from aeorsync.wire.addresses import (
     AddedAddress,
     AddressList,
     ClusterAddress,
-    ClusterNode,
+    ListedNode,
 )
 
 _HOW_TO_WITHDRAW: Final = {
@@ -98,7 +98,7 @@ async def remove_address(call: Call) -> Json[ClusterAddress]:
     nodes = _nodes_by_id(listed)
 
     def reply(record: AddressRecord) -> Json[ClusterAddress]:
-        unknown = ClusterNode(record.node_id, str(record.node_id), wire.ROLE_REMOVED)
+        unknown = ListedNode(record.node_id, str(record.node_id), wire.ROLE_REMOVED)
         owner = nodes.get(record.node_id, unknown)
         return json_response(
             ClusterAddress(url, owner.node_id, owner.name, wire.SOURCE_ADDED, owner.role)
@@ -109,12 +109,12 @@ async def remove_address(call: Call) -> Json[ClusterAddress]:
     )
 
 
-def _nodes_by_id(listed: AddressList) -> dict[int, ClusterNode]:
+def _nodes_by_id(listed: AddressList) -> dict[int, ListedNode]:
     return {one.node_id: one for one in listed.nodes}
 
 
 async def _verify_address(
-    node: Node, url: str, nodes: Mapping[int, ClusterNode]
+    node: Node, url: str, nodes: Mapping[int, ListedNode]
 ) -> tuple[int, str | None]:
     """Return the id of the node that an address belongs to, and a warning if it is unverified."""
     own_id = node.member.node_id
