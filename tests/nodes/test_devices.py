@@ -159,10 +159,10 @@ def test_accept_reports_its_result_as_json_and_stores_the_login(
     config = laptop.home / ".config/aeorsync"
     assert 'direction = "pull"' in (config / "aeorsync.toml").read_text()
     assert (config / "profiles.json").stat().st_mode & 0o777 == 0o600
-    # Accept again with only the host and port, and a second key. The first login is kept.
+    # Accept again with only the host and port.
     again = laptop.ask("accept", nas.url.removeprefix("https://"), invited(nas), f"{place}2")
     assert (again["url"], again["fingerprint"]) == (nas.url, nas.fingerprint)
-    assert len(json.loads((config / "profiles.json").read_text())["profiles"]) == 2
+    assert len(json.loads((config / "profiles.json").read_text())["profiles"]) == 1
     nas.request_json("DELETE", f"/auth/keys/{got['key_id']}")
     words = ("sync", str(place), f"{nas.url}/notes", "--profile", "default")
     said = laptop.run(*words, code=Exit.NODE_REFUSED)

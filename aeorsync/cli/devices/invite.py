@@ -20,7 +20,7 @@ from aeorsync.cli.file_client import (
     run_with_client,
     starts_with_dot,
 )
-from aeorsync.cli.node_requests import CommandError, JsonResponse
+from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.cli.private.opening import require_unencrypted_path
@@ -132,7 +132,6 @@ def invite(
 
 
 def _create_invitation(target: TargetNode, body: dict[str, Any]) -> JsonResponse:
-    from aeorsync.cli.node_requests import send_request  # noqa: PLC0415
     from aeorsync.remote.invitations import is_unsupported_by_node  # noqa: PLC0415
 
     try:
@@ -375,4 +374,18 @@ def _wait_for_redemption(node: TargetNode, invitation: JsonResponse, *, may_writ
         return
     may = "read and change" if may_write else "read"
     what = f"It may {may} {escape_unprintable(invitation['path'])}; to revoke its access:"
-    print_lines(Text(f"{name} is connected. {what} {node_command(node, 'keys', 'revoke', name)}"))
+    undo = _revoke_command(node, state["key_id"], name, invitation["path"])
+    print_lines(Text(f"{name} is connected. {what} {undo}"))
+
+
+def _revoke_command(node: TargetNode, key_id: str, name: str, path: str) -> str:
+    """Return the command that undoes an invitation, and leaves the guest's other folders."""
+    try:
+        devices = send_request(node, "GET", "/devices")["items"]
+    except CommandError:  # an older node has no devices
+        devices = []
+    guest = next((one for one in devices if one["id"] == key_id), None)
+    if guest is None or (guest["may_revoke"] and len(guest["folders"]) <= 1):
+        return node_command(node, "keys", "revoke", name)
+    is_unique = sum(one["name"] == name for one in devices) == 1
+    return node_command(node, "devices", "revoke", name if is_unique else key_id, "--folder", path)
