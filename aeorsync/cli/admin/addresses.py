@@ -7,6 +7,7 @@ import typer
 from rich.console import RenderableType
 from rich.text import Text
 
+from aeorsync.cli.admin.known_addresses import cached_address_list, verify_and_remember
 from aeorsync.cli.admin.port_mapping import (
     MAPPING_DEADLINE_S,
     Switch,
@@ -31,6 +32,8 @@ aeorsync addresses list
 aeorsync addresses add home.example.org
 
 aeorsync addresses remove home.example.org
+
+aeorsync addresses try 203.0.113.7
 
 aeorsync addresses map on
 """
@@ -96,8 +99,33 @@ def map_port(switch: SwitchArgument = None, *, caller: RequestOptions) -> None:
         raise CommandError(status["reason"], is_reported=True)
 
 
+@addresses.command("try", epilog=EPILOG)
+def try_address(address: AddressArgument, *, caller: RequestOptions) -> None:
+    """Verify an address of your cluster, and remember it on this device.
+
+    Use this when none of the known addresses works. It needs no new key, and nothing is sent
+    before the server has proved that it belongs to your cluster.
+    """
+    try:
+        url = parse_added_address(address)
+    except BadRequestError as error:
+        raise CommandError(error.message, Exit.USAGE) from error
+    text = f"{url} belongs to your cluster. This device will use it when it needs to."
+    caller.show(verify_and_remember(caller.node, url), lambda _: [Text(text)])
+
+
 def _fetch_addresses(caller: RequestOptions) -> JsonResponse:
-    return _request(caller, "GET", "/addresses")
+    """Return the cluster's list, or this device's cached copy if no node responds."""
+    try:
+        return _request(caller, "GET", "/addresses")
+    except CommandError as error:
+        cached = cached_address_list(caller.node)
+        if cached is None or error.exit_code != Exit.NODE_UNREACHABLE:
+            raise
+    print_lines(
+        Text("No node responds. These addresses were learned earlier.", "yellow"), err=True
+    )
+    return cached
 
 
 def _request(
