@@ -22,6 +22,7 @@ import msgspec
 
 from aeorsync.api.accounts.key_visibility import may_write, visible_keys
 from aeorsync.api.accounts.keys import new_key_owner, parent_key_id
+from aeorsync.api.address_list import find_outside_url
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import base_url
 from aeorsync.api.state.invitations import LIFETIME_S, Admission, Invitation, InvitationTerms
@@ -92,6 +93,8 @@ class InvitationMade(msgspec.Struct, frozen=True):
         path: The folder that it grants access to. Null for a node invitation.
         url: The URL at which the other machine reaches this node.
         expires_at: When the invitation expires if it is not used.
+        outside_command: The command to run in another network. Null if the node has no outside
+            address, if ``command`` already uses it, or if the request named an address.
     """
 
     code: str
@@ -99,6 +102,7 @@ class InvitationMade(msgspec.Struct, frozen=True):
     path: str | None
     url: str
     expires_at: int
+    outside_command: str | None = None
 
 
 class InvitationState(msgspec.Struct, frozen=True):
@@ -153,6 +157,7 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
         grant_id=None if parent_id == caller.key_id else parent_id,
     )
     url = await _reachable_url(call, request.address)
+    outside = await find_outside_url(node) if request.address is None else None
     created = node.invitations.create(terms, node.wall.monotonic())
     reply = InvitationMade(
         code=str(created.code),
@@ -160,6 +165,7 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
         path=None if terms.is_for_node else path,
         url=url,
         expires_at=node.wall.now_ms() + LIFETIME_S * 1000,
+        outside_command=_guest_command(outside, created) if outside and outside != url else None,
     )
     return json_response(reply, 201, NO_STORE)
 
@@ -396,7 +402,8 @@ async def _reachable_url(call: Call, address: str | None) -> str:
         return parse_address(expand_address(address, request_url.partition(":")[0]))
     if not request_url.partition("://")[2].startswith(_LOOPBACK):
         return request_url
-    return call.node.address or replace_host(request_url, await call.node.find_lan_host())
+    advertised = call.node.own_addresses.advertised_url
+    return advertised or replace_host(request_url, await call.node.find_lan_host())
 
 
 def _guest_command(url: str, created: Invitation) -> str:

@@ -11,7 +11,7 @@ from uuid import UUID
 
 import msgspec
 
-from aeorsync.api.request.credentials import base_url
+from aeorsync.api.address_list import url_for_other_machines
 from aeorsync.api.request.permissions import has_visible_entry
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call
@@ -116,7 +116,7 @@ class PublicLinkItem(msgspec.Struct, frozen=True, kw_only=True):
 
 def link_base_url(call: Call) -> str:
     """Return the base URL at which people reach public links."""
-    return call.node.sharing.url or base_url(call.request.scope)
+    return call.node.sharing.url or url_for_other_machines(call)
 
 
 async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkRequest) -> KeyRecord:
