@@ -17,7 +17,8 @@ from uuid import UUID
 import msgspec
 from starlette.requests import Request
 
-from aeorsync.api.accounts.keys import issue_key, visible_keys
+from aeorsync.api.accounts.key_visibility import visible_keys
+from aeorsync.api.accounts.keys import issue_key
 from aeorsync.api.accounts.public_links import (
     PublicLinkRequest,
     is_link_path_hidden,
