@@ -48,6 +48,7 @@ OWN = {
     "config.settings:parse_shared": "a startup setting",
     "storage.shared.opening:_read_credentials": "a file that the operator provides",
     "storage.shared.bucket:_unacknowledged_bytes": "data from the kernel",
+    "server.interfaces:_interface_flags": "data from the kernel",
     "storage.shared.packs:ObjectPacks.read_index": "has a hash; `test_packs` damages it",
     "core.auth.access:_Rule.parse": "part of `Rules.parse`",
     "runtime.disk.birth_time:birth_time_ns": "data from the kernel",
