@@ -96,7 +96,8 @@ def map_port(switch: SwitchArgument = None, *, caller: RequestOptions) -> None:
         status = _request(caller, "PUT", MAPPING_ROUTE, body, deadline_s=MAPPING_DEADLINE_S)
     caller.show(status, render_mapping)
     if status["reason"]:
-        raise CommandError(status["reason"], is_reported=True)
+        text = "the port is not mapped" if status["enabled"] else "the port may still be open"
+        raise CommandError(text, is_reported=True)
 
 
 @addresses.command("try", epilog=EPILOG)
