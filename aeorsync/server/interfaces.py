@@ -34,7 +34,7 @@ class InterfaceAddress(NamedTuple):
 
     ip: IPAddress
     is_vpn: bool
-    index: int | None  # of the interface; it changes if the interface is created again
+    interface_index: int | None  # changes if the interface is created again
 
 
 def resolve_listen_host(host: str) -> frozenset[IPAddress]:
@@ -51,7 +51,7 @@ def list_interface_addresses(listening: frozenset[IPAddress]) -> tuple[Interface
     Local networks come before VPNs, and IPv4 before IPv6. If the interfaces cannot be listed, only
     explicit listening addresses are returned.
     """
-    found = {ip: InterfaceAddress(ip, is_vpn=False, index=None) for ip in listening}
+    found = {ip: InterfaceAddress(ip, is_vpn=False, interface_index=None) for ip in listening}
     with suppress(OSError):  # `server.addresses` logs the reason
         for adapter in ifaddr.get_adapters():
             flags = _interface_flags(adapter.name)
