@@ -379,7 +379,8 @@ def _join_cluster(
             raise
         question = "\n".join((*lines, "Merge the two clusters?"))
         if not sys.stdin.isatty():
-            raise CommandError(f"{question} Pass --merge to confirm", error.exit_code) from error
+            text = f"{' '.join(question.splitlines())} Pass --merge to confirm"
+            raise CommandError(text, error.exit_code) from error
         confirm(question, assume_yes=False)
         return _join_cluster(node, address, key, fingerprint, is_merging=True)
     _await_ready(node)
