@@ -53,6 +53,7 @@ T = TypeVar("T")
 RENEWAL_INTERVAL_S: Final = 60.0
 _MIN_RENEWAL_INTERVAL_S: Final = 5.0
 _PROTOCOL_DEADLINE_S: Final = 15.0
+_EXPIRY_MARGIN_S: Final = 600  # routers delete expired mappings only from time to time
 _CLIENTS: Final[dict[MappingProtocol, MappingClient]] = {
     "pcp": pcp,
     "nat-pmp": nat_pmp,
@@ -101,6 +102,11 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True):
     def url(self) -> str:
         """The node's URL on the internet."""
         return f"https://{self.external_address}:{self.external_port}"
+
+    def leads_to(self, request: MappingRequest) -> bool:
+        """Whether the mapping forwards to the address and port of a request."""
+        target = (str(request.internal_address), request.internal_port)
+        return (self.internal_address, self.internal_port) == target
 
 
 class MappingRecord(msgspec.Struct, frozen=True, kw_only=True):
@@ -249,14 +255,14 @@ class PortMapper:
         self._publish(self._url_to_publish())
 
     def _url_to_publish(self) -> str | None:
-        """Return the lease's URL. A router that is silent may still forward the port."""
+        """Return the lease's URL. A failed renewal does not withdraw it while the lease lasts."""
         lease, state = self._record.lease, self._status.state
         if lease is None or self._unavailable or self._is_lease_time_over():
             return None
-        return lease.url if state in {"mapped", "pending", "no-router"} else None
+        return None if state in {"off", "not-public"} else lease.url
 
     def _is_lease_time_over(self) -> bool:
-        return self._wall.monotonic() - self._granted_at > LEASE_S
+        return self._wall.monotonic() - self._granted_at > LEASE_S + _EXPIRY_MARGIN_S
 
     async def _request_lease(self) -> PortMappingStatus:
         """Try each protocol until one grants the mapping, starting with the one that last did."""
@@ -265,8 +271,7 @@ class PortMapper:
         except NoRouterError as error:
             return self._failure_status(None, {None: error})
         request, lease = self._mapping_request(gateway), self._record.lease
-        target = (str(request.internal_address), request.internal_port)
-        if lease is not None and (lease.internal_address, lease.internal_port) != target:
+        if lease is not None and not lease.leads_to(request):
             await self._remove_lease()  # it occupies the external port
         errors: dict[MappingProtocol | None, MappingError] = {}
         for protocol in sorted(_CLIENTS, key=lambda one: lease is None or one != lease.protocol):
@@ -274,9 +279,30 @@ class PortMapper:
                 mapping = await _call(_CLIENTS[protocol].add_mapping, gateway, request)
             except MappingError as error:
                 errors[protocol] = error
-            else:
-                return await self._accept_mapping(gateway, protocol, mapping)
+                continue
+            if self._should_wait_for_own_port(gateway, request, mapping):
+                unwanted = dataclasses.replace(request, external_port=mapping.external_port)
+                with contextlib.suppress(MappingError):
+                    await _call(_CLIENTS[protocol].remove_mapping, gateway, unwanted)
+                return _waiting_status(gateway, protocol, request.external_port)
+            return await self._accept_mapping(gateway, protocol, mapping)
         return self._failure_status(str(gateway.address), errors)
+
+    def _should_wait_for_own_port(
+        self, gateway: Gateway, request: MappingRequest, mapping: Mapping
+    ) -> bool:
+        """Whether the router offers another port only because this node's address has changed.
+
+        The lease for the earlier address cannot be removed from the new one, but it will expire.
+        Devices that are away then reconnect, whereas they would never learn another port.
+        """
+        lease = self._record.lease
+        return (
+            lease is not None
+            and not (lease.leads_to(request) or lease.is_permanent)
+            and lease.gateway == str(gateway.address)
+            and lease.external_port != mapping.external_port
+        )
 
     def _mapping_request(self, gateway: Gateway) -> MappingRequest:
         external_port = self._record.external_port or self._port
@@ -378,12 +404,26 @@ async def _call(
     gateway: Gateway,
     request: MappingRequest,
 ) -> T:
-    """Call the router with a deadline, so that a slow response cannot block the node's switch."""
+    """Call the router with a deadline, so that a slow router cannot hold the lock for long."""
     try:
         async with asyncio.timeout(_PROTOCOL_DEADLINE_S):
             return await function(gateway, request)
     except TimeoutError:
         raise no_response_error(gateway) from None
+
+
+def _waiting_status(gateway: Gateway, protocol: MappingProtocol, port: int) -> PortMappingStatus:
+    return PortMappingStatus(
+        enabled=True,
+        state="refused",
+        protocol=protocol,
+        gateway=str(gateway.address),
+        reason=f"The router still forwards port {port} to this node's earlier address.",
+        advice=(
+            "That mapping expires within an hour, or you can delete it in the router's settings. "
+            "To avoid this, give this machine a fixed address there."
+        ),
+    )
 
 
 def _leftover_status(lease: Lease, error: MappingError) -> PortMappingStatus:

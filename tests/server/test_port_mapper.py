@@ -253,7 +253,7 @@ async def test_the_url_outlasts_a_silent_router_until_the_lease_expires() -> Non
         await home.turn_on()
         home.router.is_silent = True
         assert ((await home.after_a_minute()).state, home.published) == ("no-router", URL)
-        home.now_s += 3600
+        home.now_s += 7200
         await home.after_a_minute()
         assert home.published is None
 
@@ -334,6 +334,26 @@ async def test_a_node_with_a_new_port_or_address_keeps_its_external_port(protoco
         assert [(one.client, one.port) for one in home.router.table.values()] == [
             ("127.0.0.5", 7000)
         ]
+
+
+@each_protocol
+@pytest.mark.parametrize("is_released", [True, False])
+async def test_a_port_held_by_the_nodes_earlier_address_is_awaited(
+    monkeypatch, protocol, is_released
+) -> None:
+    monkeypatch.setattr(port_mapper, "is_own_address", lambda _: False)
+    async with home_with(protocol, deletes_only_for_owner=True) as home:
+        await home.turn_on()
+        home.local_address = IPv4Address("127.0.0.5")
+        status = await home.after_a_minute()
+        assert (status.state, home.published, list(home.router.table)) == ("refused", URL, [6830])
+        assert "earlier address" in status.reason
+        if is_released:
+            home.router.table.clear()
+            assert (await home.after_a_minute()).url == URL
+        else:
+            home.now_s += 7200
+            assert (await home.after_a_minute()).url == "https://11.0.0.2:6831"
 
 
 @pytest.mark.parametrize("remedy", UNSAFE_SETTINGS)

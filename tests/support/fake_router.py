@@ -57,7 +57,7 @@ class FakeRouter:
     max_lifetime_s: int = 86400
     only_permanent_leases: bool = False
     renewal_conflicts: bool = False
-    location: str | None = None
+    deletes_only_for_owner: bool = False
     # Raw HTTP responses by path, instead of the usual ones.
     pages: dict[str, bytes] = field(default_factory=dict)
     # Turns each UDP response into the datagrams that are sent.
@@ -72,7 +72,7 @@ class FakeRouter:
 
     def respond_to_datagram(self, data: bytes, client: str) -> bytes:
         if data.startswith(b"M-SEARCH"):
-            location = self.location or f"http://127.0.0.1:{self.http_port}/root.xml"
+            location = f"http://127.0.0.1:{self.http_port}/root.xml"
             target = re.search(r"\r\nST: (\S+)", data.decode())[1]
             return f"HTTP/1.1 200 OK\r\nST: {target}\r\nLocation: {location}\r\n\r\n".encode()
         if data[0] == 2:
@@ -130,7 +130,7 @@ class FakeRouter:
         self.table[external] = entry
         return external
 
-    def respond_to_http(self, path: str, body: str) -> bytes:
+    def respond_to_http(self, path: str, body: str, client: str) -> bytes:
         self.http_paths.append(path)
         if path in self.pages:
             return self.pages[path]
@@ -141,7 +141,7 @@ class FakeRouter:
         if path != "/control":
             return http_response("", 404)
         action = re.search(r"<u:(\w+)", body)[1]
-        result = self._run_action(action, dict(re.findall(r"<New(\w+)>([^<]*)<", body)))
+        result = self._run_action(action, dict(re.findall(r"<New(\w+)>([^<]*)<", body)), client)
         if isinstance(result, int):
             error = f'<UPnPError xmlns="urn:schemas-upnp-org:control-1-0"><errorCode>{result}'
             fault = f"<s:Fault><detail>{error}</errorCode></UPnPError></detail></s:Fault>"
@@ -150,7 +150,9 @@ class FakeRouter:
         name = f"u:{action}Response"
         return http_response(_envelope(f'<{name} xmlns:u="{SERVICE}">{fields}</{name}>'))
 
-    def _run_action(self, action: str, given: dict[str, str]) -> dict[str, object] | int:
+    def _run_action(
+        self, action: str, given: dict[str, str], client: str
+    ) -> dict[str, object] | int:
         """Return the results of a UPnP action, or its error code."""
         if action == "GetExternalIPAddress":
             return {"ExternalIPAddress": self.external_address}
@@ -165,9 +167,14 @@ class FakeRouter:
         if (old := self.table.get(external)) is None:
             return 714
         if action == "DeletePortMapping":
-            del self.table[external]
-            return {}
+            return self._delete_upnp_entry(external, client)
         return dict(zip(_ENTRY, (old.port, old.client, 1, "", old.lifetime_s), strict=True))
+
+    def _delete_upnp_entry(self, external: int, client: str) -> dict[str, object] | int:
+        if self.deletes_only_for_owner and self.table[external].client != client:
+            return 606
+        del self.table[external]
+        return {}
 
     def _add_upnp_entry(self, external: int, entry: Entry) -> dict[str, object] | int:
         if self.only_permanent_leases and entry.lifetime_s:
@@ -247,7 +254,8 @@ async def running_router(**options) -> AsyncIterator[FakeRouter]:
             head = (await reader.readuntil(b"\r\n\r\n")).decode()
             length = re.search(r"(?i)content-length: (\d+)", head)
             body = await reader.readexactly(int(length[1]) if length else 0)
-            writer.write(router.respond_to_http(head.split()[1], body.decode()))
+            client = writer.get_extra_info("peername")[0]
+            writer.write(router.respond_to_http(head.split()[1], body.decode(), client))
 
     loop = asyncio.get_running_loop()
     transport, _ = await loop.create_datagram_endpoint(Datagrams, local_addr=("127.0.0.1", 0))
