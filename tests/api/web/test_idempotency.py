@@ -99,10 +99,10 @@ def test_routes_without_an_idempotency_key_are_read_only_or_safe_to_repeat() -> 
     logins |= {"/console/qr", "/console/archives"}
     logins |= {f"/invitations{rest}" for rest in ("", "/{number}/hello", "/{number}/take")}
     sending = {"/blobs/check", "/blobs/chunks", "/blobs/parts", "/blobs/recipes"}
-    sending |= {"/blobs/stretches"}
+    sending |= {"/blobs/stretches", "/devices/reports"}
     of_peers = {"diff", "seen", "chunks", "offer", "offer/chunks", "nodes", "clock", "wake"}
     of_peers |= {"search", "join", "leave", "repair", "trigger", "stop"}
-    of_peers |= {"cycles", "joining", "holding", "trash", "fetch-past"}
+    of_peers |= {"cycles", "joining", "holding", "trash", "fetch-past", "device-reports"}
     care = {"/versions/import", "/system/repair", "/system/gc"}
     care |= {"/operations"}  # for third-party clients without this header
     consoles = {"nodes/add", "nodes/remove", "replicate", "stop"}
