@@ -55,6 +55,7 @@ from aeorsync.errors import (
     FolderMismatchError,
     ForgedError,
     HttpsExpectedError,
+    NodeChangedError,
     NotFoundError,
     OverloadedError,
     PassphraseError,
@@ -73,6 +74,7 @@ from aeorsync.errors import (
     UnexpectedResponseError,
     UntrustedError,
 )
+from aeorsync.remote.address_cache import Roaming
 from aeorsync.remote.connection import Connection
 from aeorsync.wire.blobs import (
     CommitDelete,
@@ -179,6 +181,7 @@ __all__ = [
     "Match",
     "Moment",
     "MomentChange",
+    "NodeChangedError",
     "NotFoundError",
     "OnConflict",
     "OtherFolderError",
@@ -206,6 +209,7 @@ __all__ = [
     "Restored",
     "RetainedVersion",
     "RevokedItem",
+    "Roaming",
     "SavedConflictCopy",
     "SearchResults",
     "SeenReply",

@@ -82,6 +82,7 @@ from aeorsync.folder.plan.git_checkouts import parse_index
 from aeorsync.folder.scan import ignore, patterns
 from aeorsync.remote import messages as remote_asking
 from aeorsync.remote import peer, sse
+from aeorsync.remote.address_cache import parse_address_list
 from aeorsync.remote.discovery import parse_answer
 from aeorsync.remote.framed import error_from_frame
 from aeorsync.remote.peer import read_diff_page, read_tree_nodes, read_unchanged_reply
@@ -1396,6 +1397,15 @@ PARSERS: Final[tuple[Parser, ...]] = (
         lambda data: parse_answer("0a" * 32, data[:16], text(data[16:]).split(), 6830),
         lines("0a" * 8 + "10.0.0.2 2001:db8::1", "0b" * 8 + "10.0.0.3"),
         ("remote.discovery:parse_answer",),
+    ),
+    Parser(
+        "address list",
+        parse_address_list,
+        lines(
+            '{"items":[{"url":"https://nas:6830","node_id":7,"node":"nas","source":"added",'
+            '"role":"full"}],"nodes":[{"node_id":7,"name":"nas","role":"full"}],"node_id":7}'
+        ),
+        ("remote.address_cache:parse_address_list",),
     ),
     # exports
     Parser(
