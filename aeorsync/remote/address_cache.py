@@ -29,7 +29,6 @@ T = TypeVar("T")
 MAX_LIST_SIZE: Final = MIB
 """Maximum size of an address list in bytes."""
 _MAX_REMEMBERED: Final = 16
-_LOCAL_SUFFIXES: Final = (".local", ".lan", ".home.arpa", ".internal")
 _MAX_PORT: Final = 65535
 _URL: Final = re.compile(
     r"https://(?:[A-Za-z0-9_](?:[\w-]{0,62})(?:\.[\w-]{1,63}){0,8}\.?|\[[0-9A-Fa-f:.]{2,45}\])"
@@ -173,15 +172,6 @@ def parse_address_list(body: bytes) -> AddressList:
     if len(usable) < len(published.items):
         _log.info("ignoring %d unusable addresses", len(published.items) - len(usable))
     return replace(published, items=usable)
-
-
-def is_local_url(url: str) -> bool:
-    """Whether a URL can only work on a local network."""
-    host = urlsplit(url).hostname or ""
-    try:
-        return ip_address(host).is_private
-    except ValueError:
-        return "." not in host or host.endswith(_LOCAL_SUFFIXES)
 
 
 def is_loopback_url(url: str) -> bool:

@@ -32,6 +32,7 @@ import httpx
 from msgspec.structs import replace
 
 from aeorsync.core.auth.serials import Serial
+from aeorsync.core.addresses import is_local_address
 from aeorsync.errors import BadRequestError
 from aeorsync.remote.address_cache import (
     MAX_LIST_SIZE,
@@ -39,7 +40,6 @@ from aeorsync.remote.address_cache import (
     KnownAddresses,
     Roaming,
     Route,
-    is_local_url,
     is_loopback_url,
     parse_address_list,
 )
@@ -145,7 +145,7 @@ class NodeSelector:
 
     async def return_to_local_address(self) -> None:
         """Use a local address of the node in use from now on, if one responds."""
-        urls = [url for url in self._urls_of(self.node_id) if is_local_url(url)]
+        urls = [url for url in self._urls_of(self.node_id) if is_local_address(url)]
         race = AddressRace(urls, self._dial, self._discover if self._may_discover else None)
         until = _now() + _SHORT_RACE_S
         try:
@@ -185,7 +185,7 @@ class NodeSelector:
 
     def _urls_of(self, node_id: int | None) -> list[str]:
         urls = [url for url, node in self.known.nodes_by_url.items() if node in {node_id, None}]
-        return sorted(urls, key=lambda url: not is_local_url(url))
+        return sorted(urls, key=lambda url: not is_local_address(url))
 
     def _candidates(self, preferred: int | None) -> list[str]:
         urls = [self._last_url(), *self._urls_of(preferred), self._named_url]
@@ -196,7 +196,7 @@ class NodeSelector:
                 nodes,
                 key=lambda url: (
                     url not in self.known.tried and roles.get(nodes[url]) != ROLE_FULL,
-                    not is_local_url(url),
+                    not is_local_address(url),
                 ),
             )
         return list(dict.fromkeys(urls))

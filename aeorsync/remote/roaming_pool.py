@@ -23,8 +23,9 @@ from typing import Final
 
 import httpx
 
+from aeorsync.core.addresses import is_local_address
 from aeorsync.errors import BadRequestError, NodeChangedError
-from aeorsync.remote.address_cache import Roaming, is_local_url
+from aeorsync.remote.address_cache import Roaming
 from aeorsync.remote.http1 import Http1Connection
 from aeorsync.remote.node_selection import NodeSelector, node_of
 from aeorsync.remote.pool import ConnectionPool, origin_of
@@ -224,7 +225,7 @@ class RoamingPool(ConnectionPool):
             if _has_lost_source_address(line.wire):
                 line.fail(httpx.ReadError("this machine's network address has changed"))
         now = asyncio.get_running_loop().time()
-        if now >= self._local_retry_at and not is_local_url(self.selector.url):
+        if now >= self._local_retry_at and not is_local_address(self.selector.url):
             self._local_retry_at = now + _LOCAL_RETRY_S
             self._local_search = asyncio.create_task(self.selector.return_to_local_address())
         if self._busy:

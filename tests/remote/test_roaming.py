@@ -338,7 +338,7 @@ async def test_client_on_an_outside_address_returns_to_a_local_one(fakes, monkey
     async with fakes:
         outside, local = await fakes.add(1), await fakes.add(1)
         for module in (node_selection, roaming_pool):
-            monkeypatch.setattr(module, "is_local_url", lambda url: url == local.url)
+            monkeypatch.setattr(module, "is_local_address", lambda url: url == local.url)
         client = fakes.client(outside, "one")
         await node_of(client)
         pool = client._connection._roaming_pool

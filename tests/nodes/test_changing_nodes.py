@@ -1,0 +1,196 @@
+"""A device moves to another node when its own fails, and loses nothing if that node lags."""
+
+import json
+from contextlib import ExitStack
+
+import pytest
+
+from aeorsync.config.settings import Exit
+from tests.support.nodes import (
+    NodeProcess,
+    await_peer_connections,
+    await_same_tree,
+    pause,
+    wait_until,
+)
+from tests.support.relay import Relay
+from tests.tools.folders.clients import FolderProcess
+
+AUTO = ("--tls", "auto")
+
+
+@pytest.fixture
+def stack():
+    with ExitStack() as made:
+        yield made
+
+
+@pytest.fixture
+def home(stack, tmp_path):
+    return stack.enter_context(NodeProcess(tmp_path / "home", *AUTO))
+
+
+@pytest.fixture
+def far(stack, home, tmp_path):
+    flags = (*AUTO, "--fingerprint", home.fingerprint)
+    made = stack.enter_context(home.start_peer(tmp_path / "far", *flags))
+    await_peer_connections(home, made)
+    return made
+
+
+def succeed(device, *words):
+    done = device.aeorsync(*words)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def logged_in(stack, tmp_path, name, node, *flags, url=None):
+    url = url or node.url
+    device = stack.enter_context(FolderProcess(tmp_path, name, f"{url}/docs", node.key, *flags))
+    device.environment["AEORSYNC_PASSPHRASE"] = "green meadow"
+    succeed(device, "login", url, "--key", node.key, "--fingerprint", node.fingerprint)
+    del device.environment["AEORSYNC_KEY"]
+    return device
+
+
+def start_as_if_alone_for_long(node, tmp_path):
+    """Start a node that no longer expects its peers, and so does not know that it lags."""
+    patch = "from aeorsync.cluster.peers import lag; lag.RECONNECT_GRACE_MS = 0"
+    (tmp_path / "sitecustomize.py").write_text(patch)
+    node.environment["PYTHONPATH"] = str(tmp_path)
+    node.start()
+
+
+def contents(device):
+    files = (one for one in device.root.rglob("*") if one.is_file())
+    found = {one.relative_to(device.root).as_posix(): one for one in files}
+    return {path: one.read_text() for path, one in found.items() if not path.startswith(".")}
+
+
+def write(device, files):
+    for path, text in files.items():
+        (device.root / path).parent.mkdir(exist_ok=True)
+        (device.root / path).write_text(text)
+
+
+@pytest.mark.parametrize("flags", [(), ("--private",)], ids=["plain", "private"])
+@pytest.mark.parametrize("knows_it_lags", [False, True])
+def test_lagging_node_never_deletes_or_rolls_back_files_of_a_device(
+    stack, tmp_path, home, far, flags, knows_it_lags
+):
+    laptop = logged_in(stack, tmp_path, "laptop", home, *flags)
+    desktop = logged_in(stack, tmp_path, "desktop", home, *flags)
+    succeed(laptop, "addresses", "try", far.url)
+    write(laptop, dict.fromkeys(["same", "edited", "theirs", "deleted", "moved", "old/x"], "1"))
+    assert laptop.once().returncode == desktop.once().returncode == 0
+    await_same_tree(home, far)
+
+    # The second node misses the changes of both devices.
+    if knows_it_lags:
+        pause(home, far, is_paused=True)
+    else:
+        far.kill()
+    write(desktop, {"theirs": "2", "their-new": "2"})
+    write(laptop, {"edited": "2", "new/y": "2"})
+    (laptop.root / "moved").rename(laptop.root / "renamed")
+    for path in ("deleted", "old/x"):
+        (laptop.root / path).unlink()
+    (laptop.root / "old").rmdir()
+    assert desktop.once().returncode == laptop.once().returncode == 0
+    expected = contents(laptop)
+    assert expected["theirs"] == "2"
+
+    laptop.start()
+    wait_until(lambda: any(one["event"] == "pass-ended" for one in laptop.events()), 25)
+    home.kill()
+    if not knows_it_lags:
+        start_as_if_alone_for_long(far, tmp_path)
+    before = far.get("/sync/status")["root_hash"]
+    write(laptop, {"away": "3", "edited": "3"})
+    expected |= {"away": "3", "edited": "3"}
+    wait_until(lambda: any(one.get("path") == "away" for one in laptop.events()), 25)
+    assert far.get("/sync/status")["root_hash"] != before
+    assert contents(laptop) == expected, laptop.tail()
+
+    home.start()
+    if knows_it_lags:
+        pause(home, far, is_paused=False)
+    await_peer_connections(home, far)
+    assert laptop.stop() == 0
+    await_same_tree(home, far)
+    for device in (laptop, desktop):
+        done = device.once()
+        assert (done.returncode, contents(device)) == (0, expected), done.stdout + laptop.tail(40)
+    assert not [one for one in laptop.events() if one["event"] in {"downloaded", "conflicted"}]
+
+
+@pytest.mark.parametrize("flags", [(), ("--private",)], ids=["plain", "private"])
+def test_lagging_node_does_not_roll_back_a_folder_that_only_downloads(
+    stack, tmp_path, home, far, flags
+):
+    desktop = logged_in(stack, tmp_path, "desktop", home, *flags)
+    mirror = logged_in(stack, tmp_path, "mirror", home, *flags, "--direction", "pull")
+    succeed(mirror, "addresses", "try", far.url)
+    write(desktop, {"edited": "1", "deleted": "1"})
+    assert desktop.once().returncode == mirror.once().returncode == 0
+    await_same_tree(home, far)
+    far.kill()
+    expected = {"edited": "2", "new/file": "2"}
+    write(desktop, expected)
+    (desktop.root / "deleted").unlink()
+    assert desktop.once().returncode == mirror.once().returncode == 0
+
+    home.kill()
+    start_as_if_alone_for_long(far, tmp_path)
+    done = mirror.once()
+    print(done.returncode, done.stdout, done.stderr)
+    assert done.returncode != Exit.NODE_UNREACHABLE
+    assert contents(mirror) == expected, done.stdout
+    home.start()
+    await_same_tree(home, far)
+    home.kill()
+    done = mirror.once()
+    assert (done.returncode, contents(mirror)) == (0, expected), done.stdout
+
+
+def test_watching_client_learns_a_new_address_and_leaves_a_silent_one(stack, tmp_path, home):
+    inside, outside = (stack.enter_context(Relay(home.port)) for _ in range(2))
+    inside_url, outside_url = (one.url.replace("http:", "https:") for one in (inside, outside))
+    laptop = logged_in(stack, tmp_path, "laptop", home, url=inside_url)
+    home.put("/docs/first", b"1")
+    laptop.start()
+    wait_until(lambda: "first" in contents(laptop), 25)
+    (cache,) = (laptop.state / "aeorsync" / "addresses").iterdir()
+    name = outside_url.replace("127.0.0.1", "localhost")
+    home.request_json("POST", "/addresses", json={"url": name})
+    wait_until(lambda: name in cache.read_text(), 25)
+
+    inside.stall()
+    home.put("/docs/down", b"2")
+    write(laptop, {"up": "2"})
+    wait_until(lambda: "down" in contents(laptop) and home.read("/docs/up") == b"2", 25)
+    assert laptop.is_running
+
+
+def test_commands_use_another_node_unless_they_concern_the_named_one(stack, tmp_path, home, far):
+    laptop = logged_in(stack, tmp_path, "laptop", home)
+    with NodeProcess(tmp_path / "stranger", *AUTO) as stranger:
+        refused = laptop.aeorsync("addresses", "try", stranger.url)
+    assert refused.returncode == Exit.NODE_UNREACHABLE
+    assert "not a node of your cluster" in " ".join(refused.stderr.split())
+    tried = json.loads(succeed(laptop, "addresses", "try", far.url, "--json"))
+    assert (tried["url"], tried["node_id"]) == (far.url, far.node_id)
+    home.put("/docs/a", b"a")
+    await_same_tree(home, far)
+
+    home.kill()
+    assert succeed(laptop, "cat", "/docs/a") == "a"
+    succeed(laptop, "keys", "list")
+    for words in (("status",), ("cluster", "leave", "--yes"), ("ls", "--url", home.url)):
+        assert laptop.aeorsync(*words).returncode == Exit.NODE_UNREACHABLE
+
+    far.kill()
+    offline = json.loads(succeed(laptop, "addresses", "list", "--json"))
+    assert offline["cached"]
+    assert far.url in [one["url"] for one in offline["items"]]
+    assert stranger.url not in [one["url"] for one in offline["items"]]
