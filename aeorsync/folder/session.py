@@ -73,6 +73,7 @@ if TYPE_CHECKING:
 RELEASE_POLL_S: Final = 1.0
 LARGE_PASS_PATHS: Final = 500
 """After a pass changes this many paths, reading the server's report of them is slow."""
+_HELD_RECHECK_S: Final = 60.0
 _RETRY_DELAY_S: Final = 0.05
 _GENERATION_INTERVAL_S: Final = 60.0
 """The minimum interval between increments of the generation, except on closing."""
@@ -286,7 +287,12 @@ class FolderSync:
                         )
                     )
                     await blocking.run(self._open_pair.ledger.journal.held.update, {"": False})
-                    await self._wait_for_release()
+                    # A folder that only downloads may be waiting for a lagging node to catch up.
+                    with suppress(TimeoutError):
+                        async with asyncio.timeout(
+                            None if self._open_pair.may_upload else _HELD_RECHECK_S
+                        ):
+                            await self._wait_for_release()
                     scan_scope = ScanScope()
                     continue
                 except AeorError as error:

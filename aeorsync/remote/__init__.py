@@ -6,6 +6,8 @@ Its main modules:
     admin         single calls of command-line tools
     connection    requests, tokens, deadlines and errors, on top of httpx
     pool          the transport below httpx: `http1`, `liveness`, `proxies`
+    roaming_pool  the transport for any address of a cluster: `node_selection`, `address_race`,
+                  `address_cache`, `discovery`
 """
 
 import sys

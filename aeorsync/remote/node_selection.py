@@ -31,8 +31,8 @@ from typing import Final
 import httpx
 from msgspec.structs import replace
 
-from aeorsync.core.auth.serials import Serial
 from aeorsync.core.addresses import is_local_address
+from aeorsync.core.auth.serials import Serial
 from aeorsync.errors import BadRequestError
 from aeorsync.remote.address_cache import (
     MAX_LIST_SIZE,

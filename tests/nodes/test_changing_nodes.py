@@ -53,11 +53,16 @@ def logged_in(stack, tmp_path, name, node, *flags, url=None):
     return device
 
 
+def patch_python(process, folder, module, assignment):
+    """Set a constant of a module in the processes that are started from now on."""
+    folder.mkdir(exist_ok=True)
+    (folder / "sitecustomize.py").write_text(f"import {module} as m; m.{assignment}")
+    process.environment["PYTHONPATH"] = str(folder)
+
+
 def start_as_if_alone_for_long(node, tmp_path):
     """Start a node that no longer expects its peers, and so does not know that it lags."""
-    patch = "from aeorsync.cluster.peers import lag; lag.RECONNECT_GRACE_MS = 0"
-    (tmp_path / "sitecustomize.py").write_text(patch)
-    node.environment["PYTHONPATH"] = str(tmp_path)
+    patch_python(node, tmp_path, "aeorsync.cluster.peers.lag", "RECONNECT_GRACE_MS = 0")
     node.start()
 
 
@@ -143,14 +148,21 @@ def test_lagging_node_does_not_roll_back_a_folder_that_only_downloads(
     home.kill()
     start_as_if_alone_for_long(far, tmp_path)
     done = mirror.once()
-    print(done.returncode, done.stdout, done.stderr)
     assert done.returncode != Exit.NODE_UNREACHABLE
     assert contents(mirror) == expected, done.stdout
+
+    # A watching client resumes by itself when the node has caught up.
+    patch_python(mirror, tmp_path / "patch", "aeorsync.folder.session", "_HELD_RECHECK_S = 1")
+    mirror.start()
+    wait_until(lambda: any(one["event"] == "pass-ended" for one in mirror.events()), 25)
+    assert contents(mirror) == expected, mirror.tail()
     home.start()
-    await_same_tree(home, far)
-    home.kill()
-    done = mirror.once()
-    assert (done.returncode, contents(mirror)) == (0, expected), done.stdout
+    expected["later"] = "3"
+    write(desktop, {"later": "3"})
+    assert desktop.once().returncode == 0
+    wait_until(lambda: contents(mirror) == expected, 25)
+    wait_until(lambda: not mirror.status()["problems"], 25)
+    assert mirror.status()["state"] != "held", mirror.status()
 
 
 def test_watching_client_learns_a_new_address_and_leaves_a_silent_one(stack, tmp_path, home):

@@ -37,6 +37,7 @@ from aeorsync.client import AsyncClient
 from aeorsync.client.call import Backoff
 from aeorsync.client.calls.events import CONNECTED, DISCONNECTED
 from aeorsync.client.model import Conflict, Event
+from aeorsync.config.roaming import roaming_for
 from aeorsync.config.settings import TargetNode, has_display
 from aeorsync.errors import AeorError, NotFoundError
 from aeorsync.runtime.clock import SystemClock
@@ -202,7 +203,13 @@ class ClusterView(App[None]):
         self.theme = "ansi-dark"
         self._node = node
         # The user is watching, so report an unresponsive node without retrying.
-        self._client = AsyncClient(node.url, node.key, authorities=node.cluster_ca, patience_s=0)
+        self._client = AsyncClient(
+            node.url,
+            node.key,
+            authorities=node.cluster_ca,
+            patience_s=0,
+            roaming=roaming_for(node, "named"),
+        )
         self._rows: list[NodeRow] = []
         self._error_text = ""
         self._conflicts = ""

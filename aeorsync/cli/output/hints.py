@@ -55,10 +55,14 @@ def _may_be_on_other_network(node: TargetNode) -> bool:
 
 def unknown_ca_hint(node: TargetNode) -> str:
     """Return advice for a server whose certificate is signed by an unknown CA."""
-    if Profiles.for_current_user().ca_fingerprint_of(node.url) is None:
+    profiles = Profiles.for_current_user()
+    if profiles.ca_fingerprint_of(node.url) is None and not _may_be_on_other_network(node):
+        known = ""
+        if node.cluster_ca is None and any(one.cluster_ca for one in profiles.all()):
+            known = f". If it is a new address of your cluster: aeorsync addresses try {node.url}"
         return (
             f"{node.url} has a certificate from an untrusted certificate authority, so "
-            f"nothing was sent. To review its fingerprint: {_login_command(node)}"
+            f"nothing was sent. To review its fingerprint: {_login_command(node)}{known}"
         )
     elsewhere = ""
     if _may_be_on_other_network(node):
@@ -81,7 +85,7 @@ def access_revoked_hint(node: TargetNode) -> str:
 
 def _login_command(node: TargetNode) -> str:
     """Return the command that replaces a login, in the profile that has its key."""
-    names = Profiles.for_current_user().names_for_key(node.url, node.key)
+    names = Profiles.for_current_user().names_for_key(node.url, node.key, node.cluster_ca)
     flags = (f" --profile {name}" for name in names if name != DEFAULT_PROFILE)
     return f"aeorsync login {node.url}{next(flags, '')}"
 
