@@ -196,7 +196,9 @@ class PortMapper:
 
     async def load(self) -> None:
         """Read the stored state, and publish the URL from before the restart."""
-        self._record = await blocking.run(RECORD.read, self._store) or self._record
+        stored = await blocking.run(RECORD.read, self._store)
+        if stored is not None:
+            self._record = stored
         if self._record.enabled:
             self._status = PortMappingStatus(enabled=True, state="pending")
             self._publish(self._url_to_publish())
