@@ -108,7 +108,7 @@ def test_routes_without_an_idempotency_key_are_read_only_or_safe_to_repeat() -> 
     consoles = {"nodes/add", "nodes/remove", "replicate", "stop"}
     known = reading | logins | sending | care | {f"/sync/{name}" for name in of_peers}
     known |= {f"/api/console/cluster/{name}" for name in consoles}
-    others -= {"PUT /blobs/chunks/{hash}", "DELETE /console/session"}
+    others -= {"PUT /blobs/chunks/{hash}", "DELETE /console/session", "PUT /addresses/mapping"}
     others -= {"OPTIONS /dav/{path:path}", "PROPFIND /dav/{path:path}"}
     others -= {"POST /s/{path:path}"}  # a password, or the address of a download
     assert others == {f"POST {path}" for path in known}
