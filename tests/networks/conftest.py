@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.networks.household import Household
 from tests.support.networks.internet import Internet, isolated_internet
 
 
@@ -12,3 +13,8 @@ from tests.support.networks.internet import Internet, isolated_internet
 def internet(tmp_path: Path) -> Iterator[Internet]:
     with isolated_internet(tmp_path) as made:
         yield made
+
+
+@pytest.fixture
+def home(internet: Internet) -> Household:
+    return Household(internet)

@@ -53,6 +53,10 @@ class Internet:
         """Connect a host to a network, with that network's router as its gateway."""
         has_router = network in {"home", "cafe"} and getattr(self, f"{network}_router")
         machine.connect(network, address, GATEWAY if has_router else None)
+        # A DHCP client announces its address, so that others forget the previous owner.
+        for other in self.machines.values():
+            if other.is_on:
+                other.ip(f"neighbour flush to {address}")
 
     def add_router(self, network: str, inside: str, public: str) -> Router:
         """Create a router between a network and the provider."""

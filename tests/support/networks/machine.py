@@ -16,6 +16,7 @@ from tests.support.nodes import wait_until
 _BOOT: Final = r"""
 mount -t tmpfs -o mode=755 none /run
 mount -t tmpfs none /var/log
+mount -t sysfs none /sys
 mkdir /run/etc /run/etc-work /run/sshd
 mount -t overlay -o lowerdir=/etc,upperdir=/run/etc,workdir=/run/etc-work none /etc
 rm -f /etc/hosts /etc/resolv.conf /etc/machine-id
@@ -24,8 +25,6 @@ tr -d - < /proc/sys/kernel/random/uuid > /etc/machine-id
 # ssh takes the home folder from this file, and ignores HOME.
 sed -i "s|^root:.*|root:x:0:0::$HOME:/bin/sh|" /etc/passwd
 echo "$1" > /proc/sys/kernel/hostname
-# Announce each new address, as DHCP clients do.
-echo 1 > /proc/sys/net/ipv4/conf/all/arp_notify
 ip link set lo up
 echo ready
 exec env --ignore-signal=CHLD cat
@@ -83,9 +82,14 @@ class Machine:
             programs.unavailable(f"cannot create namespaces, which requires root: {line.strip()}")
         self._proc = Path(f"/proc/{self._init.pid}")
 
+    @property
+    def is_on(self) -> bool:
+        """Whether `power_off` has not been called."""
+        return self._init.returncode is None
+
     def power_off(self) -> None:
         """Kill all processes of the machine, and remove its namespaces."""
-        if self._init.returncode is None:
+        if self.is_on:
             self._init.communicate(timeout=60)
 
     # Commands

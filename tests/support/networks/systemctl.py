@@ -1,11 +1,11 @@
 """Replaces systemctl on a machine of the test bed.
 
 Supports ``start``, ``stop``, ``restart``, ``kill`` and ``enable --now`` for the units in
-``~/.config/systemd/user``. It applies ``ExecStart``, ``Restart``, ``RestartSec`` and
-``RestartPreventExitStatus``, and the restrictions that `tests.support.systemd_sandbox` knows, such
-as the permitted socket families. The output of a unit goes to ``~/.logs/NAME``.
+``~/.config/systemd/user``. It applies ``ExecStart``, ``Environment``, the restart rules, and the
+restrictions that `tests.support.systemd_sandbox` knows, such as the permitted socket families.
+The output of a unit goes to ``~/.logs/NAME``.
 
-System units are replaced by the commands in `_SYSTEM_UNITS`.
+Of the system's units, it knows only those in `_SYSTEM_UNITS`, and it can start ``wg-quick@``.
 """
 
 import fcntl
@@ -22,7 +22,8 @@ from pathlib import Path
 
 _SANDBOX = Path(__file__).parents[1] / "systemd_sandbox.py"
 _SYSTEM_UNITS = {
-    "ssh": "{sshd} -D -e",
+    # pytest's folders are below /tmp, where sshd would not accept a key file.
+    "ssh": "{sshd} -D -e -o StrictModes=no",
     "caddy": "caddy run --config /etc/caddy/Caddyfile",
 }
 
@@ -32,9 +33,12 @@ def read_unit(name: str, *, is_user: bool) -> tuple[list[str], dict[str, str]]:
     if not is_user:
         return _SYSTEM_UNITS[name].format(sshd=shutil.which("sshd")).split(), {}
     file = Path.home() / f".config/systemd/user/{name}.service"
-    text = file.read_text().replace("\\\n", " ").replace("%h", str(Path.home()))
+    parts = [file, *sorted(Path(f"{file}.d").glob("*.conf"))]
+    text = "\n".join(part.read_text() for part in parts)
+    text = text.replace("\\\n", " ").replace("%h", str(Path.home()))
     directives = dict(re.findall(r"^(\w+)=(.*)", text, re.MULTILINE))
-    command = shlex.split(directives["ExecStart"])
+    variables = re.findall(r"^Environment=(.*)", text, re.MULTILINE)
+    command = ["/usr/bin/env", *variables, *shlex.split(directives["ExecStart"])]
     if "RestrictAddressFamilies" in directives:
         sandbox = [sys.executable, "-I", str(_SANDBOX), str(file), str(Path.home())]
         command = [*sandbox, "/usr/bin/env", "--unset=AEORSYNC_DATA", *command]
@@ -93,6 +97,9 @@ def stop(name: str, signal_number: int) -> None:
 def main(arguments: list[str]) -> None:
     action, *units = (word for word in arguments if not word.startswith("-"))
     for name in (Path(unit).name.removesuffix(".service") for unit in units):
+        if name.startswith("wg-quick@"):
+            subprocess.run(["wg-quick", "up", name.partition("@")[2]], check=True)
+            continue
         if action in {"stop", "restart", "kill"}:
             stop(name, signal.SIGKILL if action == "kill" else signal.SIGTERM)
         if action in {"start", "restart"} or "--now" in arguments:
