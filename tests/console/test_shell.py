@@ -17,6 +17,7 @@ PAGES = [
     "Files",
     "History",
     "Conflicts",
+    "Devices",
     "Cluster",
     "Snapshots",
     "Access",
@@ -114,7 +115,7 @@ def test_on_a_phone_the_other_pages_are_under_more(page: Page) -> None:
     page.set_viewport_size(PHONE)
     more = page.get_by_role("button", name="More", exact=True)
     more.click()
-    expect(page.get_by_role("menuitem", name="Cluster")).to_be_focused()
+    expect(page.get_by_role("menuitem", name="Devices")).to_be_focused()
     page.keyboard.press("Escape")
     expect(more).to_be_focused()
     more.click()

@@ -77,11 +77,15 @@ def test_translation_file_contains_all_console_texts() -> None:
 
 
 def test_no_page_and_no_dialog_has_an_english_word_left(page: Page) -> None:
+    # The node's own explanation of why it cannot map a port is not translated.
+    mapping = {"enabled": False, "state": "off", "unavailable": None}
+    page.route("**/addresses/mapping", lambda route: route.fulfill(json=mapping))
     left = {}
     for place, awaited, buttons in (
         ("", "Your files are stored only on this node", ()),
         ("history?name=5", "current version", ()),
         ("conflicts", "current", ()),
+        ("devices", "No devices yet", ()),
         ("cluster", "Root hash", ()),
         ("snapshots", "Created", ("Create snapshot",)),
         ("access", "Expires", ()),

@@ -136,7 +136,11 @@ class Window:
     def __init__(self, browser: Browser, node: NodeProcess, locale: str = "en-GB") -> None:
         self.node = node
         self.context = browser.new_context(
-            viewport=DESKTOP, locale=locale, timezone_id="UTC", reduced_motion="reduce"
+            viewport=DESKTOP,
+            locale=locale,
+            timezone_id="UTC",
+            reduced_motion="reduce",
+            ignore_https_errors=node.fingerprint is not None,  # the cluster's own certificate
         )
         self.context.set_default_timeout(TIMEOUT_MS)
         self.context.add_init_script(_COUNT_REQUESTS)

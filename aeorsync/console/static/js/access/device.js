@@ -1,7 +1,7 @@
-/** Adds a computer or phone with an invitation code, which is exchanged for a key to one folder. */
+/** Adds a computer or phone with an invitation code, which grants access to one folder. */
 import { folderPicker } from "../files/folder-picker.js";
 import { getJson } from "../parts/api.js";
-import { formField, openDialog } from "../parts/dialogs.js";
+import { copyableText, formField, openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { createInvitation, invitationInstructions, pollInvitation, waitingIndicator } from "../parts/invitation.js";
 import { showNotice, withBusyButton } from "../parts/notices.js";
@@ -27,6 +27,7 @@ export async function openAddDeviceDialog(onFinished) {
     replaceContent(
       container,
       ...invitationInstructions(invitation, t`Install aeorsync on the other computer, then run this command there to keep the folder in sync:`),
+      invitation.outside_command && [h("p", null, t`If the computer is on another network, run this command instead:`), copyableText(invitation.outside_command, t`Command for another network`)],
       await qrCode(
         `${invitation.url}/console/#sign-in=${invitation.code}`,
         t`QR code for a phone`,
@@ -50,7 +51,7 @@ export async function openAddDeviceDialog(onFinished) {
   };
   replaceContent(
     container,
-    h("p", null, t`Each computer or phone gets its own key, limited to one folder.`),
+    h("p", null, t`A code gives one computer or phone access to one folder.`),
     h(
       "form",
       { onsubmit: submit },

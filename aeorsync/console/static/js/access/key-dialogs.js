@@ -108,16 +108,17 @@ export async function openNewKeyDialog(onCreated, userId) {
   );
 }
 
-/** Opens the edit dialog. Only root can change anything but the name. @param {ApiKey} key @param {() => unknown} onChanged */
-export function openEditKeyDialog({ key_id: id, label, expires_at: expiresAt, rules, public_link: link }, onChanged) {
+/** Opens the edit dialog. Only root can change anything but the name, and not for a device. @param {ApiKey} key @param {() => unknown} onChanged */
+export function openEditKeyDialog({ key_id: id, label, expires_at: expiresAt, rules, public_link: link, is_device: isDevice }, onChanged) {
   const isRoot = currentSession().is_root;
-  const editor = isRoot && !link ? ruleEditor(rules) : null; // a public link's permissions derive from its path
+  const canEditAccess = isRoot && !isDevice;
+  const editor = canEditAccess && !link ? ruleEditor(rules) : null; // a public link's permissions derive from its path
   const lifetime = h("select", null, h("option", { value: "" }, t`Until ${formatDate(expiresAt)} (unchanged)`), lifetimeOptions());
   openFormDialog(
     t`Edit key`,
     [
       formField(t`Key name`, labelInput(label ?? "")),
-      isRoot && formField(t`Valid for`, lifetime, t`Starting now.`),
+      canEditAccess && formField(t`Valid for`, lifetime, t`Starting now.`),
       ...(editor?.parts ?? []),
     ],
     t`Save`,
@@ -131,7 +132,7 @@ export function openEditKeyDialog({ key_id: id, label, expires_at: expiresAt, ru
       showNotice(t`Saved. It applies here immediately, and on other nodes once they have synced.`);
       await onChanged();
     },
-    { wide: isRoot },
+    { wide: canEditAccess },
   );
 }
 

@@ -4,7 +4,7 @@ import { copyableText } from "./dialogs.js";
 import { h } from "./dom.js";
 import { t } from "./translation.js";
 
-/** @typedef {{code: string, command: string, path: string | null, url: string, expires_at: number}} Invitation */
+/** @typedef {{code: string, command: string, outside_command?: string | null, path: string | null, url: string, expires_at: number}} Invitation */
 /** @typedef {{state: "open" | "used" | "ended", label: string | null}} InvitationStatus */
 
 const POLL_INTERVAL_MS = 2000;

@@ -1,0 +1,91 @@
+/** The cards of devices and sync clients, with the state of each folder. */
+import { displayName } from "../files/names.js";
+import { statusBadge } from "../parts/components.js";
+import { h } from "../parts/dom.js";
+import { formatDay } from "../parts/formatting.js";
+import { menuButton } from "../parts/menus.js";
+import { withBusyButton } from "../parts/notices.js";
+import { t } from "../parts/translation.js";
+import { openRevokeDeviceDialog } from "./revoke-dialog.js";
+import { pastTime, summarizeFolder } from "./states.js";
+
+/** @typedef {import("../parts/dom.js").Child} Child */
+
+const EXPIRY_WARNING_MS = 30 * 86_400_000;
+
+/** @param {import("../api-types.js").Device} device @param {() => unknown} onRevoked */
+export function deviceCard(device, onRevoked) {
+  const name = displayName(device.name);
+  /** @param {string} [path] */
+  const revoke = (path) => openRevokeDeviceDialog(device.id, onRevoked, path);
+  const folders = device.folders.map((folder) =>
+    folderRow(
+      folder,
+      [
+        !folder.may_write && h("span", { class: "tag" }, t`read only`),
+        folder.expires_at - Date.now() < EXPIRY_WARNING_MS && h("span", { class: "tag waiting" }, t`expires ${formatDay(folder.expires_at)}`),
+      ],
+      device.may_revoke &&
+        menuButton(
+          t`More actions for ${displayName(folder.path)} on ${name}`,
+          () => [{ label: t`Revoke this folder`, icon: "trash", danger: true, action: () => revoke(folder.path) }],
+          `${device.id} ${folder.path}`,
+        ),
+    ),
+  );
+  return card(
+    device,
+    [device.is_current && t`this device`, device.username ?? t`removed user`],
+    device.may_revoke &&
+      h("button", { class: "danger", "aria-label": t`Revoke ${name}`, "data-key": device.id, onclick: withBusyButton(revoke) }, t`Revoke`),
+    folders,
+  );
+}
+
+/** A computer that syncs with an ordinary key, which is managed on the Access page. @param {import("../api-types.js").SyncClient} client */
+export const clientCard = (client) =>
+  card(
+    client,
+    [client.key_label ? t`uses the key “${displayName(client.key_label)}”` : t`uses an ordinary key`],
+    h("a", { class: "button", href: "#/access", "data-key": `keys ${client.key_id} ${client.name}` }, t`Manage keys`),
+    client.folders.map((folder) => folderRow(folder, [], null)),
+  );
+
+/**
+ * @param {import("../api-types.js").Device | import("../api-types.js").SyncClient} device
+ * @param {(string | false)[]} details @param {Child} action @param {Child[]} folderRows
+ */
+function card({ name, system, version, last_contact: lastContact }, details, action, folderRows) {
+  const facts = [...details, system && displayName(system), version && `aeorsync ${displayName(version)}`].filter(Boolean);
+  return h(
+    "li",
+    { class: "card device", "aria-label": displayName(name) },
+    h(
+      "header",
+      null,
+      h(
+        "div",
+        null,
+        h("h2", null, displayName(name)),
+        h("small", null, facts.flatMap((fact, index) => [index > 0 && " · ", h("bdi", null, fact)])),
+        h("small", null, t`Last contact: `, pastTime(lastContact)),
+      ),
+      action,
+    ),
+    h("ul", { class: "lines" }, folderRows.length ? folderRows : h("li", { class: "soft" }, t`No folders.`)),
+  );
+}
+
+/** @param {import("../api-types.js").FolderStatus} folder @param {Child[]} tags @param {Child} action */
+function folderRow(folder, tags, action) {
+  const { severity, label, reason } = summarizeFolder(folder);
+  return h(
+    "li",
+    null,
+    h("div", { class: "row grow" }, h("strong", null, displayName(folder.path)), tags),
+    statusBadge(severity, label),
+    action,
+    reason && h("small", null, reason),
+    severity !== "good" && folder.last_in_sync !== null && h("small", null, t`Last in sync: `, pastTime(folder.last_in_sync)),
+  );
+}

@@ -1,0 +1,80 @@
+/** Revokes a device or one of its folders, after listing everything that ends. */
+import { displayName } from "../files/names.js";
+import { requestJson } from "../parts/api.js";
+import { openFormDialog } from "../parts/dialogs.js";
+import { h } from "../parts/dom.js";
+import { formatCount, formatList } from "../parts/formatting.js";
+import { showNotice } from "../parts/notices.js";
+import { t } from "../parts/translation.js";
+import { currentSession } from "../session.js";
+
+/** @typedef {import("../api-types.js").DeviceRevoked} DeviceRevoked */
+
+/** @param {string} id @param {() => unknown} onRevoked @param {string} [path] the only folder to revoke */
+export async function openRevokeDeviceDialog(id, onRevoked, path) {
+  /** @param {Record<string, string>} options @returns {Promise<DeviceRevoked>} */
+  const revoke = (options) => requestJson("DELETE", `/devices/${id}?${new URLSearchParams({ ...options, ...(path && { folder: path }) })}`);
+  const page = location.hash;
+  const preview = await revoke({ dry_run: "true" });
+  if (location.hash !== page) return;
+  const name = displayName(preview.name);
+  const madeHeading = h("h3", { "aria-live": "polite" });
+  const keepMade = h("input", { type: "checkbox" });
+  const drawMadeHeading = () => {
+    madeHeading.textContent = keepMade.checked ? t`Created with this access, and kept` : t`Created with this access, and also revoked`;
+  };
+  keepMade.onchange = drawMadeHeading;
+  drawMadeHeading();
+  const made = [...preview.made.map(describeMadeItem), ...(preview.hidden ? [t`${formatCount(preview.hidden, "item")} that you cannot see`] : [])];
+  const enclosing = preview.remaining.find((folder) => path && (folder.path === "/" || path.startsWith(`${folder.path}/`)));
+  openFormDialog(
+    path ? t`Revoke ${displayName(path)} from “${name}”?` : t`Revoke “${name}”?`,
+    [
+      preview.folders.length > 0 && titledList(h("h3", null, t`The device loses access to`), preview.folders.map(describeFolder)),
+      h("p", null, describeKeyOutcome(preview)),
+      enclosing && h("p", { class: "hint" }, t`The device can still access these files through ${describeFolder(enclosing)}.`),
+      made.length ? titledList(madeHeading, made) : h("p", null, t`No links, keys or devices that were created with this access are known to this node.`),
+      made.length > 0 && h("label", { class: "check" }, keepMade, t`Keep these. Do not select this if the device was lost or stolen.`),
+      h("p", { class: "soft" }, t`Files that are already on the device stay there. This cannot be undone.`),
+    ],
+    t`Revoke`,
+    async () => {
+      showNotice(describeResult(await revoke({ keep_made: String(keepMade.checked) })));
+      await onRevoked();
+    },
+    { danger: true },
+  );
+}
+
+/** @param {HTMLElement} heading @param {string[]} lines */
+const titledList = (heading, lines) =>
+  h("section", { class: "revoked" }, heading, h("ul", null, lines.map((line) => h("li", null, line))));
+
+/** @param {import("../api-types.js").GrantedFolder} folder */
+const describeFolder = ({ path, may_write: mayWrite }) => (mayWrite ? displayName(path) : t`${displayName(path)} (read only)`);
+
+/** @param {DeviceRevoked} preview */
+function describeKeyOutcome({ id, ends_key: endsKey, remaining }) {
+  if (!endsKey) return remaining.length ? t`It keeps ${formatList(remaining.map(describeFolder))}.` : t`Its key stays valid.`;
+  return id === currentSession().key_id ? t`You are signed in with its key and will be signed out.` : t`Its key is revoked.`;
+}
+
+/** @param {DeviceRevoked["made"][number]} item */
+function describeMadeItem({ kind, id, name: label, path }) {
+  const name = displayName(label || id.slice(0, 8));
+  if (kind === "link") return path ? t`Public link to ${displayName(path)}` : t`Public link “${name}”`;
+  if (kind === "folder") return path ? t`Access of “${name}” to ${displayName(path)}` : t`Access of “${name}” to a folder`;
+  return kind === "device" ? t`Device “${name}”` : t`Key “${name}”`;
+}
+
+/** Describes the response, which can differ from the preview. @param {DeviceRevoked} result */
+function describeResult({ name, ends_key: endsKey, folders, made, hidden, keeps_made: keepsMade }) {
+  const count = formatCount(made.length + hidden, "item");
+  return [
+    endsKey ? t`Revoked “${displayName(name)}”.` : t`Revoked ${formatList(folders.map(({ path }) => displayName(path)))} from “${displayName(name)}”.`,
+    made.length + hidden > 0 && (keepsMade ? t`Kept ${count} that it created.` : t`Also revoked ${count} that it created.`),
+    t`Other nodes apply this once they have synced.`,
+  ]
+    .filter(Boolean)
+    .join(" ");
+}
