@@ -307,7 +307,7 @@ def _restore_hidden(context: PassContext, visible: Mapping[str, SyncedState]) ->
 
 
 def withhold_hidden(context: PassContext, plan: Plan) -> Plan:
-    """Return the plan without the uploads of hidden files, under any name. Blocking."""
+    """Report hidden files, and return the plan without their uploads under any name. Blocking."""
     hidden_states = {
         path: synced.fingerprint
         for path, synced in context.ledger.journal.hidden.all().items()
@@ -330,6 +330,10 @@ def withhold_hidden(context: PassContext, plan: Plan) -> Plan:
         return False
 
     kept = {upload.path for upload in plan.uploads if is_hidden(upload)}
+    # A folder that only downloads takes them for local changes, and would pass for being in sync.
+    skipped = {one.path for one in plan.problems if one.why is ProblemReason.LOCAL_CHANGE}
+    kept |= skipped & hidden_states.keys()
+    problems = [one for one in plan.problems if one.path not in kept]
     for path in sorted(kept):
         context.report_problem(path, ProblemReason.REFUSED, _HIDDEN_MESSAGE)
     # Also skip directories that contain nothing else.
@@ -338,4 +342,4 @@ def withhold_hidden(context: PassContext, plan: Plan) -> Plan:
     ]
     kept |= local.ancestor_folders(kept) - local.ancestor_folders(set(sent) - kept)
     uploads = [upload for upload in plan.uploads if upload.path not in kept]
-    return msgspec.structs.replace(plan, uploads=uploads)
+    return msgspec.structs.replace(plan, uploads=uploads, problems=problems)

@@ -220,7 +220,7 @@ class _PlanBuilder:
         ):
             self._ledger.journal.cursor = None
             self._context.remaining.needs_full_pass = True
-        if plan.uploads:
+        if plan.uploads or plan.problems:
             plan = withhold_hidden(self._context, plan)
         if plan.uploads or plan.problems:
             plan = exclusions.block_uploads_to_private_folders(self._context, plan)
