@@ -105,6 +105,24 @@ def test_login_works_at_another_address_of_its_cluster(machine: Make, nas: NodeP
     assert laptop.run("cat", f"{alias}/photos/a.txt") == "a"
 
 
+def test_folder_accepted_at_a_new_address_brings_the_other_folders_and_commands_along(
+    machine: Make, nas: NodeProcess
+) -> None:
+    laptop = machine("laptop")
+    first = accept(laptop, nas, "notes")
+    nas.stop()
+    with NodeProcess(nas.data, "--tls", "auto") as moved:
+        moved.key, moved.fingerprint = nas.key, nas.fingerprint
+        assert moved.port != nas.port
+        moved.put("/notes/b.txt", b"b")
+        assert accept(laptop, moved, "photos")["key_id"] == first["key_id"]
+        laptop.run("sync", "--all")
+        assert (laptop.home / "notes/b.txt").exists()
+        for words in (("history", "/photos/a.txt"), ("devices", "list"), ("invite", "~/photos")):
+            laptop.ask(*words)
+    assert profile_names(laptop) == ["default"]
+
+
 def test_revoking_a_device_lists_and_ends_what_it_made_and_keeps_its_files(
     machine: Make, nas: NodeProcess, admin: Machine
 ) -> None:
@@ -137,12 +155,13 @@ def test_revoking_a_device_lists_and_ends_what_it_made_and_keeps_its_files(
     laptop.run("sync", "--all")
 
 
+@pytest.mark.parametrize("may_write", [True, False])
 def test_revoking_one_folder_keeps_its_local_files_and_the_other_folders(
-    machine: Make, nas: NodeProcess, admin: Machine
+    machine: Make, nas: NodeProcess, admin: Machine, *, may_write: bool
 ) -> None:
     laptop = machine("laptop")
     name = accept(laptop, nas, "notes")["label"]
-    accept(laptop, nas, "photos")
+    accept(laptop, nas, "photos", may_write=may_write)
     spare = laptop.ask("keys", "create", "spare", "--read", "photos")["key"]
     admin.run("devices", "revoke", name, "--folder", "", "--yes", code=Exit.USAGE)
     admin.run("devices", "revoke", name, "--folder", "/other", "--yes", code=Exit.NOT_FOUND)
@@ -150,11 +169,13 @@ def test_revoking_one_folder_keeps_its_local_files_and_the_other_folders(
     assert "What it made stays valid" in said
     for folder in ("notes", "photos"):
         nas.put(f"/{folder}/b.txt", b"b")
-    done = subprocess.run([*COMMAND, "sync", "--all"], env=laptop.environment, check=False)
-    assert done.returncode
+    assert "you no longer have access" in laptop.run("sync", "--all", code=Exit.PROBLEMS)
     assert [path.parent.name for path in laptop.home.glob("*/b.txt")] == ["notes"]
     assert (laptop.home / "photos/a.txt").exists()
     assert laptop.run("cat", "/photos/b.txt", "--key", spare) == "b"
+    accept(laptop, nas, "photos", may_write=may_write)
+    laptop.run("sync", "--all")
+    assert (laptop.home / "photos/b.txt").exists()
 
 
 def test_without_tls_each_folder_has_a_key_and_commands_name_the_other_one(
@@ -203,6 +224,17 @@ def test_invite_recommends_revoking_only_the_added_folder(
     admin.run(*find_recommended_command(printed, "devices revoke"), "--yes")
     [device] = admin.ask("devices", "list")["items"]
     assert [folder["path"] for folder in device["folders"]] == ["/notes"]
+
+
+def test_invite_prints_a_second_command_with_the_outside_address(
+    nas: NodeProcess, admin: Machine
+) -> None:
+    outside = nas.url.replace("127.0.0.1", "outside.invalid")
+    nas.request_json("POST", "/addresses", json={"url": outside})
+    words = [*COMMAND, "invite", "/notes"]
+    with Terminal(words, admin.environment) as terminal:
+        terminal.await_text("On the other computer:  aeorsync accept 127.0.0.1:")
+        terminal.await_text("From another network:   aeorsync accept outside.invalid:")
 
 
 def test_invited_computer_invites_only_to_its_own_folders_and_lists_no_other(

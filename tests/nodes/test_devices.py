@@ -136,7 +136,7 @@ def test_invite_and_accept_sync_a_folder_between_two_fresh_machines(machine: Mak
     assert "specify a local folder" in said
     made = first.ask("invite", str(notes), AEORSYNC_URL=url)
     assert made["path"] == "/notes"
-    assert set(made) == {"code", "command", "path", "url", "expires_at"}
+    assert set(made) == {"code", "command", "outside_command", "path", "url", "expires_at"}
     assert (first.home / ".local/share/aeorsync/root.key").exists()
     said = second.run("accept", url, made["code"], str(others))
     assert "1 file is here. The folder stays in sync while the service runs." in said
