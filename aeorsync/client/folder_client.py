@@ -15,7 +15,7 @@ from aeorsync.remote.address_cache import Roaming
 from aeorsync.wire.addresses import ADDRESSES_EVENT
 
 _RESUBSCRIBE_S: Final = 5.0
-_REFRESH_OLD_NODE_S: Final = 300.0
+_REFRESH_OLD_NODE_S: Final = 60.0
 """The refresh interval for a node that does not list addresses, and may be upgraded later."""
 
 

@@ -120,10 +120,10 @@ class AddressCache:
         """Return the stored addresses."""
         try:
             with self.file.open("rb") as file:
-                return msgspec.json.decode(file.read(2 * MAX_LIST_SIZE), type=KnownAddresses)
+                return parse_cache_file(file.read(2 * MAX_LIST_SIZE))
         except OSError:
             return KnownAddresses()
-        except DECODE_ERRORS:
+        except BadRequestError:
             _log.info("ignoring the damaged address cache %s", self.file)
             return KnownAddresses()
 
@@ -157,6 +157,17 @@ def cluster_fingerprint(ca_file: Path | None) -> str | None:
     return None if ca_file is None else pinned_fingerprint(load_trust(ca_file))
 
 
+def parse_cache_file(content: bytes) -> KnownAddresses:
+    """Decode a cache file. Raises BadRequestError if it is damaged."""
+    try:
+        known = msgspec.json.decode(content, type=KnownAddresses)
+        for url in known.urls:
+            urlsplit(url)
+    except DECODE_ERRORS as error:
+        raise BadRequestError("the address cache is damaged") from error
+    return known
+
+
 def parse_address_list(body: bytes) -> AddressList:
     """Decode a response to ``GET /addresses``, omitting all but well-formed ``https`` URLs.
 
@@ -184,6 +195,10 @@ def is_loopback_url(url: str) -> bool:
 
 
 def _is_https_origin(url: str) -> bool:
+    try:
+        urlsplit(url)  # validates an IPv6 address
+    except ValueError:
+        return False
     found = _URL.fullmatch(url)
     return found is not None and 0 < int(found["port"] or 1) <= _MAX_PORT
 

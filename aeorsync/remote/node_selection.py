@@ -237,7 +237,7 @@ class NodeSelector:
                 opened.append(line)
             elif not others:
                 return last_resort
-            elif not recheck and is_alive_since(began):
+            elif preferred not in judged and is_alive_since(began):
                 others.clear()  # the node in use is slow, but works
                 continue
             else:

@@ -383,6 +383,7 @@ def test_only_plain_https_origins_are_learned():
         "http://nas",
         "https://u@nas",
         "https://nas/x",
+        "https://[:::]",
         "https://nas:99999",
         "https://nas\n",
         "",
