@@ -82,7 +82,7 @@ from aeorsync.folder.plan.git_checkouts import parse_index
 from aeorsync.folder.scan import ignore, patterns
 from aeorsync.remote import messages as remote_asking
 from aeorsync.remote import peer, sse
-from aeorsync.remote.address_cache import parse_address_list
+from aeorsync.remote.address_cache import parse_address_list, parse_cache_file
 from aeorsync.remote.discovery import parse_answer
 from aeorsync.remote.framed import error_from_frame
 from aeorsync.remote.peer import read_diff_page, read_tree_nodes, read_unchanged_reply
@@ -1406,6 +1406,12 @@ PARSERS: Final[tuple[Parser, ...]] = (
             '"role":"full"}],"nodes":[{"node_id":7,"name":"nas","role":"full"}],"node_id":7}'
         ),
         ("remote.address_cache:parse_address_list",),
+    ),
+    Parser(
+        "address cache",
+        parse_cache_file,
+        lines('{"routes":{"https://nas:6830":{"named_node":7}},"tried":{"https://[::1]":null}}'),
+        ("remote.address_cache:parse_cache_file",),
     ),
     # exports
     Parser(
