@@ -206,3 +206,17 @@ def test_commands_use_another_node_unless_they_concern_the_named_one(stack, tmp_
     assert offline["cached"]
     assert far.url in [one["url"] for one in offline["items"]]
     assert stranger.url not in [one["url"] for one in offline["items"]]
+
+
+def test_offline_sync_advises_addresses_try_which_needs_no_new_key(stack, tmp_path, home):
+    relay = stack.enter_context(Relay(home.port))
+    # This spelling of 127.0.0.1 stands for the name of another machine.
+    url = relay.url.replace("http://127.0.0.1", "https://127.1")
+    laptop = logged_in(stack, tmp_path, "laptop", home, url=url)
+    write(laptop, {"a": "1"})
+    relay.cut()
+    done = laptop.once()
+    assert done.returncode == Exit.NODE_UNREACHABLE
+    assert "aeorsync addresses try ADDRESS" in " ".join((done.stdout + done.stderr).split())
+    succeed(laptop, "addresses", "try", home.url)
+    assert (laptop.once().returncode, home.read("/docs/a")) == (0, b"1")

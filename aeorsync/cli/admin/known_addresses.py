@@ -88,7 +88,7 @@ def _describe(known: KnownAddresses, urls: Iterable[str]) -> list[ClusterAddress
     found = []
     for url in urls:
         node_id = known.tried.get(url) or 0
-        name, role = (one.name, one.role) if (one := nodes.get(node_id)) else ("", "unknown")
+        name, role = (one.name, one.role) if (one := nodes.get(node_id)) else ("?", "unknown")
         found.append(ClusterAddress(url, node_id, name, SOURCE_TRIED, role))
     return found
 

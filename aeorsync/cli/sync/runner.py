@@ -11,6 +11,7 @@ the next run does the rest. A second Ctrl-C ends the process immediately.
 """
 
 import asyncio
+import dataclasses
 import re
 import signal
 import sqlite3
@@ -256,9 +257,11 @@ class FolderRunner:
         return self._status.record
 
     def _find_node(self) -> TargetNode:
-        return resolve_target(
+        node = resolve_target(
             self._folder.remote.url, self._sync_options.key, profile=self._folder.profile
         )
+        # A folder's URL is only one of its cluster's addresses.
+        return dataclasses.replace(node, is_explicit=False)
 
     def _create_client(self, node: TargetNode) -> FolderClient:
         return FolderClient(
