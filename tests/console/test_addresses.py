@@ -71,7 +71,7 @@ def test_address_is_added_with_the_nodes_warning_and_removed_after_confirmation(
     dialog = page.get_by_role("dialog", name="Add address")
     dialog.get_by_label("Address").fill("http://localhost:1")
     press(dialog, "Add")
-    expect(dialog.get_by_role("alert")).to_contain_text("is not encrypted")
+    expect(dialog.get_by_role("alert")).to_contain_text("http://localhost:1 is not encrypted")
     audit_accessibility(page, "address-add")
     dialog.get_by_label("Address").fill(" localhost:1 ")
     press(dialog, "Add")
@@ -154,7 +154,7 @@ def test_port_mapping_is_turned_on_only_after_confirmation(
 def test_failed_port_mapping_shows_its_reason_and_advice(
     page: Page, mapping: FakeMapping, state: str, label: str
 ) -> None:
-    fields = {"enabled": state != "off", "state": state, "reason": "<b>no", "advice": "Retry."}
+    fields = {"enabled": state != "off", "state": state, "reason": "<b>no.", "advice": "Retry."}
     mapping.status = msgspec.convert(fields, PortMappingStatus)
     navigate(page, "devices")
     expect(page.get_by_role("status").filter(has_text=label)).to_contain_text("<b>no. Retry.")

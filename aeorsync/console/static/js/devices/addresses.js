@@ -1,6 +1,6 @@
 /** The addresses at which devices can reach the cluster. Only root can add and remove them. */
 import { displayName } from "../files/names.js";
-import { asSentence, requestJson } from "../parts/api.js";
+import { requestJson } from "../parts/api.js";
 import { cardSection } from "../parts/components.js";
 import { confirmDialog, formField, openFormDialog } from "../parts/dialogs.js";
 import { h, replaceContent, replaceContentIfChanged } from "../parts/dom.js";
@@ -89,6 +89,6 @@ function openAddAddressDialog(onAdded) {
     /** @type {ClusterAddress & {warning: string | null}} */
     const { url, warning } = await requestJson("POST", "/addresses", { json: { url: input.value.trim() } });
     if (!warning) showNotice(t`Added ${url}.`);
-    await onAdded(warning ? `${t`Added ${url}.`} ${asSentence(warning)}` : undefined);
+    await onAdded(warning ? `${t`Added ${url}.`} ${warning}` : undefined);
   });
 }

@@ -1,5 +1,5 @@
 /** The switch with which root lets this node open a port on its router. */
-import { asSentence, requestJson } from "../parts/api.js";
+import { requestJson } from "../parts/api.js";
 import { cardSection, statusBadge } from "../parts/components.js";
 import { confirmDialog } from "../parts/dialogs.js";
 import { h, replaceContentIfChanged } from "../parts/dom.js";
@@ -63,6 +63,6 @@ export function portMappingSection(signal, onChanged) {
 function describeMapping({ state, url, reason, advice, unavailable }) {
   // In the state `off`, a reason means that the mapping is still on the router.
   const badge = state === "off" && reason ? statusBadge("bad", t`Off, but the port may still be open`) : statusBadge(...STATE_BADGES[state]);
-  const sentences = [...new Set([reason, advice, unavailable])].flatMap((text) => (text ? asSentence(text) : []));
+  const sentences = [...new Set([reason, advice, unavailable])].filter(Boolean);
   return [h("p", { class: "row" }, badge, url && h("code", null, url)), sentences.length > 0 && h("p", { class: "soft" }, sentences.join(" "))];
 }
