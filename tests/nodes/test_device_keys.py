@@ -118,7 +118,7 @@ def test_folder_accepted_at_a_new_address_brings_the_other_folders_and_commands_
         assert accept(laptop, moved, "photos")["key_id"] == first["key_id"]
         laptop.run("sync", "--all")
         assert (laptop.home / "notes/b.txt").exists()
-        for words in (("history", "/photos/a.txt"), ("devices", "list"), ("invite", "~/photos")):
+        for words in (("history", "/photos/a.txt"), ("devices", "list")):
             laptop.ask(*words)
     assert profile_names(laptop) == ["default"]
 

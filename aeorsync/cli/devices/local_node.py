@@ -10,7 +10,7 @@ import re
 import signal
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
@@ -24,7 +24,6 @@ from aeorsync.cli.devices.service import (
     print_service_limits,
     service_command,
 )
-from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import print_lines
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
@@ -58,7 +57,9 @@ def ensure_node_running(
     """
     address = urlsplit(node.url)
     is_remote = not is_loopback(address.hostname or "")
-    if _needs_no_local_node(node, is_remote=is_remote):
+    # A cluster has other addresses too, which the command's own requests try.
+    is_remote_cluster = is_remote and node.cluster_ca is not None
+    if is_remote_cluster or asyncio.run(_responds(node.url, ca_file=node.cluster_ca)):
         yield
         return
     if is_remote:
@@ -91,19 +92,6 @@ def ensure_node_running(
         yield
         if process.wait():
             raise CommandError("the node exited with an error", _exit_code_of(process))
-
-
-def _needs_no_local_node(node: TargetNode, *, is_remote: bool) -> bool:
-    """Whether a node responds, or the command's own requests can look for it elsewhere."""
-    if node.cluster_ca is None:
-        return asyncio.run(_responds(node.url))
-    if is_remote or asyncio.run(_responds(node.url, ca_file=node.cluster_ca)):
-        return True
-    if DataFolder(app_directory("XDG_DATA_HOME")).is_new:  # the URL may be a closed tunnel's
-        with suppress(CommandError):
-            run_with_client(node, lambda client: client.health())
-            return True
-    return False
 
 
 def _node_service(url: str) -> Service:
