@@ -121,6 +121,7 @@ def test_a_device_has_one_key_for_all_its_folders_and_nothing_else(call: NodeCli
 def test_a_device_with_the_whole_tree_is_not_an_administrator(call: NodeClient) -> None:
     device = accept(call, "/")
     assert call.status("GET", "/auth/keys/admin", token=device["key"]) == 403
+    revoke(call, device, folder="/")
     save(call, replace(new_grant(record_of(call, device), "/"), rules=()))
     assert call.status("GET", "/auth/keys/admin", token=device["key"]) == 403
     assert call.status("POST", "/auth/keys/admin", token=device["key"]) == 403
