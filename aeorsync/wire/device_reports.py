@@ -77,11 +77,11 @@ class FolderReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     """A sync client's report about one folder.
 
     Attributes:
-        client_id: A random id of the computer and its user account.
+        client_id: An id of the computer and its user account.
         name: The host name of the computer.
         system: Its operating system.
         version: Its version of aeorsync.
-        folder_id: An id of the local folder that does not reveal its name.
+        folder_id: An id of the local folder.
         path: The path on the server. Inside a private folder, this is the private folder's root.
         cause: Why the folder is in this state.
         count: The number of paths that the cause applies to, or 0 if that is unknown.

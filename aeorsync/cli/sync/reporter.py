@@ -12,7 +12,6 @@ import asyncio
 import math
 import os
 import sys
-import threading
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
@@ -29,13 +28,12 @@ from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import AeorError, NotFoundError
 from aeorsync.folder.ledger import pause
-from aeorsync.folder.ledger.private_key import read_key
-from aeorsync.folder.ledger.registry import FolderRegistry, FolderState, StatusRecord
+from aeorsync.folder.ledger.private_key import PrivateKey, read_key
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, FolderState, StatusRecord
 from aeorsync.folder.model import events
 from aeorsync.folder.watch.retry import cause_of
 from aeorsync.runtime import blocking, randomness
 from aeorsync.runtime.concurrency.task_group import cancel_and_wait
-from aeorsync.runtime.disk import durable
 from aeorsync.wire.device_reports import (
     MAX_KNOWN_FOLDERS,
     MAX_TEXT,
@@ -52,9 +50,8 @@ _FINAL_TIMEOUT_S: Final = 2.0
 """The longest time by which the last report delays the exit."""
 _UNSUPPORTED_PAUSE_S: Final = 300.0
 """The pause after a node of an older release has refused a report."""
-_SECRET_FILE: Final = "client-id"  # noqa: S105  # a file name
-_SECRET_BYTES: Final = 32
-_secret_lock: Final = threading.Lock()
+_MACHINE_ID_FILE: Final = Path("/etc/machine-id")
+_ID_CONTEXT: Final = "aeorsync 2026 device report id v1"
 
 
 class FolderCondition(NamedTuple):
@@ -122,9 +119,9 @@ class Reporter:
         self._client: FolderClient | None = None
         self._run_id = randomness.token_hex(8)
         self._sequence = 0
-        self._secret = b""
-        self._path: str | None = None
-        self._has_opened_as_plain = False
+        self._client_id = ""
+        self._key: PrivateKey | None = None
+        self._is_plain = False  # whether the folder is known not to be private
         self._has_sent_known_folders = False
         # The status record may still describe an earlier run, so these come from events.
         self._passes = 0
@@ -137,7 +134,7 @@ class Reporter:
         """Track the passes and failures of this run."""
         match event:
             case events.PassStarted():
-                self._has_opened_as_plain = not self._status.status_record.is_private
+                self._is_plain = not self._status.status_record.is_private
             case events.PassEnded():
                 self._passes += 1
                 self._has_compared, self._failure = True, None
@@ -242,15 +239,18 @@ class Reporter:
         """Return the next request; None if the folder cannot be reported. Blocking."""
         if (path := self._find_public_path()) is None:
             return None
-        self._secret = self._secret or _load_secret(app_directory("XDG_STATE_HOME"))
+        state, folder = app_directory("XDG_STATE_HOME"), self._folder
+        client_id = self._client_id = self._client_id or _identify_client(state)
         self._sequence += 1
         try:
             report = FolderReport(
-                client_id=self._derive_id(),
+                client_id=client_id,
                 name="".join(filter(str.isprintable, os.uname().nodename))[:MAX_TEXT],
                 system=system_name(),
                 version=__version__,
-                folder_id=self._derive_id(str(self._folder.local), self._folder.remote.path),
+                folder_id=_identify_folder(
+                    client_id, str(folder.local), folder.remote.path, self._key
+                ),
                 path=path,
                 state=condition.state,
                 cause=str(condition.cause),
@@ -261,44 +261,57 @@ class Reporter:
             )
         except ValueError:  # the path is too long
             return None
-        return ReportRequest(report, None if self._has_sent_known_folders else self._known_ids())
+        known = None if self._has_sent_known_folders else _known_folder_ids(state, client_id)
+        return ReportRequest(report, known)
 
     def _find_public_path(self) -> str | None:
         """Return the part of the remote path that nodes may know; None if unsure. Blocking."""
-        key = None
-        with suppress(AeorError):
-            key = read_key(self._status.record.folder)
+        self._key = _read_key_if_possible(self._status.record) or self._key
+        if self._key is not None:
+            return self._key.root
         status = self._status.status_record
         was_synced_plain = status.last_pass and not (status.is_private or self._folder.private)
-        if key is not None:
-            self._path = key.root
-        elif self._path is None and (self._has_opened_as_plain or was_synced_plain):
-            self._path = self._folder.remote.path
-        return self._path
-
-    def _known_ids(self) -> list[str] | None:
-        """Return the ids of all folders that have a record; None if there are too many."""
-        records = FolderRegistry(app_directory("XDG_STATE_HOME")).all()
-        known = {self._derive_id(status.local, status.path) for _, status in records}
-        return sorted(known) if len(known) <= MAX_KNOWN_FOLDERS else None
-
-    def _derive_id(self, *names: str) -> str:
-        """Return an id that is stable on this computer, and that cannot confirm a guessed name."""
-        text = "\0".join(names).encode(errors="surrogateescape")
-        return blake3(text, key=self._secret).hexdigest(8)
+        self._is_plain = self._is_plain or bool(was_synced_plain)
+        return self._folder.remote.path if self._is_plain else None
 
 
-def _load_secret(state: Path) -> bytes:
-    """Return the random bytes from which ids are derived, creating them if needed. Blocking."""
-    file = state / _SECRET_FILE
-    with _secret_lock:
-        with suppress(OSError):
-            if len(secret := file.read_bytes()) == _SECRET_BYTES:
-                return secret
-        secret = randomness.token_bytes(_SECRET_BYTES)
-        with suppress(OSError):  # a full disk is worth reporting, even under a temporary id
-            durable.write_atomically(file, secret)
-        return secret
+def _read_key_if_possible(record: FolderRecord) -> PrivateKey | None:
+    with suppress(AeorError):
+        return read_key(record.folder)
+    return None
+
+
+def _identify_client(state: Path) -> str:
+    """Return an id of this computer and its state directory. Blocking.
+
+    It is not stored in a file, which syncing a home directory would copy to other computers. It
+    does not depend on the host name, which may change with the network.
+    """
+    machine, inode = b"", 0
+    with suppress(OSError):
+        machine = _MACHINE_ID_FILE.read_bytes()
+    with suppress(OSError):
+        inode = state.stat().st_ino
+    return _derive_id(machine, os.fsencode(state), b"%d" % inode)
+
+
+def _identify_folder(client_id: str, local: str, path: str, key: PrivateKey | None) -> str:
+    """Return the id of a synced folder. Without its key, the id cannot confirm a guessed name."""
+    secret = b"" if key is None else key.secret
+    return _derive_id(secret, client_id.encode(), os.fsencode(local), os.fsencode(path))
+
+
+def _known_folder_ids(state: Path, client_id: str) -> list[str] | None:
+    """Return the ids of all folders that have a record; None if there are too many. Blocking."""
+    known = {
+        _identify_folder(client_id, status.local, status.path, _read_key_if_possible(record))
+        for record, status in FolderRegistry(state).all()
+    }
+    return sorted(known) if len(known) <= MAX_KNOWN_FOLDERS else None
+
+
+def _derive_id(*parts: bytes) -> str:
+    return blake3(b"\0".join(parts), derive_key_context=_ID_CONTEXT).hexdigest(8)
 
 
 def system_name() -> str:

@@ -201,7 +201,7 @@ async def test_path_that_may_be_private_is_not_reported(
     assert await laptop.tick() == []
 
 
-async def test_folder_id_is_stable_but_cannot_be_computed_from_a_guessed_name(
+async def test_id_of_a_private_folder_is_stable_and_depends_on_its_key(
     laptop: Laptop, tmp_path: Path
 ) -> None:
     async def folder_id(one: Laptop) -> str:
@@ -209,9 +209,10 @@ async def test_folder_id_is_stable_but_cannot_be_computed_from_a_guessed_name(
         await one.tick()
         return one.requests[0].report.folder_id
 
+    write_key(laptop.record.folder, PrivateKey("/diary", bytes(32), 1))
     first = await folder_id(laptop)
     assert await folder_id(Laptop(tmp_path)) == first
-    (tmp_path / "aeorsync" / "client-id").unlink()
+    write_key(laptop.record.folder, PrivateKey("/diary", b"k" * 32, 1))
     assert await folder_id(Laptop(tmp_path)) != first
 
 
