@@ -22,12 +22,14 @@ NOT_LISTINGS = re.compile(
     r"(accept|cp|emergency-reset|export|fork|gc|get|import|invite|key|leave|ln|logout|mkdir|move"
     r"|mv|put|restore|rm|snapshots|start|trigger)\b"
     r"|(login|purge|share|sync)\b(?! (--list|--status|status|--help))"
-    r"|(certificates|cluster|conflicts|keys|peers|policies|private|users)"
+    r"|(addresses|certificates|cluster|conflicts|devices|keys|peers|policies|private|users)"
     r" (?!authority|diff|diverged|list|path|show|status)"
     # These run until they are stopped, open a browser, or need a stopped node.
     r"|(console|events|shell|top|verify)\b|.*--watch"
 )
-PROSE = re.compile(r" (shows|tells|lists|prints|there|and|a command|> )\b.*|  .*| '$| \[LOCAL\].*")
+PROSE = re.compile(
+    r" (shows|tells|lists|prints|there|and|on the|a command|> )\b.*|  .*| '$| \[LOCAL\].*"
+)
 PLAN = "/docs/plan.txt"
 FILES = (PLAN, "/photos/cat.jpg", "/notes/hello.txt", "/logs/app.log", "/docs/annual report")
 EXPECTED = {
