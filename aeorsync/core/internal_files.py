@@ -1,6 +1,7 @@
 """Recognizes aeorsync's own files in any location, so that they are never synced.
 
-    a whole directory   classify_folder    data folder of a node, ledger of a synced folder
+    a whole directory   classify_folder    data folder of a node, ledger of a synced folder,
+                                           address cache
     a single file       classify_file      signing key, root key, login, search index
     any small file      classify_content   the same content under another name
     a log               has_printed_root_key
@@ -36,7 +37,9 @@ _STATE_FILES: Final = frozenset(
 )
 """The state files of a folder that never had a sync pass, so its ledger has no lock."""
 _STATUS_FILE_START: Final = re.compile(rb'\{"local":"/.*","url":"http')
-EXAMINED_NAMES: Final = _DATA_FOLDER_NAMES | _LEDGER
+ADDRESS_CACHE_LOCK: Final = "aeorsync-addresses.lock"
+"""The lock file in the directory of cached addresses, which belong to one machine."""
+EXAMINED_NAMES: Final = _DATA_FOLDER_NAMES | _LEDGER | {ADDRESS_CACHE_LOCK}
 """The names in a directory that `classify_folder` examines."""
 _KEYS: Final = frozenset({"signing.key", "root.key", "join.json", "profiles.json", "service.env"})
 TRIGGER_NAMES: Final = (EXAMINED_NAMES | _KEYS | {"search.sqlite3", _STATUS_FILE}) - {
@@ -74,7 +77,7 @@ def classify_folder(names: Collection[str], head: HeadReader) -> InternalFileKin
 
     ``head`` reads the start of a file in the directory.
     """
-    if _LEDGER.issubset(names):
+    if _LEDGER.issubset(names) or ADDRESS_CACHE_LOCK in names:
         return InternalFileKind.LEDGER
     if (
         _STATUS_FILE in names

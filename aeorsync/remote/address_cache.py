@@ -19,6 +19,7 @@ from urllib.parse import urlsplit
 import msgspec
 from msgspec.structs import replace
 
+from aeorsync.core.internal_files import ADDRESS_CACHE_LOCK
 from aeorsync.errors import DECODE_ERRORS, BadRequestError
 from aeorsync.runtime.disk import durable
 from aeorsync.wire.addresses import AddressList
@@ -134,7 +135,7 @@ class AddressCache:
             return
         for folder in (self.file.parent.parent, self.file.parent):
             durable.make_folders(folder, mode=0o700)
-        lock = os.open(self.file.parent, os.O_RDONLY)
+        lock = os.open(self.file.parent / ADDRESS_CACHE_LOCK, os.O_RDWR | os.O_CREAT, 0o600)
         try:
             fcntl.flock(lock, fcntl.LOCK_EX)
             durable.write_atomically(self.file, msgspec.json.encode(change(self.read())))

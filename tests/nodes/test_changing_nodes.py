@@ -172,7 +172,7 @@ def test_watching_client_learns_a_new_address_and_leaves_a_silent_one(stack, tmp
     home.put("/docs/first", b"1")
     laptop.start()
     wait_until(lambda: "first" in contents(laptop), 25)
-    (cache,) = (laptop.state / "aeorsync" / "addresses").iterdir()
+    (cache,) = (laptop.state / "aeorsync" / "addresses").glob("*.json")
     name = outside_url.replace("127.0.0.1", "localhost")
     home.request_json("POST", "/addresses", json={"url": name})
     wait_until(lambda: name in cache.read_text(), 25)
@@ -220,3 +220,13 @@ def test_offline_sync_advises_addresses_try_which_needs_no_new_key(stack, tmp_pa
     assert "aeorsync addresses try ADDRESS" in " ".join((done.stdout + done.stderr).split())
     succeed(laptop, "addresses", "try", home.url)
     assert (laptop.once().returncode, home.read("/docs/a")) == (0, b"1")
+
+
+def test_address_cache_in_a_synced_home_directory_is_not_uploaded(stack, tmp_path, home):
+    laptop = logged_in(stack, tmp_path, "laptop", home)
+    laptop.environment["XDG_STATE_HOME"] = str(laptop.root / "state")
+    write(laptop, {"a": "1"})
+    assert laptop.once().returncode == laptop.once().returncode == 0
+    (cache,) = (laptop.root / "state/aeorsync/addresses").glob("*.json")
+    assert home.read("/docs/a") == b"1"
+    assert home.read(f"/docs/{cache.relative_to(laptop.root)}") is None
