@@ -1,7 +1,7 @@
 """The device's side of ``aeorsync addresses``: the cached list, and ``addresses try``."""
 
 from collections.abc import Iterable
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -9,13 +9,10 @@ from aeorsync.cli.node_requests import CommandError, JsonResponse, error_text
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import AeorError, UntrustedError
-from aeorsync.remote.address_cache import (
-    AddressCache,
-    KnownAddresses,
-    Roaming,
-    cluster_fingerprint,
-)
 from aeorsync.wire.addresses import AddressList, ClusterAddress
+
+if TYPE_CHECKING:
+    from aeorsync.remote.address_cache import AddressCache, KnownAddresses
 
 SOURCE_TRIED: Final = "tried"
 """The source of an address that only this device knows, from ``addresses try`` or ``accept``."""
@@ -24,7 +21,9 @@ SOURCE_TRIED: Final = "tried"
 def cached_address_list(node: TargetNode) -> JsonResponse | None:
     """Return the addresses that this device has learned, or None if it knows none."""
     cache = _cache_of(node)
-    known = KnownAddresses() if cache is None else cache.read()
+    if cache is None:
+        return None
+    known = cache.read()
     published = known.published or AddressList([], [], 0)
     listed = {one.url for one in published.items}
     items = [*published.items, *_describe(known, (u for u in known.tried if u not in listed))]
@@ -70,9 +69,10 @@ def verify_and_remember(node: TargetNode, url: str) -> JsonResponse:
     return reply
 
 
-async def _contact(node: TargetNode, url: str) -> KnownAddresses:
+async def _contact(node: TargetNode, url: str) -> "KnownAddresses":
     """Return what the node at exactly this URL knows."""
     from aeorsync.client.call import connect  # noqa: PLC0415  # loads HTTP
+    from aeorsync.remote.address_cache import Roaming  # noqa: PLC0415
     from aeorsync.remote.messages import CALL_TIMEOUT_S  # noqa: PLC0415
 
     connection = connect(url, node.key, node.cluster_ca, Roaming(nodes="named"))
@@ -83,7 +83,7 @@ async def _contact(node: TargetNode, url: str) -> KnownAddresses:
         await connection.close()
 
 
-def _describe(known: KnownAddresses, urls: Iterable[str]) -> list[ClusterAddress]:
+def _describe(known: "KnownAddresses", urls: Iterable[str]) -> list[ClusterAddress]:
     nodes = {one.node_id: one for one in known.published.nodes} if known.published else {}
     found = []
     for url in urls:
@@ -93,7 +93,10 @@ def _describe(known: KnownAddresses, urls: Iterable[str]) -> list[ClusterAddress
     return found
 
 
-def _cache_of(node: TargetNode) -> AddressCache | None:
+def _cache_of(node: TargetNode) -> "AddressCache | None":
+    # Imported here because help and usage errors must not load `remote`.
+    from aeorsync.remote.address_cache import AddressCache, cluster_fingerprint  # noqa: PLC0415
+
     fingerprint = cluster_fingerprint(node.cluster_ca)
     if fingerprint is None:
         return None
