@@ -82,6 +82,8 @@ def test_a_laptop_that_left_before_an_address_was_added_needs_only_addresses_try
     home.go_to_cafe()
     internet.set_dns_name(HOME_NAME, HOME_PUBLIC)
     internet.home_router.forward_port(6830, NAS)
+    status = "aeorsync sync status"
+    home.laptop.wait_until(lambda: "addresses try" in home.laptop.run(status, code=None).stdout)
     assert home.laptop.run(f"aeorsync addresses try {NAS}", code=None).returncode != 0
     assert home.decoy.connection_count > 0
     with home.sync_resumes_after("addresses try"):
