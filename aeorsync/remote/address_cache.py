@@ -51,13 +51,16 @@ class Roaming(msgspec.Struct, frozen=True, kw_only=True):
             remembered only until the client is closed.
         discovery: Whether to search the local network for nodes with multicast DNS.
         nodes: With ``any``, the client moves to another node whenever its node fails. With
-            ``one``, it selects a node once, and raises `NodeChangedError` instead of moving. With
-            ``named``, it uses only the node that the URL leads to, at any of its addresses.
+            ``one``, it selects a node once, and then uses only that node. With ``named``, it
+            uses only the node that the URL leads to, at any of its addresses.
+        may_restart: With ``one``, raise `NodeChangedError` when the node fails and another is
+            available, so that the caller can start again with a new client.
     """
 
     state: Path | None = None
     discovery: bool = False
     nodes: Literal["any", "one", "named"] = "any"
+    may_restart: bool = False
 
 
 class Route(msgspec.Struct, frozen=True):
@@ -140,6 +143,7 @@ class AddressCache:
             fcntl.flock(lock, fcntl.LOCK_EX)
             durable.write_atomically(self.file, msgspec.json.encode(change(self.read())))
         finally:
+            fcntl.flock(lock, fcntl.LOCK_UN)  # a forked child may share the descriptor
             os.close(lock)
 
     def remember(self, url: str, node_id: int | None = None) -> None:

@@ -99,6 +99,7 @@ class NodeSelector:
         self._named_url = named_url
         self._fingerprint = fingerprint
         self._is_named_only = roaming.nodes == "named"
+        self._keeps_first_node = roaming.nodes == "one" and not roaming.may_restart
         self._cache = None if roaming.state is None else AddressCache(roaming.state, fingerprint)
         self._may_discover = roaming.discovery and not is_loopback_url(named_url)
         self._dial = dial
@@ -109,7 +110,11 @@ class NodeSelector:
     def has_other_nodes(self) -> bool:
         """Whether the client knows another node that it might move to."""
         nodes = set(self.known.nodes_by_url.values()) - {self.node_id}
-        return bool(nodes) and not self._is_named_only
+        return bool(nodes) and self._may_change_node
+
+    @property
+    def _may_change_node(self) -> bool:
+        return not (self._is_named_only or (self._keeps_first_node and self.node_id is not None))
 
     async def select(
         self, *, recheck: bool, is_alive_since: Callable[[float], bool]
@@ -189,7 +194,7 @@ class NodeSelector:
 
     def _candidates(self, preferred: int | None) -> list[str]:
         urls = [self._last_url(), *self._urls_of(preferred), self._named_url]
-        if preferred is None or not self._is_named_only:
+        if preferred is None or self._may_change_node:
             roles = _roles(self.known.published)
             nodes = self.known.nodes_by_url
             urls += sorted(
@@ -263,9 +268,7 @@ class NodeSelector:
 
     def _is_in_scope(self, line: Http1Connection, preferred: int | None) -> bool:
         is_first_at_named_url = self.node_id is None and line.url == self._named_url
-        return (
-            not self._is_named_only or is_first_at_named_url or preferred in {None, node_of(line)}
-        )
+        return self._may_change_node or is_first_at_named_url or preferred in {None, node_of(line)}
 
     async def _judge(self, line: Http1Connection, preferred: int | None) -> _Verdict:
         """Apply the table in the module docstring."""
@@ -284,7 +287,12 @@ class NodeSelector:
         is_ending = cached_role == ROLE_REMOVED or role in {ROLE_REMOVED, ROLE_LEAVING}
         if status == HTTPStatus.UNAUTHORIZED or (is_named and is_ending):
             return _Verdict.LAST_RESORT
-        if is_named or (role == ROLE_FULL and roles.get(preferred) != ROLE_FILTERED):
+        # A filtered node calls itself full, and the nodes beyond the filter filtered.
+        is_complete = ROLE_FILTERED not in roles.values() or (
+            roles.get(preferred) != ROLE_FILTERED
+            and ROLE_FULL in {cached_role, roles.get(preferred)}
+        )
+        if is_named or (role == ROLE_FULL and is_complete):
             return _Verdict.USE
         return _Verdict.LAST_RESORT if node == preferred else _Verdict.SKIP
 

@@ -187,7 +187,7 @@ async def test_silent_address_and_captive_portal_are_failed_candidates(fakes):
 async def test_client_prefers_another_address_of_its_node_to_another_node(fakes):
     async with fakes:
         named, other_node, _ = await fakes.add(1), await fakes.add(2), await fakes.add(1)
-        client = fakes.client(named, "one")
+        client = fakes.client(named, "one", may_restart=True)
         await node_of(client)
         named.stop()
         assert await asyncio.gather(*(node_of(client) for _ in range(5))) == [1] * 5
@@ -197,7 +197,7 @@ async def test_client_prefers_another_address_of_its_node_to_another_node(fakes)
 async def test_client_for_one_node_never_sends_a_request_to_a_second_node(fakes):
     async with fakes:
         named, other = await fakes.add(1), await fakes.add(2)
-        client = fakes.client(named, "one")
+        client = fakes.client(named, "one", may_restart=True)
         await node_of(client)
         named.stop()
         for _ in range(2):
@@ -207,6 +207,34 @@ async def test_client_for_one_node_never_sends_a_request_to_a_second_node(fakes)
         # The next client starts on the new node, although the old one is back.
         await fakes.add(1, port=named.port)
         assert await node_of(fakes.client(named, "one")) == 2
+
+
+async def test_command_waits_for_its_node_to_restart_although_another_is_available(fakes):
+    async def restart(_error, _is_repeatable):
+        await fakes.add(1, port=named.port)
+        return True
+
+    async with fakes:
+        named, other = await fakes.add(1), await fakes.add(2)
+        client = fakes.client(named, "one")
+        await node_of(client)
+        named.stop()
+        client._should_retry, client._retry_timeout_s = restart, 60
+        assert await node_of(client) == 1
+        assert other.requests == []
+
+
+async def test_discovered_node_behind_a_filter_is_skipped(fakes, monkeypatch):
+    async def discover(_fingerprint):
+        return [partial_node.url]
+
+    monkeypatch.setattr(discovery, "discover_nodes", discover)
+    async with fakes:
+        named, partial_node = await fakes.add(1), await fakes.add(2)
+        fakes.roles[1] = "filtered"  # as the second node sees it
+        named.stop()
+        with pytest.raises(UnavailableError, match="cannot take its place"):
+            await node_of(fakes.client(named, discovery=True))
 
 
 async def test_client_for_one_node_stays_on_it_behind_a_load_balancer(fakes):
@@ -227,7 +255,7 @@ async def test_client_for_one_node_stays_on_it_behind_a_load_balancer(fakes):
         fakes.stack.callback(balancer.close)
         named = FakeAddress(fakes, 0)
         named.url = f"https://127.0.0.1:{balancer.sockets[0].getsockname()[1]}"
-        client = fakes.client(named, "one")
+        client = fakes.client(named, "one", may_restart=True)
         assert len(set(await asyncio.gather(*(node_of(client) for _ in range(4))))) == 1
 
 
@@ -295,7 +323,7 @@ async def test_node_that_is_too_old_to_list_addresses_is_used_only_if_named(fake
 async def test_client_leaves_a_node_that_is_leaving_the_cluster(fakes):
     async with fakes:
         named, _ = await fakes.add(1), await fakes.add(2)
-        client = fakes.client(named, "one")
+        client = fakes.client(named, "one", may_restart=True)
         await node_of(client)
         assert await client._connection.refresh_addresses()
         fakes.roles[1] = "leaving"

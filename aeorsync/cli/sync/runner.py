@@ -270,7 +270,7 @@ class FolderRunner:
             authorities=node.cluster_ca,
             patience_s=_WATCH_RETRY_TIMEOUT_S if self._sync_options.watch else RETRY_TIMEOUT_S,
             consistency=self._folder.consistency,
-            roaming=roaming_options("one"),
+            roaming=replace(roaming_options("one"), may_restart=True),
         )
 
     async def _run_once(self) -> int:
