@@ -28,9 +28,19 @@ class TargetNode:
     cluster_ca: Path | None = None  # PEM file of trusted CAs; None for the system's
     # Whether the user typed this URL, so that no other address of the cluster may replace it.
     is_explicit: bool = field(default=False, compare=False)
+    # Whether all requests must reach the node that the URL names, at any of its addresses.
+    is_node_bound: bool = field(default=False, compare=False)
 
     def __repr__(self) -> str:
         return f"Target({self.url!r})"
+
+    def at_named_node(self) -> "TargetNode":
+        """Return this target for a command that must not use another node of the cluster."""
+        return replace(self, is_node_bound=True)
+
+    def at_exact_url(self) -> "TargetNode":
+        """Return this target for a command that must not use another address."""
+        return replace(self, is_explicit=True)
 
 
 def resolve_target(
