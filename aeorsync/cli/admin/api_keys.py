@@ -161,8 +161,9 @@ def revoke(
         else:
             confirm_at_terminal(question, assume_yes=yes)
 
-    if found.get("is_device") and key_state(found, SystemClock().now_ms()) == "works":
-        revoke_device(caller.node, found["key_id"], ask, as_json=caller.as_json)
+    if found.get("is_device"):
+        ended = key_state(found, SystemClock().now_ms()) != "works"
+        revoke_device(caller.node, found["key_id"], ask, has_ended=ended, as_json=caller.as_json)
         return
     ask(f"Revoke the key {escape_unprintable(name)} permanently?")
     query = urlencode({"with_made": str(with_descendants).lower()})

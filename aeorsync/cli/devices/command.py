@@ -10,7 +10,7 @@ from rich.text import Text
 
 from aeorsync.cli.admin.key_names import ambiguous_name_error, is_id_prefix, list_visible_keys
 from aeorsync.cli.commands import Commands, RequestOptions
-from aeorsync.cli.devices.revocation import format_access, revoke_device
+from aeorsync.cli.devices.revocation import format_access, has_left_access, revoke_device
 from aeorsync.cli.file_client import parse_server_path
 from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
@@ -86,6 +86,7 @@ def revoke(
         lambda question: confirm(notice + question, assume_yes=yes),
         folder=None if where is None else where.path,
         keep_made=keep_made,
+        has_ended=found.get("has_ended", False),
         as_json=caller.as_json,
     )
 
@@ -109,12 +110,20 @@ def _find_device(node: TargetNode, name: str) -> dict[str, Any]:
     found = [one for one in known if one["id"] == name.lower()] or [
         one for one in known if one["name"] == name or is_id_prefix(name, one["id"])
     ]
+    keys = [] if found else list_visible_keys(node)["items"]
+    # A retired or expired device is not listed, but what it made may still work.
+    found += [
+        {"id": one["key_id"], "is_current": False, "has_ended": True}
+        for one in keys
+        if one.get("is_device")
+        and (one["label"] == name or is_id_prefix(name, one["key_id"]))
+        and has_left_access(node, one["key_id"])
+    ]
     if len(found) == 1:
         return found[0]
     if found:
         raise ambiguous_name_error(name, [one["id"] for one in found], "devices")
-    keys = list_visible_keys(node)["items"]
-    if any(one["label"] == name and not one["is_revoked"] for one in keys):
+    if any(one["label"] == name and not (one["is_revoked"] or "is_device" in one) for one in keys):
         command = node_command(node, "keys", "revoke", name, "--with-descendants")
         text = f"{name} is an ordinary key, not a device; nothing was changed. To revoke it:"
         raise CommandError(f"{text} {command}", Exit.NOT_FOUND)

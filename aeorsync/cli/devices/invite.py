@@ -372,18 +372,24 @@ def _wait_for_redemption(node: TargetNode, invitation: JsonResponse, *, may_writ
     if invitation["path"] is None:
         print_lines(Text(f"{name} joins the cluster."))
         return
-    may = "read and change" if may_write else "read"
-    what = f"It may {may} {escape_unprintable(invitation['path'])}; to revoke its access:"
-    undo = _revoke_command(node, state["key_id"], name, invitation["path"])
-    print_lines(Text(f"{name} is connected. {what} {undo}"))
-
-
-def _revoke_command(node: TargetNode, key_id: str, name: str, path: str) -> str:
-    """Return the command that undoes an invitation, and leaves the guest's other folders."""
     try:
         devices = send_request(node, "GET", "/devices")["items"]
     except CommandError:  # an older node has no devices
         devices = []
+    key_id, path = state["key_id"], invitation["path"]
+    folders = (folder for one in devices if one["id"] == key_id for folder in one["folders"])
+    can_write = next((one["may_write"] for one in folders if one["path"] == path), may_write)
+    what = f"It may {'read and change' if can_write else 'read'} {escape_unprintable(path)}"
+    if can_write and not may_write:
+        what += ", because of an earlier invitation"
+    undo = _revoke_command(node, devices, key_id, name, path)
+    print_lines(Text(f"{name} is connected. {what}; to revoke its access: {undo}"))
+
+
+def _revoke_command(
+    node: TargetNode, devices: list[dict[str, Any]], key_id: str, name: str, path: str
+) -> str:
+    """Return the command that undoes an invitation, and leaves the guest's other folders."""
     guest = next((one for one in devices if one["id"] == key_id), None)
     if guest is None or (guest["may_revoke"] and len(guest["folders"]) <= 1):
         return node_command(node, "keys", "revoke", name)

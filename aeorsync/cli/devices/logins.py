@@ -5,7 +5,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from aeorsync.cli.node_requests import CommandError, send_request
-from aeorsync.config.folders import SyncFolder
+from aeorsync.config.folders import SyncFolder, find_config_file, rename_profile
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.xdg import app_directory
@@ -32,7 +32,7 @@ def store_login(node: TargetNode, local: Path, entry: SyncFolder | None) -> Prof
     names = profiles.names_for_key(node.url, node.key)
     if not names and (same := next((one for one in elsewhere if one.key == node.key), None)):
         return same
-    name = names[0] if names else _new_profile_name(node, local, entry)
+    name = names[0] if names else _claim_profile_name(node, local, entry)
     login = Profile(name, node.url, node.key, node.cluster_ca)
     profiles.save(login)
     return login
@@ -44,8 +44,10 @@ def needs_new_login(folder: SyncFolder, node: TargetNode) -> bool:
     A login whose server cannot be asked may still be good.
     """
     login = _login_of(folder)
-    if login is None:
-        return True
+    return login is None or _is_refused(login, node)
+
+
+def _is_refused(login: Profile, node: TargetNode) -> bool:
     try:
         send_request(TargetNode(login.url, login.key, login.cluster_ca), "GET", "/auth/keys")
     except CommandError as error:
@@ -70,10 +72,23 @@ def _pinned_cluster(node: TargetNode) -> str | None:
     return cluster_fingerprint(node.cluster_ca) if node.url.startswith("https:") else None
 
 
-def _new_profile_name(node: TargetNode, local: Path, entry: SyncFolder | None) -> str:
+def _set_aside(login: Profile) -> None:
+    """Keep a refused login and its folders under another name, since it may be valid again."""
+    profiles = Profiles.for_current_user()
+    name = profiles.unused_name("previous")
+    profiles.save(Profile(name, login.url, login.key, login.cluster_ca))
+    rename_profile(find_config_file(None), None, login.name, name)
+
+
+def _claim_profile_name(node: TargetNode, local: Path, entry: SyncFolder | None) -> str:
+    """Return the name for a new login, and free the default name if its login is refused."""
     if entry is not None and needs_new_login(entry, node):
         return entry.profile or DEFAULT_PROFILE
     profiles = Profiles.for_current_user()
-    if profiles.get(DEFAULT_PROFILE) is None:
+    default, cluster = profiles.get(DEFAULT_PROFILE), _pinned_cluster(node)
+    if default is None:
+        return DEFAULT_PROFILE
+    if cluster is not None and default.pinned_cluster() == cluster and _is_refused(default, node):
+        _set_aside(default)  # commands would otherwise keep using the revoked key
         return DEFAULT_PROFILE
     return profiles.unused_name(f"{urlsplit(node.url).hostname}-{local.name}")

@@ -22,11 +22,13 @@ def revoke_device(
     *,
     folder: TreePath | None = None,
     keep_made: bool = False,
+    has_ended: bool = False,
     as_json: bool,
 ) -> None:
     """List what would end, get confirmation, then revoke it and print the result.
 
-    ``ask`` receives the question, and raises unless the user agrees.
+    ``ask`` receives the question, and raises unless the user agrees. ``has_ended`` says that the
+    device is already revoked or expired; what it made may still work.
     """
 
     def send(*, dry_run: bool) -> JsonResponse:
@@ -35,18 +37,24 @@ def revoke_device(
         return send_request(node, "DELETE", f"/devices/{device_id}?{urlencode(query)}")
 
     plan = send(dry_run=True)
-    print_lines(*map(_printable, _describe_plan(plan)), err=as_json)
+    print_lines(*map(_printable, _describe_plan(plan, has_ended=has_ended)), err=as_json)
     ask("Revoke it permanently?")
     result = send(dry_run=False)
     if as_json:
         ended = 0 if result["keeps_made"] else len(result["made"]) + result["hidden"]
         print_json({**result, "key_id": result["id"], "others": ended})
     else:
-        print_lines(*map(_printable, _describe_result(plan, result)))
+        print_lines(*map(_printable, _describe_result(plan, result, folder)))
     if result["ends_key"]:
         warn_of_numbered_keys(node, result["id"], result["name"])
     _warn_of_covering_folders(result)
     warn_of_disconnected_peers(node)
+
+
+def has_left_access(node: TargetNode, device_id: str) -> bool:
+    """Whether any link, key or device that a device made still works."""
+    plan = send_request(node, "DELETE", f"/devices/{device_id}?dry_run=true")
+    return bool(plan["made"] or plan["hidden"])
 
 
 def format_access(folder: dict[str, Any]) -> str:
@@ -58,10 +66,10 @@ def _printable(line: str) -> Text:
     return Text(escape_unprintable(line))
 
 
-def _describe_plan(plan: JsonResponse) -> list[str]:
-    lines = [f"{plan['name']} loses:"]
-    lines += ["  its key"] if plan["ends_key"] else []
-    lines += [f"  {one['path']} ({format_access(one)})" for one in plan["folders"]]
+def _describe_plan(plan: JsonResponse, *, has_ended: bool) -> list[str]:
+    lost = ["  its key"] if plan["ends_key"] and not has_ended else []
+    lost += [f"  {one['path']} ({format_access(one)})" for one in plan["folders"]]
+    lines = [f"{plan['name']} {'loses:' if lost else 'has already lost this access.'}", *lost]
     if plan["made"] or plan["hidden"]:
         fate = "stays valid" if plan["keeps_made"] else "is revoked too"
         lines += [f"What it made {fate}:", *map(_describe_made, plan["made"])]
@@ -77,7 +85,9 @@ def _describe_made(item: dict[str, Any]) -> str:
     return f"  {item['kind']} {name}" + (f" ({item['path']})" if item["path"] else "")
 
 
-def _describe_result(plan: JsonResponse, result: JsonResponse) -> list[str]:
+def _describe_result(
+    plan: JsonResponse, result: JsonResponse, folder: TreePath | None
+) -> list[str]:
     lines = []
     late = [one for one in result["made"] if one not in plan["made"]]
     if late and not result["keeps_made"]:
@@ -85,7 +95,7 @@ def _describe_result(plan: JsonResponse, result: JsonResponse) -> list[str]:
     if result["ends_key"]:
         lines.append(f"{result['name']} is revoked. The files on it are not deleted.")
     else:
-        lost = ", ".join(one["path"] for one in result["folders"])
+        lost = ", ".join(one["path"] for one in result["folders"]) or folder
         lines.append(f"{lost} is revoked for {result['name']}. The files on it are not deleted.")
     return lines
 
