@@ -1,0 +1,71 @@
+"""What the commands say and do when a device has lost access, or is invited again."""
+
+import subprocess
+
+from aeorsync.config.settings import Exit
+from tests.nodes.conftest import COMMAND
+from tests.nodes.test_device_keys import accept, admin, nas, profile_names
+from tests.nodes.test_devices import Machine, Make, machine
+from tests.support.advice import find_recommended_command
+from tests.support.nodes import NodeProcess
+
+__all__ = ["admin", "machine", "nas"]
+
+
+def test_revoking_a_retired_device_again_lists_and_ends_what_was_spared(
+    machine: Make, nas: NodeProcess, admin: Machine
+) -> None:
+    laptop = machine("laptop")
+    name = accept(laptop, nas, "notes")["label"]
+    for command in ("devices", "keys"):
+        spare = laptop.ask("keys", "create", "spare", "--read", "notes")["key"]
+        admin.run("devices", "revoke", name, "--keep-made", "--yes")
+        assert nas.request("GET", "/files/notes/a.txt", spare).status_code == 200
+        [*_, retired] = (one for one in nas.get("/auth/keys") if one.get("is_device"))
+        said = admin.run(
+            command, "revoke", retired["key_id"] if command == "keys" else name, "--yes"
+        )
+        assert "key spare" in said
+        assert "its key" not in said
+        assert nas.request("GET", "/files/notes/a.txt", spare).status_code == 401
+        accept(laptop, nas, "notes")
+
+
+def test_revoking_a_folder_twice_says_that_it_was_revoked_already(
+    machine: Make, nas: NodeProcess, admin: Machine
+) -> None:
+    device = accept(machine("laptop"), nas, "notes")
+    nas.request_json("DELETE", f"/devices/{device['key_id']}?folder=/notes")
+    said = admin.run("devices", "revoke", device["label"], "--folder", "/notes", "--yes")
+    assert "has already lost" in said
+    assert f"/notes is revoked for {device['label']}" in said
+
+
+def test_a_revoked_computer_that_accepts_another_folder_uses_the_new_key_for_commands(
+    machine: Make, nas: NodeProcess
+) -> None:
+    laptop = machine("laptop")
+    nas.request_json("DELETE", f"/devices/{accept(laptop, nas, 'notes')['key_id']}")
+    accept(laptop, nas, "photos")
+    assert profile_names(laptop) == ["default", "previous"]
+    assert laptop.run("cat", "/photos/a.txt") == "a"
+    assert "access was revoked" in laptop.run("sync", "--all", code=Exit.NODE_REFUSED)
+    assert (laptop.home / "notes/a.txt").exists()
+    accept(laptop, nas, "notes")
+    laptop.run("sync", "--all")
+
+
+def test_a_read_only_invitation_says_so_if_the_device_can_still_write(
+    machine: Make, nas: NodeProcess, admin: Machine
+) -> None:
+    laptop = machine("laptop")
+    accept(laptop, nas, "notes")
+    words = [*COMMAND, "invite", "/notes", "--read"]
+    with subprocess.Popen(words, stdout=subprocess.PIPE, text=True, env=admin.environment) as one:
+        try:
+            assert one.stdout is not None
+            laptop.run(*find_recommended_command(one.stdout.readline(), "accept"))
+            printed = one.stdout.read()
+        finally:
+            one.kill()
+    assert "It may read and change /notes, because of an earlier invitation" in printed
