@@ -7,7 +7,7 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands, RequestOptions
-from aeorsync.cli.node_requests import JsonResponse
+from aeorsync.cli.node_requests import JsonResponse, send_request
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import format_time
 from aeorsync.cli.suggested_commands import node_command
@@ -23,7 +23,7 @@ _PROBLEM_FIELDS: Final = ("shut_out", "held_back", "lost_packs", "full_disk", "o
 def status(*, caller: RequestOptions) -> None:
     """Show the status of a running node: peers, sync problems and conflicts."""
     reply = caller.request("GET", "/sync/status")
-    conflicts = caller.request("GET", "/sync/conflicts")
+    conflicts = send_request(caller.node.at_named_node(), "GET", "/sync/conflicts")
     extra_fields = {
         "url": caller.node.url,
         "conflict_count": len(conflicts["items"]),

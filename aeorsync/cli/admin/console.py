@@ -49,7 +49,8 @@ def console(
     The link works once and signs in with your stored key. On a machine without a display, the link
     is only printed. You can open it in any browser that can reach the node.
     """
-    node = ServerOptions(url, key, profile).node
+    # The link names this URL. If only another address responds, a stranger may have this one.
+    node = ServerOptions(url, key, profile).node.at_exact_url()
     try:
         created = send_request(node, "POST", "/console/links")
     except CommandError as error:

@@ -283,6 +283,7 @@ def push_config(
     node = caller.node
     url = _other_node_url(address, node)
     other = TargetNode(url, _root_key_for(url, join_token), resolve_target(url, None).cluster_ca)
+    other = other.at_exact_url()
     ours, theirs = (
         send_request(node, "GET", "/sync/status"),
         send_request(other, "GET", "/sync/status"),
@@ -399,7 +400,7 @@ def _await_ready(node: TargetNode) -> None:
             else:
                 return
 
-    run_with_client(node, wait)
+    run_with_client(node.at_exact_url(), wait)
 
 
 def _root_key_for(url: str, secret: str | None) -> str | None:

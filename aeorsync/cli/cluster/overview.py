@@ -45,6 +45,7 @@ _LONG_OFFLINE_MS: Final = 86_400_000
 
 def fetch_overview(node: TargetNode) -> JsonResponse:
     """Fetch a node's view of its cluster. Removed nodes are omitted."""
+    node = node.at_named_node()
     status = send_request(node, "GET", "/sync/status")
     members = send_request(node, "GET", "/sync/members")["items"]
     conflicts = send_request(node, "GET", "/sync/conflicts")

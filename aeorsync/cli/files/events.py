@@ -91,7 +91,7 @@ def events(
                 return
 
     try:
-        run_with_client(node, listen)
+        run_with_client(node.at_named_node(), listen)  # event IDs are those of one node
     except CommandError as error:
         # Ctrl-C is the normal end of this command.
         if error.exit_code != Exit.INTERRUPTED:
@@ -117,7 +117,7 @@ def trigger(
     async def send_trigger(client: "BaseClient") -> JsonResponse:
         return await client.trigger(direction=way, force=force)
 
-    report = run_with_client(caller.node, send_trigger)
+    report = run_with_client(caller.node.at_named_node(), send_trigger)
     caller.show(report, lambda response: [cycles_table(response, direction)])
     if text := describe_failed_cycles(report, direction):
         raise CommandError(text, is_reported=True)

@@ -4,6 +4,7 @@ import asyncio
 import textwrap
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
@@ -109,6 +110,7 @@ def purge(
     if path is None:
         raise CommandError("specify a path to purge, or --status", Exit.USAGE)
     where = resolve_path(path, caller)
+    where = replace(where, node=where.node.at_named_node())
     stored_path, is_root = _resolve_stored_path(where)
     is_inside = stored_path != where.path
     if old_versions and is_root:

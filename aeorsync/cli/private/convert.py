@@ -7,6 +7,7 @@ to the encrypted sync, and checks at the end that no plaintext remains.
 import shlex
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -55,6 +56,8 @@ def convert_folder(
     Raises:
         CommandError: It was not converted, or plaintext remains on a node.
     """
+    # A purge on another node than the one that was listed would destroy files that only it has.
+    where = replace(where, node=where.node.at_named_node())
     root, registry = where.path, FolderRegistry(app_directory("XDG_STATE_HOME"))
     if local.exists() and not local.is_dir():
         raise CommandError(f"{local} is a file, not a folder; nothing was changed", Exit.USAGE)
