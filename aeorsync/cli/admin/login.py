@@ -12,7 +12,13 @@ from rich.text import Text
 from aeorsync.cli.commands import Commands, shell_server_options
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
-from aeorsync.cli.node_requests import CommandError, JsonOption, ProfileOption, error_text
+from aeorsync.cli.node_requests import (
+    CommandError,
+    JsonOption,
+    ProfileOption,
+    error_text,
+    send_request,
+)
 from aeorsync.cli.output.text import make_table, print_json, print_lines
 from aeorsync.config import values
 from aeorsync.config.profiles import check_name
@@ -129,6 +135,9 @@ def login(
     if profile is None:
         _preserve_replaced_profile(name, node)
     file = Profiles.for_current_user().save(Profile(name, node.url, node.key, node.cluster_ca))
+    if node.cluster_ca is not None:
+        with suppress(CommandError):  # this fills the address cache; any later command would too
+            send_request(node, "GET", "/addresses")
     if as_json:
         print_json({"profile": name, "url": node.url, "version": version, "file": str(file)})
         return
@@ -160,7 +169,7 @@ def _profile_name(flag: str | None) -> str:
 def _verify_login(node: TargetNode) -> str:
     """Check that a server accepts the key, and return the server's version."""
     try:
-        return run_with_client(node, _check_key_and_get_version)
+        return run_with_client(node.at_exact_url(), _check_key_and_get_version)
     except CommandError as error:
         if not isinstance(error.__cause__, UnauthorizedError):
             raise

@@ -117,6 +117,7 @@ def invite(
             target, body["path"] = _resolve_invited_folder(
                 path, caller, has_service=not no_service, may_merge=yes
             )
+        target = target.at_named_node()  # only the node that issues a code knows it
         if user is not None:
             from aeorsync.cli.admin.users import find_user_id  # noqa: PLC0415
 
@@ -237,7 +238,7 @@ def _set_up_sync(
         path = parse(f"/{local.name}")
     except BadRequestError as error:
         raise CommandError(f"{local}: {error.message}", Exit.USAGE) from error
-    node = caller.node
+    node = caller.node.at_named_node()  # which must have the folder when it issues the code
     _reject_private_folder(node, path)
     for other in configured_folders():
         if other.remote == RemoteLocation(node.url, path) and other.local != local:
