@@ -2,13 +2,14 @@
 
 from typing import Literal
 
-from aeorsync.config.settings import TargetNode, is_discovery_enabled
+from aeorsync.config.settings import Profiles, TargetNode, is_discovery_enabled
+from aeorsync.config.target import ca_file_from_environment
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import StartupError
-from aeorsync.remote.address_cache import Roaming, is_loopback_url
+from aeorsync.remote.address_cache import Roaming, cluster_fingerprint, is_loopback_url
 
 
-def roaming_options(nodes: Literal["any", "one", "named"]) -> Roaming:
+def _roaming_options(nodes: Literal["any", "one", "named"]) -> Roaming:
     """Return the current user's options. See `Roaming` for ``nodes``."""
     try:
         state = app_directory("XDG_STATE_HOME")
@@ -19,6 +20,19 @@ def roaming_options(nodes: Literal["any", "one", "named"]) -> Roaming:
 
 def roaming_for(node: TargetNode, nodes: Literal["any", "one", "named"]) -> Roaming | None:
     """Return the options for a command's target, or None if only its URL may be used."""
-    if node.is_explicit or node.cluster_ca is None:
+    if node.is_explicit or node.cluster_ca is None or not _key_belongs_to_ca(node):
         return None
-    return None if nodes == "named" and is_loopback_url(node.url) else roaming_options(nodes)
+    nodes = "named" if node.is_node_bound else nodes
+    return None if nodes == "named" and is_loopback_url(node.url) else _roaming_options(nodes)
+
+
+def _key_belongs_to_ca(node: TargetNode) -> bool:
+    """Whether a target's key is meant for the cluster of its CA.
+
+    A CA from the environment applies to every server, so it may be that of another cluster.
+    """
+    if node.cluster_ca != ca_file_from_environment():
+        return True
+    cluster = cluster_fingerprint(node.cluster_ca)
+    logins = (one for one in Profiles.for_current_user().all() if one.key == node.key)
+    return cluster is not None and any(one.pinned_cluster() == cluster for one in logins)

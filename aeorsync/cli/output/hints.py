@@ -43,12 +43,13 @@ def other_address_hint(node: TargetNode, error: Exception) -> str:
 
 def _may_be_on_other_network(node: TargetNode) -> bool:
     # Imported here because it is needed only after a failure.
+    from aeorsync.config.roaming import roaming_for  # noqa: PLC0415
     from aeorsync.remote.address_cache import cluster_fingerprint, is_loopback_url  # noqa: PLC0415
 
-    if node.is_explicit or not node.url.startswith("https://") or is_loopback_url(node.url):
+    if not node.url.startswith("https://") or is_loopback_url(node.url):
         return False
     try:
-        return cluster_fingerprint(node.cluster_ca) is not None
+        return None not in (roaming_for(node, "one"), cluster_fingerprint(node.cluster_ca))
     except AeorError:
         return False
 

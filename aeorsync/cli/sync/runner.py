@@ -50,7 +50,7 @@ from aeorsync.client.call import RETRY_TIMEOUT_S
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.client.private.roots import find_root
 from aeorsync.config.folders import SyncFolder
-from aeorsync.config.roaming import roaming_options
+from aeorsync.config.roaming import roaming_for
 from aeorsync.config.settings import Exit, TargetNode, may_force_color, resolve_target
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import (
@@ -264,13 +264,14 @@ class FolderRunner:
         return dataclasses.replace(node, is_explicit=False)
 
     def _create_client(self, node: TargetNode) -> FolderClient:
+        roaming = roaming_for(node, "one")
         return FolderClient(
             node.url,
             node.key,
             authorities=node.cluster_ca,
             patience_s=_WATCH_RETRY_TIMEOUT_S if self._sync_options.watch else RETRY_TIMEOUT_S,
             consistency=self._folder.consistency,
-            roaming=replace(roaming_options("one"), may_restart=True),
+            roaming=None if roaming is None else replace(roaming, may_restart=True),
         )
 
     async def _run_once(self) -> int:
