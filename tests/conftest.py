@@ -14,6 +14,7 @@ from hypothesis import settings
 
 from aeorsync.runtime import log, resources
 from tests.support import loops, processes, quick
+from tests.support.networks import NO_MULTICAST
 
 # How long one example takes says more about what else the machine does than about the code.
 # Examples are the same in each run; only a longer one draws others.
@@ -28,7 +29,7 @@ for _name in ("http_proxy", "https_proxy", "all_proxy", "HTTPS_PROXY", "ALL_PROX
 
 # No test may use multicast on this machine's real networks. The machines of
 # `tests.support.networks` have their own environment, in which discovery is on.
-os.environ.update(AEORSYNC_ANNOUNCE="off", AEORSYNC_DISCOVERY="off")
+os.environ.update(NO_MULTICAST)
 
 # Collecting tests makes a million objects that stay, and the default searches them all the time.
 resources.reduce_gc_frequency()

@@ -15,3 +15,8 @@ The home and the café both use 192.168.1.0/24. Start with `internet.isolated_in
     programs    finds the programs that ``install`` unpacks
     systemctl   runs a machine's units without systemd
 """
+
+from typing import Final
+
+NO_MULTICAST: Final = {"AEORSYNC_ANNOUNCE": "off", "AEORSYNC_DISCOVERY": "off"}
+"""The variables that every process outside the test bed must have, to stay off real networks."""
