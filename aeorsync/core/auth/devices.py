@@ -93,12 +93,18 @@ def covers(grant: KeyRecord, path: str) -> bool:
     return is_inside(inner, folder) or is_inside(inner, private_store_path(folder))
 
 
-def effective_record(record: KeyRecord, stored: StoredKeys) -> KeyRecord:
+def effective_record(
+    record: KeyRecord, stored: StoredKeys, cleared: set[UUID] | None = None
+) -> KeyRecord:
     """Return a record with the revocation and expiry that follow from related records.
 
     A grant ends with its device. A device expires with its last grant, so that it never outlives
     all the keys that invited it.
+
+    Pass the same ``cleared`` for many records, so that each chain of makers is followed only once.
+    It collects the keys that were found not to descend from a revoked device.
     """
+    cleared = set() if cleared is None else cleared
     if record.device and record.is_grant:
         device = stored.get(record.device)
         if device is None or device.is_revoked or device.user_id != record.user_id:
@@ -111,12 +117,12 @@ def effective_record(record: KeyRecord, stored: StoredKeys) -> KeyRecord:
             last = max((one.expires_at for one in grants), default=record.created_at)
             expires_at = min(record.expires_at, last)
             record = msgspec.structs.replace(record, device=record.key_id, expires_at=expires_at)
-    if not record.is_revoked and _was_made_by_revoked_device(record, stored):
+    if not record.is_revoked and _was_made_by_revoked_device(record, stored, cleared):
         return msgspec.structs.replace(record, is_revoked=True)
     return record
 
 
-def _was_made_by_revoked_device(record: KeyRecord, stored: StoredKeys) -> bool:
+def _was_made_by_revoked_device(record: KeyRecord, stored: StoredKeys, cleared: set[UUID]) -> bool:
     if not (record.bounds or record.device):
         return False  # whatever else a device makes inherits the rules of a grant
     seen, waiting = {record.key_id}, [record]
@@ -130,9 +136,10 @@ def _was_made_by_revoked_device(record: KeyRecord, stored: StoredKeys) -> bool:
             is_part_of_device = bool(parent.device) or child.device == parent_id
             if is_part_of_device and parent.is_revoked and not parent.keeps_made:
                 return True
-            if parent_id not in seen:
+            if parent_id not in seen and parent_id not in cleared:
                 seen.add(parent_id)
                 waiting.append(parent)
+    cleared |= seen
     return False
 
 

@@ -342,9 +342,10 @@ class Accounts:
     def _store_inherited_revocations(
         self, keys: RecordEditor[KeyRecord], names: Sequence[str]
     ) -> None:
-        lookup = KeyLookup.in_draft(keys)
+        lookup, cleared = KeyLookup.in_draft(keys), set[UUID]()
         for stored in filter(None, map(keys.get, names)):
-            if stored.is_revoked or not devices.effective_record(stored, lookup).is_revoked:
+            effective = devices.effective_record(stored, lookup, cleared)
+            if stored.is_revoked or not effective.is_revoked:
                 continue
             device = lookup.get(stored.device) if stored.device else None
             # A grant can arrive before its device, and is then only not valid yet.

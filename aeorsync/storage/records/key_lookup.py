@@ -51,8 +51,8 @@ class KeyLookup:
     def all_effective(self) -> list[KeyRecord]:
         """Return the effective records of all keys and grants."""
         records = list(self._starting_with(""))
-        loaded = _LoadedKeys(records)
-        return [effective_record(one, loaded) for one in records]
+        loaded, cleared = _LoadedKeys(records), set[UUID]()
+        return [effective_record(one, loaded, cleared) for one in records]
 
 
 class _LoadedKeys:
