@@ -33,6 +33,7 @@ def _start_afresh(world: World, laptop: Laptop, drop_records: Callable[[], objec
     world.model.modes.clear()
     disk = laptop.tree()
     laptop.unrecorded = frozenset(versions_in(disk))
+    laptop.former = set()
     for content, path in versions_in(disk):
         # The manual states that withheld files lose their protection.
         if path.endswith(SECRET_NAME) and f"{parent_of(path)}/{IGNORE_FILE}" not in disk.tree:

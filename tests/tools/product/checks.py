@@ -1,7 +1,9 @@
 """Checks of the *truth* invariant, shared by several kinds of steps."""
 
+import subprocess
 from collections.abc import Callable, Collection
 
+from aeorsync.config.settings import Exit
 from tests.tools.folders.trees import Seen, original_of
 from tests.tools.product.model import (
     InvariantError,
@@ -22,6 +24,14 @@ def require_versions(world: World, rule: str, found: set[Placed], expected: set[
         describe = world.model.contents.describe
         detail = f"missing: {describe(expected - found)}; extra: {describe(found - expected)}"
         raise InvariantError("truth", rule, detail)
+
+
+def require_refusal(world: World, done: subprocess.CompletedProcess) -> None:
+    """Require that the sync of a revoked folder has reported the loss of access."""
+    output = world.log_command(done)
+    is_problem = done.returncode == Exit.PROBLEMS and "no longer have access" in output
+    if done.returncode != Exit.NODE_REFUSED and not is_problem:
+        raise InvariantError("truth", "a revoked folder is not reported as refused", output)
 
 
 def attempt(

@@ -5,13 +5,17 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from tests.tools.folders.trees import TEMP_PREFIX, Seen
+from tests.tools.product.device import SIDE_FOLDERS
 from tests.tools.product.laptop_steps import diary_laptop
 from tests.tools.product.scripts import (
     DENIED,
     FEATURES,
+    FIRST_FULL_SEED,
     IGNORE_FILE,
+    LATER_FEATURES,
     SECRET_NAME,
     SETUP,
+    TOP,
     VAULT,
     Step,
     is_within,
@@ -31,8 +35,9 @@ _OTHER_OPTIONS: Final = (
 )
 
 
-def draw_features(source: random.Random) -> frozenset[str]:
-    chosen = {one for one in (*FEATURES, *SETUP) if source.random() < 0.5}
+def draw_features(source: random.Random, seed: int) -> frozenset[str]:
+    omitted = LATER_FEATURES if seed < FIRST_FULL_SEED else ()
+    chosen = {one for one in (*FEATURES, *SETUP) if one not in omitted and source.random() < 0.5}
     return frozenset(chosen if "peer" in chosen else chosen - {"placement"})
 
 
@@ -71,6 +76,10 @@ class StepGenerator:
             (self._purge, "purge", 2),
             (self._share, "links", 4),
             (self._fork, "forks", 3),
+            (self._grant, "devices", 3),
+            (self._revoke, "devices", 5),
+            (self._change_address, "addresses", 3),
+            (self._outrun_a_node, "addresses", 5),
         ]
         self._weights = {
             activity: weight
@@ -383,6 +392,57 @@ class StepGenerator:
             who = self._route("share")
             kind = "upload" if self._chance(0.2) else "download"
             yield ["share", who, self._existing(who, "file", "folder"), kind]
+
+    def _grant(self) -> Iterator[Step]:
+        laptops = self._world.laptops
+        if locked_out := [name for name, laptop in laptops.items() if laptop.is_locked_out]:
+            yield from (["grant", locked_out[0]], ["sync", locked_out[0]])
+        else:
+            who, folder = self._laptop(), self._source.choice(SIDE_FOLDERS)
+            yield ["grant", who, folder, self._source.choice(["read", "write"])]
+            yield from self._maybe_sync(who)
+
+    def _revoke(self) -> Iterator[Step]:
+        """Revoke a folder or a device that has made something, and change files on both sides."""
+        who = self._laptop()
+        if self._world.site.is_cut:
+            yield ["heal"]
+        if self._chance(0.5):
+            yield ["grant", who, self._source.choice(SIDE_FOLDERS), "write"]
+        folder = self._source.choice([TOP, *self._world.laptops[who].device.grants])
+        if self._chance(0.6):
+            yield ["delegate", who, folder]
+        if who == "ada" and "links" in self._world.features:
+            kind = self._source.choice(["download", "upload"])
+            yield ["share", "local", self._existing(who, "file", "folder"), kind]
+        step = ["revoke-device", who] if self._chance(0.35) else ["revoke-folder", who, folder]
+        yield [*step, *["keep-made"] * self._chance(0.2)]
+        yield self._save(who, self._existing(who, "file"))
+        yield from self._source.choice([self._edit, self._remove])()
+        yield ["sync", who]
+        if self._chance(0.7):
+            yield from self._grant()
+
+    def _change_address(self) -> Iterator[Step]:
+        who = self._laptop()
+        yield [self._source.choice(["move", *["switch"] * ("peer" in self._world.features)]), who]
+        yield from self._edit()
+        yield ["sync", who]
+
+    def _outrun_a_node(self) -> Iterator[Step]:
+        """Let a laptop sync changes that the other node misses, and then continue on that node."""
+        if "peer" not in self._world.features:
+            return
+        who = self._laptop()
+        yield from (["sync", who], ["cut"], self._save(who, self._existing(who, "file")))
+        yield from self._source.choice([self._edit, self._remove, self._rename])()
+        yield ["delete", who, self._existing(who, "file", "folder")]
+        yield from (["sync", who], ["switch", who])
+        if self._chance(0.5):
+            yield self._save(who, self._existing(who, "file"))
+        yield ["sync", who]
+        if self._chance(0.5):
+            yield from (["heal"], ["sync", who])
 
     def _fork(self) -> Iterator[Step]:
         if self._world.fork and self._chance(0.4):

@@ -12,10 +12,13 @@ from pathlib import Path
 from typing import Any, Final
 
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry
+from tests.support.nodes import NodeProcess
 from tests.tools.folders.trees import FOLDER, TEMP_PREFIX, Leaf, Seen, look
+from tests.tools.product.device import Device
+from tests.tools.product.entrances import Entrances
 from tests.tools.product.model import Placed
 from tests.tools.product.scripts import DENIED, SECRET_NAME, TOP, is_within, parent_of
-from tests.tools.product.site import Account
+from tests.tools.product.site import Account, Deployment
 
 PRIVATE_NAME: Final = "diary"
 IN_SYNC: Final = {0, 30}
@@ -44,6 +47,9 @@ class Laptop:
         unrecorded: The files that were on the disk at that time. The client cannot tell whether
             they are unchanged, so it keeps them when their folder becomes private.
         held: The paths that differ from the server while the guard holds deletions.
+        is_report_outdated: Whether its disk or its node has changed since the last complete sync.
+        former: The versions that a sync has found on this disk since the client has had records.
+        is_ahead: Whether it has changed nodes during the current cut, so that its node may lag.
     """
 
     name: str
@@ -62,14 +68,37 @@ class Laptop:
     is_afresh: bool = False
     unrecorded: frozenset[Placed] = frozenset()
     held: set[str] = field(default_factory=set)
+    is_report_outdated: bool = False
+    former: set[Placed] = field(default_factory=set)
+    is_ahead: bool = False
+    device: Device | None = None
+    entrances: Entrances | None = None
     watcher: subprocess.Popen | None = None
     is_asleep: bool = False
 
     def __post_init__(self) -> None:
-        self.node = self.account.node
         self.folder = self.account.home / "docs"
         self.folder.mkdir()
         self._log = self.account.home / "sync.log"
+
+    @property
+    def node(self) -> NodeProcess:
+        return self.account.node
+
+    @property
+    def current_url(self) -> str:
+        """The address at which the laptop reaches its node now."""
+        return self.entrances.current_url if self.entrances else self.node.url
+
+    @property
+    def is_locked_out(self) -> bool:
+        """Whether it is a device that has lost the grant for its synced folder."""
+        return self.device is not None and TOP not in self.device.grants
+
+    @property
+    def ordinary_key(self) -> dict[str, str]:
+        """The environment for commands that need more than a device's grants."""
+        return {"AEORSYNC_KEY": self.account.key} if self.device else {}
 
     @property
     def route(self) -> str:
@@ -159,12 +188,29 @@ class Laptop:
 
     # The client
 
+    def log_in(self, site: Deployment, features: frozenset[str]) -> None:
+        """Replace the key in the environment with a stored login, if the features need one."""
+        account = self.account
+        if site.ca_file is None:
+            return
+        account.rely_on_login()
+        if "addresses" in features:
+            self.entrances = Entrances(site, account)
+        if "devices" in features:
+            self.device = Device(site, account)
+            self.device.accept(account.url, TOP)
+        else:
+            pin = "--fingerprint", self.node.fingerprint
+            account.require("login", account.url, "--key", account.key, *pin)
+        if self.entrances:
+            self.entrances.learn_other_nodes()
+
     def limit(self, known: int) -> int:
         """Return the maximum number of unconfirmed deletions for a folder of the given size."""
         return max(10, known // 2) if self.max_delete == DEFAULT_LIMIT else int(self.max_delete)
 
     def _command(self, max_delete: str) -> list[str]:
-        return ["sync", str(self.folder), self.node.url + TOP, "--max-delete", max_delete]
+        return ["sync", str(self.folder), self.account.url + TOP, "--max-delete", max_delete]
 
     def sync_once(self, *options: str, is_confirmed: bool = False) -> subprocess.CompletedProcess:
         command = self._command("100%" if is_confirmed else self.max_delete)

@@ -98,18 +98,20 @@ def diary(world: World, laptop: Laptop, name: str) -> None:
     """Write a page in the private folder inside the synced folder, and sync the page."""
     if "private" not in world.features or laptop is not diary_laptop(world):
         return
-    folder, url = laptop.folder / PRIVATE_NAME, f"{laptop.node.url}/{PRIVATE_NAME}"
+    folder, url = laptop.folder / PRIVATE_NAME, f"{laptop.account.url}/{PRIVATE_NAME}"
+    key = laptop.ordinary_key
     if world.diary is None:
         folder.mkdir()
-        laptop.account.require("sync", folder, url, "--private", AEORSYNC_PASSPHRASE=PASSPHRASE)
+        words = "sync", folder, url, "--private"
+        laptop.account.require(*words, AEORSYNC_PASSPHRASE=PASSPHRASE, **key)
         world.diary = {}
     body = world.diary[name] = world.model.contents.new()
     world.model.secrets[digest(body)] = "private", {laptop.name}
     (folder / name).write_bytes(body)
-    done = laptop.account.run("sync", folder, url)
+    done = laptop.account.run("sync", folder, url, **key)
     world.cover(laptop.route, (), "private")
     if done.returncode in IN_SYNC:
-        shown = laptop.account.run("cat", f"/{PRIVATE_NAME}/{name}")
+        shown = laptop.account.run("cat", f"/{PRIVATE_NAME}/{name}", **key)
         if shown.stdout != body:
             raise InvariantError("convergence", "a private folder differs", f"{name}: {shown}")
 
@@ -142,7 +144,7 @@ def backup(world: World, laptop: Laptop) -> None:
     has_secret = any(path.endswith(SECRET_NAME) for path in walk(laptop.folder))
     if world.diary and laptop is diary_laptop(world) and not has_secret:
         world.model.uploaded_again(versions_in(laptop.tree()))
-        laptop.account.run("put", laptop.folder, "/backup")
+        laptop.account.run("put", laptop.folder, "/backup", **laptop.ordinary_key)
         world.history.add(("backup", ""))
         world.cover("commands", (), "private")
 
@@ -164,6 +166,9 @@ def perform(world: World, laptop: Laptop, verb: str, *arguments: str) -> None:
         before = versions_in(laptop.tree())
         _STEPS[verb](world, laptop, *arguments)
         after = versions_in(laptop.tree())
+    laptop.is_report_outdated = True
+    if laptop.device:
+        laptop.device.kept = laptop.device.kept - (before - after) | (after - before)
     added, removed = after - before, before - after
     restored = added & laptop.removed  # renamed, and renamed back
     laptop.removed = laptop.removed - restored | removed - laptop.unsent

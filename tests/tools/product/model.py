@@ -124,6 +124,9 @@ class PublicLink:
         if not self.is_directory and self.former.get(path) == who:
             self.paths.add(path)
 
+    def revoked(self) -> None:
+        self.paths, self.former, self.allowed, self.must_work = set(), {}, set(), False
+
     def restored(self, path: str) -> None:
         """A restore may delete the shared object, or bring it back where it once was."""
         self.paths |= {one for one in self.former if touches(one, path)}

@@ -22,9 +22,13 @@ from tests.tools.product.world import RestorePoint, World, changed_paths
 _CHANGES: Final = ("added", "changed", "renamed", "deleted", "restored")
 
 
+def _can_use_history(world: World, laptop: Laptop) -> bool:
+    return not (world.site.is_cut or laptop.record() is None or laptop.is_locked_out)
+
+
 def _mark_for(world: World, laptop: Laptop, path: str, age: str) -> RestorePoint | None:
     """Return the chosen mark, if the directory existed then and can be entered now."""
-    if len(world.marks) <= int(age) or world.site.is_cut or laptop.record() is None:
+    if len(world.marks) <= int(age) or not _can_use_history(world, laptop):
         return None
     mark = world.marks[-1 - int(age)]
     is_directory = not path or kind_at(mark.tree, path) == "folder" == kind_at(laptop.tree(), path)
@@ -147,7 +151,8 @@ def roll_back_diary(world: World, laptop: Laptop, name: str, age: str = "0") -> 
     folder, body = laptop.folder / PRIVATE_NAME, world.model.contents.new()
     world.model.secrets[digest(body)] = "private", {laptop.name}
     (folder / name).write_bytes(body)
-    done = laptop.account.run("restore", ".", "--at", mark.text, "--yes", cwd=folder)
+    key = laptop.ordinary_key
+    done = laptop.account.run("restore", ".", "--at", mark.text, "--yes", cwd=folder, **key)
     output = world.log_command(done)
     if done.returncode:
         raise InvariantError("truth", "a private folder cannot be restored", output)
@@ -155,7 +160,7 @@ def roll_back_diary(world: World, laptop: Laptop, name: str, age: str = "0") -> 
     rule = "a private folder is not as it was after a restore"
     require_versions(world, rule, versions_in(look(folder)), then)
     copy = laptop.account.home / f"diary-{world.step_number}"
-    laptop.account.require("get", f"/{PRIVATE_NAME}", "-o", copy)
+    laptop.account.require("get", f"/{PRIVATE_NAME}", "-o", copy, **key)
     require_versions(world, rule, versions_in(look(copy)), then)
     world.diary = dict(mark.diary)
     laptop.unsent &= versions_in(laptop.tree())
@@ -193,7 +198,7 @@ def list_past(world: World, laptop: Laptop, path: str, age: str = "0") -> None:
 
 def timeline(world: World, laptop: Laptop, path: str) -> None:
     """Run ``history .`` in a directory in which each file was added and then changed once."""
-    if kind_at(laptop.tree(), path) != "folder" or laptop.record() is None or world.site.is_cut:
+    if kind_at(laptop.tree(), path) != "folder" or not _can_use_history(world, laptop):
         return
     expected = Counter[str]()
     for before, after in itertools.pairwise(world.past_trees):

@@ -13,7 +13,8 @@ from urllib.parse import quote
 
 import httpx
 
-from aeorsync import AeorError, Client
+from aeorsync import AeorError
+from tests.support.nodes import NodeProcess
 from tests.tools.product.laptop import PROBLEMS, Laptop
 from tests.tools.product.model import InvariantError
 from tests.tools.product.scripts import TOP, is_within
@@ -69,8 +70,11 @@ class Route:
 
     def __init__(self, site: Deployment, account: Account, *, is_limited: bool) -> None:
         self.site, self.account, self.is_limited = site, account, is_limited
-        self.node = account.node
         self.opened: dict[str, tuple[str, set[str]]] = {}
+
+    @property
+    def node(self) -> NodeProcess:
+        return self.account.node
 
 
 class HttpRoute(Route):
@@ -174,7 +178,7 @@ class LibraryRoute(Route):
 
     def __init__(self, site: Deployment, account: Account, *, is_limited: bool) -> None:
         super().__init__(site, account, is_limited=is_limited)
-        self.client = site.enter(Client(account.node.url, account.key, patience_s=1))
+        self.client = site.library(account.node, account.key)
 
     def read(self, path: str, fork: str | None = None) -> ReadResult:
         entry = _refusing(self.client.stat, path, fork=fork)
@@ -291,4 +295,7 @@ class LocalPathRoute(CommandRoute):
             raise RefusedError("the folder has not been synced yet")
         texts = map(str, words)
         local = [f".{one.removeprefix(TOP)}" if is_within(one, TOP) else one for one in texts]
-        return self.account.run(*local, stdin=stdin, cwd=self._laptop.folder)
+        done = self.account.run(*local, stdin=stdin, cwd=self._laptop.folder)
+        if self._laptop.is_locked_out and done.returncode == 0:
+            raise InvariantError("secrecy", "a command works in a revoked folder", str(local))
+        return done

@@ -2,6 +2,7 @@
 
 convergence   A client that reports "in sync" has the server's files on its disk.
 secrecy       Ignored, private, denied, unshared and purged content stays where it belongs.
+              A device reaches only its grants, and what it made ends with them.
 no loss       Acknowledged content is current, in a conflict, or replaced by someone who read it.
               Until it is purged, it can be read from the history, also after nodes have left.
 truth         Every change that is reported as done has happened, and nothing else has changed.
@@ -23,7 +24,9 @@ from typing import Final
 
 from tests.tools.folders.trees import Seen
 from tests.tools.product import (
+    address_steps,
     afresh_steps,
+    device_steps,
     history_steps,
     laptop_steps,
     recovery_steps,
@@ -38,7 +41,13 @@ from tests.tools.product.world import World, changed_paths
 LENGTH: Final = 45
 _FINAL_ROUNDS: Final = 4
 _SITE_STEPS: Final = server_steps.SITE_STEPS | history_steps.SITE_STEPS
-_CLIENT_STEPS: Final = syncing.STEPS | afresh_steps.STEPS | recovery_steps.STEPS
+_CLIENT_STEPS: Final = (
+    syncing.STEPS
+    | afresh_steps.STEPS
+    | recovery_steps.STEPS
+    | device_steps.STEPS
+    | address_steps.STEPS
+)
 _ROUTE_STEPS: Final = server_steps.ROUTE_STEPS | history_steps.ROUTE_STEPS
 
 
@@ -65,7 +74,7 @@ def run_seed(
 ) -> RunResult:
     """Generate and run a script in a new directory. ``features`` defaults to a random set."""
     source = random.Random(seed)
-    features = features or draw_features(source)
+    features = features or draw_features(source, seed)
     return _run(
         base, features, lambda it: itertools.islice(StepGenerator(it, source).steps(), length)
     )
@@ -116,6 +125,7 @@ def _perform(world: World, step: Step) -> None:
             _observe(world)
     world.check_nothing_is_lost()
     world.check_secrets()
+    device_steps.check_devices(world)
 
 
 def _observe(world: World) -> None:
@@ -129,6 +139,9 @@ def _observe(world: World) -> None:
 def _finish(world: World) -> None:
     """Reconnect everything. Then all laptops must become equal to the server, and stay so."""
     _perform(world, ["heal"])
+    for name, laptop in world.laptops.items():
+        if laptop.is_locked_out:
+            _perform(world, ["grant", name])
     for _ in range(_FINAL_ROUNDS):
         for name in world.laptops:
             _perform(world, ["sync", name])

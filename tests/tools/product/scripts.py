@@ -58,7 +58,12 @@ FEATURES: Final = (
     "modes",
     "afresh",
     "bulk",
+    "devices",
+    "addresses",
 )
+LATER_FEATURES: Final = ("devices", "addresses")
+"""Only seeds from `FIRST_FULL_SEED` choose these, so that lower seeds keep their scripts."""
+FIRST_FULL_SEED: Final = 10**6
 SETUP: Final = ("watching", "peer", "new-node")
 """Parts of a run that cost a process each, and are therefore switched on and off like features."""
 
@@ -83,7 +88,12 @@ class Script:
 
 def shrink(script: Script, fails: Callable[[Script], bool]) -> Script:
     """Return a failing script from which no single feature or step can be removed."""
-    for feature in (*SETUP, "private"):  # first, because these make each attempt slow
+    for feature in (
+        *SETUP,
+        "private",
+        "devices",
+        "addresses",
+    ):  # first, because these make each attempt slow
         script = _without(script, feature, fails)
     steps = shorten([*script.steps], lambda some: fails(replace(script, steps=tuple(some))))
     script = replace(script, steps=tuple(steps))

@@ -222,6 +222,9 @@ def share(world: World, route: Route, path: str, kind: str = "download") -> None
         link = PublicLink(key_id, urlsplit(url).path, found == "folder", is_upload, {path})
         link.must_work = not route.is_limited  # such a link can do no more than its maker
         world.model.links.append(link)
+        for laptop in world.laptops.values():
+            if laptop.device and laptop.account is route.account:
+                laptop.device.links.append(link)
         world.cover(route.name, [path], "links")
 
 
@@ -297,7 +300,7 @@ def revoke(world: World) -> None:
         for link in [link for link in world.model.links if link.allowed][:1]:
             url = f"/auth/keys/admin/{quote(link.key_id)}"
             world.site.observer(world.site.nodes[0]).delete(url).raise_for_status()
-            link.paths, link.former, link.allowed, link.must_work = set(), {}, set(), False
+            link.revoked()
 
 
 def restart(world: World, number: str) -> None:
@@ -305,11 +308,15 @@ def restart(world: World, number: str) -> None:
 
 
 def cut(world: World) -> None:
+    if not world.site.is_cut:
+        world.before_cut = world.trees[world.site.nodes[0]]
     world.site.set_cut(is_cut=True)
 
 
 def heal(world: World) -> None:
     world.site.set_cut(is_cut=False)
+    for laptop in world.laptops.values():
+        laptop.is_ahead = False
 
 
 ROUTE_STEPS: Final = {"open": open_file, "fork-save": fork_save} | {

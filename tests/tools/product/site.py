@@ -13,8 +13,10 @@ from urllib.parse import quote
 import httpx
 
 from aeorsync import AeorError, Client
+from aeorsync.core.auth.cluster_ca import get_cluster_ca
+from aeorsync.storage.data_folder import DataFolder
 from tests.support import nodes
-from tests.support.nodes import NO_TLS, NodeProcess
+from tests.support.nodes import NodeProcess
 from tests.tools.folders.trees import Seen, digest, look_at_server
 from tests.tools.product.scripts import DENIED, NEWEST, TOP, parent_of
 
@@ -25,10 +27,15 @@ _LIMITS: Final = httpx.Limits(keepalive_expiry=1)
 
 
 class Account:
-    """A home directory and an API key, with which someone runs ``aeorsync``."""
+    """A home directory and an API key, with which someone runs ``aeorsync``.
 
-    def __init__(self, home: Path, node: NodeProcess, key: str) -> None:
-        self.home, self.node, self.key = home, node, key
+    Attributes:
+        node: The node that its commands reach.
+        url: The URL that it names in commands.
+    """
+
+    def __init__(self, home: Path, node: NodeProcess, key: str, ca_file: Path | None) -> None:
+        self.home, self.node, self.key, self.url = home, node, key, node.url
         home.mkdir(parents=True, exist_ok=True)
         self.environment = {
             **os.environ,
@@ -38,7 +45,13 @@ class Account:
             "XDG_CACHE_HOME": str(home / "cache"),
             "AEORSYNC_URL": node.url,
             "AEORSYNC_KEY": key,
+            "AEORSYNC_CLUSTER_CA": str(ca_file or ""),
         }
+
+    def rely_on_login(self) -> None:
+        """Let commands take the URL, the key and the CA from the stored login."""
+        for name in ("AEORSYNC_URL", "AEORSYNC_KEY", "AEORSYNC_CLUSTER_CA"):
+            del self.environment[name]
 
     def run(
         self, *words: object, stdin: bytes = b"", cwd: Path | None = None, **more: str
@@ -74,16 +87,21 @@ class Deployment:
 
     def __init__(self, base: Path, features: frozenset[str], stack: ExitStack) -> None:
         self.base, self._stack = base, stack
-        first = stack.enter_context(NodeProcess(base / "node0"))
+        self._flags = ("--tls", "auto") if features & {"devices", "addresses"} else ()
+        first = stack.enter_context(NodeProcess(base / "node0", *self._flags))
         self.nodes = [first]
+        self.ca_file = base / "ca.pem" if self._flags else None
+        if self.ca_file:
+            ca = get_cluster_ca(DataFolder(first.data).read_signing_key())
+            self.ca_file.write_text(ca.certificate)
         if "peer" in features:
-            self.nodes.append(stack.enter_context(first.start_peer(base / "node1")))
+            self.nodes.append(self._start_peer("node1"))
             nodes.await_peer_connections(*self.nodes)
         self.is_cut = False
         self._trees: dict[tuple[int, str], Seen] = {}
         self._observers = [self.http(node, first.key) for node in self.nodes]
         self._libraries = [*map(self._library, self.nodes)]
-        self.root = Account(base / "root", first, first.key)
+        self.root = Account(base / "root", first, first.key, self.ca_file)
         first.post("/files/mkdir", path=TOP)
         if "policies" in features:
             self.root.json("policies", "set", f"{TOP}/{NEWEST}", "--conflicts", "newest")
@@ -92,11 +110,22 @@ class Deployment:
             self.root.json("policies", "set", TOP, "--copies", "1")
 
     def _library(self, node: NodeProcess) -> Client:
-        return self.enter(Client(node.url, self.nodes[0].key, patience_s=1))
+        return self.library(node, self.nodes[0].key)
+
+    def library(self, node: NodeProcess, key: str) -> Client:
+        return self.enter(Client(node.url, key, authorities=self.ca_file, patience_s=1))
+
+    def _start_peer(self, name: str) -> NodeProcess:
+        first = self.nodes[0]
+        pin = ("--fingerprint", first.fingerprint) if self._flags else ()
+        return self.enter(first.start_peer(self.base / name, *self._flags, *pin))
+
+    def other_node(self, node: NodeProcess) -> NodeProcess:
+        return next(one for one in self.nodes if one is not node)
 
     def add_node(self) -> list[NodeProcess]:
         """Let a new node join; return all nodes, with the new one last."""
-        new = self.enter(self.nodes[0].start_peer(self.base / "new-node"))
+        new = self._start_peer("new-node")
         self.nodes.append(new)
         self._observers.append(self.http(new, self.nodes[0].key))
         self._libraries.append(self._library(new))
@@ -110,7 +139,8 @@ class Deployment:
             made = self.root.json("keys", "create", name, "--write", TOP, "--deny", denied)
         else:
             made = self.observer(self.nodes[0]).post("/auth/keys", json={"label": name}).json()
-        return Account(self.base / name, self.nodes[node % len(self.nodes)], made["key"])
+        chosen = self.nodes[node % len(self.nodes)]
+        return Account(self.base / name, chosen, made["key"], self.ca_file)
 
     def http(self, node: NodeProcess, key: str | None, address: str | None = None) -> httpx.Client:
         """Return an HTTP client, which calls from another loopback address if one is given."""
@@ -119,7 +149,9 @@ class Deployment:
             headers={"Authorization": f"Bearer {key}"} if key else {},
             timeout=60,
             trust_env=False,
-            transport=httpx.HTTPTransport(verify=NO_TLS, local_address=address, limits=_LIMITS),
+            transport=httpx.HTTPTransport(
+                verify=node.trust, local_address=address, limits=_LIMITS
+            ),
         )
         return self.enter(client)
 
@@ -181,7 +213,7 @@ class Deployment:
                 nodes.await_peer_connections(*self.nodes)
 
     def restart(self, node: NodeProcess) -> None:
-        node.flags = ()  # it has joined already
+        node.flags = self._flags  # it has joined already
         node.restart()
         if len(self.nodes) > 1 and not self.is_cut:
             nodes.await_peer_connections(*self.nodes)

@@ -7,7 +7,7 @@ from typing import Final
 
 from tests.tools.folders.trees import Seen, original_of
 from tests.tools.product import guard
-from tests.tools.product.checks import require_versions
+from tests.tools.product.checks import require_refusal, require_versions
 from tests.tools.product.guard import HERE, THERE
 from tests.tools.product.history_steps import recoverable
 from tests.tools.product.laptop import HELD, IN_SYNC, PROBLEMS, Laptop
@@ -95,6 +95,8 @@ def _judge(
     world: World, laptop: Laptop, run: Callable[[World, Laptop], SyncOutcome]
 ) -> SyncOutcome:
     """Run the client, and record its uploads in the model."""
+    if laptop.is_locked_out:
+        return _run_locked_out(world, laptop)
     model = world.model
     new, server_before, disk_before = laptop.unsent, world.trees[laptop.node], laptop.tree()
     model.uploaded_again(laptop.syncable(new))
@@ -116,6 +118,10 @@ def _judge(
         detail = f"{laptop.name}: {model.contents.describe(lost)}"
         raise InvariantError("no loss", "a sync destroyed a local file", detail)
     touched |= _announced_uploads(world, laptop, on_server - versions_in(server_before))
+    if laptop.is_ahead:
+        _require_no_rollback(world, laptop, disk_before, server_before)
+        touched |= hashes_of(versions_in(disk_before))  # it may pass on what the node has missed
+    laptop.former |= versions_in(disk_before) | on_disk
     _require_no_return(world, laptop, server_before, touched)
     if not laptop.was_held:
         guard.require_within_limit(world, laptop, disk_before, server_before)
@@ -124,12 +130,37 @@ def _judge(
     laptop.removed, laptop.unsent = waiting, (new - on_server) & on_disk
     laptop.held = set(laptop.differences(server) if outcome is SyncOutcome.HELD else ())
     laptop.released = None
-    if outcome is SyncOutcome.IN_SYNC:
+    if outcome is SyncOutcome.IN_SYNC and not laptop.is_ahead:
         laptop.synced_at, laptop.is_afresh = world.step_number, False
+        laptop.is_report_outdated = False
         laptop.unrecorded &= world.converted
     laptop.was_held &= is_partial
     world.cover(laptop.route, changed | changed_paths(disk_before, disk))
     return outcome
+
+
+def _run_locked_out(world: World, laptop: Laptop) -> SyncOutcome:
+    """Run a client whose folder was revoked. `device_steps` checks that the disk is unchanged."""
+    laptop.set_asleep(is_asleep=False)
+    if not laptop.watcher:
+        require_refusal(world, laptop.sync_once())
+    if changed := changed_paths(world.trees[laptop.node], world.site.tree(laptop.node)):
+        raise InvariantError("secrecy", "a revoked device changed files", str(sorted(changed)))
+    return SyncOutcome.INCOMPLETE
+
+
+def _require_no_rollback(world: World, laptop: Laptop, disk: Seen, server: Seen) -> None:
+    """Require that a sync has not undone, on the disk, changes that its node has only missed."""
+    own = changed_paths(world.before_cut, server) | {path for _, path in laptop.unsent}
+    missed = {one for one in world.missed_paths(laptop) if not any(touches(one, it) for it in own)}
+    newer = versions_in(world.trees[world.site.other_node(laptop.node)])
+    before, after = versions_in(disk), versions_in(laptop.tree())
+    lost, returned = (before - after) & newer, (after - before) & (laptop.former - newer)
+    # A rename on this node moves a version to another path, and is not a loss.
+    lost = {one for one in lost if one[0] not in hashes_of(after)}
+    if undone := {one for one in lost | returned if one[1] in missed}:
+        detail = f"{laptop.name}: {world.model.contents.describe(undone)}"
+        raise InvariantError("no loss", "a lagging node rolled back a laptop", detail)
 
 
 def _announced_uploads(world: World, laptop: Laptop, created: set[Placed]) -> set[str]:

@@ -13,6 +13,7 @@ import httpx
 
 from tests.support.nodes import NodeProcess
 from tests.tools.folders.trees import Seen, digest
+from tests.tools.product.device import NEVER_GRANTED, SIDE_FILE, SIDE_FOLDERS
 from tests.tools.product.laptop import DEFAULT_LIMIT, Laptop
 from tests.tools.product.model import (
     InvariantError,
@@ -74,6 +75,7 @@ class World:
     Attributes:
         trees: The tree of each node when it was last observed.
         past_trees: All observed trees of the first node, in order.
+        before_cut: The tree that both nodes had when they were last cut off from each other.
         marks: The moments that were recorded for restores, the latest last.
         diary: The files that the private folder must have, by name.
         converted: The versions that ``private convert`` has encrypted, which laptops must delete.
@@ -104,6 +106,8 @@ class World:
             is_strict = "guard" in features and (name == "ada" or "bulk" not in features)
             laptop = Laptop(name, account, is_limited, "1" if is_strict else DEFAULT_LIMIT)
             self.laptops[name] = stack.enter_context(closing(laptop))
+        for folder in (*SIDE_FOLDERS, NEVER_GRANTED) if "devices" in features else ():
+            site.nodes[0].put(f"{folder}/{SIDE_FILE}", self.model.contents.new())
         self.routes: dict[str, Route] = {}
         for number, route in enumerate(
             (HttpRoute, WebDavRoute, ConsoleRoute, LibraryRoute, CommandRoute)
@@ -115,8 +119,12 @@ class World:
         self.routes[LocalPathRoute.name] = LocalPathRoute(site, self.laptops["ada"])
         self._visitors = [site.http(node, None) for node in site.nodes]
         site.await_replication()
+        for laptop in self.laptops.values():
+            laptop.log_in(site, features)
+        site.await_replication()
         self.trees = {node: site.tree(node) for node in site.nodes}
         self.past_trees = [self.trees[site.nodes[0]]]
+        self.before_cut = self.past_trees[0]
         if "watching" in features:
             self.laptops["cy"].start_watching()
 
@@ -129,6 +137,10 @@ class World:
         self.model.changed_at |= dict.fromkeys(changed_paths(before, after), self.step_number)
         self.model.observe(after)
         return after
+
+    def visitor(self, node: NodeProcess) -> httpx.Client:
+        """Return a client without a key."""
+        return self._visitors[self.site.nodes.index(node)]
 
     def log_command(self, done: subprocess.CompletedProcess) -> str:
         """Log the result of a command, and return its output as one line."""
@@ -153,7 +165,19 @@ class World:
         unchanged = self.converted - laptop.unrecorded
         if VAULT in laptop.private and versions_in(laptop.tree(), VAULT) & unchanged:
             found[f"{VAULT}.plaintext"] = f"{VAULT}: unchanged copies are still on the disk"
-        return found
+        # The disk may be newer than a lagging node, but new changes must still be uploaded.
+        lagging = self.missed_paths(laptop) - {path for _, path in laptop.unsent | laptop.removed}
+        return {
+            path: text
+            for path, text in found.items()
+            if not any(touches(path, one) for one in lagging)
+        }
+
+    def missed_paths(self, laptop: Laptop) -> set[str]:
+        """Return the paths whose changes a laptop may know, although its node has missed them."""
+        if not laptop.is_ahead:
+            return set()
+        return changed_paths(self.before_cut, self.trees[self.site.other_node(laptop.node)])
 
     # Coverage
 
@@ -174,6 +198,7 @@ class World:
             "symlinks": any(kind == "link" and touches(path, one) for one, kind in leaves),
             "conflicts": any(touches(path, one) for seen in trees for one in seen.copies),
             "links": any(touches(path, one) for link in self.model.links for one in link.paths),
+            "devices": "devices" in self.features,
             "placement": self.site.is_placed,
             "forks": bool(self.fork) and any(touches(path, one) for _, one in self.fork.written),
         }
