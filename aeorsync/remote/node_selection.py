@@ -13,7 +13,8 @@ identifies its node, so a node is recognized at any address before a request is 
     the node                                         result
     --------                                         ------
     rejects the key                                  last resort, so the caller sees the 401
-    was named by the user                            used; last resort if removed or leaving
+    was named by the user                            used; last resort if removed or leaving, or if
+                                                     too old and not the named URL's node
     is removed or filtered, according to the cache   skipped, since it may not know that itself
     has the role ``full``                            used
     has another role, or is too old to report one    skipped; last resort if it is preferred
@@ -273,7 +274,7 @@ class NodeSelector:
     async def _judge(self, line: Http1Connection, preferred: int | None) -> _Verdict:
         """Apply the table in the module docstring."""
         node = node_of(line)
-        is_named = line.url == self._named_url or node == self._named_node()
+        is_named = is_own = line.url == self._named_url or node == self._named_node()
         cached_role = _roles(self.known.published).get(node)
         if not self._is_named_only:
             is_named |= line.url in self.known.tried or node in self.known.tried.values()
@@ -285,7 +286,9 @@ class NodeSelector:
             return _Verdict.USE if is_named or len(roles) == 1 else _Verdict.SKIP
         role = None if status == HTTPStatus.NOT_FOUND else roles.get(node, cached_role)
         is_ending = cached_role == ROLE_REMOVED or role in {ROLE_REMOVED, ROLE_LEAVING}
-        if status == HTTPStatus.UNAUTHORIZED or (is_named and is_ending):
+        # An older node allows the key of a device nothing.
+        is_too_old = status == HTTPStatus.NOT_FOUND and not is_own
+        if status == HTTPStatus.UNAUTHORIZED or (is_named and (is_ending or is_too_old)):
             return _Verdict.LAST_RESORT
         # A filtered node calls itself full, and the nodes beyond the filter filtered.
         is_complete = ROLE_FILTERED not in roles.values() or (

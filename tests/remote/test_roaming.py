@@ -320,6 +320,19 @@ async def test_node_that_is_too_old_to_list_addresses_is_used_only_if_named(fake
         assert await node_of(fakes.client(old)) == 2
 
 
+async def test_client_returns_from_an_older_node_at_a_tried_address(fakes):
+    """An older node allows a device's key nothing, so a client that stayed would never sync."""
+    async with fakes:
+        named, old = await fakes.add(1), await fakes.add(2)
+        old.list_status = 404
+        assert await node_of(fakes.client(named)) == 1
+        fakes.cache.remember(old.url)
+        named.stop()
+        assert await node_of(fakes.client(named)) == 2
+        await fakes.add(1, port=named.port, publish=False)
+        assert await node_of(fakes.client(named)) == 1
+
+
 async def test_client_leaves_a_node_that_is_leaving_the_cluster(fakes):
     async with fakes:
         named, _ = await fakes.add(1), await fakes.add(2)
