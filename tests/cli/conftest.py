@@ -14,6 +14,7 @@ import pytest
 
 from aeorsync.cli.entry import main
 from aeorsync.config.settings import Exit
+from tests.support.networks import NO_MULTICAST
 
 Call = Callable[..., Any]
 
@@ -28,7 +29,8 @@ def aeorsync(
     code if ``code`` is None.
     """
     for name in [name for name in os.environ if name.startswith("AEORSYNC_")]:
-        monkeypatch.delenv(name)
+        if name not in NO_MULTICAST:
+            monkeypatch.delenv(name)
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
     monkeypatch.setenv("COLUMNS", "200")
