@@ -91,8 +91,8 @@ def _role_of(
         wire.ROLE_REPLICA: role.replica_only,
         wire.ROLE_READ_ONLY: role.reject_local_writes
         or (is_self and member.rejection.reason is not None),
+        wire.ROLE_FILTERED: metadata is not None and node_id not in unfiltered,
         wire.ROLE_OUTDATED: not is_self and (metadata is None or metadata.published is None),
-        wire.ROLE_FILTERED: node_id not in unfiltered,
     }
     return next((name for name, applies in reasons.items() if applies), wire.ROLE_FULL)
 

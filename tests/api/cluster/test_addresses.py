@@ -142,6 +142,12 @@ def test_a_node_behind_a_filter_has_the_role_filtered(call: NodeClient) -> None:
     assert peer_role(call) == "filtered"
 
 
+def test_a_released_node_behind_a_filter_has_the_role_filtered(call: NodeClient) -> None:
+    # Its devices have no cached list, so only this role keeps them from switching to this node.
+    add_peer(call, published=None, addresses=[PEER_URL], limited=[call.repository.head.node])
+    assert peer_role(call) == "filtered"
+
+
 def test_a_released_node_is_listed_as_outdated(call: NodeClient) -> None:
     add_peer(call, published=None, addresses=[PEER_URL])
     assert (peer_role(call), listed(call)) == ("outdated", [(PEER_URL, "advertised")])
