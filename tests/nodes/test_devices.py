@@ -21,6 +21,7 @@ from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import COMMAND
 from tests.support.namespaces import NamespacePair
+from tests.support.networks import NO_MULTICAST
 from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
 from tests.support.ports import free_port
 from tests.support.terminal import Terminal
@@ -60,7 +61,7 @@ class Machine:
         got = {name for name in os.environ if name.startswith(("AEORSYNC", "XDG"))}
         kept = {name: text for name, text in os.environ.items() if name not in got}
         own = {"HOME": str(home), "PATH": str(tools), "NO_COLOR": "1"}
-        self.environment = {**kept, **own}
+        self.environment = {**kept, **own, **NO_MULTICAST}
 
     def run(self, *words: str, code: int = 0, **variables: str) -> str:
         """Run a command and return its output, including stderr if it is expected to fail."""
