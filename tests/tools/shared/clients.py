@@ -44,6 +44,7 @@ class Stage(Protocol):
         is_sick: Whether the bucket returns wrong responses, or did so a moment ago.
         pause_s: The pause after each client action.
         failovers: Odd while the database is about to go back to an older state.
+        database_stops: How often the database has been stopped.
     """
 
     key: str
@@ -53,6 +54,7 @@ class Stage(Protocol):
     is_sick: bool
     pause_s: float
     failovers: int
+    database_stops: int
 
     def acknowledged(self) -> None:
         """A write was."""
@@ -170,11 +172,15 @@ class Client(threading.Thread):
         """Make one change, however often it has to be sent."""
         fields = {**how.pop("headers", {}), "Idempotency-Key": str(uuid.uuid4())}
         answer = self.ask(method, path, headers=fields, **how)
-        if answer.status_code == good:
+        self._check_write(answer, good)
+        return answer
+
+    def _check_write(self, response: httpx.Response, expected_status: int) -> None:
+        if response.status_code == expected_status:
             self.stage.acknowledged()
         elif self.is_sure:
-            self.wrong(f"{method} {path}: {answer.status_code} {answer.text:.200}")
-        return answer
+            request = f"{response.request.method} {response.request.url.path}"
+            self.wrong(f"{request}: {response.status_code} {response.text:.200}")
 
     @property
     def is_sure(self) -> bool:
@@ -246,14 +252,24 @@ class Writer(Client):
         return {path: content}
 
     def _put_chunk(self, path: str, body: bytes) -> None:
-        """Write a file as the folder client does: its bytes first, and then what it is made of."""
+        """Write a file as the folder client does: upload its chunk, then commit it.
+
+        A database crash may lose a volatile chunk, which the client then uploads again.
+        """
+        stops = self.stage.database_stops
         sent = self.ask(
             "POST", "/blobs/chunks?volatile=true", headers=FRAMES, content=framed_body(body)
         )
         if sent.status_code != 200:
             self.wrong(f"a chunk was refused: {sent.text:.200}")
         file = {"path": path, "chunks": [chunk_id(body).hex()], "content_hash": digest(body)}
-        self.write("POST", "/blobs/commit", 200, json={"files": [file]})
+        headers = {"Idempotency-Key": str(uuid.uuid4())}
+        response = self.ask("POST", "/blobs/commit", headers=headers, json={"files": [file]})
+        is_missing = response.status_code == 400 and "missing" in response.json()
+        if is_missing and self.stage.database_stops != stops:
+            self._put_chunk(path, body)
+        else:
+            self._check_write(response, 200)
 
     def make(self) -> dict[str, Content]:
         """Write a file that must not be there yet, which is told of in one event."""

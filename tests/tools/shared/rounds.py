@@ -85,6 +85,7 @@ class Shared:
         self.findings = Findings()
         self.names = Names(self.findings)
         self.failovers = 0
+        self.database_stops = 0
         self.record = Record()
         self._lock = threading.Lock()
         self._kind, self._acknowledged_at = "none", time.monotonic()
@@ -200,9 +201,13 @@ class Shared:
         node.process.send_signal(signal.SIGCONT)
 
     def _database(self) -> None:
-        self._site.database.stop(self._random.choice(["immediate", "immediate", "fast"]))
+        self._stop_database(self._random.choice(["immediate", "immediate", "fast"]))
         time.sleep(self._random.choice([0, 0, 1, 5]))
         self._return()
+
+    def _stop_database(self, mode: str) -> None:
+        self._site.database.stop(mode)
+        self.database_stops += 1
 
     def _return(self) -> None:
         """PostgreSQL comes back."""
@@ -213,7 +218,7 @@ class Shared:
 
     def _absence(self) -> None:
         """The database is away for longer than anybody waits for it."""
-        self._site.database.stop("immediate")
+        self._stop_database("immediate")
         time.sleep(25)
         self._return()
 
@@ -230,7 +235,7 @@ class Shared:
     def _failover(self) -> None:
         database = self._site.database
         self._judge_ears()
-        database.stop("immediate")
+        self._stop_database("immediate")
         self._site.copy_database()
         for writer in self._writers:
             for state in writer.states.values():
@@ -241,7 +246,7 @@ class Shared:
         self.failovers += 1
         for ear in self._ears:
             ear.is_deaf = True
-        database.stop("immediate")
+        self._stop_database("immediate")
         self._site.put_copy_back()
         database.start()
         kept = self._site.feed()[2]
