@@ -161,7 +161,8 @@ def _check_the_past(world: World) -> None:
     _require_searchable(world, world.trees[world.site.nodes[0]])
     if "new-node" in world.features:
         history_steps.replace_nodes(world)
-    world.check_history(world.site.nodes[-1], world.model.acknowledged - world.model.purged)
+    model = world.model
+    world.check_history(world.site.nodes[-1], model.acknowledged - model.purged - model.unretained)
 
 
 def _require_searchable(world: World, tree: Seen) -> None:
