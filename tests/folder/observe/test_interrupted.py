@@ -294,7 +294,8 @@ def test_commits_without_response_are_queried_in_order(
     monkeypatch.setattr("aeorsync.folder.upload.push.MAX_CHANGES_PER_COMMIT", 1)
     falling = itertools.count(1 << 60, -1)
     monkeypatch.setattr(randomness, "token_hex", lambda size: f"{next(falling):0{2 * size}x}")
-    sent, asked = (record_calls(monkeypatch, SyncCalls, call) for call in ("commit", "committed"))
+    sent = record_calls(monkeypatch, SyncCalls, "commit")
+    asked = record_calls(monkeypatch, SyncCalls, "commit_result")
     sync_with_failure(a, PassContext, "record_commit", ZeroDivisionError())
     first, second = sent
     a.sync()
