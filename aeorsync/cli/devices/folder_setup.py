@@ -97,11 +97,12 @@ def set_up_folder(
     direction = Direction.BOTH if may_write else Direction.PULL
     known = next((one for one in configured_folders() if one.local == local), None)
     is_moved = known is not None and known.remote != remote
+    # Any server can claim a cluster's name, so the CA of the folder's login decides.
+    is_proven = known is None or may_merge or not is_outside_pinned_cluster(known, node)
     if known is not None and is_moved:
-        is_proven = may_merge or not is_outside_pinned_cluster(known, node)
         _require_same_remote(known, remote, cluster if is_proven else None, file)
     is_new_cluster = known is not None and not is_moved and is_reinstalled(known, node, cluster)
-    if is_new_cluster and not may_merge:
+    if (is_new_cluster and not may_merge) or not is_proven:
         confirm_merge_with_new_node(local, node)
     # Store the login first, so an interruption here leaves only an unused profile.
     login = store_login(node, local, known)

@@ -70,3 +70,25 @@ def test_listed_folder_does_not_move_to_a_server_that_only_claims_its_cluster(
         set_up(TargetNode("http://127.0.0.1:1", "theirs"))
     assert refusal.value.exit_code == Exit.USAGE
     assert [one.remote.url for one in folders.load(folders.find_config_file(None))] == [nas.url]
+
+
+def test_stranger_at_the_same_url_does_not_get_a_listed_folder_by_claiming_its_cluster(
+    tmp_path: Path,
+) -> None:
+    path, local = parse("/notes"), tmp_path / "notes"
+
+    def set_up(node: TargetNode, cluster: str | None) -> None:
+        set_up_folder(
+            node, path, local, may_write=True, has_service=False, quiet=True, cluster=cluster
+        )
+
+    with NodeProcess(tmp_path / "home", "--tls", "auto") as home:
+        home.put("/notes/a.txt", b"a")
+        own = redeem(home)
+        set_up(own.node, own.grant.cluster)
+    before = Profiles.for_current_user().all()
+    with NodeProcess(tmp_path / "stranger", "--tls", "auto", port=home.port) as stranger:
+        stranger.put("/notes/b.txt", b"b")
+        with pytest.raises(CommandError, match="is not the node that"):
+            set_up(redeem(stranger).node, own.grant.cluster)
+    assert Profiles.for_current_user().all() == before
