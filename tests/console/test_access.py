@@ -116,7 +116,8 @@ def test_user_is_added_with_a_key_and_suspended(page: Page, node: NodeProcess) -
     check_layout(page, "access-people")
     page.get_by_role("button", name="More actions for priya", exact=True).click()
     page.get_by_role("menuitem", name="Suspend").click()
-    expect_text(page, "suspended")
+    expect_text(page, "All keys of priya are suspended")
+    expect(page.get_by_text("suspended", exact=True)).to_be_visible()
     with node.client(key) as locked:
         assert locked.get("/files").status_code == 401
 
