@@ -36,6 +36,7 @@ OWN = {
     "folder.ledger.private_key:read_key": "a file beside our own ledger",
     "remote.proxies:_parse": "an environment variable",
     "cli.admin.trust:parse_code": "hands it to `Code.parse`",
+    "cli.admin.addresses:_parse_address_argument": "calls the fuzzed `parse_added_address`",
     "cli.amounts:parse_moment": "a command-line argument",
     "cli.amounts:parse_size": "a command-line argument",
     "cli.file_client:parse_server_path": "a command-line argument",

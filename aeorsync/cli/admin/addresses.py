@@ -63,10 +63,7 @@ def add(address: AddressArgument, *, caller: RequestOptions) -> None:
     This needs a root key. An address that does not answer is added with a warning, because many
     routers do not let a node reach its own outside address.
     """
-    try:
-        url = parse_added_address(address)
-    except BadRequestError as error:
-        raise CommandError(error.message, Exit.USAGE) from error
+    url = _parse_address_argument(address)
     reply = _request(caller, "POST", "/addresses", {"url": url})
     text = f"Added {reply['url']} for {reply['node']}. Devices learn it when they next connect."
     caller.show(reply, lambda _: [Text(escape_unprintable(text))])
@@ -107,12 +104,16 @@ def try_address(address: AddressArgument, *, caller: RequestOptions) -> None:
     Use this when none of the known addresses works. It needs no new key, and nothing is sent
     before the server has proved that it belongs to your cluster.
     """
-    try:
-        url = parse_added_address(address)
-    except BadRequestError as error:
-        raise CommandError(error.message, Exit.USAGE) from error
+    url = _parse_address_argument(address)
     text = f"{url} belongs to your cluster. This device will use it when it needs to."
     caller.show(verify_and_remember(caller.node, url), lambda _: [Text(text)])
+
+
+def _parse_address_argument(text: str) -> str:
+    try:
+        return parse_added_address(text)
+    except BadRequestError as error:
+        raise CommandError(error.message, Exit.USAGE) from error
 
 
 def _fetch_addresses(caller: RequestOptions) -> JsonResponse:
