@@ -39,12 +39,11 @@ from aeorsync.config.values import (
     LogFormat,
     RawValue,
     config_error,
-    is_loopback,
     parse_optional_url,
     parse_url,
     read_env_variable,
 )
-from aeorsync.core.addresses import SrvService
+from aeorsync.core.addresses import SrvService, is_loopback
 from aeorsync.core.replication.consistency import Level
 from aeorsync.core.replication.failure_detector import DetectorSettings
 from aeorsync.core.replication.topology import Topology

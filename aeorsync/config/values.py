@@ -105,16 +105,6 @@ def config_error(message: str) -> StartupError:
     return StartupError(message, Exit.CONFIG)
 
 
-def is_loopback(host: str) -> bool:
-    """Whether only this machine can reach ``host``; False if that is not certain."""
-    if host == "localhost":
-        return True
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return False
-
-
 def parse_int(given: RawValue, low: int, high: int) -> int:
     """Return a number from ``low`` to ``high``, both included."""
     if re.fullmatch(r"-?[0-9]{1,18}", given.text) and low <= int(given.text) <= high:

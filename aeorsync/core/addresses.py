@@ -95,6 +95,16 @@ def _is_connectable_host(host: str) -> bool:
     return not (ip.is_unspecified or ip.is_multicast or ip.is_link_local or "%" in host)
 
 
+def is_loopback(host: str) -> bool:
+    """Whether only this machine can reach ``host``; False if that is not certain."""
+    if host == "localhost":
+        return True
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return False
+
+
 def is_local_address(address: str) -> bool:
     """Whether a base URL has a private IP address, or a name that only a local network knows."""
     host = (urlsplit(address).hostname or "").rstrip(".")

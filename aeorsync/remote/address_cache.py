@@ -11,7 +11,6 @@ import logging
 import os
 import re
 from collections.abc import Callable, Mapping
-from ipaddress import ip_address
 from pathlib import Path
 from typing import Final, Literal, TypeVar
 from urllib.parse import urlsplit
@@ -19,6 +18,7 @@ from urllib.parse import urlsplit
 import msgspec
 from msgspec.structs import replace
 
+from aeorsync.core.addresses import is_loopback
 from aeorsync.core.internal_files import ADDRESS_CACHE_LOCK
 from aeorsync.errors import DECODE_ERRORS, BadRequestError
 from aeorsync.runtime.disk import durable
@@ -192,11 +192,7 @@ def parse_address_list(body: bytes) -> AddressList:
 
 def is_loopback_url(url: str) -> bool:
     """Whether a URL leads to this machine."""
-    host = urlsplit(url).hostname or ""
-    try:
-        return ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
+    return is_loopback(urlsplit(url).hostname or "")
 
 
 def _is_https_origin(url: str) -> bool:

@@ -12,7 +12,7 @@ import ifaddr
 
 from aeorsync import __version__
 from aeorsync.config.settings import SETTINGS, Settings
-from aeorsync.config.values import is_loopback
+from aeorsync.core.addresses import is_loopback
 from aeorsync.core.replication.topology import Topology
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger

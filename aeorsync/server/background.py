@@ -27,7 +27,7 @@ from aeorsync.cluster.members.version_cleanup import process_purges_periodically
 from aeorsync.cluster.peers.scope import filters_allow_path_from
 from aeorsync.cluster.srv_peers import SrvPeerDiscovery
 from aeorsync.config.settings import Exit, Settings
-from aeorsync.config.values import is_loopback
+from aeorsync.core.addresses import is_loopback
 from aeorsync.core.paths import TreePath
 from aeorsync.core.schedule import next_run_ms
 from aeorsync.errors import AeorError, StartupError

@@ -21,7 +21,7 @@ import msgspec
 from msgspec.structs import replace
 
 from aeorsync.config.settings import AuthMode, Settings
-from aeorsync.config.values import is_loopback
+from aeorsync.core.addresses import is_loopback
 from aeorsync.errors import ConflictError
 from aeorsync.remote.routers import nat_pmp, pcp, upnp
 from aeorsync.remote.routers.base import (
