@@ -55,6 +55,21 @@ def test_a_revoked_computer_that_accepts_another_folder_uses_the_new_key_for_com
     laptop.run("sync", "--all")
 
 
+def test_a_revoked_computer_that_is_invited_at_a_new_address_uses_the_new_key_for_the_old_url(
+    machine: Make, nas: NodeProcess
+) -> None:
+    laptop = machine("laptop")
+    nas.request_json("DELETE", f"/devices/{accept(laptop, nas, 'notes')['key_id']}")
+    nas.stop()
+    with NodeProcess(nas.data, "--tls", "auto") as moved:
+        moved.key, moved.fingerprint = nas.key, nas.fingerprint
+        for name in ("photos", "notes"):
+            accept(laptop, moved, name)
+        laptop.run("sync", "--all")
+        laptop.run("sync", str(laptop.home / "copy"), f"{nas.url}/photos")
+    assert (laptop.home / "copy/a.txt").exists()
+
+
 def test_a_read_only_invitation_says_so_if_the_device_can_still_write(
     machine: Make, nas: NodeProcess, admin: Machine
 ) -> None:

@@ -33,7 +33,10 @@ def store_login(node: TargetNode, local: Path, entry: SyncFolder | None) -> Prof
     if not names and (same := next((one for one in elsewhere if one.key == node.key), None)):
         return same
     name = names[0] if names else _claim_profile_name(node, local, entry)
-    login = Profile(name, node.url, node.key, node.cluster_ca)
+    # A new key takes over the URL of the login that it replaces, which would otherwise select the
+    # refused key.
+    url = next((one.url for one in elsewhere if one.name == name), node.url)
+    login = Profile(name, url, node.key, node.cluster_ca)
     profiles.save(login)
     return login
 
