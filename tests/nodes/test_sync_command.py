@@ -325,7 +325,8 @@ def arrives(node: NodeProcess, kept: FolderProcess, name: str) -> None:
 def test_deleted_client_state_is_recreated(node: NodeProcess, kept: FolderProcess) -> None:
     kept.start()
     arrives(node, kept, "one")
-    shutil.rmtree(kept.state)
+    # Renamed first, because the client may be replacing its status file in there.
+    shutil.rmtree(kept.state.rename(kept.state.with_name("deleted")))
     kept.await_state("in-sync")
     arrives(node, kept, "two")
     assert "were deleted" in kept.log_file.read_text()
