@@ -16,7 +16,8 @@
    the original response.
 9. The response is held until enough nodes store the data that was written or read.
 
-An exception in any step becomes a JSON error response.
+An exception in any step becomes a JSON error response. The most common request, a plain `GET` of a
+small file, has a shortcut in `api.direct_reads`.
 """
 
 import re
@@ -66,6 +67,7 @@ from aeorsync.api.console import archives, markdown, qr_codes, sessions, sign_in
 from aeorsync.api.console.pages import ConsolePages
 from aeorsync.api.dav import changes as dav_changes
 from aeorsync.api.dav import locking, moving, proppatch, reading
+from aeorsync.api.direct_reads import DirectRead, is_plain_request
 from aeorsync.api.files import (
     batch,
     changes,
@@ -210,6 +212,25 @@ class App:
             rejection = problems.error_response(error)
             problems.clear_tracebacks(raised)
             await rejection(scope, receive, sender)
+
+    def prepare_direct_read(self, scope: Scope) -> DirectRead | None:
+        """Return a shortcut for a request, if it may have one; see `api.direct_reads`."""
+        node, raw_path = self._gate.node, scope["raw_path"]
+        if node is None or not raw_path.startswith(b"/files/") or not is_plain_request(scope):
+            return None
+        try:
+            match = self._router.find("GET", raw_path)
+        except (RouteError, MethodError):
+            return None
+        if match.endpoint.handler is not downloads.get:
+            return None
+        caller = self._get_authenticator(node).find_recent_caller(scope)
+        if caller is None or node.repository.store.is_shared:
+            return None
+        request_id = (b"x-request-id", next(self._request_ids))
+        headers = [request_id, *self._cors.response_headers(scope), _PRIVATE_NO_CACHE]
+        tree_path = raw_path[len(match.prefix) :]
+        return DirectRead(node, caller, tree_path, headers, node.wall.monotonic())
 
     async def _respond(self, scope: Scope, receive: Receive, cleanups: _Cleanups) -> Response:
         """Return the response. Once it is sent, ``cleanups`` release the request's memory."""

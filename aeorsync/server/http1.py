@@ -200,7 +200,7 @@ class BoundedProtocol(HttpToolsProtocol):
         # TLS transports cannot stay half open.
         may_stay = self.scheme != "https" and not (self._in_body or self._is_refused)
         is_waiting = running is not None and not running.response_complete
-        if running and sender and may_stay and is_waiting and not sender.is_event_stream:
+        if running and may_stay and is_waiting and not (sender and sender.is_event_stream):
             self.cycle.keep_alive = False
             self._watcher = self._watcher or ResetWatcher(self.transport, running)
             return True

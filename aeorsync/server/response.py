@@ -82,7 +82,7 @@ def set_reset_on_close(transport: asyncio.Transport, *, resets: bool = True) -> 
         network.set_reset_on_close(sock, resets=resets)
 
 
-def _format_plain_head(status: int, fields: list[tuple[bytes, bytes]]) -> tuple[bytes, int] | None:
+def format_plain_head(status: int, fields: list[tuple[bytes, bytes]]) -> tuple[bytes, int] | None:
     """Return a head as uvicorn would write it, and the length of the body that it declares.
 
     This checks all fields at once, which is several times faster. It returns None for a head that
@@ -269,7 +269,7 @@ class ResponseSender:
         cycle = self._cycle
         if cycle.response_started or not cycle.keep_alive or cycle.scope["method"] == "HEAD":
             return False
-        head = _format_plain_head(
+        head = format_plain_head(
             message["status"], [*cycle.default_headers, *message.get("headers", ())]
         )
         if head is None:

@@ -27,6 +27,7 @@ from aeorsync.errors import StartupError
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.system import network
 from aeorsync.server.addresses import with_ipv4_mapped
+from aeorsync.server.direct_reads import NodeProtocol
 from aeorsync.server.endpoints import endpoints
 from aeorsync.server.http1 import IDLE_SECONDS, BoundedProtocol, max_connections
 from aeorsync.storage.data_folder import DataFolder
@@ -55,7 +56,7 @@ class WebServer:
     def __init__(self, config: uvicorn.Config) -> None:
         self.config = config
         self.state = ServerState()
-        self._protocol_factory = partial(BoundedProtocol, config, self.state, {})
+        self._protocol_factory = partial(NodeProtocol, config, self.state, {})
         self._closers: list[Callable[[], object]] = []
         self._handshakes: dict[asyncio.Task[None], float] = {}  # start times, oldest first
 
@@ -137,7 +138,7 @@ def make_server(settings: Settings, gate: StartupGate) -> WebServer:
     try:
         config = uvicorn.Config(
             app,
-            http=BoundedProtocol,
+            http=NodeProtocol,
             ws="none",
             lifespan="off",
             log_config=None,

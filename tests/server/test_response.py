@@ -273,7 +273,7 @@ async def test_a_held_head_gives_the_same_bytes_as_uvicorn(site: Site, seed: int
     site.app = app
     with patch.object(response, "_clock", FakeClock()):
         held = await asyncio.gather(*map(exchange, range(50)))
-        with patch.object(response, "_format_plain_head", return_value=None):
+        with patch.object(response, "format_plain_head", return_value=None):
             assert await asyncio.gather(*map(exchange, range(50))) == held
     assert sum(answer.endswith(b"xxx") for answer in held) > 5
     assert not any(b"set-cookie" in answer for answer in held)

@@ -76,6 +76,8 @@ _KIND_NAMES: dict[int, bytes] = {
 
 RawHeaders = list[tuple[bytes, bytes]]
 
+SMALL_FILE_BYTES = 16 * limits.KIB
+"""The limit of `read_small_file`. It reserves no memory, as a connection has one such read."""
 _DEFAULT_OPTIONS = ListingOptions.read(Query(b""))
 _QUERY_PARAMETERS = (
     Parameter(
@@ -288,12 +290,42 @@ def build_read_response(node: Node, request: ReadRequest) -> Response:
                 or (version := found.visible.winner).kind == Kind.DIRECTORY
             ):
                 return _folder_response(node, view, found, request)
-            is_dated = found.path == found.requested_path and node.is_current_tree
-            validators = Validators(
-                etag_headers.etag(node, found.path, found.entry),
-                found.entry.last_modified_s if is_dated else None,
-            )
+            validators = _entry_validators(node, found, found.entry)
     return version_response(node, found, version, validators, request)
+
+
+def read_small_file(
+    node: Node, path: TreePath, access: rules.Access
+) -> tuple[RawHeaders, bytes] | None:
+    """Return the headers and body of an unconditional `GET`. Blocking.
+
+    Returns None unless the path resolves to a file of at most `SMALL_FILE_BYTES`.
+    """
+    with node.tree.view() as view:
+        found = resolve.resolve_entry(view, path, access=access)
+    if found.entry is None or found.visible is None:
+        return None
+    version = found.visible.winner
+    if version.kind != Kind.FILE or version.content.size > SMALL_FILE_BYTES:
+        return None
+    fields = [
+        *_entry_validators(node, found, found.entry).response_headers(node.wall.now_ms()),
+        *_entry_headers(node, found, version),
+        *_file_headers(found, version),
+        (b"content-length", b"%d" % version.content.size),
+    ]
+    return fields, b"".join(node.tree.read(version.content))
+
+
+def is_from_browser(headers: etag_headers.Headers) -> bool:
+    """Whether a browser requests a file in order to display it."""
+    return b"text/html" in headers.get(b"accept", b"")
+
+
+def _entry_validators(node: Node, found: ResolvedEntry, entry: Entry) -> Validators:
+    is_dated = found.path == found.requested_path and node.is_current_tree
+    tag = etag_headers.etag(node, found.path, entry)
+    return Validators(tag, entry.last_modified_s if is_dated else None)
 
 
 def version_response(
@@ -420,7 +452,7 @@ def _file_response(
         request.memory.reserve(min(stop - start, BATCHES_IN_MEMORY * (batch + limits.MAX_CHUNK)))
         pieces = ResumableReader(lambda at: tree.read(content, at, stop), start, batch)
         first = pieces.read_batch()
-    if part is None and b"text/html" in request.headers.get(b"accept", b""):
+    if part is None and is_from_browser(request.headers):
         fields = media_types.headers_for_browser(fields, first)
     is_all = len(first) == stop - start
     return FileResponse(206 if part else 200, fields, first, None if is_all else pieces, node)

@@ -54,7 +54,7 @@ from aeorsync.core.auth.refresh_tokens import (
 )
 from aeorsync.core.auth.tokens import ROOT, SYNC_SCOPE, Claims
 from aeorsync.core.paths import SYSTEM
-from aeorsync.errors import BadRequestError, DeniedError, UnauthorizedError
+from aeorsync.errors import AeorError, BadRequestError, DeniedError, UnauthorizedError
 from aeorsync.runtime import blocking
 from aeorsync.storage.store.base import Change
 
@@ -80,12 +80,22 @@ class _CachedKey:
     stale_at: float = math.inf  # when the first grant of a device expires, in ms since the epoch
 
 
+@dataclass(frozen=True, slots=True)
+class _RecentCaller:
+    """The result of a successful check of a bearer token."""
+
+    generation: int
+    caller: Caller
+    expires_at: float  # when its key, its token or a grant expires, in ms since the epoch
+
+
 @dataclass(slots=True)
 class _AuthCache:
     """Cached authentication results. The oldest entries are evicted first."""
 
     claims: dict[str, Claims] = field(default_factory=dict)
     keys: dict[UUID | bytes, _CachedKey] = field(default_factory=dict)
+    callers: dict[bytes, _RecentCaller] = field(default_factory=dict)  # by the token's digest
     login_sessions: dict[str, tuple[int, bool]] = field(default_factory=dict)
     cookies: dict[str, tuple[int, LoginSession | None]] = field(default_factory=dict)
 
@@ -118,8 +128,7 @@ class Authenticator:
             DuplicateNodeError: The caller is a copy of another node.
         """
         caller = await self._authenticate(scope, access)
-        if scope.get("scheme") == "https" and caller.is_root:
-            record_host(scope, self.node.seen_hosts)
+        self._record_host(scope, caller)
         node_id = caller_node_id(scope) if caller.is_peer else None
         if node_id is not None:
             roster = self.node.member.roster
@@ -132,6 +141,27 @@ class Authenticator:
             if "recheck" not in scope:
                 self.node.member.connections.record_incoming_request(node_id)
         return caller
+
+    def find_recent_caller(self, scope: Scope) -> Caller | None:
+        """Return what `authorize` would return for `Access.USER`, if that needs no lookup."""
+        try:
+            text = _bearer_token(scope, in_query=False)
+        except AeorError:
+            return None
+        caller = None if text is None else self._recent_caller(api_keys.digest(text))
+        if caller is not None:
+            self._record_host(scope, caller)
+        return caller
+
+    def _recent_caller(self, digest: bytes) -> Caller | None:
+        known = self._cache.callers.get(digest)
+        if known is None or known.generation != self._generation:
+            return None
+        return known.caller if self.node.wall.now_ms() < known.expires_at else None
+
+    def _record_host(self, scope: Scope, caller: Caller) -> None:
+        if scope.get("scheme") == "https" and caller.is_root:
+            record_host(scope, self.node.seen_hosts)
 
     async def _authenticate(self, scope: Scope, access: Access) -> Caller:
         if self.node.is_auth_disabled:
@@ -146,12 +176,33 @@ class Authenticator:
         text = _bearer_token(scope, in_query=access is not Access.SYNC)
         if text is None:
             caller = await self._authenticate_console(scope, access)
-        elif text.startswith(api_keys.PREFIX):
-            caller = await self._authenticate_api_key(scope, text)
         else:
-            caller = await self._authenticate_token(text, is_sync=is_sync)
+            digest = api_keys.digest(text)
+            caller = self._recent_caller(digest) or await self._authenticate_bearer(
+                scope, text, digest, is_sync=is_sync
+            )
         if access is Access.ROOT and not caller.is_root:
             raise DeniedError("Root access required")
+        return caller
+
+    async def _authenticate_bearer(
+        self, scope: Scope, text: str, digest: bytes, *, is_sync: bool
+    ) -> Caller:
+        """Authenticate an API key or a token, and cache a result that holds on every route."""
+        generation, expires_at = self._generation, math.inf
+        if text.startswith(api_keys.PREFIX):
+            caller = await self._authenticate_api_key(scope, text, digest)
+            key = self._cache.keys.get(digest)
+        else:
+            claims = self._verify_token(text)
+            caller = await self._authenticate_token(claims, is_sync=is_sync)
+            if claims.scope is not None or claims.key_id is None:
+                return caller
+            key, expires_at = self._cache.keys.get(claims.key_id), claims.expires * 1000
+        if key is not None and key.record is not None and key.caller is caller:
+            expires_at = min(expires_at, key.record.expires_at, key.stale_at)
+            recent = _RecentCaller(generation, caller, expires_at)
+            _add_to_cache(self._cache.callers, digest, recent)
         return caller
 
     async def _authenticate_guest(self, scope: Scope) -> Caller:
@@ -200,8 +251,7 @@ class Authenticator:
             sessions.renew(token, record.expires_at)  # runs in the background
         return replace(caller, session=token)
 
-    async def _authenticate_token(self, token: str, *, is_sync: bool) -> Caller:
-        claims = self._verify_token(token)
+    async def _authenticate_token(self, claims: Claims, *, is_sync: bool) -> Caller:
         if claims.scope == SYNC_SCOPE and not is_sync:
             raise DeniedError("Token scope 'sync' cannot access this endpoint")
         if claims.key_id is None:
@@ -216,12 +266,11 @@ class Authenticator:
         is_peer = claims.is_peer and caller.access.is_unrestricted
         return replace(caller, is_peer=True) if is_peer else caller
 
-    async def _authenticate_api_key(self, scope: Scope, text: str) -> Caller:
+    async def _authenticate_api_key(self, scope: Scope, text: str, digest: bytes) -> Caller:
         """Authenticate an API key. An invalid key counts as a failed login."""
-        name = api_keys.digest(text)
         try:
             _, caller = await self._require_valid_key(
-                name, lambda: self.node.accounts.find(text), text
+                digest, lambda: self.node.accounts.find(text), text
             )
         except UnauthorizedError:
             self.node.count_failed_login(scope)

@@ -34,13 +34,28 @@ class _BatchedCall(Completion):
         self.error: BaseException | None = None
 
 
+class _SubmittedCall:
+    __slots__ = ("call", "error", "future", "result")
+
+    def __init__(self, call: Callable[[], Any], future: asyncio.Future[Any]) -> None:
+        self.call = call
+        self.future = future
+        self.result: Any = None
+        self.error: BaseException | None = None
+
+    def set(self) -> None:
+        self.error = None  # its traceback refers to this object
+        if not self.future.done():
+            self.future.set_result(self.result)
+
+
 class _Batch:
     """Calls that one thread makes. Only `_work` runs outside the event loop."""
 
     def __init__(self, on_ended: Callable[[], None]) -> None:
         """``on_ended`` is called once, when the batch has finished or stalled."""
-        self.waiting: deque[_BatchedCall] = deque()
-        self._finished: deque[_BatchedCall] = deque()
+        self.waiting: deque[_BatchedCall | _SubmittedCall] = deque()
+        self._finished: deque[_BatchedCall | _SubmittedCall] = deque()
         self._loop = asyncio.get_running_loop()
         self._on_ended = on_ended
         self._timer: asyncio.TimerHandle | None = None
@@ -103,13 +118,7 @@ class CallBatcher:
 
     async def run(self, function: Callable[[], T]) -> T:
         """Like `runtime.blocking.run`, for a call that usually takes less than a millisecond."""
-        batch = self._next
-        if batch is None:
-            batch = self._next = _Batch(self._start_next)
-            if not self._is_running:
-                # Requests that arrived together reach this point in the same iteration.
-                self._is_running = True
-                asyncio.get_running_loop().call_soon(self._start_next)
+        batch = self._next or self._create_batch()
         one = _BatchedCall(ThreadCall(function))
         batch.waiting.append(one)
 
@@ -126,6 +135,20 @@ class CallBatcher:
             finally:
                 one.error = None  # its traceback refers to this frame
         return one.result  # type: ignore[no-any-return]
+
+    def attempt(self, function: Callable[[], T]) -> asyncio.Future[T | None]:
+        """Make a call that no task waits for. The result is None if the call raises."""
+        future: asyncio.Future[T | None] = asyncio.Future()
+        (self._next or self._create_batch()).waiting.append(_SubmittedCall(function, future))
+        return future
+
+    def _create_batch(self) -> _Batch:
+        self._next = _Batch(self._start_next)
+        if not self._is_running:
+            # Requests that arrived together reach this point in the same iteration.
+            self._is_running = True
+            asyncio.get_running_loop().call_soon(self._start_next)
+        return self._next
 
     def _start_next(self) -> None:
         batch, self._next = self._next, None
