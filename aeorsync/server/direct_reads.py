@@ -4,6 +4,7 @@ import asyncio
 from functools import partial
 from typing import Any, cast
 
+from starlette.types import Scope
 from uvicorn.protocols.http.httptools_impl import RequestResponseCycle
 
 from aeorsync.api.app import App
@@ -19,9 +20,9 @@ class NodeProtocol(BoundedProtocol):
     """Tries a direct read before it passes a request to the application."""
 
     def _start_asgi_task(self, cycle: RequestResponseCycle, app: Any) -> None:  # noqa: ANN401 - uvicorn's type is private
-        node_app = self.config.app  # `app` may be wrapped in middleware
-        is_eligible = isinstance(node_app, App) and cycle.keep_alive
-        read = node_app.prepare_direct_read(cycle.scope) if is_eligible else None
+        node_app, read = self.config.app, None  # `app` may be wrapped in middleware
+        if isinstance(node_app, App) and cycle.keep_alive:
+            read = node_app.prepare_direct_read(cast("Scope", cycle.scope))
         if read is None:
             super()._start_asgi_task(cycle, app)
             return
