@@ -32,8 +32,7 @@ def with_discarded_versions(
     key = to_key(path)
     before = draft.entry(key)
     done = operation(draft)
-    after = draft.entry(key)
-    if before is None or after is None or not access.may(path, Op.READ):
+    if before is None or (after := draft.entry(key)) is None or not access.may(path, Op.READ):
         return done, []
     return done, retained_versions(draft, path, discarded_versions(before, after))
 

@@ -118,6 +118,8 @@ class PolicyTable:
             applied[store] = _policy_for_store(applied[_to_nfc_path(root)], applied.get(store))
         # The same policies plus those that stores inherit, by the NFC form of the folder.
         self.applied: Final = dict(sorted(applied.items()))
+        # Whether there is a folder with its own consistency level.
+        self.has_levels: Final = any(one.consistency is not None for one in applied.values())
         self._effective: dict[TreePath, PathPolicy] = {}
         for folder, policy in self.applied.items():  # sorted, so those above come first
             above = DEFAULT_POLICY if folder == ROOT else self.effective_policy(parent(folder))

@@ -10,7 +10,7 @@ import asyncio
 import contextvars
 import sys
 from collections.abc import Callable
-from concurrent.futures import Future
+from concurrent.futures import CancelledError, Future
 from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
 from typing import Any, Generic, ParamSpec, TypeVar
@@ -154,15 +154,15 @@ async def _await_future(future: Future[T], on_cancel: Callable[[], object] | Non
         completion = Completion()
         future.add_done_callback(partial(_set_from_thread, asyncio.get_running_loop(), completion))
         await completion.wait(on_cancel)
-    if future.cancelled():
-        # The future was cancelled, not the caller, so the caller must not end as cancelled.
-        raise UnavailableError("The node is shutting down.")
     try:
         return future.result()
+    except CancelledError:
+        # The future was cancelled, not the caller, so the caller must not end as cancelled.
+        raise UnavailableError("The node is shutting down.") from None
     finally:
         del future  # the traceback of its exception refers to this frame
 
 
 def _set_from_thread(loop: asyncio.AbstractEventLoop, completion: Completion, _: object) -> None:
     if not loop.is_closed():
-        loop.call_soon_threadsafe(completion.set)
+        threads.wake_loop(loop, completion.set)

@@ -9,7 +9,6 @@ AeorDB's other capabilities are rejected. If a DELETE request names no link, it 
 that path instead.
 """
 
-from dataclasses import replace
 from typing import Final
 from urllib.parse import urlsplit
 from uuid import UUID
@@ -167,7 +166,9 @@ async def revoke_share_link(call: Call) -> Json[ShareLinkRevoked] | Json[Deleted
     found = [record for record in links if str(record.key_id) == name.lower()]
     if not found:
         scope = {**call.request.scope, "path_prefix": _FILES}
-        return await changes.delete(replace(call, request=Request(scope, call.request.receive)))
+        return await changes.delete(
+            msgspec.structs.replace(call, request=Request(scope, call.request.receive))
+        )
     key_id = found[0].key_id
     return await call.commit(
         lambda by: call.node.accounts.revoke([key_id], by),

@@ -13,9 +13,10 @@ requests.
 
 from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import Future
-from dataclasses import replace
 from itertools import islice
 from typing import Final, NamedTuple, TypeVar
+
+import msgspec
 
 from aeorsync.api.state.caller_limits import MIN_INLINE_ROWS
 from aeorsync.api.web.endpoint import Call
@@ -57,7 +58,7 @@ async def commit_in_groups(
     while labels:
         count = await blocking.run(_count_first_group, call, extents)
         with call.node.limits.budget.new_reservation(call.memory.owner) as memory:
-            await commit_group(replace(call, memory=memory), labels[:count])
+            await commit_group(msgspec.structs.replace(call, memory=memory), labels[:count])
         del labels[:count], extents[:count]
 
 

@@ -165,10 +165,6 @@ def reject_unsupported_body(headers: etag_headers.Headers) -> None:
         )
 
 
-def _write_unwrapped(draft: Draft, write: Callable[[Draft], WriteResult]) -> WriteResult:
-    return write(draft)
-
-
 class UploadBody:
     """Receives the body of a request, and checks its length against Content-Length."""
 
@@ -249,7 +245,8 @@ async def put(call: Call) -> Json[FileReply]:
 
     last: tuple[WriteResult, Json[FileReply]] | None = None
 
-    def make_reply(written: WriteResult, kept: list[RetainedVersion]) -> Json[FileReply]:
+    # The annotations are quoted, because they would be evaluated for each request.
+    def make_reply(written: WriteResult, kept: "list[RetainedVersion]") -> "Json[FileReply]":
         nonlocal last
         # With an idempotency key, the writer thread has already built the response.
         if last is None or last[0] is not written:
@@ -264,7 +261,7 @@ async def store_upload(
     headers: etag_headers.Headers,
     request: UploadRequest,
     make_reply: Callable[[WriteResult, list[RetainedVersion]], Reply],
-    write_wrapper: WriteWrapper = _write_unwrapped,
+    write_wrapper: WriteWrapper | None = None,
 ) -> Reply:
     """Receive a file and commit it as a new version, unless nothing would change.
 
@@ -283,8 +280,7 @@ async def store_upload(
     whole = partial(
         with_discarded_versions, path=request.path, operation=operation, access=call.caller.access
     )
-    await call.stop_if_retry()
-    return await call.commit(
+    return await call.commit_unless_retry(
         lambda by: call.node.tree.commit(whole, by), lambda done: make_reply(*done)
     )
 
@@ -310,7 +306,7 @@ async def receive_file(
 
 
 async def _precheck_upload(
-    call: Call, request: UploadRequest, write_wrapper: WriteWrapper, size: int
+    call: Call, request: UploadRequest, write_wrapper: WriteWrapper | None, size: int
 ) -> None:
     """Reject an upload before its body arrives, if it would be rejected afterwards."""
     operation = _write_operation(call, request, write_wrapper, lambda: NO_CONTENT, "")
@@ -326,7 +322,7 @@ async def _precheck_upload(
 def _write_operation(
     call: Call,
     request: UploadRequest,
-    write_wrapper: WriteWrapper,
+    write_wrapper: WriteWrapper | None,
     get_content: Callable[[], Content],
     kind: str,
 ) -> Callable[[Draft], WriteResult]:
@@ -339,7 +335,7 @@ def _write_operation(
         version = put_file(draft, path, file, request.conditions)
         return version, draft.entry(to_key(path)) or Entry((version,))
 
-    return lambda draft: write_wrapper(draft, operation)
+    return operation if write_wrapper is None else lambda draft: write_wrapper(draft, operation)
 
 
 async def _store_streamed_body(
@@ -407,9 +403,8 @@ def upload_response(
         hash=identity_of(path, version),
         content_hash=version.content.hash.hex(),
         etag=tag,
-        conflict=bool(
-            call.node.repository.apply_conflict_policy(path, visible_versions(entry)).losers
-        ),
+        conflict=len(entry.versions) > 1
+        and bool(call.node.repository.apply_conflict_policy(path, visible_versions(entry)).losers),
         kept=list(kept) or UNSET,
     )
     return json_response(metadata, status, {"ETag": tag})

@@ -13,7 +13,6 @@ Bytes count toward the link's quota as they arrive (`api.state.unfinished_upload
 """
 
 from collections.abc import Callable
-from dataclasses import replace
 from typing import Final
 
 import msgspec
@@ -136,7 +135,7 @@ async def _store_upload(call: Call, link_visit: LinkVisit, body: UploadBody) -> 
     link_visit = await authenticate_visit(call)
     add_file = _AddFileOperation(link_visit, lambda: FileState(store(), content_type, mtime=mtime))
     try:
-        reply = await replace(link_visit.call, intent=intent).commit(
+        reply = await msgspec.structs.replace(link_visit.call, intent=intent).commit(
             lambda by: call.node.repository.commit(add_file, by),
             lambda size: json_response(HandedIn(handed_in=True, size=size), 201),
         )

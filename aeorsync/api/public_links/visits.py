@@ -24,6 +24,7 @@ from dataclasses import dataclass, replace
 from typing import Final, Literal
 from urllib.parse import quote, urlsplit
 
+import msgspec
 from blake3 import blake3
 
 from aeorsync.api.accounts.public_links import link_state
@@ -143,7 +144,9 @@ async def authenticate_visit(call: Call, *, is_download: bool = False) -> LinkVi
     if not key.is_usable(node.wall.now_ms()) or access is None:
         raise _invalid_link_error()
     visit = LinkVisit(
-        call=replace(call, caller=Caller(key.user_id, key_id=key.key_id, access=access)),
+        call=msgspec.structs.replace(
+            call, caller=Caller(key.user_id, key_id=key.key_id, access=access)
+        ),
         key=key,
         link=link,
         link_url=f"{LINK_PREFIX}{secret}",

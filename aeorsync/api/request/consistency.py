@@ -17,7 +17,7 @@ from starlette.responses import Response
 
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import Call, Endpoint, Revisions
-from aeorsync.api.web.idempotency import AlreadyExecutedError, IdempotentRequest
+from aeorsync.api.web.idempotency import WAIT_HEADERS, AlreadyExecutedError, IdempotentRequest
 from aeorsync.cluster.acknowledgements.guarantees import ConsistencyGuarantees
 from aeorsync.cluster.acknowledgements.writers import WaitingWriter
 from aeorsync.core.replication.consistency import Level, parse_level
@@ -81,9 +81,9 @@ async def begin_write(
     Raises:
         QuorumError: Too few nodes are reachable. Nothing was changed.
     """
-    if endpoint.is_local:
-        return WriteAcknowledgment(call)
     guarantees = call.node.member.guarantees
+    if endpoint.is_local or (guarantees.is_eventual_everywhere and not _has_wait_options(call)):
+        return WriteAcknowledgment(call)
     level, timeout_s = _requested_level(call), _ack_timeout(call, guarantees)
     path = None
     if endpoint.path.endswith("{path:path}"):
@@ -131,6 +131,11 @@ async def read_consistency(call: Call) -> AsyncIterator[None]:
     await guarantees.wait_for_majority(path, timeout_s)
     if read_error is not None:
         raise read_error
+
+
+def _has_wait_options(call: Call) -> bool:
+    """Whether a write may specify a consistency level or a timeout."""
+    return bool(call.request.scope["query_string"]) or not WAIT_HEADERS.isdisjoint(call.headers())
 
 
 def _requested_level(call: Call) -> Level | None:

@@ -13,6 +13,7 @@ the fork.
 import re
 from dataclasses import replace
 
+import msgspec
 from blake3 import blake3
 
 from aeorsync.api.request import permissions
@@ -51,13 +52,13 @@ async def with_revision(call: Call, endpoint: Endpoint) -> Call:
     _check_revision_supported(endpoint.revisions, query, root)
     if fork:
         found = await blocking.run(find_fork, call.node, fork)
-        return replace(call, node=node_in_fork(call.node, found))
+        return msgspec.structs.replace(call, node=node_in_fork(call.node, found))
     if snapshot or root:
         trees = await blocking.run(
             _find_past_trees, call.node, snapshot, root, permissions.feed_positions_for(call)
         )
         past = PastRevision(call.node.repository, trees)
-        return replace(call, node=replace(call.node, tree=past))
+        return msgspec.structs.replace(call, node=replace(call.node, tree=past))
     return call
 
 

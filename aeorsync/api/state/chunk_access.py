@@ -180,5 +180,5 @@ def identity_of(path: TreePath, version: Version) -> str:
     if version.kind == Kind.DIRECTORY:
         return ""
     refs = version.content.refs
-    ids = b"".join(refs[at : at + HASH_SIZE] for at in range(0, len(refs), REF_SIZE))
+    ids = b"".join([refs[at : at + HASH_SIZE] for at in range(0, len(refs), REF_SIZE)])
     return file_identity(path, version.media_type, ids).hex()

@@ -83,8 +83,7 @@ class Parameter:
     location: str = "query"  # ``query`` or ``header``
 
 
-@dataclass(frozen=True, slots=True)
-class Call:
+class Call(msgspec.Struct, frozen=True):
     """The context of one request, which is passed to its handler."""
 
     request: Request
@@ -193,6 +192,24 @@ class Call:
         intent = msgspec.structs.replace(self.intent, stored_response=stored)
         future = await blocking.run(begin, intent) if blocks else begin(intent)
         return reply(await blocking.await_result(future))
+
+    async def commit_unless_retry(
+        self, begin: Callable[[Intent], "Future[T]"], reply: Callable[[T], Reply]
+    ) -> Reply:
+        """Like `stop_if_retry` followed by `commit`, but without a separate lookup.
+
+        The writer thread rejects a request whose response is already stored.
+        """
+        idempotency = self.idempotency
+        if idempotency is None or not await idempotency.start():
+            return await self.commit(begin, reply)
+        if idempotency.is_marked_as_retry:  # another node may have executed it
+            await idempotency.stop_if_executed()
+        try:
+            return await self.commit(begin, reply)
+        except AeorError:
+            await idempotency.stop_if_executed()
+            raise
 
 
 _COMMON_HEADERS = frozenset(

@@ -36,7 +36,7 @@ T = TypeVar("T")
 MAX_KEY_LEN: Final = 255  # characters
 _KEY_HEADER: Final = REQUEST_ID_HEADER.lower().encode()
 _RETRY_HEADER: Final = RETRY_HEADER.lower().encode()
-_WAIT_HEADERS: Final = {name.lower().encode() for name in (CONSISTENCY_HEADER, ACK_TIMEOUT)}
+WAIT_HEADERS: Final = {name.lower().encode() for name in (CONSISTENCY_HEADER, ACK_TIMEOUT)}
 """Headers that only control waiting. A retry may change them, for example to wait less."""
 _NO_KEY: Final = ResponseKey(b"", b"")
 _IGNORED_PARAMETERS: Final = (b"token=", b"consistency=")
@@ -68,12 +68,12 @@ class IdempotentRequest:
         self._key = _NO_KEY
         self._digest = b""
         self._is_stored = False
-        self._is_retry = _RETRY_HEADER in fields
+        self.is_marked_as_retry = _RETRY_HEADER in fields
         self._hasher = blake3(scope["method"].encode())
         header_value = fields.get(_KEY_HEADER)
         if header_value is not None:
             self.set_key(_read_idempotency_key(header_value))
-            names = (fields.keys() & {b"content-type", *header_names}) - _WAIT_HEADERS
+            names = (fields.keys() & {b"content-type", *header_names}) - WAIT_HEADERS
             headers = [(name, fields[name]) for name in sorted(names)]
             parts = [
                 part
@@ -95,25 +95,38 @@ class IdempotentRequest:
     async def stop_if_retry(self) -> None:
         """Wait for any running request with the same key, and stop if this one is a retry.
 
-        Call this once the whole request has arrived.
+        Call this once the whole request has arrived. Raises the errors of `stop_if_executed`.
+        """
+        if await self.start():
+            await self.stop_if_executed()
+
+    async def start(self) -> bool:
+        """Complete the digest, and wait for any running request with the same key.
+
+        Returns False if the request has no key or has already started.
+        """
+        if not self._id or self._digest:
+            return False
+        digest = self._hasher.digest(16)
+        await self._node.pending_requests.begin_request(self._key.name)
+        self._digest = digest
+        return True
+
+    async def stop_if_executed(self) -> None:
+        """Stop if a response is stored under the key. Call this after `start`.
 
         Raises:
             AlreadyExecutedError: The request has already been executed.
             ReusedIdError: A different request with this key has already been executed.
         """
-        if not self._id or self._digest:
-            return
-        digest = self._hasher.digest(16)
-        await self._node.pending_requests.begin_request(self._key.name)
-        self._digest = digest
         first, address = await self._find_response(), None
-        if first is None and self._is_retry:
+        if first is None and self.is_marked_as_retry:
             first, address = await query_peers_for_response(
                 self._node.member.dial_active_peers(), self._owner, self._id
             )
         if first is None:
             return
-        if first.request_digest not in (digest, b""):
+        if first.request_digest not in (self._digest, b""):
             raise ReusedIdError(
                 f"the {REQUEST_ID_HEADER} of this request was already used "
                 "for a different request; "
@@ -125,7 +138,7 @@ class IdempotentRequest:
         """Return whether the request may already have been executed."""
         if not self._id:
             return False
-        return self._is_retry or await self._find_response() is not None
+        return self.is_marked_as_retry or await self._find_response() is not None
 
     def _find_response(self) -> Awaitable[RecordedResponse | None]:
         return self._node.run_short_read(partial(find_stored_response, self._node, self._key))

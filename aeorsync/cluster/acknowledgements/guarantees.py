@@ -154,6 +154,12 @@ class ConsistencyGuarantees:
         asked = (policy.consistency for policy in self._policies.table.applied.values())
         return self.settings.level != "eventual" or any(asked)
 
+    @property
+    def is_eventual_everywhere(self) -> bool:
+        """Whether it is known, without blocking, that no setting or policy has a level."""
+        table = self._policies.cached_table
+        return table is not None and not table.has_levels and self.settings.level == "eventual"
+
     async def _policy_levels(self) -> list[Level]:
         """Return all consistency levels that folder policies set."""
         table = self._policies.cached_table

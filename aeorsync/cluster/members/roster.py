@@ -295,6 +295,8 @@ class RejectionState:
     @property
     def reason(self) -> str | None:
         """Why this node rejects writes; None if it accepts them. Safe from any thread."""
+        if not (self._is_removed or self._reasons_by_peer):
+            return None
         why = (
             _REJECTION_REASONS[RemovedError]
             if self._is_removed
@@ -313,8 +315,9 @@ class RejectionState:
 
     async def refresh_from_shared_store(self) -> None:
         """Load a removal that another process recorded in this node's shared store."""
-        now = asyncio.get_running_loop().time()
-        if self._repository.store.is_shared and not self._is_removed and now >= self._renew_at:
+        if self._is_removed or not self._repository.store.is_shared:
+            return
+        if (now := asyncio.get_running_loop().time()) >= self._renew_at:
             self._renew_at = now + REMOVAL_CHECK_INTERVAL_S
             self._is_removed = bool(await blocking.run(REMOVED.read, self._repository))
 

@@ -129,7 +129,7 @@ class _EditState:
 
     def make_node(self, level: int, keys: list[bytes], values: list[bytes]) -> bytes:
         """Make a node and return the reference its parent keeps."""
-        count = len(keys) if level == 0 else sum(child_count(ref) for ref in values)
+        count = len(keys) if level == 0 else sum(map(child_count, values))
         return child_ref(self.add(Node(level, keys, values)), count)
 
     def add(self, node: Node) -> bytes:

@@ -19,8 +19,8 @@ import threading
 from collections import deque
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
-from contextlib import contextmanager
-from functools import cached_property
+from contextlib import contextmanager, suppress
+from functools import cached_property, partial
 from typing import Any, Final, Protocol, TypeVar
 
 from aeorsync.runtime.system import processes
@@ -33,6 +33,16 @@ MAX_WORKING: Final = 16
 _MAX_THREADS: Final = 128
 """The limit on all threads. Beyond it, waiting threads are not replaced."""
 _POLL_INTERVAL_S: Final = 0.02
+_YIELD_ITERATIONS: Final = 5
+"""Enough for an event loop to wake tasks, send responses, read requests and start their tasks."""
+_MAX_YIELD_S: Final = 0.02
+
+
+class EventLoop(Protocol):
+    """The part of an event loop that other threads may use."""
+
+    def call_soon_threadsafe(self, callback: Callable[[], object], /) -> object:
+        """Call ``callback`` in the next iteration of the loop."""
 
 
 class QueueWorker(Protocol):
@@ -60,16 +70,24 @@ class WorkerPool(Protocol):
         """Serve a queue by calling ``serve`` again and again.
 
         ``serve`` waits until the queue has items, and processes them; it returns False at the end
-        of the queue. ``is_waited_for`` tells a pool that must not wait whether the queue has
-        items.
+        of the queue. ``is_waited_for`` returns whether the queue has items.
         """
 
 
 class _QueueThread:
-    """A thread that serves one queue; ``serve`` itself waits for items, so `call` does nothing."""
+    """A thread that serves one queue; ``serve`` itself waits for items.
 
-    def __init__(self, name: str, serve: Callable[[], bool]) -> None:
+    If items are already waiting when a batch ends, the event loop that it woke runs first, and
+    delivers the results. It also queues the requests that arrived since. Otherwise concurrent
+    clients would split into two alternating batches, which doubles the fixed costs and makes both
+    threads compete for the interpreter lock. An idle loop causes no noticeable delay.
+    """
+
+    def __init__(
+        self, name: str, serve: Callable[[], bool], is_waited_for: Callable[[], bool]
+    ) -> None:
         self._serve = serve
+        self._is_waited_for = is_waited_for
         self._thread = threading.Thread(target=self._run, name=name, daemon=True)
         self._thread.start()
 
@@ -84,7 +102,24 @@ class _QueueThread:
 
     def _run(self) -> None:
         while self._serve():
-            pass
+            loop, _thread_state.woken_loop = _thread_state.woken_loop, None
+            if loop is not None and self._is_waited_for():
+                _wait_for_iterations(loop)
+
+
+def _wait_for_iterations(loop: EventLoop) -> None:
+    """Let another thread's loop run `_YIELD_ITERATIONS` times, for at most `_MAX_YIELD_S`."""
+    done = threading.Event()
+
+    def count_down(left: int) -> None:
+        if left:
+            loop.call_soon_threadsafe(partial(count_down, left - 1))
+        else:
+            done.set()
+
+    with suppress(RuntimeError):  # the loop is closed
+        count_down(_YIELD_ITERATIONS)
+        done.wait(_MAX_YIELD_S)
 
 
 class ElasticThreadPool:
@@ -189,8 +224,7 @@ class ThreadWorkerPool:
         self, name: str, serve: Callable[[], bool], is_waited_for: Callable[[], bool]
     ) -> QueueWorker:
         """See `WorkerPool`."""
-        del is_waited_for
-        return _QueueThread(name, serve)
+        return _QueueThread(name, serve, is_waited_for)
 
 
 _workers: WorkerPool = ThreadWorkerPool()
@@ -223,9 +257,16 @@ def use_worker_pool(other: WorkerPool) -> Iterator[None]:
 
 class _ThreadState(threading.local):
     pool: ElasticThreadPool | None = None
+    woken_loop: EventLoop | None = None  # see `wake_loop`
 
 
 _thread_state: Final = _ThreadState()
+
+
+def wake_loop(loop: EventLoop, deliver: Callable[[], object]) -> None:
+    """Make a loop deliver a result of this thread. A queue's thread then lets that loop run."""
+    loop.call_soon_threadsafe(deliver)
+    _thread_state.woken_loop = loop
 
 
 @contextmanager

@@ -7,7 +7,7 @@ the edits of the earlier successful operations. A draft never writes to the stor
 
 from bisect import bisect_left, insort
 from collections.abc import Collection, Iterable, Iterator
-from itertools import islice
+from itertools import chain, islice
 
 import msgspec
 
@@ -151,9 +151,8 @@ class Draft:
         self.operations += 1
         # These records go first in the feed. Otherwise a peer could receive a page of edits
         # without them and store the replaced versions again.
-        self._kept.update(
-            {record_key: self._open[record_key] for record_key in self._leading_tombstones}
-        )
+        for record_key in self._leading_tombstones:
+            self._kept[record_key] = self._open[record_key]
         self._kept.update(self._open)
         self._kept_via.update(self._open_via)
         self._forgotten |= self._open_forgotten
@@ -281,12 +280,12 @@ class Draft:
         ``taken`` limits the edits adopted from another draft to the last ``taken``. None yields
         all.
         """
-        rest, fresh = iter(self._open.items()), []
+        items: Iterable[tuple[bytes, Entry]] = self._open.items()
         if taken is not None and self._adopted is not None:
-            entries = self._adopted.entries
+            entries, rest = self._adopted.entries, iter(items)
             first = islice(rest, max(0, len(entries) - taken))
-            fresh = [one for one in first if entries.get(one[0]) is not one[1]]
-        for key, entry in (*fresh, *rest):
+            items = chain([one for one in first if entries.get(one[0]) is not one[1]], rest)
+        for key, entry in tuple(items):
             yield key, self._kept.get(key) or self._original_entry(key), entry
 
     @property

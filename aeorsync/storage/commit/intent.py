@@ -53,7 +53,7 @@ class StoredResponse(NamedTuple):
     is_valid: Callable[[bytes], bool]
 
     def reject_duplicate(self, kept: Mapping[bytes, bytes]) -> None:
-        """Reject a request that another process has executed since the response was looked up.
+        """Reject a request that has already been executed, possibly by another process.
 
         Raises `StaleError` if ``kept`` contains the response. A retry then receives that response.
         """
@@ -85,10 +85,10 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
         Raises `ReadOnlyError` if a file may not be changed. Its ``path`` is the first such file.
         """
         if self.write_check is not allow_all:
-            files = (from_key(key) for key in draft.edited if not is_system_key(key))
-            for path in islice(
-                files, 1 if self.is_check_uniform and self.is_check_uniform() else None
-            ):
+            keys = draft.edited
+            is_uniform = len(keys) > 1 and self.is_check_uniform and self.is_check_uniform()
+            files = (from_key(key) for key in keys if not is_system_key(key))
+            for path in islice(files, 1 if is_uniform else None):
                 if reason := self.write_check(path):
                     error = ReadOnlyError(reason)
                     error.path = path

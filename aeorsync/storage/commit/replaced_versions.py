@@ -55,6 +55,7 @@ from aeorsync.storage.commit.resolved_conflicts import (
 )
 from aeorsync.storage.commit.succession import (
     ArrivalRecorder,
+    creates_only_new_paths,
     newly_hidden_versions,
     superseded_versions,
 )
@@ -89,6 +90,8 @@ def retain_replaced_versions(draft: Draft, retention_s: Callable[[TreePath], int
 
     ``retention_s`` returns the retention period in seconds for the replaced versions of a path.
     """
+    if creates_only_new_paths(draft):
+        return
     arrivals = ArrivalRecorder(
         draft, lambda key, old: draft.is_edited(replaced_version_key(key, old) or b"")
     )

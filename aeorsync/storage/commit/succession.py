@@ -66,6 +66,20 @@ def newly_hidden_versions(before: Entry, after: Entry) -> list[Version]:
     ]
 
 
+def creates_only_new_paths(draft: Draft) -> bool:
+    """Whether the current operation needs no history records; adopted edits have theirs.
+
+    This is true if it replaces nothing, and the stamp of each version shows when it arrived.
+    """
+    for _, before, after in draft.edits(0):
+        if before is not None:
+            return False
+        for new in after.versions:
+            if new.deleted or new.stamp <= draft.view.head.stamp or new.created < new.updated:
+                return False
+    return True
+
+
 class ArrivalRecorder:
     """Writes the arrival records of the current operation of a draft."""
 

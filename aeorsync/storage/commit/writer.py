@@ -6,6 +6,8 @@
 3. The thread takes all queued operations (at most `_MAX_GROUP_SIZE`) and runs each on one shared
    draft. An operation that raises leaves no edits, and only its own future fails.
 4. The thread commits the draft once, calls the listeners, then resolves the futures.
+5. If more operations are waiting, it lets the event loop run first, so that the next group is
+   larger (`runtime.concurrency.threads`).
 
 A caller that only needs the commits of other processes does not wait for these steps
 (`Writer.catch_up`).
@@ -422,11 +424,11 @@ class Writer:
         return Draft(view, self._wall.now_ms(), self._store.own_incarnation)
 
     def _load_stored_responses(self, group: list[_Operation]) -> dict[bytes, bytes]:
-        """Return the responses that other processes may have stored since the first lookup."""
+        """Return the stored responses of the operations that have already been executed."""
         names = [
             one.by.stored_response.name for one in group if one.by.stored_response is not None
         ]
-        return self._store.stored_responses(names) if names and self._store.is_shared else {}
+        return self._store.stored_responses(names) if names else {}
 
     def _run_operation(
         self,

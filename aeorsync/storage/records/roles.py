@@ -103,7 +103,7 @@ class Roles:
 
     def write_rejection_reason(self) -> str | None:
         """Return the reason why this node rejects client writes, or None if it accepts them."""
-        role = self.own_role
+        role = self._all.current().get(self._node_id, DEFAULT_ROLE)
         if role.leaving:
             return (
                 "this node is leaving the cluster; nothing was changed; write to another node, or"

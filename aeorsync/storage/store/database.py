@@ -8,6 +8,7 @@ import sqlite3
 import threading
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from itertools import chain
 from pathlib import Path
 from typing import Any, Final
 
@@ -305,6 +306,22 @@ def _convert_error(error: sqlite3.Error, doing: str | None = None) -> AeorError:
 
 
 _MAX_BATCH: Final = 64
+
+
+def insert_rows(db: sqlite3.Connection, command: str, rows: Sequence[tuple[object, ...]]) -> None:
+    """Insert rows in order, with few statements. ``command`` is the part before ``VALUES``.
+
+    `executemany` releases the interpreter lock for each row, and then has to wait for it. The row
+    counts are powers of two, for the reason given in `sql_id_batches`.
+    """
+    start = 0
+    while start < len(rows):
+        count = min(_MAX_BATCH, 1 << ((len(rows) - start).bit_length() - 1))
+        marks = ",".join([f"({','.join('?' * len(rows[0]))})"] * count)
+        db.execute(
+            f"{command} VALUES {marks}", [*chain.from_iterable(rows[start : start + count])]
+        )
+        start += count
 
 
 def sql_id_batches(ids: Collection[bytes]) -> Iterator[tuple[str, list[bytes]]]:

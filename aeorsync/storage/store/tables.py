@@ -48,7 +48,7 @@ from aeorsync.storage.store.base import (
     begin_epoch,
     known_epochs,
 )
-from aeorsync.storage.store.database import REMEDY, Database, sql_id_batches
+from aeorsync.storage.store.database import REMEDY, Database, insert_rows, sql_id_batches
 from aeorsync.storage.store.disk_space import DiskSpace, may_use_reserve
 from aeorsync.storage.store.local_records import DECIMAL, LocalRecord, msgpack_encoding
 from aeorsync.storage.store.movable import MovableStoreState
@@ -112,8 +112,11 @@ class EmbeddedRecords:
         return [key for (key,) in self._database.fetch_typed_rows((bytes,), query, (after, limit))]
 
     def stored_responses(self, names: Collection[bytes]) -> dict[bytes, bytes]:
-        query = "SELECT name, value FROM answers WHERE name = ?"
-        return dict(row for name in names for row in self._database.rows(query, (name,)))
+        found: dict[bytes, bytes] = {}
+        for marks, batch in sql_id_batches(names):
+            query = f"SELECT name, value FROM answers WHERE name IN ({marks})"  # noqa: S608
+            found.update(self._database.rows(query, batch))
+        return found
 
     def get_record(self, space: str, name: str) -> bytes | None:
         rows = self._database.rows(
@@ -283,9 +286,9 @@ def insert_locations(
     db: sqlite3.Connection, rows: dict[bytes, Location], now_ms: int, *, is_newest: bool = True
 ) -> None:
     """Add chunks to the index, touched now; ``is_newest`` if they were appended last."""
-    db.executemany(
-        "INSERT OR IGNORE INTO chunks (id, pack, at, stored, size, codec, touched)"
-        " VALUES (?, ?, ?, ?, ?, ?, ?)",
+    insert_rows(
+        db,
+        "INSERT OR IGNORE INTO chunks (id, pack, at, stored, size, codec, touched)",
         # In order, so that each page of a large index is read once.
         [(name, *msgspec.structs.astuple(at), now_ms) for name, at in sorted(rows.items())],
     )
@@ -319,8 +322,9 @@ def write_local_record(db: sqlite3.Connection, space: str, name: str, value: byt
 
 
 def insert_changes(db: sqlite3.Connection, changes: Sequence[Change]) -> None:
-    db.executemany(
-        "INSERT INTO feed (seq, key, was, now, via, sum) VALUES (?, ?, ?, ?, ?, ?)",
+    insert_rows(
+        db,
+        "INSERT INTO feed (seq, key, was, now, via, sum)",
         [(c.seq, c.key, c.was, c.now, c.via, change_checksum(c)) for c in changes],
     )
 
@@ -341,11 +345,11 @@ def write_responses(db: sqlite3.Connection, responses: dict[bytes, bytes]) -> No
     if not responses:
         return
     (end,) = db.execute("SELECT coalesce(max(number), 0) FROM answers").fetchone()
+    rows = []
     for name, value in responses.items():
         end += RESPONSE_OVERHEAD + len(value)
-        db.execute(
-            "REPLACE INTO answers (number, name, value) VALUES (?, ?, ?)", (end, name, value)
-        )
+        rows.append((end, name, value))
+    insert_rows(db, "REPLACE INTO answers (number, name, value)", rows)
     db.execute("DELETE FROM answers WHERE number <= ?", (end - MAX_RESPONSE_BYTES,))
 
 

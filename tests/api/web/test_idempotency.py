@@ -3,12 +3,12 @@
 import asyncio
 import random
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import httpx
 import pytest
 
-from aeorsync.api.web import endpoint
+from aeorsync.api.web import endpoint, idempotency
 from aeorsync.api.web.idempotency import IdempotentRequest
 from aeorsync.core.stored_responses import RETENTION_MS
 from aeorsync.server.endpoints import ENDPOINTS
@@ -56,6 +56,20 @@ def test_retry_does_not_overwrite_a_later_write(call: NodeClient) -> None:
     put(call, "/a", b"theirs")
     assert send_idempotent(call, "PUT", "/files/a", content=b"mine").status_code == 201
     assert call.read("/a") == b"theirs"
+
+
+@EACH_STORE
+def test_upload_needs_a_separate_lookup_only_if_it_is_a_retry(
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    lookup = Mock(wraps=idempotency.find_stored_response)
+    monkeypatch.setattr(idempotency, "find_stored_response", lookup)
+    first = send_idempotent(call, "PUT", "/files/a", content=b"mine")
+    assert (first.status_code, lookup.call_count) == (201, 0)
+    second = send_idempotent(call, "PUT", "/files/a", content=b"mine")
+    assert (second.content, lookup.call_count) == (first.content, 1)
+    assert send_idempotent(call, "PUT", "/files/a", content=b"other").status_code == 422
+    assert call.read("/a") == b"mine"
 
 
 @EACH_STORE

@@ -1,9 +1,12 @@
 """The thread pool keeps making progress no matter how many of its threads are blocked."""
 
+import asyncio
+import queue
 import subprocess
 import sys
 import threading
 from concurrent.futures import wait
+from functools import partial
 from unittest.mock import Mock, patch
 
 import pytest
@@ -87,3 +90,49 @@ def test_a_process_ends_when_its_calls_are_done() -> None:
         [sys.executable, "-c", code], check=False, capture_output=True, timeout=30
     )
     assert (ended.returncode, ended.stdout) == (0, b"done\n")
+
+
+def serve_items(
+    waiting: list[str], loop: threads.EventLoop, arriving: list[str]
+) -> list[list[str]]:
+    """Return a queue's batches. ``waiting`` arrive during the first, ``arriving`` in response."""
+    items, batches = queue.SimpleQueue[str](), list[list[str]]()
+
+    def respond() -> None:
+        for item in arriving:
+            loop.call_soon_threadsafe(partial(items.put, item))
+
+    def serve() -> bool:
+        batches.append([items.get() for _ in range(items.qsize())])
+        if len(batches) > 1:
+            return False
+        for item in waiting:
+            items.put(item)
+        threads.wake_loop(loop, respond)
+        return True
+
+    items.put("first")
+    threads.ThreadWorkerPool().serve_queue("test", serve, lambda: not items.empty()).join()
+    return batches
+
+
+def test_items_that_the_woken_loop_queues_join_the_waiting_batch() -> None:
+    async def run() -> list[list[str]]:
+        return await asyncio.to_thread(serve_items, ["a"], asyncio.get_running_loop(), ["b", "c"])
+
+    with patch.object(threads, "_MAX_YIELD_S", 60):
+        assert asyncio.run(run()) == [["first"], ["a", "b", "c"]]
+
+
+@pytest.mark.parametrize("error", [None, RuntimeError], ids=["blocked", "closed"])
+def test_queue_is_served_even_if_the_woken_loop_does_not_run(
+    error: type[Exception] | None,
+) -> None:
+    loop = Mock(call_soon_threadsafe=Mock(side_effect=[None, error]))
+    assert serve_items(["a"], loop, []) == [["first"], ["a"]]
+
+
+def test_queue_thread_does_not_wait_for_the_loop_if_no_items_are_waiting() -> None:
+    loop = Mock()
+    serve_items([], loop, [])
+    loop.call_soon_threadsafe.assert_called_once()

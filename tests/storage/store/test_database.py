@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.errors import UnavailableError
-from aeorsync.storage.store.database import Database, sql_id_batches
+from aeorsync.storage.store.database import Database, insert_rows, sql_id_batches
 
 
 def test_id_batches_cover_all_ids_with_few_distinct_statements() -> None:
@@ -19,6 +19,18 @@ def test_id_batches_cover_all_ids_with_few_distinct_statements() -> None:
         assert all(marks.split(",") == ["?"] * len(values) for marks, values in found)
         texts.update(marks for marks, _ in found)
     assert len(texts) == 7
+
+
+@pytest.mark.parametrize(("count", "statements"), [(0, 0), (1, 1), (32, 1), (23, 4), (200, 4)])
+def test_rows_are_inserted_in_order_with_few_statements(count: int, statements: int) -> None:
+    rows = [(-number, b"%d" % number) for number in range(count)]
+    executed: list[str] = []
+    with closing(sqlite3.connect(":memory:", isolation_level=None)) as db:
+        db.execute("CREATE TABLE pairs (a, b)")
+        db.set_trace_callback(executed.append)
+        insert_rows(db, "INSERT INTO pairs (a, b)", rows)
+        assert len(executed) == statements
+        assert db.execute("SELECT a, b FROM pairs ORDER BY rowid").fetchall() == rows
 
 
 @pytest.mark.parametrize(
