@@ -35,8 +35,7 @@ from aeorsync.cli.node_requests import (
     send_request,
 )
 from aeorsync.cli.output.help_text import Command, Group
-from aeorsync.config import settings
-from aeorsync.config.settings import TargetNode
+from aeorsync.config.target import TargetNode, resolve_target
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -114,7 +113,7 @@ class ServerOptions:
             StartupError: The URL, the key or the profile is invalid.
         """
         given = shell_server_options.get() if self.url is None and self.profile is None else self
-        return settings.resolve_target(given.url, self.key or given.key, profile=given.profile)
+        return resolve_target(given.url, self.key or given.key, profile=given.profile)
 
 
 shell_server_options: ContextVar[ServerOptions] = ContextVar("shell", default=ServerOptions())  # noqa: B039  # it is frozen

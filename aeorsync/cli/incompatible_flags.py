@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from aeorsync.config.settings import Exit
+from aeorsync.config.values import Exit
 from aeorsync.errors import StartupError
 
 

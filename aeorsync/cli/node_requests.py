@@ -11,14 +11,9 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from aeorsync.cli.output import hints
-from aeorsync.config.settings import (
-    DEFAULT_URL,
-    KEY_VARIABLE,
-    PROFILE_VARIABLE,
-    URL_VARIABLE,
-    Exit,
-    TargetNode,
-)
+from aeorsync.config.profiles import PROFILE_VARIABLE
+from aeorsync.config.target import DEFAULT_URL, KEY_VARIABLE, URL_VARIABLE, TargetNode
+from aeorsync.config.values import Exit
 from aeorsync.errors import (
     AeorError,
     DeniedError,

@@ -24,7 +24,7 @@ def resolve_path(text: str, server: ServerOptions) -> ServerPath:
     if text.strip("/") and not is_server_spelling(text) and _has_synced_folders():
         from aeorsync.cli.local_paths import resolve_local_argument  # noqa: PLC0415  # loads the registry
 
-        is_name = not values.FORBIDDEN_IN_NAMES.search(text)
+        is_name = not values.has_forbidden_character(text)
         if is_name and (found := resolve_local_argument(text, server)) is not None:
             return found
     if is_local_spelling(text):

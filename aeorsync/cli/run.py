@@ -8,8 +8,8 @@ from typing import Final
 
 from aeorsync.cli.main import app
 from aeorsync.cli.node_requests import CommandError
-from aeorsync.config import settings
-from aeorsync.config.settings import Exit
+from aeorsync.config.switches import DEBUG_VARIABLE, is_debug_enabled
+from aeorsync.config.values import Exit
 from aeorsync.errors import AeorError, StartupError
 from aeorsync.runtime.redact import redact
 from aeorsync.runtime.system import terminal
@@ -100,9 +100,9 @@ def _report_bug(error: Exception) -> str:
 
     if not log.is_set_up():
         log.set_up("pretty")
-    wants_traceback = settings.is_debug_enabled()
+    wants_traceback = is_debug_enabled()
     log.get_logger(__name__).error(
         "unexpected error", error=repr(error), exc_info=error if wants_traceback else None
     )
-    hint = "" if wants_traceback else f"; set {settings.DEBUG_VARIABLE}=1 for a traceback"
+    hint = "" if wants_traceback else f"; set {DEBUG_VARIABLE}=1 for a traceback"
     return f"{type(error).__name__}: {error} (this is a bug{hint})"

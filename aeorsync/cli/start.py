@@ -15,12 +15,8 @@ import typer
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.setting_option import setting_option
-from aeorsync.config.settings import (
-    is_debug_enabled,
-    is_service,
-    load,
-    misspelled_variable_warnings,
-)
+from aeorsync.config.settings import is_service, load, misspelled_variable_warnings
+from aeorsync.config.switches import is_debug_enabled
 from aeorsync.errors import RetryableStartupError, StartupError
 
 EPILOG: Final = """\

@@ -343,7 +343,7 @@ def parse_limit(given: RawValue) -> int:
 def parse_globs(texts: Sequence[str], origin: str) -> tuple[str, ...]:
     """Return patterns in gitignore syntax after checking each."""
     for text in texts:
-        if not text.strip() or values.FORBIDDEN_IN_NAMES.search(text):
+        if not text.strip() or values.has_forbidden_character(text):
             raise RawValue(text, origin).error("is not a pattern")
     return tuple(texts)
 

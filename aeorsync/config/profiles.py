@@ -23,6 +23,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.config.values import Exit, config_error
+from aeorsync.core.regexes import lazy_regex
 from aeorsync.core.text import decode_text
 from aeorsync.errors import BadRequestError, StartupError
 from aeorsync.runtime import durable
@@ -32,7 +33,7 @@ DEFAULT_PROFILE: Final = "default"
 PROFILE_VARIABLE: Final = "AEORSYNC_PROFILE"
 HOME_VARIABLE: Final = "XDG_CONFIG_HOME"
 FILE_NAME: Final = "profiles.json"
-_NAME: Final = re.compile(r"[\w.-]{1,64}\Z")
+_NAME: Final = lazy_regex(r"[\w.-]{1,64}\Z")
 _MAX_BYTES: Final = 1 << 20
 _GROUP_AND_OTHER_BITS: Final = stat.S_IRWXG | stat.S_IRWXO
 

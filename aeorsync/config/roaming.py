@@ -2,8 +2,9 @@
 
 from typing import Literal
 
-from aeorsync.config.settings import Profiles, TargetNode, is_discovery_enabled
-from aeorsync.config.target import ca_file_from_environment
+from aeorsync.config.profiles import Profiles
+from aeorsync.config.switches import is_discovery_enabled
+from aeorsync.config.target import TargetNode, ca_file_from_environment
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import StartupError
 from aeorsync.remote.address_cache import Roaming, cluster_fingerprint, is_loopback_url

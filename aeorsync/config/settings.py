@@ -21,6 +21,7 @@ import msgspec
 
 from aeorsync.config import toml, values
 from aeorsync.config.profiles import DEFAULT_PROFILE, PROFILE_VARIABLE, Profile, Profiles
+from aeorsync.config.switches import DEBUG_VARIABLE, DISCOVERY_VARIABLE
 from aeorsync.config.table import MAX_RETENTION_S, SETTINGS, WEEK, Setting
 from aeorsync.config.target import (
     CA_VARIABLE,
@@ -54,7 +55,6 @@ from aeorsync.wire.compression import Encoding
 from aeorsync.wire.limits import MAX_ACK_TIMEOUT_S, MAX_BANDWIDTH
 
 __all__ = [
-    "DEBUG_VARIABLE",
     "DEFAULT_PROFILE",
     "DEFAULT_URL",
     "KEY_VARIABLE",
@@ -71,22 +71,17 @@ __all__ = [
     "Setting",
     "Settings",
     "TargetNode",
-    "is_debug_enabled",
     "is_loopback",
     "is_service",
     "load",
-    "may_force_color",
     "misspelled_variable_warnings",
     "read_secret",
     "resolve_target",
 ]
 
-DEBUG_VARIABLE: Final = "AEORSYNC_DEBUG"
-DISCOVERY_VARIABLE: Final = "AEORSYNC_DISCOVERY"
 PASSPHRASE_VARIABLE: Final = "AEORSYNC_PASSPHRASE"  # noqa: S105  # its name
 NEW_PASSPHRASE_VARIABLE: Final = "AEORSYNC_NEW_PASSPHRASE"  # noqa: S105  # its name
 _PREFIX: Final = "AEORSYNC_"
-_COLOR_VARIABLES: Final = ("FORCE_COLOR", "TTY_COMPATIBLE", "TTY_INTERACTIVE")
 
 _TYPE_NAMES: Final = {
     int: "a whole number",
@@ -193,21 +188,6 @@ def load(flags: Mapping[str, str | None], environment: Mapping[str, str] = os.en
     return msgspec.structs.replace(
         settings, shared=with_s3_environment(settings.shared, environment)
     )
-
-
-def may_force_color(environment: Mapping[str, str] = os.environ) -> bool:
-    """Whether the environment may force color output even without a terminal."""
-    return not environment.keys().isdisjoint(_COLOR_VARIABLES)
-
-
-def is_debug_enabled(environment: Mapping[str, str] = os.environ) -> bool:
-    """Whether ``AEORSYNC_DEBUG`` asks for tracebacks."""
-    return environment.get(DEBUG_VARIABLE, "").lower() in {"1", "true", "yes", "on"}
-
-
-def is_discovery_enabled(environment: Mapping[str, str] = os.environ) -> bool:
-    """Whether a client may look for nodes on the local network (``AEORSYNC_DISCOVERY``)."""
-    return environment.get(DISCOVERY_VARIABLE, "").strip().lower() not in {"off", "false", "0"}
 
 
 def read_secret(name: str, environment: Mapping[str, str] = os.environ) -> str:

@@ -42,7 +42,7 @@ _DETECTOR_RANGES = {
 }
 """The minimum and maximum of each field of `DetectorSettings`."""
 LogFormat = Literal["pretty", "json"]
-FORBIDDEN_IN_NAMES: Final = lazy_regex(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
+_FORBIDDEN_IN_NAMES: Final = lazy_regex(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
 """Line breaks and escapes, which are mistakes in quoting, and bytes that are not UTF-8."""
 BACKSLASH_HINT: Final = r"In TOML, write a Windows path in single quotes: 'C:\Users\ada'"
 
@@ -139,9 +139,15 @@ def parse_duration(given: RawValue, low: int, high: int) -> int:
     raise given.error(f"is not a time from {low}s to {longest}, like 30d, 12h, 90m or 10s")
 
 
+def has_forbidden_character(name: str) -> bool:
+    """Whether a name contains a line break, a control character or bytes that are not UTF-8."""
+    # Most names are printable, which saves compiling the pattern.
+    return not name.isprintable() and _FORBIDDEN_IN_NAMES.search(name) is not None
+
+
 def parse_path(given: RawValue) -> Path:
     """Return a path, with a leading ``~`` replaced; nothing is looked up on disk."""
-    if not given.text or FORBIDDEN_IN_NAMES.search(given.text):
+    if not given.text or has_forbidden_character(given.text):
         hint = f". {BACKSLASH_HINT}" if re.match(r"[A-Za-z]:", given.text) else ""
         raise given.error(f"is not the name of a file or folder{hint}")
     try:

@@ -3,8 +3,10 @@
 import re
 from typing import Final
 
+from aeorsync.core.regexes import lazy_regex
+
 _SECONDS_PER_UNIT: Final = {"s": 1, "m": 60, "h": 3600, "d": 86400}
-_DURATION_PATTERN: Final = re.compile(r"([0-9]{1,9})([smhd])", re.ASCII)
+_DURATION_PATTERN: Final = lazy_regex(r"([0-9]{1,9})([smhd])", re.ASCII)
 
 
 def parse_duration(text: str) -> int | None:

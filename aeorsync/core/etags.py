@@ -16,19 +16,19 @@ ETag is valid for one path only, so it reveals nothing about paths that its hold
 import base64
 import hmac
 import itertools
-import re
 from typing import Annotated
 
 import msgspec
 from blake3 import blake3
 
+from aeorsync.core.regexes import lazy_regex
 from aeorsync.core.versions import Vector, covers
 from aeorsync.errors import DECODE_ERRORS
 
 MAX_ETAG_LENGTH = 8192  # characters
 TAG_SIZE = 8  # bytes
 
-_ETAG_PATTERN = re.compile(r"[A-Za-z0-9_-]+\Z")
+_ETAG_PATTERN = lazy_regex(r"[A-Za-z0-9_-]+\Z")
 _Incarnation = Annotated[int, msgspec.Meta(ge=0)]
 _Counter = Annotated[int, msgspec.Meta(ge=1)]
 

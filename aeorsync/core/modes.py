@@ -14,10 +14,11 @@ of their copies only if the mark is present, because a version may lack it merel
 writer did not support modes.
 """
 
-import re
 import stat
 from functools import lru_cache
 from typing import Final
+
+from aeorsync.core.regexes import lazy_regex
 
 READ_BITS: Final = 0o044
 DEFAULT_MODE: Final = 0o644
@@ -26,7 +27,7 @@ REOPENED: Final = 0o1000
 """The mark of a reopened file in the mode of a private folder's seal. Older clients drop it."""
 _MARK: Final = ";mode="
 _SUFFIX_SIZE: Final = len(_MARK) + 3
-_MODE_PATTERN: Final = re.compile(r"6[04][04]\Z")
+_MODE_PATTERN: Final = lazy_regex(r"6[04][04]\Z")
 _MAX_TYPE: Final = 255 - _SUFFIX_SIZE
 
 

@@ -13,7 +13,7 @@ import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, suppress
 from http import HTTPStatus
-from typing import Final, cast
+from typing import TYPE_CHECKING, Final, cast
 
 import httpx
 
@@ -35,9 +35,8 @@ from aeorsync.remote.messages import (
     Request,
     error_from_response,
 )
-from aeorsync.remote.pool import STREAM_EXTENSION, ConnectionPool
+from aeorsync.remote.pool import RECEIVERS_EXTENSION, STREAM_EXTENSION, ConnectionPool
 from aeorsync.remote.proxies import Proxy, proxy_for
-from aeorsync.remote.roaming_pool import RECEIVERS_EXTENSION, RoamingPool
 from aeorsync.remote.trust import MemberTrust, pinned_fingerprint, system_trust, tls_error
 from aeorsync.runtime.redact import redact
 from aeorsync.wire.compression import Decompressor
@@ -51,6 +50,9 @@ from aeorsync.wire.headers import (
     RUN_HEADER,
 )
 from aeorsync.wire.limits import MAX_ERROR_BODY, MAX_JSON
+
+if TYPE_CHECKING:
+    from aeorsync.remote.roaming_pool import RoamingPool
 
 _KEEP_ALIVE_S: Final = 300.0
 TOKEN_REUSE_S: Final = 120.0
@@ -89,10 +91,11 @@ class Connection:
         self._mint = mint
         self._token = ""
         self._token_expires_at = 0.0
-        trust = _default_trust(address) if trust is None else trust
+        if trust is None and not address.lower().startswith("http://"):
+            trust = system_trust()
         self._roaming_pool: RoamingPool | None = None
         try:
-            if roaming is not None and transport is None:
+            if roaming is not None and trust is not None and transport is None:
                 self._roaming_pool = _create_roaming_pool(address, mint, trust, size, roaming)
             proxy = None if transport else _select_proxy(address, is_node=is_node)
             self._via_proxy = "" if proxy is None else f" through {proxy}"
@@ -380,7 +383,7 @@ def _create_roaming_pool(
     trust: ssl.SSLContext | MemberTrust,
     size: int,
     roaming: Roaming,
-) -> RoamingPool | None:
+) -> "RoamingPool | None":
     """Return a roaming pool, or None if only a host name or a path identifies the server."""
     url = httpx.URL(address)
     if isinstance(trust, MemberTrust) or url.scheme != "https" or url.raw_path != b"/":
@@ -388,6 +391,8 @@ def _create_roaming_pool(
     fingerprint = pinned_fingerprint(trust)
     if fingerprint is None or url.userinfo:
         return None
+    from aeorsync.remote.roaming_pool import RoamingPool  # noqa: PLC0415  # slow to load
+
     return RoamingPool(
         address,
         trust,
@@ -407,13 +412,6 @@ def _select_proxy(address: str, *, is_node: bool) -> Proxy | None:
     except BadRequestError:
         return None  # the node can probably be reached without a proxy
     return None if proxy is None else proxy._replace(is_fallback=True)
-
-
-def _default_trust(address: str) -> ssl.SSLContext:
-    if address.lower().startswith("http://"):
-        # This context is never used. Loading the system's CAs would take longer than most calls.
-        return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    return system_trust()
 
 
 async def _throttle_stream(

@@ -39,7 +39,7 @@ async def discover_nodes(fingerprint: str, timeout_s: float = 2.0) -> list[str]:
     """Return at most `MAX_RESULTS` unverified ``https`` URLs for the CA with this fingerprint.
 
     The list is empty if no node answers in time, or if there is no network. Callers must respect
-    `config.settings.is_discovery_enabled`.
+    `config.switches.is_discovery_enabled`.
     """
     # Imported late because it is slow to load, and most commands never need it.
     from zeroconf import Error, InterfaceChoice, IPVersion  # noqa: PLC0415

@@ -16,6 +16,7 @@ from typing import Final
 
 import msgspec
 
+from aeorsync.core.regexes import lazy_regex
 from aeorsync.errors import (
     DECODE_ERRORS,
     AeorError,
@@ -55,7 +56,7 @@ DEFAULT_HEADERS: Final = {"Accept-Encoding": "identity", "User-Agent": "aeorsync
 """The default headers of every request."""
 _MAX_ERROR_LENGTH: Final = 500
 _MAX_ERROR_LINES: Final = 20
-_ORIGIN_PATTERN: Final = re.compile(r"https?://[^\s/?#]{1,255}", re.IGNORECASE)
+_ORIGIN_PATTERN: Final = lazy_regex(r"https?://[^\s/?#]{1,255}", re.IGNORECASE)
 NOT_A_NODE_HINT: Final = (
     "the response came from a proxy in front of the node, or from a server that is not a node"
 )

@@ -33,6 +33,8 @@ READ_BUFFER_SIZE: Final = MIB
 """Maximum bytes read from a connection at a time."""
 _RETRY_ADDRESSES_S: Final = 2.0
 """Time after which all addresses are tried again, in addition to attempts that still run."""
+RECEIVERS_EXTENSION: Final = "aeorsync.receivers"
+"""The request extension that holds `Request.receivers` for a write."""
 STREAM_EXTENSION: Final = "aeorsync stream"
 """The request extension that makes a response count toward `MAX_STREAMS`."""
 MAX_STREAMS: Final = 256
@@ -63,13 +65,14 @@ class ConnectionPool(httpx.AsyncBaseTransport):
 
     def __init__(
         self,
-        trust: ssl.SSLContext | MemberTrust,
+        trust: ssl.SSLContext | MemberTrust | None,
         size: int,
         keep_s: float,
         times: LivenessTimeouts = LivenessTimeouts(),  # noqa: B008  # never changes
         clock: WallClock | None = None,
         proxy: Proxy | None = None,
     ) -> None:
+        """Create the pool without connecting. Without ``trust``, it can only use plain HTTP."""
         # Maximum concurrent exchanges and idle connections. Streams do not count.
         self.size = size
         self.keep_s = keep_s  # seconds after which an idle connection is not used again
@@ -78,7 +81,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         if isinstance(trust, MemberTrust):
             self._members = trust
             self._trusts += [trust.members, trust.others]
-        else:
+        elif trust is not None:
             self._trusts.append(trust)
         self._proxy = proxy
         self._free = asyncio.Semaphore(size)

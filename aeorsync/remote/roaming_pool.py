@@ -28,11 +28,9 @@ from aeorsync.errors import BadRequestError, NodeChangedError
 from aeorsync.remote.address_cache import Roaming
 from aeorsync.remote.http1 import Http1Connection
 from aeorsync.remote.node_selection import NodeSelector, node_of
-from aeorsync.remote.pool import ConnectionPool, origin_of
+from aeorsync.remote.pool import RECEIVERS_EXTENSION, ConnectionPool, origin_of
 from aeorsync.remote.proxies import proxy_for
 
-RECEIVERS_EXTENSION: Final = "aeorsync.receivers"
-"""The request extension that holds `Request.receivers` for a write."""
 _CHECK_INTERVAL_S: Final = 1.0
 _LOCAL_RETRY_S: Final = 300.0
 

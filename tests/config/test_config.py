@@ -15,12 +15,12 @@ from aeorsync.config.settings import (
     Profile,
     Profiles,
     Settings,
-    is_debug_enabled,
     is_loopback,
     load,
     misspelled_variable_warnings,
     resolve_target,
 )
+from aeorsync.config.switches import is_debug_enabled
 from aeorsync.core.replication.failure_detector import DetectorSettings
 from aeorsync.errors import StartupError
 

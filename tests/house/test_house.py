@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from aeorsync import __version__
-from aeorsync.config.settings import DEBUG_VARIABLE, SETTINGS, Exit, Setting
+from aeorsync.config.settings import SETTINGS, Exit, Setting
+from aeorsync.config.switches import DEBUG_VARIABLE
 
 ROOT = Path(__file__).parents[2]
 PACKAGE = sorted((ROOT / "aeorsync").rglob("*.py"))

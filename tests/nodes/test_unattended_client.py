@@ -20,10 +20,11 @@ import pytest
 
 from aeorsync import Client as Library
 from aeorsync.cli.sync.command import FolderFlags, folder_from_arguments
+from aeorsync.cli.sync.folder_group import run_until_first_done
 from aeorsync.cli.sync.held_deletions import put_commands_on_own_lines
 from aeorsync.cli.sync.status import show_status
 from aeorsync.cli.sync.status_writer import StatusWriter
-from aeorsync.cli.sync.watcher import Watcher, run_until_first_done
+from aeorsync.cli.sync.watcher import Watcher
 from aeorsync.config.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.folder.disk import identity

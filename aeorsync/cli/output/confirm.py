@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from aeorsync.config.settings import Exit
+from aeorsync.config.values import Exit
 from aeorsync.errors import StartupError
 
 YesOption = Annotated[bool, typer.Option("-y", "--yes", help="Do not ask for confirmation.")]

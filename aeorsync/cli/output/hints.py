@@ -2,13 +2,8 @@
 
 from typing import Final
 
-from aeorsync.config.settings import (
-    DEFAULT_PROFILE,
-    DEFAULT_URL,
-    KEY_VARIABLE,
-    Profiles,
-    TargetNode,
-)
+from aeorsync.config.profiles import DEFAULT_PROFILE, Profiles
+from aeorsync.config.target import DEFAULT_URL, KEY_VARIABLE, TargetNode
 from aeorsync.errors import (
     AeorError,
     ReadOnlyError,

@@ -25,8 +25,7 @@ from aeorsync.cli.loading import loading_modules
 from aeorsync.cli.node_requests import KeyOption, ProfileOption
 from aeorsync.config import folders as table
 from aeorsync.config.folders import SyncFolder, SyncSettings
-from aeorsync.config.settings import Exit
-from aeorsync.config.values import RawValue, parse_consistency
+from aeorsync.config.values import Exit, RawValue, parse_consistency
 from aeorsync.errors import StartupError
 from aeorsync.folder.model.events import Side
 

@@ -6,8 +6,8 @@ from urllib.parse import quote
 
 from aeorsync.cli.output import hints
 from aeorsync.config.folders import SyncFolder
-from aeorsync.config.settings import Exit, TargetNode
-from aeorsync.config.target import uses_stored_key
+from aeorsync.config.target import TargetNode, uses_stored_key
+from aeorsync.config.values import Exit
 from aeorsync.errors import (
     AeorError,
     BusyError,

@@ -10,10 +10,10 @@ program is known to be writing the file, and two consecutive polls have read the
 
 import asyncio
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from aeorsync.cli.sync.screen import Screen
 from aeorsync.config import folders, toml
@@ -195,3 +195,14 @@ class FolderGroup:
         await cancel_and_wait(tasks)
         errors = [task.exception() for task in tasks if not task.cancelled()]
         self._bugs += [error for error in errors if isinstance(error, Exception)]
+
+
+async def run_until_first_done(*coroutines: Coroutine[Any, Any, None]) -> None:
+    """Run coroutines until the first ends, cancel the others, and propagate its error."""
+    tasks = [asyncio.create_task(one) for one in coroutines]
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        for task in done:
+            task.result()
+    finally:
+        await cancel_and_wait(tasks)

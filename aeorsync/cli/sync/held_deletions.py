@@ -1,9 +1,10 @@
 """Lays out the messages of the mass-deletion guard for a terminal."""
 
-import re
 from typing import Final
 
-_QUOTED_COMMAND_PATTERN: Final = re.compile(r" `(aeorsync .+?)`(?:\.? |\.?\Z)")
+from aeorsync.core.regexes import lazy_regex
+
+_QUOTED_COMMAND_PATTERN: Final = lazy_regex(r" `(aeorsync .+?)`(?:\.? |\.?\Z)")
 
 
 def put_commands_on_own_lines(message: str) -> str:

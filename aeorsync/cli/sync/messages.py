@@ -19,6 +19,7 @@ from aeorsync.runtime.redact import redact
 StyledLine: TypeAlias = list[tuple[str, str]]
 """A line in pieces, each with its style; an empty style means none."""
 
+NODE_CHANGED_MESSAGE: Final = "the node is not available; continuing with another node"
 _PLANNED_ACTION_LABELS: Final = {
     events.PlannedAction.UPLOAD: "would upload",
     events.PlannedAction.DOWNLOAD: "would download",

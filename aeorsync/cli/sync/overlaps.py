@@ -24,7 +24,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.config.folders import SyncFolder
-from aeorsync.config.settings import Exit
+from aeorsync.config.values import Exit
 from aeorsync.core.hashing import content_hash
 from aeorsync.errors import DECODE_ERRORS, AeorError, BadRequestError, StartupError
 from aeorsync.folder.disk import identity

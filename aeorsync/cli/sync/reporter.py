@@ -23,7 +23,7 @@ from aeorsync.cli.sync.failures import exit_code
 from aeorsync.cli.sync.status_writer import StatusWriter
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
-from aeorsync.config.settings import Exit
+from aeorsync.config.values import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import AeorError, NotFoundError
 from aeorsync.folder.ledger import pause

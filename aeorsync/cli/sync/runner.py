@@ -36,8 +36,8 @@ from aeorsync.cli.sync.failures import (
     is_mistyped_private_path,
     worst_code,
 )
-from aeorsync.cli.sync.folder_group import FolderGroup
-from aeorsync.cli.sync.messages import describe_pause
+from aeorsync.cli.sync.folder_group import FolderGroup, run_until_first_done
+from aeorsync.cli.sync.messages import NODE_CHANGED_MESSAGE, describe_pause
 from aeorsync.cli.sync.overlaps import (
     refuse_other_users_overlaps,
     refuse_overlaps,
@@ -48,12 +48,13 @@ from aeorsync.cli.sync.record_lookup import find_record_and_cluster, find_root
 from aeorsync.cli.sync.reporter import Reporter
 from aeorsync.cli.sync.screen import JsonScreen, LineScreen, Screen
 from aeorsync.cli.sync.status_writer import StatusWriter
-from aeorsync.cli.sync.watcher import NODE_CHANGED_MESSAGE, Watcher, run_until_first_done
 from aeorsync.client.call import RETRY_TIMEOUT_S
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import BYTES_PER_KB, SyncFolder, SyncSettings
 from aeorsync.config.roaming import roaming_for
-from aeorsync.config.settings import Exit, TargetNode, may_force_color, resolve_target
+from aeorsync.config.switches import may_force_color
+from aeorsync.config.target import TargetNode, resolve_target
+from aeorsync.config.values import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import (
     AeorError,
@@ -85,6 +86,7 @@ from aeorsync.runtime.system import files, processes
 from aeorsync.runtime.system.interface.processes import Signal
 
 if TYPE_CHECKING:
+    from aeorsync.cli.sync.watcher import Watcher
     from aeorsync.client.private.server import PrivateServer
 
 
@@ -234,7 +236,9 @@ class FolderRunner:
         self._node: TargetNode | None = None
         self._watcher: Watcher | None = None
         if sync_options.watch and not sync_options.dry_run:
-            self._watcher = Watcher(
+            from aeorsync.cli.sync import watcher  # noqa: PLC0415  # slow to load
+
+            self._watcher = watcher.Watcher(
                 folder, registry, self._status, self._find_node, self._report_event
             )
         self._reporter = Reporter(
@@ -510,7 +514,7 @@ class FolderRunner:
                 outcome = await sync.run_once(self._report_event)
             return exit_code_for_outcome(outcome, sync.status())
 
-    async def _check_after_each_pass(self, watcher: Watcher) -> None:
+    async def _check_after_each_pass(self, watcher: "Watcher") -> None:
         while True:
             await self._pass_ended.wait()
             self._pass_ended.clear()

@@ -28,11 +28,13 @@ from typing import Any, Final
 
 from aeorsync.cli.output.hints import is_connection_failure
 from aeorsync.cli.sync.failures import explain_failure, is_permanent, sync_command
+from aeorsync.cli.sync.folder_group import run_until_first_done
 from aeorsync.cli.sync.known_pair import KnownFolderAndCluster
+from aeorsync.cli.sync.messages import NODE_CHANGED_MESSAGE
 from aeorsync.cli.sync.status_writer import StatusWriter
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
-from aeorsync.config.settings import TargetNode
+from aeorsync.config.target import TargetNode
 from aeorsync.errors import AeorError, BusyError, DeniedError, NodeChangedError
 from aeorsync.folder.ledger import heartbeat, pause
 from aeorsync.folder.ledger.database import LedgerLostError
@@ -43,9 +45,7 @@ from aeorsync.folder.model.events import Noted, Paused, Report, Resumed
 from aeorsync.folder.watch.retry import FIRST_PAUSE_S, Retry
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.concurrency.task_group import cancel_and_wait
 
-NODE_CHANGED_MESSAGE: Final = "the node is not available; continuing with another node"
 _POLL_S: Final = 0.5
 _MAX_ROAMING_PAUSE_S: Final = 5.0
 """The longest pause of a roaming client that is offline, so it notices a new network soon."""
@@ -351,14 +351,3 @@ class Watcher:
             record = self._responsible_for
             if record is not None and self._heartbeat.claim(record):
                 self._heartbeat.beat(is_current=self._status.is_saved())
-
-
-async def run_until_first_done(*coroutines: Coroutine[Any, Any, None]) -> None:
-    """Run coroutines until the first ends, cancel the others, and propagate its error."""
-    tasks = [asyncio.create_task(one) for one in coroutines]
-    try:
-        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        for task in done:
-            task.result()
-    finally:
-        await cancel_and_wait(tasks)

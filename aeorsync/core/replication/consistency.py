@@ -13,16 +13,16 @@ The *voters* are all members of the cluster that should store the path, includin
 offline. Two majorities therefore always have a node in common.
 """
 
-import re
 from collections.abc import Set as AbstractSet
 from typing import Final, Literal
 
+from aeorsync.core.regexes import lazy_regex
 from aeorsync.errors import BadRequestError
 
 Level = Literal["eventual", "quorum", "strong"] | int
 """How many nodes must hold a write before the client gets a response."""
 MAX_NODES: Final = 1000
-_NUMBER: Final = re.compile("[0-9]{1,9}")
+_NUMBER: Final = lazy_regex("[0-9]{1,9}")
 
 
 def parse_level(text: str) -> Level:

@@ -16,7 +16,7 @@ import msgspec
 from aeorsync.client.asynchronous import AsyncClient
 from aeorsync.client.model import DIRECTORY
 from aeorsync.config.folder_list import ListedFolder
-from aeorsync.config.values import FORBIDDEN_IN_NAMES
+from aeorsync.config.values import has_forbidden_character
 from aeorsync.core.paths import parse
 from aeorsync.desktop.page import folders, settings_file
 from aeorsync.desktop.page.connections import Connections
@@ -81,7 +81,7 @@ async def list_subfolders(
     for path in _deselected_paths(exclude):
         if path.startswith(prefix):
             names.add(path.removeprefix(prefix).partition("/")[0])
-    valid = sorted((x for x in names if x and not FORBIDDEN_IN_NAMES.search(x)), key=str.casefold)
+    valid = sorted((x for x in names if x and not has_forbidden_character(x)), key=str.casefold)
     items = await blocking.run(_describe, exclude, prefix, valid[:MAX_LISTED])
     return Subfolders(items=items, has_more=len(valid) > MAX_LISTED, server_problem=problem)
 
@@ -102,11 +102,7 @@ def select_subfolder(folder: ListedFolder, relative: str, *, is_synced: bool) ->
 
 
 def _require_valid(relative: str) -> None:
-    if (
-        not relative
-        or FORBIDDEN_IN_NAMES.search(relative)
-        or parse(f"/{relative}")[1:] != relative
-    ):
+    if not relative or has_forbidden_character(relative) or parse(f"/{relative}")[1:] != relative:
         raise BadRequestError(f"{relative!r} is not the path of a subfolder")
 
 

@@ -11,11 +11,11 @@ Deleting a whole repository deletes its packs too, so all of its files count. Fo
 ``git checkout`` removes, see `git_checkouts`.
 """
 
-import re
 from collections.abc import Collection, Container, Iterable, Mapping
 from functools import cache
 from typing import Final
 
+from aeorsync.core.regexes import lazy_regex
 from aeorsync.core.versions import EMPTY_CONTENT_HASH
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.ledger import Ledger
@@ -25,7 +25,7 @@ from aeorsync.folder.model.events import Side
 _CACHE_NAMES: Final = frozenset(("node_modules", "__pycache__", ".venv", ".tox"))
 _CACHE_TAG: Final = "CACHEDIR.TAG"
 """Cargo, pytest and other tools mark their output directories with this file."""
-_GIT_PACK_PATTERN: Final = re.compile(
+_GIT_PACK_PATTERN: Final = lazy_regex(
     r"(.*\.git/(?:modules/.+/)?)(?:(objects)/pack/[^/]+\.pack|packed-refs)"
 )
 _PACK_GRACE_PERIOD_MS: Final = 600_000
