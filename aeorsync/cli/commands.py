@@ -16,29 +16,13 @@ A command reports a failure by raising `CommandError` with an exit code.
 """
 
 import inspect
-from collections.abc import Callable, Iterable
-from contextvars import ContextVar
-from dataclasses import dataclass, is_dataclass
-from functools import cached_property
-from typing import TYPE_CHECKING, Any, TypeVar
+from collections.abc import Callable
+from dataclasses import is_dataclass
+from typing import Any, TypeVar
 
 import typer
 
-from aeorsync.cli.node_requests import (
-    REQUEST_TIMEOUT_S,
-    JsonOption,
-    JsonResponse,
-    KeyOption,
-    ProfileOption,
-    UrlOption,
-    print_response,
-    send_request,
-)
 from aeorsync.cli.output.help_text import Command, Group
-from aeorsync.config.target import TargetNode, resolve_target
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -95,45 +79,3 @@ def _flatten_dataclass_options(function: Callable[..., Any]) -> Callable[..., An
     command.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
     command.__annotations__ = {one.name: one.annotation for one in parameters}
     return command
-
-
-@dataclass(frozen=True, repr=False, eq=False)  # the key is a secret
-class ServerOptions:
-    """The options that select a server and an API key."""
-
-    url: UrlOption = None
-    key: KeyOption = None
-    profile: ProfileOption = None
-
-    @cached_property
-    def node(self) -> TargetNode:
-        """The server that these options select, or the default server.
-
-        Raises:
-            StartupError: The URL, the key or the profile is invalid.
-        """
-        given = shell_server_options.get() if self.url is None and self.profile is None else self
-        return resolve_target(given.url, self.key or given.key, profile=given.profile)
-
-
-shell_server_options: ContextVar[ServerOptions] = ContextVar("shell", default=ServerOptions())  # noqa: B039  # it is frozen
-"""The options given to `aeorsync shell`, used by commands that specify no server."""
-
-
-@dataclass(frozen=True, repr=False, eq=False)  # the key is a secret
-class RequestOptions(ServerOptions):
-    """The options of a command that sends a request and prints the response."""
-
-    as_json: JsonOption = False
-
-    def request(
-        self, method: str, path: str, body: object = None, *, deadline_s: float = REQUEST_TIMEOUT_S
-    ) -> JsonResponse:
-        """Send one request to the server."""
-        return send_request(self.node, method, path, body, deadline_s=deadline_s)
-
-    def show(
-        self, response: JsonResponse, render: "Callable[[JsonResponse], Iterable[RenderableType]]"
-    ) -> None:
-        """Print a response as text or as JSON."""
-        print_response(response, render, as_json=self.as_json)

@@ -1,4 +1,4 @@
-"""Sends requests from commands to a running node. See `cli.commands.RequestOptions`.
+"""Sends requests from commands to a running node. See `cli.server_options.RequestOptions`.
 
 `send_request` sends one request and converts errors to a message and an exit code.
 `print_response` prints the response, either as JSON or as rendered by ``draw``.

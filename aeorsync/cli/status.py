@@ -6,10 +6,11 @@ from typing import Final
 from rich.console import RenderableType
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands, RequestOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_requests import JsonResponse, send_request
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import format_time
+from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import TargetNode
 from aeorsync.runtime.redact import escape_unprintable

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable
 
-from aeorsync.cli.commands import ServerOptions
 from aeorsync.cli.file_client import ServerPath
+from aeorsync.cli.server_options import ServerOptions
 from aeorsync.config.settings import TargetNode
 from aeorsync.errors import StartupError
 from aeorsync.runtime import command_lines

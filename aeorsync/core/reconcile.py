@@ -44,6 +44,8 @@ reported:
 from enum import Enum
 from typing import NamedTuple
 
+import msgspec
+
 from aeorsync.core.versions import EMPTY_CONTENT_HASH, Kind
 
 
@@ -98,7 +100,7 @@ class KeepReason(Enum):
     CLASH = "a folder on one side and something else on the other"
 
 
-class SyncPolicy(NamedTuple):
+class SyncPolicy(msgspec.Struct, frozen=True):
     """The actions that the folder's settings allow."""
 
     direction: Direction = Direction.BOTH

@@ -13,7 +13,9 @@ that cannot be rebuilt because its local base has changed is fetched whole.
 
 import os
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Final, NamedTuple, Self
+from typing import Final, Self
+
+import msgspec
 
 from aeorsync.core.chunks.chunking import Chunking
 from aeorsync.core.chunks.delta_bases import find_replaced_chunks
@@ -37,7 +39,7 @@ MIN_DELTA_SIZE: Final = 4096
 """A smaller file is fetched without deltas."""
 
 
-class ChunkLocation(NamedTuple):
+class ChunkLocation(msgspec.Struct, frozen=True):
     """A possible location of a chunk on the local disk."""
 
     path: str

@@ -74,6 +74,12 @@ _HELD_RECHECK_S: Final = 60.0
 _RETRY_DELAY_S: Final = 0.05
 _GENERATION_INTERVAL_S: Final = 60.0
 """The minimum interval between increments of the generation, except on closing."""
+_MODULES_FOR_CHANGES: Final = (
+    "aeorsync.client.calls.inline",
+    "aeorsync.folder.plan.git_merge",
+    "aeorsync.folder.stages.execute",
+)
+"""The modules that a pass imports only when it finds changes."""
 _MAX_STORED_PROBLEMS: Final = 1000
 _UNFINISHED_PROBLEM: Final = Problem(
     "",
@@ -189,8 +195,9 @@ class FolderSync:
             listen_to_server,
         )
 
-        # Loaded now: the first change must not wait for it, and an upgrade may replace its files.
-        import_module("aeorsync.folder.stages.execute")
+        # Loaded now: the first change must not wait for them, and an upgrade may replace them.
+        for module in _MODULES_FOR_CHANGES:
+            import_module(module)
         pair = self._open_pair
         pair.is_watching = True
         triggers = PassTriggers(

@@ -24,9 +24,10 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from http import HTTPStatus
 from math import inf
-from typing import Final, NamedTuple
+from typing import Final
 
 import httpx
+import msgspec
 
 from aeorsync.remote.http1 import Http1Connection
 from aeorsync.runtime.clock import SystemClock, WallClock
@@ -48,7 +49,7 @@ _MIN_STREAM_IDLE_S: Final = 4.0
 _HEARTBEAT_HEADER: Final = HEARTBEAT_HEADER.lower().encode()
 
 
-class LivenessTimeouts(NamedTuple):
+class LivenessTimeouts(msgspec.Struct, frozen=True):
     """The durations of silence that count as normal, in seconds."""
 
     reused_s: float = 1.5  # until the first data on a reused connection

@@ -6,7 +6,8 @@ from typing import Annotated
 import typer
 from typer.testing import CliRunner
 
-from aeorsync.cli.commands import Commands, RequestOptions, ServerOptions, shell_server_options
+from aeorsync.cli.commands import Commands
+from aeorsync.cli.server_options import RequestOptions, ServerOptions, shell_server_options
 from aeorsync.config.settings import TargetNode
 
 

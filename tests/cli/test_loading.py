@@ -37,25 +37,32 @@ SLOW_MODULES = {
 SYNC_MODULES = {"aeorsync.folder", "sqlite3", "uvloop"}
 """Slow modules that syncing a folder requires."""
 TRANSFER_MODULES = {
+    "aeorsync.folder.chunks",
     "aeorsync.folder.conflicts",
     "aeorsync.folder.download.local_writer",
     "aeorsync.folder.stages.execute",
     "aeorsync.folder.upload",
+    "aeorsync.runtime.compression",
 }
 """Modules that only a pass with changes requires."""
 OCCASIONAL_MODULES = {
+    "aeorsync.cli.server_options",
+    "aeorsync.cli.sync.watcher",
     "aeorsync.client.calls.events",
     "aeorsync.client.model",
     "aeorsync.client.private",
+    "aeorsync.config.settings",
+    "aeorsync.folder.plan.git_merge",
     "aeorsync.folder.watch.triggers",
     "aeorsync.folder.watch.watch",
+    "aeorsync.remote.roaming_pool",
     "aeorsync.wire.conflicts",
     "anyio",
     "pyfastcdc",
     "re2",
     "rich",
 }
-"""Modules for watching, a first sync, large files, ignore patterns, terminals and servers."""
+"""Modules for other commands, watching, roaming, large files, ignore patterns and terminals."""
 HTTP_MODULES = {"aeorsync.client", "asyncio", "httpx", "ssl"}
 COMPLETION_ENV = {"_AEORSYNC_COMPLETE": "complete_bash", "COMP_CWORD": "2"}
 IMPORT_PROFILING_ENV = {"PYTHONPROFILEIMPORTTIME": "1", "AEORSYNC_URL": REFUSING_URL}

@@ -21,6 +21,7 @@ from aeorsync.config.settings import (
     resolve_target,
 )
 from aeorsync.config.switches import is_debug_enabled
+from aeorsync.config.values import has_forbidden_character
 from aeorsync.core.replication.failure_detector import DetectorSettings
 from aeorsync.errors import StartupError
 
@@ -496,3 +497,8 @@ def test_a_misspelled_variable_gets_a_warning_and_unrelated_ones_do_not() -> Non
         )
     )
     assert told == ["unknown variable AEORSYNC_DATABASE; did you mean AEORSYNC_DATA?"]
+
+
+def test_only_control_characters_line_breaks_and_surrogates_are_forbidden_in_names() -> None:
+    forbidden = {code for code in range(0x10000) if has_forbidden_character(f"a{chr(code)}")}
+    assert forbidden == {*range(0x20), *range(0x7F, 0xA0), 0x2028, 0x2029, *range(0xD800, 0xE000)}

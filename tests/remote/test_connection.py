@@ -184,3 +184,9 @@ def test_httpx_does_not_pick_up_proxies_from_the_environment(
     way = Connection("http://peer")
     assert way._client._mounts == {}
     run(way.close())
+
+
+def test_plain_http_creates_no_tls_context(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ssl.SSLContext.__new__", Mock(side_effect=AssertionError))
+    with pytest.raises(UnavailableError):
+        run(Connection(REFUSING_URL).call("GET", "/"))

@@ -14,9 +14,10 @@ from aeorsync.cli.admin.port_mapping import (
     SwitchArgument,
     render_mapping,
 )
-from aeorsync.cli.commands import Commands, RequestOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_requests import REQUEST_TIMEOUT_S, CommandError, JsonResponse
 from aeorsync.cli.output.text import aligned_lines, print_lines
+from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.settings import Exit
 from aeorsync.core.addresses import parse_added_address
 from aeorsync.errors import AeorError, BadRequestError

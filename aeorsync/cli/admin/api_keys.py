@@ -25,11 +25,12 @@ from aeorsync.cli.admin.key_names import (
 )
 from aeorsync.cli.admin.rules import AccessOptions, format_rules, warn_of_unmatched_denials
 from aeorsync.cli.admin.users import find_user_id
-from aeorsync.cli.commands import Commands, RequestOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.devices.revocation import revoke_device
 from aeorsync.cli.node_requests import CommandError, JsonResponse
 from aeorsync.cli.output.confirm import YesOption, confirm, confirm_at_terminal
 from aeorsync.cli.output.text import make_table, print_lines
+from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit
 from aeorsync.core.times import utc_datetime

@@ -9,10 +9,11 @@ from rich.text import Text
 
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.node_names import MEMBERS_ROUTE, MemberArgument, find_node
-from aeorsync.cli.commands import Commands, RequestOptions, ServerOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_requests import JsonOption, JsonResponse, UrlOption, to_command_error
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
 from aeorsync.cli.output.text import aligned_lines, format_time, print_json
+from aeorsync.cli.server_options import RequestOptions, ServerOptions
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import AeorError, StartupError
 

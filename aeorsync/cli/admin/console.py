@@ -5,7 +5,7 @@ from typing import Annotated, Final
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands, ServerOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_requests import (
     CommandError,
     JsonOption,
@@ -14,6 +14,7 @@ from aeorsync.cli.node_requests import (
     send_request,
 )
 from aeorsync.cli.output.text import format_time, print_json, print_lines
+from aeorsync.cli.server_options import ServerOptions
 from aeorsync.config.settings import DEFAULT_URL, Exit, has_display
 from aeorsync.runtime.redact import escape_unprintable
 

@@ -6,7 +6,7 @@ import typer
 from rich.console import RenderableType
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands, RequestOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_requests import CommandError, JsonResponse
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
@@ -17,6 +17,7 @@ from aeorsync.cli.output.text import (
     make_table,
     skipped_private_lines,
 )
+from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.runtime.redact import escape_unprintable
 

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands, shell_server_options
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.node_requests import (
@@ -21,6 +21,7 @@ from aeorsync.cli.node_requests import (
 )
 from aeorsync.cli.output.text import make_table, print_json, print_lines
 from aeorsync.cli.path_syntax import expand_home
+from aeorsync.cli.server_options import shell_server_options
 from aeorsync.config import values
 from aeorsync.config.profiles import check_name
 from aeorsync.config.settings import (

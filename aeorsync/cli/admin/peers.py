@@ -14,10 +14,11 @@ from rich.text import Text
 
 from aeorsync.cli.admin.node_names import complete_peer, find_node
 from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
-from aeorsync.cli.commands import Commands, RequestOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_requests import CommandError, JsonResponse
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles, peers_table
 from aeorsync.cli.output.text import format_count
+from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.core.addresses import expand_address

@@ -10,10 +10,11 @@ from rich.table import Table
 from rich.text import Text
 
 from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
-from aeorsync.cli.commands import Commands, RequestOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import validate_path_argument
 from aeorsync.cli.node_requests import CommandError, JsonResponse
 from aeorsync.cli.output.text import format_count, format_time, make_table
+from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit
 

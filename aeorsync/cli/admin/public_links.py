@@ -17,13 +17,14 @@ from rich.text import Text
 
 from aeorsync.cli.admin.key_names import list_visible_keys
 from aeorsync.cli.amounts import parse_size
-from aeorsync.cli.commands import Commands, RequestOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import hint_if_not_synced_yet
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.text import aligned_lines, format_count, local_datetime, print_lines
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import require_unencrypted_path
+from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.settings import Exit
 from aeorsync.core.text import decode_text
 from aeorsync.runtime.clock import SystemClock

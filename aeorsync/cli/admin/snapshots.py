@@ -8,7 +8,7 @@ import typer
 from rich.console import RenderableType
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands, RequestOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import validate_path_argument
 from aeorsync.cli.node_requests import CommandError, JsonResponse
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
@@ -18,6 +18,7 @@ from aeorsync.cli.output.text import (
     join_printable,
     skipped_private_lines,
 )
+from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.redact import escape_unprintable

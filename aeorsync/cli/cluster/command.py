@@ -17,12 +17,13 @@ from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.node_names import MEMBERS_ROUTE, MemberArgument, find_node
 from aeorsync.cli.cluster import overview
 from aeorsync.cli.cluster.overview import describe_leaving
-from aeorsync.cli.commands import Commands, RequestOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_requests import CommandError, JsonResponse, print_response, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import make_console
+from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config import values
 from aeorsync.config.settings import Exit, Profiles, TargetNode, resolve_target

@@ -4,8 +4,9 @@ import sys
 from typing import Final
 
 from aeorsync.cli.cluster import overview
-from aeorsync.cli.commands import Commands, ServerOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_requests import CommandError
+from aeorsync.cli.server_options import ServerOptions
 from aeorsync.config.settings import Exit, preserve_environment
 
 EPILOG: Final = """\

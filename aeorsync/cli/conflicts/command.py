@@ -9,11 +9,12 @@ from typing import Annotated, Final
 
 import typer
 
-from aeorsync.cli.commands import Commands, RequestOptions, ServerOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.files.listing import FolderArgument, PathArgument
 from aeorsync.cli.node_requests import CommandError
+from aeorsync.cli.server_options import RequestOptions, ServerOptions
 from aeorsync.config.settings import Exit
 
 EPILOG: Final = """\

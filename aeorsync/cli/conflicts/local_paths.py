@@ -10,12 +10,12 @@ is found by its content alone; a file that was changed since shows none.
 from collections.abc import Iterable
 from pathlib import Path
 
-from aeorsync.cli.commands import ServerOptions
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.hashes import hash_open_file
 from aeorsync.cli.local_paths import server_of_synced_folder
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.path_syntax import ends_with_separator, is_server_spelling
+from aeorsync.cli.server_options import ServerOptions
 from aeorsync.cli.synced_paths import find_local_path
 from aeorsync.client.model import ConflictVersion
 from aeorsync.core.paths import parse

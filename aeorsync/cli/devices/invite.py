@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands, RequestOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.devices.accept import NoServiceOption
 from aeorsync.cli.file_client import (
     ServerPath,
@@ -24,6 +24,7 @@ from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.cli.path_syntax import is_local_spelling
 from aeorsync.cli.private.opening import require_unencrypted_path
+from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.cli.synced_paths import find_local_path
 from aeorsync.config.folders import RemoteLocation, parse_local

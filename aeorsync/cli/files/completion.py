@@ -10,8 +10,8 @@ from typing import Final
 
 import typer
 
-from aeorsync.cli.commands import ServerOptions
 from aeorsync.cli.private.name_guard import require_no_private_names
+from aeorsync.cli.server_options import ServerOptions
 from aeorsync.config.settings import TargetNode
 from aeorsync.core.paths import parse
 from aeorsync.errors import AeorError

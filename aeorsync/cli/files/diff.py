@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands, ServerOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import parse_at_option
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_requests import CommandError
@@ -17,6 +17,7 @@ from aeorsync.cli.output.text import (
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
+from aeorsync.cli.server_options import ServerOptions
 from aeorsync.config.settings import Exit
 from aeorsync.errors import NotFoundError
 

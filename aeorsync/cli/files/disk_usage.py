@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 from rich.console import RenderableType
 
-from aeorsync.cli.commands import Commands, RequestOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import ForkOption, SnapshotOption
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.node_requests import JsonResponse
@@ -14,6 +14,7 @@ from aeorsync.cli.output.text import aligned_lines, format_size, styled_name
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
+from aeorsync.cli.server_options import RequestOptions
 
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient

@@ -7,7 +7,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.amounts import parse_moment, parse_size
-from aeorsync.cli.commands import Commands, RequestOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import ForkOption, ServerPath, SnapshotOption
 from aeorsync.cli.files.listing import (
     FolderArgument,
@@ -24,6 +24,7 @@ from aeorsync.cli.output.text import format_time, print_json, print_lines
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths, run_unless_private
+from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.clock import SystemClock
 

@@ -12,7 +12,7 @@ from msgspec.structs import astuple
 from rich.text import Text
 
 from aeorsync.cli.amounts import format_moment, parse_moment
-from aeorsync.cli.commands import Commands, RequestOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import ServerPath, hint_if_not_synced_yet, is_folder
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.files.timeline import timeline_lines
@@ -28,6 +28,7 @@ from aeorsync.cli.output.text import (
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private_client, run_on_paths
+from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import path_command
 from aeorsync.config.settings import Exit
 from aeorsync.core.versions import Kind

@@ -10,7 +10,7 @@ from rich.console import RenderableType
 from rich.text import Text
 from rich.tree import Tree
 
-from aeorsync.cli.commands import Commands, RequestOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import (
     AtOption,
     ForkOption,
@@ -35,6 +35,7 @@ from aeorsync.cli.output.text import (
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
+from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.redact import escape_unprintable
 

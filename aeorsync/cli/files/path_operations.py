@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from aeorsync.cli.commands import Commands, RequestOptions, ServerOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import ForkOption, ServerPath, is_folder
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.files.listing import PATH_HELP, PathArgument
@@ -18,6 +18,7 @@ from aeorsync.cli.partial_results import report_progress_on_error
 from aeorsync.cli.path_arguments import resolve_path, resolve_paths, warn_if_local_copy_is_stale
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
+from aeorsync.cli.server_options import RequestOptions, ServerOptions
 from aeorsync.config.settings import Exit
 from aeorsync.core.paths import join, name
 from aeorsync.errors import AeorError, ConflictError, NotFoundError

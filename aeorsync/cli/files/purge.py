@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands, RequestOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.node_requests import CommandError, JsonResponse, print_response, send_request
@@ -26,6 +26,7 @@ from aeorsync.cli.output.text import (
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private_client, run_on_paths
+from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import path_command
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.core.paths import TreePath

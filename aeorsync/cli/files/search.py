@@ -5,11 +5,12 @@ from typing import TYPE_CHECKING, Annotated, Final, Literal, cast
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands, RequestOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.output.text import print_json, print_lines, styled_name
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import run_unless_private
+from aeorsync.cli.server_options import RequestOptions
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from typing import Annotated, Final
 
 import typer
 
-from aeorsync.cli.commands import Commands, RequestOptions, ServerOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import (
     AtOption,
     ForkOption,
@@ -21,6 +21,7 @@ from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.path_arguments import resolve_path, resolve_paths, warn_if_local_copy_is_stale
 from aeorsync.cli.path_syntax import expand_local_paths
+from aeorsync.cli.server_options import RequestOptions, ServerOptions
 from aeorsync.config.settings import Exit
 
 CAT_EPILOG: Final = """\

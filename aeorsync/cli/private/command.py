@@ -5,7 +5,7 @@ from typing import Annotated, Final
 
 import typer
 
-from aeorsync.cli.commands import Commands, RequestOptions
+from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import parse_server_path
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.files.listing import PathArgument
@@ -13,6 +13,7 @@ from aeorsync.cli.node_requests import JsonOption
 from aeorsync.cli.output.confirm import YesOption
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.path_syntax import expand_home
+from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.values import RawValue
 
 EPILOG: Final = """\

@@ -12,7 +12,6 @@ from typing import Final
 
 from rich.text import Text
 
-from aeorsync.cli.commands import RequestOptions
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files import purge
 from aeorsync.cli.files.transfer_report import progress_bar
@@ -21,6 +20,7 @@ from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import format_count, print_json, print_lines
 from aeorsync.cli.passphrases import ask_passphrase
 from aeorsync.cli.private.operations import print_wrapped
+from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.cli.sync.private import print_recovery_passphrase, store_key
 from aeorsync.client.base import BaseClient

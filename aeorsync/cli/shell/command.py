@@ -5,7 +5,8 @@ from typing import Final
 
 import typer
 
-from aeorsync.cli.commands import Commands, ServerOptions, shell_server_options
+from aeorsync.cli.commands import Commands
+from aeorsync.cli.server_options import ServerOptions, shell_server_options
 
 EPILOG: Final = """\
 Examples:

@@ -14,7 +14,7 @@ from prompt_toolkit.document import Document
 from prompt_toolkit.history import History
 from prompt_toolkit.output import create_output
 
-from aeorsync.cli.commands import ServerOptions
+from aeorsync.cli.server_options import ServerOptions
 from aeorsync.cli.shell.session import Session, complete, split_partial_line
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory

@@ -13,7 +13,9 @@ import os
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, Protocol
+
+import msgspec
 
 from aeorsync.cli.sync.screen import Screen
 from aeorsync.config import folders, toml
@@ -41,14 +43,14 @@ class Runner(Protocol):
         """Show a problem with ``aeorsync.toml`` in the status, or none if ``text`` is empty."""
 
 
-class _Setup(NamedTuple):
+class _Setup(msgspec.Struct, frozen=True):
     """All that a runner is started with: its folder, and the private folders inside it."""
 
     folder: SyncFolder
     inner_private: tuple[Path, ...]
 
 
-class _Running(NamedTuple):
+class _Running(msgspec.Struct, frozen=True):
     runner: Runner
     task: asyncio.Task[int]
 
@@ -188,7 +190,7 @@ class FolderGroup:
         self._screen.set_folders([str(one.local) for one in listed])
         for setup in wanted:
             if setup not in self._running:
-                runner = self._create_runner(*setup)
+                runner = self._create_runner(setup.folder, setup.inner_private)
                 self._running[setup] = _Running(runner, asyncio.create_task(runner.run()))
 
     async def _stop(self, tasks: list[asyncio.Task[int]]) -> None:

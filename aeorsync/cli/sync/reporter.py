@@ -14,8 +14,9 @@ import os
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
+import msgspec
 from blake3 import blake3
 
 from aeorsync import __version__
@@ -54,7 +55,7 @@ _UNSUPPORTED_PAUSE_S: Final = 300.0
 _ID_CONTEXT: Final = "aeorsync 2026 device report id v1"
 
 
-class FolderCondition(NamedTuple):
+class FolderCondition(msgspec.Struct, frozen=True):
     """The part of a report that changes while a client runs."""
 
     state: SyncState

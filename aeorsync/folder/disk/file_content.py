@@ -15,7 +15,6 @@ from typing import Final, Self, TypeAlias
 
 import msgspec
 
-from aeorsync.client.calls.uploads import compress_chunk
 from aeorsync.core.chunks.chunking import MIN_CHUNK, PLAIN, Chunker, Chunking
 from aeorsync.core.hashing import chunk_id, content_hash, hasher
 from aeorsync.core.versions import Kind
@@ -27,7 +26,6 @@ from aeorsync.folder.model.local import CHUNK_REFERENCE, ChunkRange, Content, Fi
 from aeorsync.folder.model.steps import Upload
 from aeorsync.runtime import blocking
 from aeorsync.runtime.system import files
-from aeorsync.wire.framing import Chunk
 
 _CHANGED_MESSAGE: Final = "it changed while it was read; it will be checked again"
 _NON_EXECUTABLE_MODE: Final = stat.S_IFREG
@@ -123,40 +121,6 @@ def require_content(
     raise StaleError(_CHANGED_MESSAGE)
 
 
-def read_wanted_chunks(
-    root: SafeRoot, sources: Iterable[Upload], wanted: Iterable[bytes], in_memory: ReadResults
-) -> tuple[list[Chunk], dict[str, AeorError]]:
-    """Read the wanted chunks of some files, each chunk once. Blocking.
-
-    The chunks of the ``in_memory`` files are already in memory. Also returns the errors by path.
-    """
-    chunks, failed, left = list[Chunk](), dict[str, AeorError](), set(wanted)
-    with ParentDirectoryCache(root) as parents:
-        for source in sources:
-            packed = source.content.chunks if source.content else b""
-            if source.path in in_memory.data:
-                for name in local.chunk_ids(packed):
-                    if name in left:
-                        left.remove(name)
-                        chunks.append(compress_chunk(name, in_memory.chunks[name]))
-            elif ranges := [
-                chunk_range for chunk_range in local.chunk_ranges(packed) if chunk_range.id in left
-            ]:
-                try:
-                    chunks += _read_ranges(parents, source, ranges)
-                except AeorError as error:
-                    failed[source.path] = error
-                else:
-                    left.difference_update(chunk_range.id for chunk_range in ranges)
-    return chunks, failed
-
-
-def read_chunks(root: SafeRoot, source: Upload, ranges: list[ChunkRange]) -> list[Chunk]:
-    """Read some chunks of one file; raise if it has changed or cannot be read. Blocking."""
-    with ParentDirectoryCache(root) as parents:
-        return _read_ranges(parents, source, ranges)
-
-
 class ParentDirectoryCache:
     """Keeps the last path's parent directory open, since the next path often shares it."""
 
@@ -188,18 +152,6 @@ class ParentDirectoryCache:
         if self._folder is not None:
             os.close(self._folder.handle)
         self._folder = None
-
-
-def _read_ranges(
-    parents: ParentDirectoryCache, source: Upload, ranges: list[ChunkRange]
-) -> list[Chunk]:
-    # `read_range` checks each chunk's hash, so it does not matter what else has changed.
-    folder = parents.open_parent(source.path)
-    with translate_disk_errors(source.path), folder.open(local.name(source.path)) as handle:
-        return [
-            compress_chunk(one.id, read_range(handle, one, folder.settings.chunking)[1])
-            for one in ranges
-        ]
 
 
 def read_modes(root: SafeRoot, paths: Iterable[str]) -> dict[str, int] | None:

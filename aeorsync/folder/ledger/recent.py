@@ -10,13 +10,15 @@ under any name; 0 stands for more than a day ago. ``side`` is where the client m
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
+import msgspec
+
 from aeorsync.folder.ledger.database import LedgerFile
 from aeorsync.folder.model.events import Side
 
 DAY_MS: Final = 86_400_000
 
 
-class RecentAddition(NamedTuple):
+class RecentAddition(msgspec.Struct, frozen=True):
     """A file that was uploaded or downloaded to a new path."""
 
     side: str

@@ -10,7 +10,8 @@ import os
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple
+
+import msgspec
 
 from aeorsync.errors import AeorError, FolderMismatchError
 from aeorsync.folder.disk import identity
@@ -38,7 +39,7 @@ class PrivateFolderError(FolderMismatchError):
         )
 
 
-class _RecordedPrivateFolder(NamedTuple):
+class _RecordedPrivateFolder(msgspec.Struct, frozen=True):
     """A private folder in the user's sync records."""
 
     local: Path

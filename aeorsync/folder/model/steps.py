@@ -134,7 +134,7 @@ class Upload(NamedTuple):
         return self if content is None else self._replace(content=content, is_unread=False)
 
 
-class DeleteLocal(NamedTuple):
+class DeleteLocal(msgspec.Struct, frozen=True):
     """Delete an entry in the folder."""
 
     path: str
@@ -158,7 +158,7 @@ class DeleteRemote(NamedTuple):
         return self.synced.kind
 
 
-class ConflictCopyEdit(NamedTuple):
+class ConflictCopyEdit(msgspec.Struct, frozen=True):
     """Handle a conflict copy that was edited, or deleted (``change.fingerprint`` is None)."""
 
     path: str

@@ -41,7 +41,6 @@ import msgspec
 from msgspec.structs import replace
 
 from aeorsync.client.calls.changes import diff_pages
-from aeorsync.client.calls.inline import read_inline_chunks
 from aeorsync.errors import ConflictError, CorruptError, UnavailableError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.journal import ChangeKind
@@ -156,6 +155,9 @@ class RemoteChangeReader:
         diff = partial(self._context.server.diff, inline=inline)
         async for page in diff_pages(diff, cursor, self._context.scope.globs):
             if inline and page.inline:  # of one page only, which bounds their memory
+                # Imported here: a pass without changes does not need decompression.
+                from aeorsync.client.calls.inline import read_inline_chunks  # noqa: PLC0415
+
                 self._context.inline_chunks = read_inline_chunks(page)
                 self._context.stats.bytes_received += sum(len(one.data) for one in page.inline)
             if await self._needs_listing(page, cursor):

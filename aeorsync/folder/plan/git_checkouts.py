@@ -13,7 +13,6 @@ from contextlib import suppress
 from typing import Final
 
 from aeorsync.errors import CorruptError, StaleError
-from aeorsync.folder.chunks import fetch_chunks, verify_and_unpack
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.root import DiskError
 from aeorsync.folder.model import local
@@ -49,6 +48,8 @@ async def removed_by_git(
         path.startswith(f"{top}.git/objects/") for path in deleted
     ):
         return set()
+    from aeorsync.folder.chunks import fetch_chunks, verify_and_unpack  # noqa: PLC0415  # slow to load
+
     ids = local.chunk_ids(synced.chunks)
     chunks = {chunk.id: chunk for chunk in await fetch_chunks(context, ids)}
 

@@ -75,8 +75,6 @@ async def merge_repositories(
     ``writes`` is False in a dry run.
     """
     remaining = dict(local_changes)
-    if not (local_changes and remote_changes):
-        return remaining, remote_changes
     rows = dict(remote_changes)
     prefixes = await blocking.run(
         _find_repositories, context, local_changes, rows, is_rolled_back=is_rolled_back

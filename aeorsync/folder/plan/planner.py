@@ -5,8 +5,9 @@ directory comes before its contents.
 """
 
 from collections.abc import Container
-from typing import Final, NamedTuple
+from typing import Final
 
+import msgspec
 from msgspec.structs import replace
 
 from aeorsync.core.deletions import is_deletion
@@ -265,7 +266,7 @@ def _was_deleted(
     return is_deletion(was_asked_for=was_asked_for, is_same_version=is_same_version)
 
 
-class _PathStates(NamedTuple):
+class _PathStates(msgspec.Struct, frozen=True):
     """The known states of a path. See `Planner.add_path`. ``reported`` is None if unchanged."""
 
     synced: SyncedState | None

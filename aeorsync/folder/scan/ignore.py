@@ -32,7 +32,7 @@ that exists only on the server.
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Final, NamedTuple, Self
+from typing import Final, Self
 
 import msgspec
 
@@ -92,7 +92,7 @@ class ExclusionTree(msgspec.Struct, frozen=True):
 _NO_EXCLUSIONS: Final = ExclusionTree()
 
 
-class _PatternLevel(NamedTuple):
+class _PatternLevel(msgspec.Struct, frozen=True):
     """Patterns that apply to a directory and everything below it.
 
     Attributes:

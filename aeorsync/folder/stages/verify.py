@@ -27,10 +27,7 @@ from aeorsync.folder.observe.unseen import (
     query_version_status,
 )
 from aeorsync.folder.pair import ScanScope, SyncPair
-from aeorsync.folder.plan import (
-    git_merge,
-    stale_copies,
-)
+from aeorsync.folder.plan import stale_copies
 from aeorsync.folder.stages.collect import Changes, LocalScan
 from aeorsync.runtime import blocking
 
@@ -70,7 +67,9 @@ async def verify_changes(
         pending = sorted([*pending, *deletions.items()])
     finder = stale_copies.StaleCopyFinder(context, options, local_changes, pending)
     local_changes, pending = await finder.find(is_full=scan_scope.paths is None)
-    if options.direction is Direction.BOTH:
+    if options.direction is Direction.BOTH and local_changes and pending:
+        from aeorsync.folder.plan import git_merge  # noqa: PLC0415  # slow to load
+
         writes = not options.dry_run
         local_changes, pending = await git_merge.merge_repositories(
             context, local_changes, pending, is_rolled_back=is_rolled_back, writes=writes

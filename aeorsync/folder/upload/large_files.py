@@ -45,7 +45,6 @@ from aeorsync.folder.disk.file_content import (
     FileChunker,
     HashedChunk,
     hash_edited_file,
-    read_chunks,
     require_content,
 )
 from aeorsync.folder.disk.root import DiskError, translate_disk_errors
@@ -60,6 +59,7 @@ from aeorsync.folder.model.local import (
 from aeorsync.folder.model.steps import Upload
 from aeorsync.folder.scan.comparison import has_synced_metadata
 from aeorsync.folder.transfers import MAX_CONCURRENT_PIECES
+from aeorsync.folder.upload.chunk_reads import read_chunks
 from aeorsync.folder.upload.recipes import RecipeSender, find_missing_chunks
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import task_group

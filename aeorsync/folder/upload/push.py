@@ -50,12 +50,7 @@ from aeorsync.errors import (
 )
 from aeorsync.folder.context import PassContext, ProgressCounter
 from aeorsync.folder.disk import directory_ids
-from aeorsync.folder.disk.file_content import (
-    ReadResults,
-    read_files,
-    read_modes,
-    read_wanted_chunks,
-)
+from aeorsync.folder.disk.file_content import ReadResults, read_files, read_modes
 from aeorsync.folder.local_checks import exclusions
 from aeorsync.folder.model.events import (
     Deleted,
@@ -72,6 +67,7 @@ from aeorsync.folder.model.steps import DeleteRemote, Plan, SentChange, Upload
 from aeorsync.folder.observe import interrupted
 from aeorsync.folder.transfers import MAX_CONCURRENT_PIECES
 from aeorsync.folder.upload.batch import CommitBatch, build_request, sent_changes
+from aeorsync.folder.upload.chunk_reads import read_wanted_chunks
 from aeorsync.folder.upload.large_files import LargeUploadTracker, read_all_chunks, report_rejected
 from aeorsync.folder.upload.origins import UploadOrigins, find_origins
 from aeorsync.folder.upload.recipes import RecipeSender, find_missing_chunks

@@ -5,8 +5,8 @@ from pathlib import Path
 import blake3
 import pytest
 
-from aeorsync.cli.commands import ServerOptions
 from aeorsync.cli.conflicts.local_paths import resolve_conflict_path, version_in_local_file
+from aeorsync.cli.server_options import ServerOptions
 from aeorsync.cli.synced_paths import find_local_path
 from aeorsync.client.model import ConflictVersion
 from aeorsync.folder.ledger.registry import FolderRegistry, StatusRecord

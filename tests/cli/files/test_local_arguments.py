@@ -8,8 +8,8 @@ import pytest
 
 from aeorsync import Client
 from aeorsync.cli import local_paths
-from aeorsync.cli.commands import ServerOptions
 from aeorsync.cli.path_arguments import resolve_path
+from aeorsync.cli.server_options import ServerOptions
 from aeorsync.config.settings import Exit
 from aeorsync.config.target import resolve_folder_target
 from aeorsync.runtime.clock import format_exact_time

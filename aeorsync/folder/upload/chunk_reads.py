@@ -1,0 +1,58 @@
+"""Reads the chunks that an upload sends, and compresses them."""
+
+from collections.abc import Iterable
+
+from aeorsync.client.calls.uploads import compress_chunk
+from aeorsync.errors import AeorError
+from aeorsync.folder.disk.file_content import ParentDirectoryCache, ReadResults, read_range
+from aeorsync.folder.disk.root import SafeRoot, translate_disk_errors
+from aeorsync.folder.model import local
+from aeorsync.folder.model.local import ChunkRange
+from aeorsync.folder.model.steps import Upload
+from aeorsync.wire.framing import Chunk
+
+
+def read_wanted_chunks(
+    root: SafeRoot, sources: Iterable[Upload], wanted: Iterable[bytes], in_memory: ReadResults
+) -> tuple[list[Chunk], dict[str, AeorError]]:
+    """Read the wanted chunks of some files, each chunk once. Blocking.
+
+    The chunks of the ``in_memory`` files are already in memory. Also returns the errors by path.
+    """
+    chunks, failed, left = list[Chunk](), dict[str, AeorError](), set(wanted)
+    with ParentDirectoryCache(root) as parents:
+        for source in sources:
+            packed = source.content.chunks if source.content else b""
+            if source.path in in_memory.data:
+                for name in local.chunk_ids(packed):
+                    if name in left:
+                        left.remove(name)
+                        chunks.append(compress_chunk(name, in_memory.chunks[name]))
+            elif ranges := [
+                chunk_range for chunk_range in local.chunk_ranges(packed) if chunk_range.id in left
+            ]:
+                try:
+                    chunks += _read_ranges(parents, source, ranges)
+                except AeorError as error:
+                    failed[source.path] = error
+                else:
+                    left.difference_update(chunk_range.id for chunk_range in ranges)
+    return chunks, failed
+
+
+def read_chunks(root: SafeRoot, source: Upload, ranges: list[ChunkRange]) -> list[Chunk]:
+    """Read some chunks of one file; raise if it has changed or cannot be read. Blocking."""
+    with ParentDirectoryCache(root) as parents:
+        return _read_ranges(parents, source, ranges)
+
+
+def _read_ranges(
+    parents: ParentDirectoryCache, source: Upload, ranges: list[ChunkRange]
+) -> list[Chunk]:
+    # `read_range` checks each chunk's hash, so it does not matter what else has changed.
+    folder = parents.open_parent(source.path)
+    with translate_disk_errors(source.path), folder.open(local.name(source.path)) as handle:
+        return [
+            compress_chunk(one.id, read_range(handle, one, folder.settings.chunking)[1])
+            for one in ranges
+        ]
