@@ -53,6 +53,7 @@ PAGE_ITEMS: Final = 4_000
 PAGE_BYTES: Final = 8 * MIB
 _FRAME_ITEMS: Final = 500
 _FRAME_BYTES: Final = 512 * KIB
+_AFTER_ALL_KEYS: Final = b"\xff"  # keys are UTF-8, which never has this byte
 
 NO_FILTER: Final = Filter()
 MAX_ROWS_PER_PAGE = 20_000
@@ -83,16 +84,17 @@ class ReaderFilter(msgspec.Struct, frozen=True):
             self.peer_scope.is_everything or key_matches_filter(self.peer_scope.filter, key)
         )
 
-    def key_prefixes(self) -> list[bytes]:
-        """Return the key prefixes to list, in tree order; none is a prefix of another."""
+    def key_ranges(self) -> list[tuple[bytes, bytes]]:
+        """Return the sorted (start, stop) ranges of the keys to list. They may overlap."""
         if self.shows_system or not self.peer_scope.is_everything:
-            return [b""]  # a peer also needs system records and the hidden-change flag
-        keys = (one[1:].replace(b"/", b"\0").rstrip(b"\0") for one in self.wanted.path_prefixes())
-        found: list[bytes] = []
-        for key in sorted(keys):
-            if not found or not key.startswith(found[-1]):
-                found.append(key)
-        return found
+            # A peer also needs system records and the hidden-change flag.
+            return [(b"", _AFTER_ALL_KEYS)]
+        found = set()
+        for template in self.wanted.path_templates():
+            prefix, wildcard, _ = template.partition(b"\0")
+            key = prefix[1:].replace(b"/", b"\0")
+            found.add((key, key + (_AFTER_ALL_KEYS if wildcard else b"\0")))
+        return sorted(found)
 
     def allows_key(self, key: bytes) -> bool:
         """Return whether the reader gets the changes of a path."""
@@ -237,8 +239,8 @@ def _iter_listing_steps(
         if phase != cursor.phase:
             cursor = msgspec.structs.replace(cursor, phase=phase, key=b"")
         read = view.walk if phase is Phase.LIVE else view.tombstones
-        for key, data in _read_prefixes(
-            partial(read, system=True), reader_filter.key_prefixes(), cursor.key
+        for key, data in _read_ranges(
+            partial(read, system=True), reader_filter.key_ranges(), cursor.key
         ):
             here = msgspec.structs.replace(cursor, key=key)
             kept_back = kept_back or reader_filter.hides_path(key)
@@ -251,16 +253,20 @@ def _iter_listing_steps(
     yield FeedStep(Cursor(cursor.epoch, cursor.seq), has_hidden_changes=kept_back)
 
 
-def _read_prefixes(
-    read: Callable[..., Iterator[tuple[bytes, bytes]]], prefixes: Iterable[bytes], after: bytes
+def _read_ranges(
+    read: Callable[..., Iterator[tuple[bytes, bytes]]],
+    ranges: Iterable[tuple[bytes, bytes]],
+    after: bytes,
 ) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the entries after a key that match one of the sorted prefixes; skip all others."""
-    for prefix in prefixes:
-        # No key has the byte FF, so none lies between this and the prefix.
-        before = prefix and prefix[:-1] + bytes([prefix[-1] - 1, 0xFF])
+    """Yield the entries after a key that lie in one of the sorted ranges, each once."""
+    for start, stop in ranges:
+        before = start[:-1]  # no key lies between this and the start
+        if start and start[-1]:
+            before += bytes([start[-1] - 1]) + _AFTER_ALL_KEYS
         for key, data in read(after=max(after, before)):
-            if not key.startswith(prefix):
+            if key >= stop:
                 break
+            after = key
             yield key, data
 
 

@@ -22,7 +22,7 @@ second list also matches the other Unicode form of a name (`core.equivalent_path
 """
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import pairwise
@@ -32,6 +32,7 @@ import msgspec
 import re2  # type: ignore[import-untyped]  # ships no types; `_Pattern` is what we use
 
 from aeorsync.core.equivalent_paths import to_nfc
+from aeorsync.core.paths import path_to_literal_glob
 from aeorsync.core.start_times import start_time_from_excludes
 from aeorsync.errors import BadRequestError
 
@@ -124,6 +125,30 @@ def literal_prefix(text: str) -> str:
 def escape(path: str) -> str:
     """Return a glob that matches only this path."""
     return "".join(f"\\{letter}" if letter in _SPECIAL else letter for letter in path)
+
+
+def exact_path_globs(paths: Iterable[str]) -> Iterator[list[str]]:
+    """Yield globs for some paths, in batches that each fit into one request for changes.
+
+    The braces stop a node from adding a second glob for the contents of each path. A path that is
+    too long for a glob is matched by its beginning, so callers must ignore additional results.
+    """
+    batch: list[str] = []
+    size = 0
+    for path in paths:
+        glob = f"{{{path_to_literal_glob(path)}}}"
+        if len(glob.encode()) > MAX_GLOB:
+            # Escaping at most doubles the length.
+            beginning = path.encode()[: MAX_GLOB // 2 - 1].decode(errors="ignore")
+            glob = f"{path_to_literal_glob(beginning)}**"
+        length = len(glob.encode())
+        if len(batch) == MAX_GLOBS or size + length > MAX_EXPANDED_ALL:
+            yield batch
+            batch, size = [], 0
+        batch.append(glob)
+        size += length
+    if batch:
+        yield batch
 
 
 def is_literal_path(text: str) -> bool:
@@ -404,12 +429,11 @@ class Filter(msgspec.Struct, frozen=True):
         in_nfc = self.excluded_in_nfc
         return in_nfc is None or path.isascii() or not in_nfc.matches(to_nfc(path))
 
-    def path_prefixes(self) -> list[bytes]:
-        """Return prefixes such that every accepted path starts with one of them."""
+    def path_templates(self) -> list[bytes]:
+        """Return templates (see `Glob.templates`) such that every accepted path fits one."""
         if self.included is None or any(glob.is_negated for glob in self.included.globs):
-            return [b""]
-        templates = (template for glob in self.included.globs for template in glob.templates())
-        return [template.partition(b"\0")[0] for template in templates]
+            return [b"\0"]
+        return [template for glob in self.included.globs for template in glob.templates()]
 
     def includes_paths_below(self, folder: str) -> bool:
         """Whether an included glob names a path below a folder, even if the folder is rejected."""

@@ -135,6 +135,11 @@ def test_listing_returns_each_glob_match_once_and_in_order(filled_repository, te
         assert [key for page in listing(filled_repository, wanted) for key in page] == expected
 
 
+def test_literal_path_listing_scans_no_longer_names_or_contents(filled_repository) -> None:
+    with mock.patch.object(feed, "MAX_ROWS_PER_PAGE", 3):
+        assert listing(filled_repository, Filter.parse(["/b/a", "/b"])) == [[b"b", b"b\0a"]]
+
+
 def test_folder_listing_does_not_scan_the_rest_of_the_tree(filled_repository) -> None:
     with mock.patch.object(feed, "MAX_ROWS_PER_PAGE", 6):
         pages = listing(filled_repository, Filter.parse(["/b", "/b/**"]))

@@ -137,8 +137,11 @@ class RecordingClient(AsyncClient):
         *,
         packed: bool = False,
         inline: Sequence[bytes] = (),
+        omit_chunks: bool = False,
     ) -> DiffReply:
-        page = await super().diff(cursor, paths, packed=packed, inline=inline)
+        page = await super().diff(
+            cursor, paths, packed=packed, inline=inline, omit_chunks=omit_chunks
+        )
         self.asked.append("listing" if page.full else "diff")
         return page
 

@@ -82,9 +82,10 @@ class HostileServer:
         *,
         packed: bool = False,
         inline: Sequence[bytes] = (),
+        omit_chunks: bool = False,
     ) -> DiffReply:
         """Return the next page of changes."""
-        del cursor, paths, packed, inline
+        del cursor, paths, packed, inline, omit_chunks
         await asyncio.sleep(0)
         self.diff_count += 1
         page = self.pages[0]

@@ -76,6 +76,8 @@ from aeorsync.wire.sync import (
     INLINE_HEADER,
     MAX_INLINE_FILES,
     NODE_HEADER,
+    OMIT_CHUNKS,
+    OMIT_HEADER,
     Changes,
     DiffEnd,
     DiffHeader,
@@ -107,6 +109,12 @@ routes = Routes()
             INLINE_HEADER,
             {"type": "string"},
             "Comma-separated content hashes of small files whose chunks the page should include.",
+            "header",
+        ),
+        Parameter(
+            OMIT_HEADER,
+            {"type": "string"},
+            f"`{OMIT_CHUNKS}` leaves the chunk ids out of a JSON page.",
             "header",
         ),
         Parameter(
@@ -165,7 +173,14 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         )
     inline = _inline_hashes(call, reader_filter)
     page = partial(
-        _json_page, call.node, since, reader_filter, request, inline, is_peer=call.caller.is_peer
+        _json_page,
+        call.node,
+        since,
+        reader_filter,
+        request,
+        inline,
+        is_peer=call.caller.is_peer,
+        omits_chunks=_omits_chunks(call),
     )
     if call.caller.is_peer:
         body, chunk_ids = await with_recovery(call.node, page)
@@ -220,6 +235,11 @@ def _inline_hashes(call: Call, reader_filter: ReaderFilter) -> set[str]:
     if not text or reader_filter.shows_system:  # not even root may read system files
         return set()
     return {one.strip().lower() for one in text.split(",")[:MAX_INLINE_FILES]}
+
+
+def _omits_chunks(call: Call) -> bool:
+    parts = call.request.headers.get(OMIT_HEADER, "").split(",")
+    return OMIT_CHUNKS in {one.strip().lower() for one in parts}
 
 
 def _validate_since_hash(since: str | None) -> str | None:
@@ -384,6 +404,7 @@ def _json_page(
     inline_hashes: set[str],
     *,
     is_peer: bool,
+    omits_chunks: bool,
 ) -> tuple[bytes, set[bytes]]:
     repository, positions = (
         node.repository,
@@ -398,6 +419,7 @@ def _json_page(
             exact=base.position.exact,
             bounds_chunks=is_peer,
             packed=request.packed,
+            omits_chunks=omits_chunks,
             device_of=partial(device_of, node),
         )
         cursor = base.position.cursor

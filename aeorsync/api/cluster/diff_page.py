@@ -1,6 +1,6 @@
 """Builds one JSON page of ``POST /sync/diff``."""
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 
 from aeorsync.api.state.chunk_access import identity_of
 from aeorsync.cluster.feed import (
@@ -11,7 +11,7 @@ from aeorsync.core import etags
 from aeorsync.core.hashing import parse_ids
 from aeorsync.core.merge import VisibleVersions, is_same_state, visible_versions
 from aeorsync.core.paths import TreePath, from_key
-from aeorsync.core.versions import Entry, Kind, Version
+from aeorsync.core.versions import Content, Entry, Kind, Version
 from aeorsync.errors import AeorError
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.compression import is_intact
@@ -63,6 +63,7 @@ class DiffPage:
         bounds_chunks: bool,
         target: Callable[[TreePath, str], str] = _unchanged_target,
         packed: bool = False,
+        omits_chunks: bool = False,
         device_of: Callable[[Version], str] = lambda _: "",
     ) -> None:
         """Start an empty page.
@@ -74,6 +75,7 @@ class DiffPage:
             bounds_chunks: Whether the chunks of the page must fit into one response.
             target: Returns the symlink target to report to the client, given path and target.
             packed: Whether the client wants chunks as raw ids.
+            omits_chunks: Whether the client wants no chunk ids, so that no manifest is read.
             device_of: Returns the device that wrote a losing version.
         """
         self._repository = repository
@@ -82,6 +84,7 @@ class DiffPage:
         self._limits_chunk_bytes = bounds_chunks
         self._target = target
         self._packed = packed
+        self._omits_chunks = omits_chunks
         self._device_of = device_of
         self._changes = Changes()
         self._chunks: dict[bytes, str] = {}
@@ -191,10 +194,13 @@ class DiffPage:
                 # A folder has no content, so it changes only by versions in conflict with it.
                 changes.directories_added.append(self._describe_folder(path, entry, visible))
 
+    def _chunks_to_list(self, content: Content) -> Iterable[tuple[int, bytes, int]]:
+        return () if self._omits_chunks else self._repository.references(content)
+
     def _describe_file(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> FileAdded:
         version = visible.winner
         names = []
-        for _, name, size in self._repository.references(version.content):
+        for _, name, size in self._chunks_to_list(version.content):
             names.append(name)
             if name not in self._chunks:
                 self._chunks[name] = name.hex()
@@ -267,7 +273,7 @@ class DiffPage:
         content = version.content
         names: list[bytes] = []
         if is_file:
-            names += (name for _, name, _ in self._repository.references(content))
+            names += (name for _, name, _ in self._chunks_to_list(content))
         self._loser_chunks.update(names)
         self._estimated_bytes += _BYTES_PER_CHANGE + _BYTES_PER_CHUNK_ID * len(names)
         return Loser(

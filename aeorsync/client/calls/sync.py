@@ -55,6 +55,8 @@ from aeorsync.wire.sync import (
     FRAMES_TYPE,
     IDS_TYPE,
     INLINE_HEADER,
+    OMIT_CHUNKS,
+    OMIT_HEADER,
     ClientVersion,
     DeletionsReply,
     DeletionsRequest,
@@ -102,6 +104,7 @@ class SyncCalls(BaseCalls):
         *,
         packed: bool = False,
         inline: Sequence[bytes] = (),
+        omit_chunks: bool = False,
     ) -> DiffReply:
         """Request one page of changes.
 
@@ -113,6 +116,8 @@ class SyncCalls(BaseCalls):
                 it.
             inline: Content hashes of a few small files. If the page lists these files, the server
                 may include their chunks in ``inline``. They have not yet been verified.
+            omit_chunks: Ask for files and losing versions without their chunk ids, and so without
+                inline chunks. Older servers send them anyway.
 
         Returns:
             The page. Request the next page immediately while ``more`` is true. ``full`` means that
@@ -124,11 +129,14 @@ class SyncCalls(BaseCalls):
         outgoing = DiffRequest(
             since_root_hash=cursor, paths=globs, include_needed=False, packed=packed
         )
+        headers = {OMIT_HEADER: OMIT_CHUNKS} if omit_chunks else {}
+        if inline:
+            headers[INLINE_HEADER] = ",".join(one.hex() for one in inline)
         call = Call(
             method="POST",
             path="/sync/diff",
             body=outgoing,
-            headers={INLINE_HEADER: ",".join(one.hex() for one in inline)} if inline else None,
+            headers=headers or None,
             may_repeat=True,
             deadline_s=LONG_TIMEOUT_S,
         )

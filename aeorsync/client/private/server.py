@@ -26,7 +26,7 @@ from collections.abc import (
     Sequence,
 )
 from contextlib import aclosing, contextmanager, suppress
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, TypeVar
 
 from msgspec.structs import replace
 
@@ -37,13 +37,15 @@ from aeorsync.client.calls.inline import read_inline_chunks
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.client.private import vault
 from aeorsync.client.private.deletion_records import DeletionRecords
+from aeorsync.client.private.entries import HEADER_UNAVAILABLE as HEADER_UNAVAILABLE  # noqa: PLC0414  # released
+from aeorsync.client.private.entries import DecryptedVersion, EntryDecryptor
 from aeorsync.client.private.events import decrypt_event
 from aeorsync.client.private.rewrites import pick_version, rewrite_commit, winning_version
 from aeorsync.client.private.rewrites import rewrite_change as written_again  # noqa: F401  # released
 from aeorsync.client.private.trash_lookup import PrivateTrashLookup
 from aeorsync.client.private.vault import as_chunk, bounded_glob, chunk_ids_of, link_as_empty_file
 from aeorsync.core import modes
-from aeorsync.core.hashing import content_hash, parse_hash, parse_ids
+from aeorsync.core.hashing import parse_hash, parse_ids
 from aeorsync.core.paths import MAX_PATH, path_to_literal_glob
 from aeorsync.core.paths import parse as parse_path
 from aeorsync.core.private import layout, seals
@@ -73,7 +75,7 @@ from aeorsync.wire.blobs import (
 )
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
-from aeorsync.wire.headers import NS_PER_MS, parse_closed
+from aeorsync.wire.headers import parse_closed
 from aeorsync.wire.sync import (
     Changes,
     ClientVersion,
@@ -87,28 +89,12 @@ from aeorsync.wire.sync import (
 )
 from aeorsync.wire.trash import TrashReply, TrashRequest
 
-HEADER_UNAVAILABLE: Final = "the node cannot give its seal"
-"""The only failure reason that may be temporary, because the chunk may be on an offline node.
-
-Ledgers store this text and the sync client compares it, so the wording must not change."""
 REPLAYED: Final = "it was deleted, and has reappeared on the node without the key"
 """The failure reason that callers detect from the deletion records."""
 _MAX_GLOBS: Final = 20
 """Maximum paths per lookup request. For more paths, the whole folder is listed."""
-_EMPTY_CONTENT_HASH: Final = content_hash(b"")
 _Path = TypeVar("_Path", PathOnly, FolderAdded, FileAdded, LinkAdded)
 _Written = TypeVar("_Written", CommitFile, CommitLink, CommitDelete)
-
-
-class _DecryptedVersion(NamedTuple):
-    """A version's header and piece IDs, or an empty file if authentication failed."""
-
-    seal: Seal
-    pieces: list[bytes]
-    flaw: str = ""
-
-    def annotate(self, text: str | None) -> str:
-        return str(MarkedId(text or "", self.seal.history, self.seal.mode, self.flaw))
 
 
 class PrivateServer:
@@ -204,13 +190,14 @@ class PrivateServer:
         *,
         packed: bool = True,
         inline: Sequence[bytes] = (),
+        omit_chunks: bool = False,
     ) -> DiffReply:
         """Return one page of changes in ``part``. Files list their pieces as ``chunk_ids``.
 
         Raises:
             FolderMismatchError: The node has no folder with this key at the path.
         """
-        del paths, packed
+        del paths, packed, omit_chunks  # a header authenticates the ids of its pieces
         part = self.encrypt_path(self._part)
         kdf = f"{self._store}/{layout.KDF_FILE}"
         globs = [
@@ -295,19 +282,16 @@ class PrivateServer:
         versions += [loser for folder in folders for loser in folder.losers]
         first = {ids[0] for one in versions if (ids := chunk_ids_of(one))}
         headers = inline | await vault.read_chunks(self._calls, first - inline.keys())
+        decryptor = EntryDecryptor(self.root, self.key, headers)
         # Our symlinks are stored as files, so a real symlink on the node has no header.
         files += [link_as_empty_file(link) for link in links]
-        entries = await blocking.run(
-            lambda: [self._decrypt_entry(file, headers) for file in files]
-        )
+        entries = await blocking.run(lambda: [decryptor.decrypt_entry(file) for file in files])
         return Changes(
             files_added=[one for one in entries if isinstance(one, FileAdded)],
             symlinks_added=[one for one in entries if isinstance(one, LinkAdded)],
             files_deleted=self._decrypt_paths([*changes.files_deleted, *changes.symlinks_deleted]),
             directories_added=[
-                replace(
-                    one, losers=[self._decrypt_loser(one.path, x, headers) for x in one.losers]
-                )
+                replace(one, losers=[decryptor.decrypt_loser(one.path, x) for x in one.losers])
                 for one in folders
             ],
             directories_deleted=self._decrypt_paths(changes.directories_deleted),
@@ -324,85 +308,6 @@ class PrivateServer:
             ):
                 self._foreign_paths.add(one.path)
         return found
-
-    def _decrypt_version(
-        self, path: str, version: FileAdded | Loser, headers: Mapping[bytes, bytes]
-    ) -> _DecryptedVersion:
-        ids, inner = chunk_ids_of(version), self._relative_path(path)
-        flaw = HEADER_UNAVAILABLE if ids else "it was written without the key"
-        if ids and ids[0] in headers:
-            try:
-                return _DecryptedVersion(
-                    seals.decrypt_seal(self.key, headers[ids[0]], inner, ids[1:]), ids[1:]
-                )
-            except ForgedError as error:
-                flaw = error.message
-        return _DecryptedVersion(
-            Seal("file", inner, [], 0, _EMPTY_CONTENT_HASH, b"", 0, modes.DEFAULT_MODE, ""),
-            [],
-            flaw,
-        )
-
-    def _decrypt_entry(
-        self, file: FileAdded, headers: Mapping[bytes, bytes]
-    ) -> FileAdded | LinkAdded:
-        decrypted = self._decrypt_version(file.path, file, headers)
-        seal, losers = (
-            decrypted.seal,
-            [self._decrypt_loser(file.path, one, headers) for one in file.losers],
-        )
-        histories = (seal.history, *(MarkedId.parse(one.version).history for one in losers))
-        common_fields: dict[str, Any] = {
-            "path": file.path,
-            "hash": file.hash,
-            "etag": str(MarkedId(file.etag or "", seals.merge_histories(histories), seal.mode)),
-            "base": decrypted.annotate(file.base) if file.base else None,
-            "version": decrypted.annotate(file.version),
-            "mtime": seal.mtime_ns // NS_PER_MS,
-            "mtime_ns": seal.mtime_ns,
-            "updated_at": file.updated_at,
-            "losers": losers,
-        }
-        if seal.kind == "symlink":
-            return LinkAdded(target=seal.target, **common_fields)
-        return FileAdded(
-            size=seal.size,
-            content_type=None,
-            content_hash=seal.content.hex(),
-            chunk_hashes=[],
-            chunk_ids=b"".join(decrypted.pieces),
-            executable=bool(seal.mode & 0o100),
-            mode=f"{seal.mode & 0o777:03o}",
-            reopened=bool(seal.mode & modes.REOPENED),
-            **common_fields,
-        )
-
-    def _decrypt_loser(self, path: str, loser: Loser, headers: Mapping[bytes, bytes]) -> Loser:
-        if loser.deleted or loser.kind == "directory":
-            return Loser(
-                version=str(MarkedId(loser.version, {})),
-                etag=str(MarkedId(loser.etag, {})),
-                kind=loser.kind,
-                deleted=loser.deleted,
-                node_id=loser.node_id,
-                updated_at=loser.updated_at,
-            )
-        decrypted = self._decrypt_version(path, loser, headers)
-        seal = decrypted.seal
-        return replace(
-            loser,
-            version=decrypted.annotate(loser.version),
-            etag=decrypted.annotate(loser.etag),
-            kind=seal.kind,
-            size=seal.size,
-            content_hash=seal.content.hex(),
-            chunk_hashes=[],
-            chunk_ids=b"".join(decrypted.pieces),
-            target=seal.target,
-            mtime_ns=seal.mtime_ns,
-            executable=bool(seal.mode & 0o100),
-            mode=f"{seal.mode & 0o777:03o}",
-        )
 
     async def version_status(self, versions: Mapping[str, ClientVersion]) -> VersionStatusReply:
         """Return the current status of some versions, as reported by the node."""
@@ -546,7 +451,7 @@ class PrivateServer:
             deletes=list(map(with_base, request.deletes)),
         )
 
-    def _build_header(self, one: CommitFile | CommitLink, *, is_edit: bool) -> _DecryptedVersion:
+    def _build_header(self, one: CommitFile | CommitLink, *, is_edit: bool) -> DecryptedVersion:
         try:
             inner = self._relative_path(parse_path(one.path))  # the node cannot check the names
         except AeorError as error:
@@ -563,7 +468,7 @@ class PrivateServer:
         mtime_ns = self._clock.now_ns() if one.mtime_ns is None else one.mtime_ns
         if isinstance(one, CommitLink):
             none = seals.pieces_hash(())
-            return _DecryptedVersion(
+            return DecryptedVersion(
                 Seal("symlink", inner, edits, 0, b"", none, mtime_ns, 0, one.target), []
             )
         if one.size is None or one.content_hash is None:
@@ -583,7 +488,7 @@ class PrivateServer:
             mode |= modes.REOPENED
         ids = parse_ids(one.chunk_ids) or list(map(parse_hash, one.chunk_hashes or one.chunks))
         content, pieces = parse_hash(one.content_hash), seals.pieces_hash(ids)
-        return _DecryptedVersion(
+        return DecryptedVersion(
             Seal("file", inner, edits, one.size, content, pieces, mtime_ns, mode, ""), ids
         )
 

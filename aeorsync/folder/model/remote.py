@@ -49,8 +49,13 @@ class Server(Protocol):
         *,
         packed: bool = False,
         inline: Sequence[bytes] = (),
+        omit_chunks: bool = False,
     ) -> DiffReply:
-        """Return one page of changes since the cursor, perhaps with the ``inline`` files."""
+        """Return one page of changes since the cursor, perhaps with the ``inline`` files.
+
+        With ``omit_chunks``, files may lack their chunk ids. To get those of some paths, list the
+        paths with `core.globs.exact_path_globs`.
+        """
 
     async def blob_config(self) -> ConfigReply:
         """Return the names of the cluster, and how chunks are named."""

@@ -9,8 +9,10 @@ import msgspec
 import pytest
 
 from aeorsync.client.calls.inline import read_inline_chunks
+from aeorsync.cluster import feed
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import SYNC_SCOPE
+from aeorsync.core.globs import exact_path_globs
 from aeorsync.core.hashing import chunk_id, content_hash, file_identity, symlink_identity
 from aeorsync.core.paths import parse
 from aeorsync.core.replication.cursors import Cursor, Phase, format_cursor, format_hex
@@ -27,6 +29,7 @@ from aeorsync.wire.sync import (
     MAX_INLINE_BYTES,
     MAX_INLINE_FILES,
     NODE_HEADER,
+    OMIT_HEADER,
     DiffEnd,
     DiffHeader,
     DiffReply,
@@ -326,6 +329,45 @@ def test_up_to_date_peer_receives_a_single_end_frame(call: NodeClient) -> None:
     end = framed_diff(call, peer, node_id=3, knowledge=True)[2]
     put(call.repository, "/b", b"b")
     assert len(page(state_digest(end.root_hash, end.knowledge).text, peer)) > 2
+
+
+# Listings without chunk ids
+@pytest.mark.parametrize("packed", [False, True])
+def test_omitting_chunks_changes_nothing_else_and_reads_no_manifest(
+    call: NodeClient, *, packed: bool
+) -> None:
+    put(call.repository, "/a", b"ours")
+    with closing(memory_repository(2)) as other:
+        put(other, "/a", b"theirs")
+        pull(call.repository, other)
+    expected = diff(call, packed=packed)
+    (file,) = expected["changes"]["files_added"]
+    (loser,) = file["losers"]
+    for version in (file, loser):
+        assert version.pop("chunk_ids" if packed else "chunk_hashes")
+    file["chunk_hashes"] = expected["chunk_hashes_needed"] = []
+    headers = {OMIT_HEADER: "unknown, chunks", INLINE_HEADER: file["content_hash"]}
+    with patch.object(call.repository, "references", side_effect=AssertionError):
+        found = call.json("POST", "/sync/diff", json={"packed": packed}, headers=headers)
+    assert found == expected
+
+
+def test_exact_paths_are_listed_without_scanning_other_entries(call: NodeClient) -> None:
+    put_many(call.repository, {f"/d/{number}": b"x" for number in range(1500)})
+    wanted = [f"/d/{number}" for number in range(100)]
+    (globs,) = exact_path_globs(wanted)
+    with patch.object(feed, "MAX_ROWS_PER_PAGE", len(wanted) + 1):
+        page = diff(call, paths=globs)
+    assert not page["more"]
+    assert [one["path"] for one in page["changes"]["files_added"]] == sorted(wanted)
+
+
+def test_exact_path_globs_of_any_paths_are_accepted(call: NodeClient) -> None:
+    names = ["a,b", "{c}", "*", "[é]-!", "/".join(["é*" * 60] * 6)]
+    wanted = [f"/{'x' * 200}/{number}/{name}" for number in range(25) for name in names]
+    put_many(call.repository, dict.fromkeys(wanted, b"x"))
+    pages = [diff(call, paths=globs)["changes"] for globs in exact_path_globs(wanted)]
+    assert {one["path"] for page in pages for one in page["files_added"]} == set(wanted)
 
 
 # Inline files
