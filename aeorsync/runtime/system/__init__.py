@@ -23,6 +23,7 @@ _PARTS: Final = frozenset(
         "changes",
         "desktop",
         "files",
+        "fuse",
         "locks",
         "network",
         "processes",

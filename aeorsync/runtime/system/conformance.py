@@ -5,6 +5,7 @@ import sys
 from aeorsync.runtime.system.interface.changes import Changes
 from aeorsync.runtime.system.interface.desktop import Desktop
 from aeorsync.runtime.system.interface.files import Files
+from aeorsync.runtime.system.interface.fuse import Fuse
 from aeorsync.runtime.system.interface.locks import Locks
 from aeorsync.runtime.system.interface.network import Network
 from aeorsync.runtime.system.interface.processes import Processes
@@ -17,6 +18,7 @@ if sys.platform == "win32":
     import aeorsync.runtime.system.windows.changes as _changes
     import aeorsync.runtime.system.windows.desktop as _desktop
     import aeorsync.runtime.system.windows.files as _files
+    import aeorsync.runtime.system.windows.fuse as _fuse
     import aeorsync.runtime.system.windows.locks as _locks
     import aeorsync.runtime.system.windows.network as _network
     import aeorsync.runtime.system.windows.processes as _processes
@@ -28,6 +30,7 @@ elif sys.platform == "darwin":
     import aeorsync.runtime.system.macos.changes as _changes
     import aeorsync.runtime.system.macos.desktop as _desktop
     import aeorsync.runtime.system.macos.files as _files
+    import aeorsync.runtime.system.macos.fuse as _fuse
     import aeorsync.runtime.system.macos.locks as _locks
     import aeorsync.runtime.system.macos.network as _network
     import aeorsync.runtime.system.macos.processes as _processes
@@ -39,6 +42,7 @@ else:
     import aeorsync.runtime.system.linux.changes as _changes
     import aeorsync.runtime.system.linux.desktop as _desktop
     import aeorsync.runtime.system.linux.files as _files
+    import aeorsync.runtime.system.linux.fuse as _fuse
     import aeorsync.runtime.system.linux.locks as _locks
     import aeorsync.runtime.system.linux.network as _network
     import aeorsync.runtime.system.linux.processes as _processes
@@ -50,6 +54,7 @@ else:
 changes: Changes = _changes
 desktop: Desktop = _desktop
 files: Files = _files
+fuse: Fuse = _fuse
 locks: Locks = _locks
 network: Network = _network
 processes: Processes = _processes

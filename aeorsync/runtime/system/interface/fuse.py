@@ -8,6 +8,9 @@ writes. Hard links, special files and extended attributes are refused.
 All methods of a `FileSystem` are called on the event loop. A method that has to wait returns an
 awaitable, which runs as a task and is cancelled if the calling program is interrupted. An
 `OSError` becomes the error number of the call. Any other exception is logged, and becomes ``EIO``.
+
+Reads through the page cache are never cancelled: the program can be killed, but the read goes on.
+When a mount ends, the kernel does not release its remaining handles or forget its nodes.
 """
 
 from collections.abc import Awaitable, Iterator
@@ -22,6 +25,11 @@ Result: TypeAlias = T | Awaitable[T]
 ROOT_NODE: Final = 1
 CACHE_SECONDS: Final = 0.5
 """How long the kernel may use a name or attributes without asking again. It caches no errors."""
+ALTERNATIVES: Final = (
+    "Without a mount, you can open the files through WebDAV (see docs/console-and-commands.md), or"
+    " keep a local copy with `aeorsync sync` (see docs/folders.md)"
+)
+"""The last sentence of a `MountError` for a system that cannot mount."""
 
 
 class MountError(OSError):
@@ -114,7 +122,7 @@ class FileSystem(Protocol):
         """Read from a file. Fewer bytes than requested mean that the file ends there."""
 
     def write(self, handle: int, offset: int, data: memoryview) -> Result[int]:
-        """Write to a file, and return the count. ``data`` is invalid once the method returns."""
+        """Write to a file, and return the count. ``data`` is valid until the result is ready."""
 
     def sync(self, node: int) -> Result[None]:
         """Make a file or a directory durable."""
@@ -143,7 +151,11 @@ class Mounted(Protocol):
     """A mounted file system. This process must not access it from the event loop's thread."""
 
     async def serve(self) -> None:
-        """Answer the kernel until the file system is unmounted, or this call is cancelled."""
+        """Answer the kernel until the file system is unmounted, or this call is cancelled.
+
+        It then cancels the calls that are still running, and waits for them. Call `unmount` in
+        either case.
+        """
 
     async def unmount(self) -> None:
         """Unmount even if files are open, whose next access then fails. May be called again."""
@@ -158,7 +170,7 @@ class Fuse(Protocol):
     async def mount(
         self, directory: Path, file_system: FileSystem, *, is_read_only: bool = False
     ) -> Mounted:
-        """Mount a file system for this user only, or raise `MountError`. Calls wait for `serve`."""
+        """Mount a file system for this user only, or raise `MountError`. Calls await `serve`."""
 
     def clear_stale_mount(self, directory: Path) -> bool:
         """Unmount what a killed aeorsync left at a directory; return whether there was one."""

@@ -94,9 +94,19 @@ def find_mounts_below(folder: str) -> frozenset[str]:
     return frozenset()
 
 
+def find_mount_point(mount: str, kind: str) -> str | None:
+    """Return where the mount with an ID is, or None if it is gone or has another type."""
+    with suppress(OSError, IndexError):
+        for row in _read_mountinfo():
+            if os.fsdecode(row[0]) == mount and os.fsdecode(row[row.index(b"-", 6) + 1]) == kind:
+                return os.fsdecode(_ESCAPED.sub(_unescape, row[4]))
+    return None
+
+
 def _read_mountinfo() -> list[list[bytes]]:
     """Return the fields of each mount: ID, parent ID, device, root, mount point and so on."""
-    return [line.split(b" ") for line in _MOUNTINFO.read_bytes().splitlines()]
+    # The kernel does not escape a carriage return, at which `splitlines` would also split.
+    return [line.split(b" ") for line in _MOUNTINFO.read_bytes().split(b"\n") if line]
 
 
 def _unescape(found: re.Match[bytes]) -> bytes:

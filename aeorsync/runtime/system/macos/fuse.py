@@ -1,0 +1,27 @@
+"""Mounted file systems are not supported on macOS."""
+
+from pathlib import Path
+from typing import NoReturn
+
+from aeorsync.runtime.system.interface.fuse import ALTERNATIVES, FileSystem, MountError
+
+
+def require_support() -> NoReturn:
+    raise MountError(f"mounting works only on Linux, not on macOS. {ALTERNATIVES}")
+
+
+async def mount(
+    directory: Path,  # noqa: ARG001
+    file_system: FileSystem,  # noqa: ARG001
+    *,
+    is_read_only: bool = False,  # noqa: ARG001
+) -> NoReturn:
+    require_support()
+
+
+def clear_stale_mount(directory: Path) -> bool:  # noqa: ARG001
+    return False
+
+
+def program_name(pid: int) -> str:  # noqa: ARG001
+    return ""
