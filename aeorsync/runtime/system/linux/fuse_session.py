@@ -156,7 +156,7 @@ class Session:
 
 def _error_number(error: BaseException) -> int:
     """Return the error number for the calling program, and log an unexpected exception."""
-    if isinstance(error, OSError) and error.errno in errno.errorcode:
+    if isinstance(error, OSError) and error.errno and error.errno in errno.errorcode:
         # After ENOSYS, the kernel would skip every later open or fsync and report success.
         return errno.EOPNOTSUPP if error.errno == errno.ENOSYS else error.errno
     _log.error("a file system call failed", exc_info=error)
