@@ -120,7 +120,7 @@ async def test_a_listing_counts_only_the_nodes_that_the_kernel_receives(monkeypa
 
 
 @pytest.mark.parametrize("is_suppressed", [False, True])
-async def test_an_interrupted_call_fails_only_if_it_was_really_cancelled(is_suppressed: bool):
+async def test_an_interrupted_call_fails_only_if_it_was_really_cancelled(is_suppressed):
     started = asyncio.Event()
 
     async def read(*_: int) -> bytes:
