@@ -17,9 +17,17 @@ import msgspec
 from aeorsync.client.base import BaseClient
 from aeorsync.client.calls.reads import Download
 from aeorsync.core.private.seals import strip_mark
-from aeorsync.errors import AeorError, CorruptError
+from aeorsync.errors import (
+    AeorError,
+    BadRequestError,
+    CorruptError,
+    ForgedError,
+    NotFoundError,
+    PreconditionError,
+)
 from aeorsync.mount.cache import BLOCK_SIZE, block_length
 from aeorsync.runtime.log import get_logger
+from aeorsync.wire.limits import MIB
 
 SILENCE_S = 8.0
 FAIL_AT_ONCE_S = 1.5
@@ -28,6 +36,8 @@ _MAX_HIDDEN_PROGRESS_S: Final = 300.0
 """How long a private download may take for one batch of pieces while the server responds."""
 _MAX_IDLE_DOWNLOADS: Final = 6
 """Each can hold about 8 MiB."""
+_LARGE_PRIVATE_SIZE: Final = 3 * MIB
+"""A smaller private file is fetched whole when it is opened."""
 
 log = get_logger(__name__)
 
@@ -199,8 +209,7 @@ class Fetcher:
                 with suppress(AeorError):  # the file may have been renamed since it was opened
                     return await read_from(self._idle.pop(source))
             await self.release(source)
-            # A download that begins at offset 0 would fetch megabytes before its first byte.
-            return await read_from(await _open(client, file, file.size, None))
+            return await read_from(await _open_private(client, file))
         finally:
             while len(self._idle) > _MAX_IDLE_DOWNLOADS:
                 await self.release(next(iter(self._idle)))
@@ -225,10 +234,21 @@ class Fetcher:
             sink(number, data)
 
 
+async def _open_private(client: BaseClient, file: RemoteFile) -> _OpenDownload:
+    """Open a private file at its end, because one opened at 0 begins by fetching megabytes."""
+    if file.snapshot is None and file.size > _LARGE_PRIVATE_SIZE:
+        # Only the current version lists its pieces; any other is read once to find them.
+        with suppress(
+            BadRequestError, CorruptError, ForgedError, NotFoundError, PreconditionError
+        ):
+            return await _open(client, file, file.size, None, is_current=True)
+    return await _open(client, file, file.size, None)
+
+
 async def _open(
-    client: BaseClient, file: RemoteFile, start: int, stop: int | None
+    client: BaseClient, file: RemoteFile, start: int, stop: int | None, *, is_current: bool = False
 ) -> _OpenDownload:
-    version = strip_mark(file.version) if file.snapshot is None else None
+    version = None if is_current or file.snapshot is not None else strip_mark(file.version)
     async with AsyncExitStack() as stack:
         download = await stack.enter_async_context(
             client.open(file.path, start=start, stop=stop, version=version, snapshot=file.snapshot)

@@ -156,6 +156,13 @@ async def test_a_small_read_from_the_middle_fetches_little(server: Server):
     assert server.relay.bytes_returned < 500_000
 
 
+async def test_reading_the_beginning_of_a_file_fetches_little(server: Server):
+    file, data = await server.put(8 * MIB)
+    async with server.reading() as contents:
+        assert await read(contents.open(file), 0, 100) == data[:100]
+    assert server.relay.bytes_returned < 2 * MIB
+
+
 @plain_only
 @pytest.mark.parametrize("limit", [0, MIB])
 async def test_sequential_readers_fetch_each_block_once_in_few_requests(
@@ -186,6 +193,30 @@ async def test_closing_a_file_stops_its_read_ahead(server: Server):
 
 
 @plain_only
+async def test_read_ahead_does_not_block_a_small_read(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+):
+    large = [(await server.put(MIB, f"large-{number}"))[0] for number in range(10)]
+    small, data = await server.put(1000)
+    read_blocks = fetching.Fetcher._read_blocks
+
+    async def stall_read_ahead(fetcher, download, file, numbers, *rest):
+        if numbers.start:
+            await asyncio.Event().wait()
+        await read_blocks(fetcher, download, file, numbers, *rest)
+
+    monkeypatch.setattr(fetching, "SILENCE_S", 1000)
+    monkeypatch.setattr(fetching.Fetcher, "_read_blocks", stall_read_ahead)
+    async with server.reading() as contents:
+        for file in large:
+            reader = contents.open(file)
+            await read(reader, 0, 2 * BLOCK_SIZE)
+            await read(reader, 2 * BLOCK_SIZE - 1, 1)
+        assert contents._shared.read_ahead_slots.locked()
+        assert await read_all(contents.open(small)) == data
+
+
+@plain_only
 async def test_many_open_files_use_bounded_memory_and_connections(
     server: Server, monkeypatch: pytest.MonkeyPatch
 ):
@@ -198,11 +229,23 @@ async def test_many_open_files_use_bounded_memory_and_connections(
         assert len(server.relay._open) // 2 <= 12
 
 
-async def test_an_open_file_keeps_its_version(server: Server):
-    file, data = await server.put(300 * KIB)
-    await server.put(300 * KIB)
+@pytest.mark.parametrize("new_size", [9, 5 * MIB])
+async def test_an_open_file_keeps_its_version(server: Server, new_size: int):
+    file, data = await server.put(5 * MIB)
+    await server.put(new_size)
     async with server.reading() as contents:
         assert await read_all(contents.open(file)) == data
+
+
+@plain_only
+async def test_a_version_that_the_server_has_dropped_is_an_io_error(server: Server):
+    file, _ = await server.put(5 * MIB)
+    async with server.reading() as contents, server.connect(server.node.url) as client:
+        reader = contents.open(file)
+        await read(reader, 0, 1)
+        await client.delete(file.path)
+        with raises_eio():
+            await read_all(reader)
 
 
 async def test_a_file_is_read_from_a_snapshot(server: Server):
