@@ -20,7 +20,7 @@ from aeorsync.cli.files.batches import (
     list_remote_folder,
     open_local_root,
 )
-from aeorsync.cli.files.folder_at_time import FolderAtTime, fetch_folder_at_time, to_remote_state
+from aeorsync.cli.files.folder_at_time import rewind_listing
 from aeorsync.cli.files.hashes import hash_open_file
 from aeorsync.cli.files.target_folder import TargetFolder, create_folders, create_target_folder
 from aeorsync.cli.files.transfer_report import (
@@ -47,11 +47,13 @@ from aeorsync.client.calls.destinations import (
     same_entry_reason,
 )
 from aeorsync.client.calls.downloads import download_file, is_other_entry
+from aeorsync.client.folder_at_time import FolderAtTime, fetch_folder_at_time
 from aeorsync.client.model import Entry
 from aeorsync.config.settings import Exit
 from aeorsync.errors import BadRequestError, BusyError, ConflictError
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.download.pull import pull
+from aeorsync.folder.model.entry_state import to_remote_state
 from aeorsync.folder.model.local import name, parent
 from aeorsync.folder.model.remote import RemoteScope, RemoteState
 from aeorsync.folder.model.steps import Plan
@@ -217,11 +219,11 @@ class _Downloader:
         """Fetch the contents of a folder, or what they were ``earlier``, into a local folder."""
         path = path if earlier else await self._resolve_real_path(client, path)
         found, scope = await self._list_folder(client, path), RemoteScope.from_path(path)
+        sources = {}
         if earlier is not None:
-            await earlier.rewind_listing(client, scope, found, self._report)
+            sources = await rewind_listing(earlier, client, scope, found, self._report)
         if as_private_client(client):
             self._skip_forged(scope, found)
-        sources = earlier.sources if earlier else {}
         own = name(path)
         may_exist = own not in found and not impossible_name_reason(own)
         if may_exist and await blocking.run(is_local_folder, to / own):

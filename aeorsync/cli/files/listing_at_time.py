@@ -4,8 +4,8 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from aeorsync.cli.files.folder_at_time import FolderAtTime, fetch_folder_at_time
 from aeorsync.client.base import BaseClient
+from aeorsync.client.folder_at_time import FolderAtTime, fetch_folder_at_time
 from aeorsync.client.model import Entry, PointInTimeChange
 from aeorsync.core import paths
 from aeorsync.core.private.layout import SUFFIX
