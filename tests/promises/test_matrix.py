@@ -262,7 +262,9 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ("DELETE", "/versions/snapshots/{id_or_name}"): [Row("/versions/snapshots/kept", ROOT)],
     ("POST", "/versions/restore"): [Row("/versions/restore", ROOT, {"name": "kept"})],
     ("POST", "/versions/restore/{path:path}"): [
-        Row("/versions/restore/{top}/a.txt", ROOT, {"snapshot": "kept"})
+        Row("/versions/restore/{top}/a.txt", ROOT, {"snapshot": "kept"}),
+        # A key that may only list gets an empty result.
+        Row("/versions/restore/{top}/a.txt", "rl", {"at": 1, "dry_run": True}),
     ],
     ("POST", "/versions/export"): [Row("/versions/export", ROOT)],
     ("POST", "/versions/diff"): [Row("/versions/diff?from=kept&to=kept", ROOT, status=LET_IN)],

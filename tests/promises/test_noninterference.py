@@ -26,6 +26,7 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import encode_entry
 from tests.api.conftest import NodeClient, run_node_with_client
+from tests.support.clock import FakeClock
 from tests.support.repositories import memory_repository
 from tests.tools.length import TIMES
 
@@ -67,6 +68,7 @@ FILES = [
 _NOISE = re.compile(
     rb'"(?:etag|root_hash|id|key_id|version|node_id|stamp|timestamp|mtime|mtime_ns|[a-z]+_at)":'
     rb'("(?:[^"\\]|\\.)*"|[0-9]+)'
+    rb'|(?<="earliest":)[0-9]+'
     rb"|\?version=[0-9a-f]+-[0-9a-f]+"
     rb'|"snapshot":"[0-9a-f]{32}"'  # the random id, shown if the name is withheld
 )
@@ -76,7 +78,8 @@ _VARYING = re.compile("x-request-id|etag|content-length|x-aeorsync-(version|mtim
 class Pair:
     """Both nodes, and the same key on each."""
 
-    def __init__(self, *nodes: NodeClient) -> None:
+    def __init__(self, *nodes: NodeClient, clock: FakeClock) -> None:
+        self.clock = clock  # dates the versions on both nodes
         self.nodes = nodes
         user = uuid4()  # the history records the author
         self.keys = [node.here.make_key(user_id=user, rules=RULES)[0] for node in self.nodes]
@@ -124,14 +127,17 @@ def _plain(reply: httpx.Response) -> tuple[bytes, dict[str, str]]:
 
 @contextmanager
 def paired(folder: Path) -> Iterator[Pair]:
+    clock = FakeClock()
     with (
         asyncio.Runner() as runner,
-        run_node_with_client(runner, folder / "with", repository=memory_repository()) as with_it,
         run_node_with_client(
-            runner, folder / "without", repository=memory_repository()
+            runner, folder / "with", repository=memory_repository(wall=clock)
+        ) as with_it,
+        run_node_with_client(
+            runner, folder / "without", repository=memory_repository(wall=clock)
         ) as without,
     ):
-        yield Pair(with_it, without)
+        yield Pair(with_it, without, clock=clock)
 
 
 @pytest.fixture
@@ -300,6 +306,35 @@ def test_every_query_for_every_path_gets_the_same_response_from_both_nodes(pair:
         for question in QUESTIONS:
             pair.ask("GET", question.format(place))
         pair.ask("POST", "/files/fetch", json={"paths": [place], "continue_on_error": True})
+
+
+@pytest.mark.parametrize("check_content", [False, True])
+def test_read_only_key_previews_a_restore_and_learns_nothing_hidden(
+    pair: Pair, *, check_content: bool
+) -> None:
+    secrets = f"/open/new/{WORD}", f"/open/b/{WORD}", f"/open/in/{WORD}"
+    rules = [KeyRule(f"/open/**/{WORD}*", "--------"), *RULES[:3]]
+    rules += KeyRule("/open/**", "-r--l---"), RULES[-1]
+    pair.keys = [node.here.make_key(rules=tuple(rules))[0] for node in pair.nodes]
+    then = pair.clock.now + 10_000
+    pair.clock.now += 100_000
+    for node in pair.nodes:
+        node("PUT", "/files/open/a.txt", content=b"changed")
+        node("DELETE", "/files/open/b")
+        for path in ("/open/new", "/open/b"):
+            node("POST", "/files/mkdir", json={"path": path})
+    for path in secrets:
+        assert pair.nodes[0]("PUT", f"/files{path}", content=b"later").is_success
+    # One node moves a hidden file into view, and the other gets the same file as a new one.
+    assert pair.nodes[0]("PATCH", f"/files/{WORD}/top", json={"to": "/open/far/off"}).is_success
+    pair.nodes[1]("PUT", "/files/open/far/off", content=WORD.encode())
+    body = {"at": then, "dry_run": True, "check_content": check_content}
+    for place in PLACES:
+        pair.ask("POST", f"/versions/restore{place}", json=body)
+    changes = pair.ask("POST", "/versions/restore/open", json=body).json()["changes"]
+    assert {"/open/a.txt", "/open/b", "/open/new"} <= {one["path"] for one in changes}
+    for node, key in zip(pair.nodes, pair.keys, strict=True):
+        assert node.status("POST", "/versions/restore/open", json={"at": then}, token=key) == 404
 
 
 def test_an_archive_holds_nothing_that_is_hidden(pair: Pair) -> None:

@@ -22,7 +22,7 @@ from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import tree_key_of
 from aeorsync.api.web.endpoint import Call, Json, json_response
 from aeorsync.core import hlc
-from aeorsync.core.auth.access import Op
+from aeorsync.core.auth.access import EVERYTHING, Op
 from aeorsync.core.paths import TreePath, is_inside, to_key
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.versions import Kind, Version
@@ -215,7 +215,9 @@ async def restore_subtree_at_time(
 
     def plan() -> tuple[list[PathDifference], list[PathDifference]]:
         with node.repository.view() as view:
-            return split_restorable(view, found, when_ms, absent)
+            return split_restorable(
+                view, found, when_ms, absent, access if is_dry_run else EVERYTHING
+            )
 
     possible, blocked = await call.run_queued(plan) if is_checked else ([], [])
     build_reply = partial(

@@ -29,7 +29,7 @@ from typing import Final, NamedTuple, TypeAlias
 import msgspec
 
 from aeorsync.core import dots
-from aeorsync.core.auth.access import Access, Op, not_found_error
+from aeorsync.core.auth.access import EVERYTHING, Access, Op, not_found_error
 from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, ancestors, from_key, parent, to_key
 from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry
@@ -307,16 +307,23 @@ def without_private(
 
 
 def split_restorable(
-    view: View, found: Sequence[PathDifference], when_ms: int, absent: AbstractSet[Content]
+    view: View,
+    found: Sequence[PathDifference],
+    when_ms: int,
+    absent: AbstractSet[Content],
+    viewer: Access = EVERYTHING,
 ) -> tuple[list[PathDifference], list[PathDifference]]:
     """Return the differences that a restore reverts, and the blocked files. Blocking.
 
     The ``absent`` contents are not available anywhere. A directory that was created later is kept
     if any entry in it is kept, such as a file that is hidden from the API key. Such a directory
     blocks a file that previously had its path.
+
+    For a preview, ``viewer`` is the caller's access. Hidden entries then do not keep a directory
+    that the caller may not delete, because the result would reveal them to a mere reader.
     """
     possible = [one for one in found if one.is_known and not one.has_missing_content(absent)]
-    staying = _remaining_paths(view, possible)
+    staying = _remaining_paths(view, possible, viewer)
     staying_or_back = {*staying, *(one.path for one in possible if one.was is not None)}
     holding = {up for path in staying_or_back for up in ancestors(path)}
     changes: list[PathDifference] = []
@@ -341,13 +348,21 @@ def _became_directory(difference: PathDifference) -> bool:
     return now and not was
 
 
-def _remaining_paths(view: View, changes: Sequence[PathDifference]) -> set[TreePath]:
+def _remaining_paths(
+    view: View, changes: Sequence[PathDifference], viewer: Access
+) -> set[TreePath]:
     """Return the paths that the changes leave in the directories that they would remove."""
     gone = {one.path for one in changes if one.was is None}
     removed = {one.path for one in changes if _became_directory(one)}
     outermost = (path for path in removed if removed.isdisjoint(ancestors(path)))
     inside = (from_key(key) for path in outermost for key, _ in view.walk(path, system=True))
-    return {path for path in inside if path not in gone}
+    deletable = {path for path in removed if viewer.may(path, Op.DELETE)}
+    return {
+        path
+        for path in inside
+        if path not in gone
+        and (viewer.may(path, Op.READ) or not deletable.isdisjoint(ancestors(path)))
+    }
 
 
 def restore_to_time(
