@@ -16,6 +16,7 @@ from aeorsync.runtime.clock import WallClock
 
 if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer
+    from aeorsync.folder.on_demand.hooks import PassHooks
 
 
 class AnnouncedFile(msgspec.Struct, frozen=True):
@@ -51,6 +52,7 @@ class SyncPair(msgspec.Struct):
     Attributes:
         private: The same object as ``server`` if the folder is private, otherwise None.
         private_folders: Recognizes this machine's private folders on disk.
+        mount: Adjusts the passes if the folder backs a mount.
         is_watching: Whether the folder is watched. If so, a mass deletion is held while other
             changes continue to sync. In a single run it stops the run.
         temps_cleaned: Whether the temporary files of earlier runs were cleaned up.
@@ -75,6 +77,7 @@ class SyncPair(msgspec.Struct):
     transfers: TransferManager
     private: "PrivateServer | None" = None
     private_folders: PrivateFolders = msgspec.field(default_factory=PrivateFolders)
+    mount: "PassHooks | None" = None
     is_watching: bool = False
     temps_cleaned: bool = False
     ledger_checked: bool = False

@@ -26,7 +26,7 @@ from msgspec.structs import replace
 from aeorsync.core.chunks.chunking import PLAIN
 from aeorsync.core.hashing import content_hash
 from aeorsync.errors import AeorError, FolderMismatchError, StartupError
-from aeorsync.folder.context import MAX_TRIES, PassStats, RemainingWork, UrgentChanges
+from aeorsync.folder.context import MAX_TRIES, PassContext, PassStats, RemainingWork, UrgentChanges
 from aeorsync.folder.disk import identity, names
 from aeorsync.folder.disk.root import DiskClock, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
@@ -63,7 +63,9 @@ from aeorsync.runtime.concurrency.task_group import task_group
 
 if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer
+    from aeorsync.folder.on_demand.state import OnDemand
     from aeorsync.folder.watch.triggers import PassTriggers
+    from aeorsync.folder.watch.watch import FolderWatcher
 
 RELEASE_POLL_S: Final = 1.0
 LARGE_PASS_PATHS: Final = 500
@@ -107,7 +109,7 @@ class Status(msgspec.Struct, frozen=True):
 class FolderSync:
     """Syncs one folder with one path on a server. Use it from a single event loop."""
 
-    def __init__(  # noqa: PLR0913  # the last four are optional
+    def __init__(  # noqa: PLR0913  # the last five are optional
         self,
         root: Path,
         client: Server,
@@ -119,6 +121,7 @@ class FolderSync:
         clock: WallClock | None = None,
         private_folders: PrivateFolders | None = None,
         max_rate: Callable[[], int] = int,
+        on_demand: "OnDemand | None" = None,
     ) -> None:
         """Store the settings without opening anything.
 
@@ -126,13 +129,15 @@ class FolderSync:
         if necessary. The caller closes the ``client``. If the remote path is a ``private`` folder
         or is inside one, all requests go through that object. ``private_folders`` recognizes
         private folders on disk. By default only their markers count. ``max_rate`` returns the
-        client's bandwidth limit in bytes per second, or 0; requests are sized to match.
+        client's bandwidth limit in bytes per second, or 0; requests are sized to match. With
+        ``on_demand``, the folder backs a mount.
         """
         self.root = root
         self.client: Server = client if private is None else private
         self._private = private
         self._private_folders = private_folders or PrivateFolders()
         self._max_rate = max_rate
+        self._on_demand = on_demand
         self.remote_path = remote_path
         self.options = options
         self.ledger = ledger
@@ -151,10 +156,15 @@ class FolderSync:
             CorruptError: The ledger is damaged.
         """
         await blocking.run(self._open)
+        if self._on_demand is not None:
+            self._on_demand.private = self._private
+            self._on_demand.new_context = self._new_commit_context
         return self
 
     async def __aexit__(self, *_: object) -> None:
         """Close the folder and its ledger. The next run resumes interrupted transfers."""
+        if self._on_demand is not None:
+            self._on_demand.new_context = None
         if self._pair is not None:
             await self._pair.transfers.close()
         await blocking.run_shielded(self._close)
@@ -190,7 +200,6 @@ class FolderSync:
         from aeorsync.folder.watch.confirmations import poll_confirmations  # noqa: PLC0415
         from aeorsync.folder.watch.triggers import (  # noqa: PLC0415
             PassTriggers,
-            create_watcher,
             listen_to_folder,
             listen_to_server,
         )
@@ -204,7 +213,7 @@ class FolderSync:
             pair.transfers.wakeup, has_mandatory_locks=pair.root.volume.has_mandatory_locks
         )
         # Start watching first, or changes made during the first pass could be missed.
-        async with create_watcher(pair.root, pair.ledger, self.options, report) as watch:
+        async with self._create_watcher(report) as watch:
             meter = ProgressMeter(pair.transfers, report, triggers, watch.paths_being_written)
             await task_group(
                 listen_to_folder(watch, pair.root, pair.ledger, triggers),
@@ -287,6 +296,12 @@ class FolderSync:
         return None
 
     # While watching
+
+    def _create_watcher(self, report: Report) -> "FolderWatcher":
+        from aeorsync.folder.watch.triggers import create_watcher  # noqa: PLC0415
+
+        pair = self._open_pair
+        return create_watcher(pair.root, pair.ledger, self.options, report, self._on_demand)
 
     async def _sync_continuously(
         self, triggers: "PassTriggers", meter: ProgressMeter, retry: Retry
@@ -384,9 +399,16 @@ class FolderSync:
     ) -> RemainingWork:
         if run.paths is not None:
             run.paths = None if scan_scope.paths is None else run.paths | scan_scope.paths
-        return await SyncPass(
-            self._open_pair, scan_scope, report, run.stats, run.urgent_changes
-        ).run()
+        async with nullcontext() if self._on_demand is None else self._on_demand.pass_lock:
+            return await SyncPass(
+                self._open_pair, scan_scope, report, run.stats, run.urgent_changes
+            ).run()
+
+    def _new_commit_context(self) -> PassContext:
+        pair, now = self._open_pair, self._clock.now_ns()
+        return PassContext(
+            pair.root, pair.ledger, pair.server, pair.scope, discard_event, now, pair.transfers
+        )
 
     async def _finish_run(self, run: "_SyncRun", report: Report) -> Outcome:
         """Record and report the outcome of a run."""
@@ -482,6 +504,15 @@ class FolderSync:
             )
         if self._private is not None and not ledger.is_private:
             ledger.make_private()
+        mount = None
+        if self._on_demand is not None:
+            from aeorsync.folder.on_demand.hooks import PassHooks  # noqa: PLC0415  # slow to load
+
+            mount = PassHooks(self._on_demand, self.options)
+            if not ledger.is_mount:
+                ledger.make_mount()
+        elif ledger.is_mount:
+            raise FolderMismatchError("this folder belongs to a mount. Nothing was changed")
         name = f"{self.root.resolve()}\0{self.remote_path}\0{self.ledger.name}"
         tag = ledger.journal.tag
         if tag is None:
@@ -504,6 +535,7 @@ class FolderSync:
             transfers,
             private=self._private,
             private_folders=self._private_folders,
+            mount=mount,
         )
 
     def _close(self) -> None:

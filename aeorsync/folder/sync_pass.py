@@ -148,6 +148,8 @@ class SyncPass:
             report_plan(context, plan)
         if is_dry or not may_continue:
             return
+        if pair.mount is not None:
+            await pair.mount.apply_online_steps(context, plan)
         await self._cancel_obsolete_transfers(plan)
         with (
             pair.transfers.prioritize_small_files() if self._has_new_work(plan) else nullcontext()
@@ -165,6 +167,8 @@ class SyncPass:
             )
         if scan_scope.paths is None:
             await blocking.run(directory_ids.store_missing_ids, pair.root, self._ledger)
+        if pair.mount is not None:
+            await pair.mount.finish_pass(context, is_full=scan_scope.paths is None)
 
     def _has_new_work(self, plan: Plan) -> bool:
         """Whether a plan transfers more than the files that are already in the background."""

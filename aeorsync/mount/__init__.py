@@ -1,1 +1,1 @@
-"""Files on demand: a server's folder as a file system, whose content is fetched when it is read."""
+"""Files on demand: a file system whose content is fetched from a server when it is read."""

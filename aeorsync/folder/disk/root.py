@@ -323,7 +323,7 @@ class SafeRoot:
 
     def confirm_permissions(self, path: str, synced: local.SyncedState) -> local.SyncedState:
         """Return a synced state with the permissions to record for the local entry."""
-        if synced.permissions is None:
+        if synced.permissions is None or synced.fingerprint.is_online:
             return synced
         found = self._stat(path) if self.has_modes else None
         if found is None:

@@ -23,6 +23,14 @@ _BUSY_TIMEOUT_S: Final = 10.0
 SCHEMA_VERSION: Final = 1
 PRIVATE_SCHEMA_VERSION: Final = 2
 """The schema version of private folders. Older clients, which would not encrypt, refuse it."""
+_SCHEMA_VERSIONS: Final = {
+    (False, False): SCHEMA_VERSION,
+    (True, False): PRIVATE_SCHEMA_VERSION,
+    (False, True): 3,
+    (True, True): 4,
+}
+"""The versions by whether the folder is private, and whether it backs a mount. Older clients
+would take a mount's online-only files for deleted."""
 SCHEMA: Final = """
 CREATE TABLE folders (
     id   INTEGER PRIMARY KEY,
@@ -98,6 +106,11 @@ CREATE TABLE IF NOT EXISTS recent_deletions (
 COMMIT;
 """
 """The tables of `recent`, which are added to a ledger that lacks them."""
+_MOUNT_SCHEMA: Final = (
+    "CREATE TABLE pins (path TEXT PRIMARY KEY) WITHOUT ROWID",
+    "CREATE TABLE unlinked (path TEXT PRIMARY KEY) WITHOUT ROWID",
+    "CREATE INDEX local_files ON entries (folder) WHERE kind = 2 AND inode >= 0",
+)
 
 
 class LedgerWriteError(UnavailableError):
@@ -167,12 +180,64 @@ class LedgerFile:
     @property
     def is_private(self) -> bool:
         """Whether it is the ledger of a private folder."""
-        return bool(self.select("PRAGMA user_version")[0][0] == PRIVATE_SCHEMA_VERSION)
+        return self._read_format()[0]
+
+    @property
+    def is_mount(self) -> bool:
+        """Whether it is the ledger of a mount."""
+        return self._read_format()[1]
 
     def make_private(self) -> None:
         """Mark it as the ledger of a private folder, durably."""
+        self._write_format(is_private=True, is_mount=self.is_mount)
+
+    def make_mount(self) -> None:
+        """Mark it as the ledger of a mount and add the tables of `online`, durably."""
         with self.transaction():
-            self._db.execute(f"PRAGMA user_version={PRIVATE_SCHEMA_VERSION}")
+            for statement in _MOUNT_SCHEMA:
+                self._db.execute(statement)
+            self._write_format(is_private=self.is_private, is_mount=True)
+
+    def _read_format(self) -> tuple[bool, bool]:
+        version = self.select("PRAGMA user_version")[0][0]
+        return next(kind for kind, number in _SCHEMA_VERSIONS.items() if number == version)
+
+    def _write_format(self, *, is_private: bool, is_mount: bool) -> None:
+        with self.transaction():
+            self._db.execute(f"PRAGMA user_version={_SCHEMA_VERSIONS[is_private, is_mount]}")
+
+    def try_begin(self) -> bool:
+        """Begin a transaction without waiting; return False if another connection is writing.
+
+        The caller continues with `finishing_transaction`. It is not durable.
+        """
+        self._set_durability(durable=False)
+        self._db.execute("PRAGMA busy_timeout=0")
+        try:
+            self._db.execute("BEGIN IMMEDIATE")
+        except sqlite3.OperationalError as error:
+            if error.sqlite_errorcode & 0xFF != sqlite3.SQLITE_BUSY:
+                raise LedgerWriteError(self.path, error) from error
+            return False
+        finally:
+            self._db.execute(f"PRAGMA busy_timeout={_BUSY_TIMEOUT_S * 1000:.0f}")
+        return True
+
+    @contextmanager
+    def finishing_transaction(self) -> Iterator[None]:
+        """Commit the open transaction after the block, or roll it back. See `transaction`."""
+        try:
+            yield
+            self._db.execute("COMMIT")
+        except BaseException as error:
+            if self._db.in_transaction:
+                self._db.execute("ROLLBACK")
+            self.cache_epoch += 1
+            if isinstance(error, sqlite3.OperationalError):
+                raise LedgerWriteError(self.path, error) from error
+            if isinstance(error, sqlite3.DatabaseError):
+                raise CorruptError(f"{self.path} is damaged: {error}") from error
+            raise
 
     def detect_external_writes(self) -> None:
         """Invalidate the caches if another process has written to the database."""
@@ -207,22 +272,15 @@ class LedgerFile:
             if self._db.in_transaction:
                 yield
                 return
-            try:
-                if durable is not self._is_durable:
-                    self._db.execute(f"PRAGMA synchronous={'FULL' if durable else 'NORMAL'}")
-                    self._is_durable = durable
+            with self.finishing_transaction():
+                self._set_durability(durable=durable)
                 self._db.execute("BEGIN IMMEDIATE")
                 yield
-                self._db.execute("COMMIT")
-            except BaseException as error:
-                if self._db.in_transaction:
-                    self._db.execute("ROLLBACK")
-                self.cache_epoch += 1
-                if isinstance(error, sqlite3.OperationalError):
-                    raise LedgerWriteError(self.path, error) from error
-                if isinstance(error, sqlite3.DatabaseError):
-                    raise CorruptError(f"{self.path} is damaged: {error}") from error
-                raise
+
+    def _set_durability(self, *, durable: bool) -> None:
+        if durable is not self._is_durable:
+            self._db.execute(f"PRAGMA synchronous={'FULL' if durable else 'NORMAL'}")
+            self._is_durable = durable
 
     def select(self, text: str, values: Iterable[object] = ()) -> list[Any]:
         """Return the rows of a query."""
@@ -262,7 +320,7 @@ def _open(path: Path, *, read_only: bool) -> sqlite3.Connection:
             db.executescript(
                 f"BEGIN IMMEDIATE; {SCHEMA} PRAGMA user_version={SCHEMA_VERSION}; COMMIT;"
             )
-        elif version not in {SCHEMA_VERSION, PRIVATE_SCHEMA_VERSION}:
+        elif version not in _SCHEMA_VERSIONS.values():
             raise CorruptError(f"{path} was written by a newer aeorsync; upgrade this one")
         db.execute("SELECT count(*) FROM notes").fetchone()
         on_error.pop_all()

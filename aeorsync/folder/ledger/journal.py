@@ -341,6 +341,9 @@ class Journal:
     knows_exclusions = NamedRecord("places", FLAG_CODEC)
     """Whether `exclusions` includes those that an older release skipped without a record."""
 
+    is_listed = NamedRecord("listed", FLAG_CODEC)
+    """Whether a mount has stored the server's whole tree (`folder.on_demand`)."""
+
     # For the user
 
     last_full_pass_ms = NamedRecord("ended", NUMBER_CODEC)

@@ -35,6 +35,7 @@ import msgspec
 from aeorsync.core.versions import Kind
 from aeorsync.folder.ledger.database import LedgerFile
 from aeorsync.folder.ledger.journal import Journal
+from aeorsync.folder.ledger.online import OnlineFiles
 from aeorsync.folder.ledger.recent import RecentChanges
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import FOLDER_FINGERPRINT, ConflictCopy, Fingerprint, SyncedState
@@ -44,7 +45,7 @@ _CACHE_SIZE: Final = 4096
 """Number of directory IDs that are cached."""
 _SELECT_FINGERPRINTS: Final = (
     "SELECT name, kind, size, disk_mtime, ctime, inode, executable, racy"
-    " FROM entries WHERE folder = ? AND name"
+    " FROM entries WHERE inode >= 0 AND folder = ? AND name"  # a scan ignores online-only files
 )
 _ENTRIES_WITH_PERMISSIONS: Final = (
     "entries.*, shared, local FROM entries LEFT JOIN permissions USING (folder, name)"
@@ -75,6 +76,7 @@ class Ledger(LedgerFile):
     def __init__(self, path: Path, *, read_only: bool = False) -> None:
         super().__init__(path, read_only=read_only)
         self.journal = Journal(self)
+        self.online = OnlineFiles(self, self.journal)
         self.recent = RecentChanges(self)
         self._directory_ids: OrderedDict[str, int] = OrderedDict()
         self._copies: dict[str, ConflictCopy] | None = None

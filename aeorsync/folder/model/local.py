@@ -29,6 +29,8 @@ CHUNK_REFERENCE: Final = struct.Struct(f">{HASH_SIZE}sI")
 
 TIMESTAMP_RESOLUTION_NS: Final = 20_000_000
 """The coarsest timestamp resolution of file systems that do not count whole seconds."""
+ONLINE_INODE: Final = -1
+"""The inode in the fingerprint of a file that a mount keeps only on the server."""
 _COARSE_RESOLUTION_NS: Final = 2_100_000_000
 _SECOND_NS: Final = 1_000_000_000
 _DAY_NS: Final = 86_400 * _SECOND_NS
@@ -85,6 +87,11 @@ class Fingerprint(NamedTuple):
         ctime_ns = min(_MAX_INT64, ctime_ns)
         executable = kind is Kind.FILE and mode & stat.S_IXUSR != 0
         return cls(kind, size, mtime_ns, ctime_ns, inode & _MAX_INT64, executable)
+
+    @property
+    def is_online(self) -> bool:
+        """Whether it stands for an online-only file (`folder.on_demand`)."""
+        return self.inode == ONLINE_INODE
 
     def equals_ignoring_ctime(self, other: "Fingerprint") -> bool:
         """Whether both are equal except for the ctime, which the client's own renames change."""

@@ -35,7 +35,7 @@ from contextlib import suppress
 from functools import partial
 from itertools import islice
 from pathlib import Path
-from typing import Final
+from typing import Final, Protocol
 
 import msgspec
 from msgspec.structs import replace
@@ -89,6 +89,16 @@ class RemoteReport(msgspec.Struct):
     is_continuation: bool = False
 
 
+class OnlineStore(Protocol):
+    """Stores the online-only files of a mount. Its methods run in a ledger transaction."""
+
+    def forget_ignored(self, found: Mapping[str, RemoteState | None]) -> None:
+        """Drop the online-only files of a listing's page that are ignored now."""
+
+    def store_new(self, new: Mapping[str, RemoteState], *, is_listing: bool) -> set[str]:
+        """Record some of the new paths as synced, and return them."""
+
+
 class RemoteChangeReader:
     """Reads the server's changes once."""
 
@@ -100,6 +110,7 @@ class RemoteChangeReader:
         unrecorded_downloads: Mapping[str, SyncedState],
         *,
         may_upload: bool,
+        online: OnlineStore | None = None,
     ) -> None:
         """Prepare the reader.
 
@@ -110,6 +121,8 @@ class RemoteChangeReader:
         self._unconfirmed = unconfirmed
         self._unrecorded_downloads = unrecorded_downloads
         self._may_upload = may_upload
+        self._online = online
+        self._online_count = 0
         self._context = context
         self._ledger = context.ledger
         self._journal = context.ledger.journal
@@ -153,6 +166,8 @@ class RemoteChangeReader:
         is_new = await blocking.run(self._ledger.is_empty)
         is_doubtful = False
         diff = partial(self._context.server.diff, inline=inline)
+        if self._online is not None:
+            diff = partial(diff, omit_chunks=True)
         async for page in diff_pages(diff, cursor, self._context.scope.globs):
             if inline and page.inline:  # of one page only, which bounds their memory
                 # Imported here: a pass without changes does not need decompression.
@@ -169,13 +184,17 @@ class RemoteChangeReader:
                 is_doubtful = may_doubt_server and not (is_new or self._is_verified)
             resumes = listed is None and page.more
             paths, new_changes = await blocking.run(
-                self._store_page, page, is_new=is_new, is_doubtful=is_doubtful, resumes=resumes
+                self._store_page,
+                page,
+                is_new=is_new and self._online is None,
+                is_doubtful=is_doubtful,
+                resumes=resumes,
             )
             changed.update(new_changes)
             if listed is not None:
                 listed.update(paths)
             cursor = page.root_hash
-            self._context.report(Progress(Phase.LISTING, len(changed), 0))
+            self._context.report(Progress(Phase.LISTING, len(changed) + self._online_count, 0))
         changed.update(await blocking.run(self._store_final_cursor, listed, page.root_hash))
         return changed
 
@@ -247,12 +266,15 @@ class RemoteChangeReader:
         found = remote.read_page(page, self._context.scope)
         new_changes: dict[str, bytes] = {}
         unchanged: list[str] = []
+        new_paths: dict[str, RemoteState] = {}
         # A power failure that undoes this also undoes the cursor, so the page is read again.
         with self._ledger.transaction(durable=False):
             # Only a pending deletion can be reverted (`_is_recreated`).
             has_pending = self._ledger.has_pending()
             self._journal.unreported_changes.remove(found)
             self._record_root_state(page)
+            if self._online is not None and page.full:
+                self._online.forget_ignored(found)
             for path, state in found.items():
                 self._former_etags.record_new_etag(path, state)
                 self._match_unconfirmed(path, state)
@@ -268,8 +290,11 @@ class RemoteChangeReader:
                 if self._is_unchanged(path, synced, state):
                     unchanged.append(path)
                     self._backfill_permissions(path, synced, state)
+                elif synced is None and state is not None:
+                    new_paths[path] = state
                 else:
                     new_changes[path] = remote.encode(state)
+            new_changes |= self._store_or_encode(new_paths, page)
             if has_pending:
                 # When a pending change is cleared, so is its problem.
                 ended = [path for path in unchanged if self._ledger.pending_at(path) is not None]
@@ -281,6 +306,14 @@ class RemoteChangeReader:
             if resumes:
                 self._journal.cursor = page.root_hash
         return list(found), list(new_changes)
+
+    def _store_or_encode(
+        self, new: Mapping[str, RemoteState], page: DiffReply
+    ) -> dict[str, bytes]:
+        """Return the pending rows of new paths, except those that became online-only."""
+        stored = self._online.store_new(new, is_listing=page.full) if self._online and new else ()
+        self._online_count += len(stored)
+        return {path: remote.encode(state) for path, state in new.items() if path not in stored}
 
     def _match_unconfirmed(self, path: str, state: RemoteState | None) -> None:
         """Check whether a remote state is the result of a commit that got no response."""
@@ -305,6 +338,7 @@ class RemoteChangeReader:
             synced
             and state
             and synced.permissions is None
+            and not synced.fingerprint.is_online
             and path not in self._unrecorded_downloads
         ):
             known = replace(synced, permissions=state.synced_permissions(None))
@@ -318,7 +352,7 @@ class RemoteChangeReader:
         the old one. The synced version itself is not a new file: the server had not received it
         yet, or had lost it.
         """
-        if state.version and state.version == synced.version:
+        if synced.fingerprint.is_online or (state.version and state.version == synced.version):
             return False
         return (
             self._ledger.pending_at(path) == b"" and self._context.root.fingerprint(path) is None

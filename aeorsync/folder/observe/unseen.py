@@ -283,7 +283,9 @@ def _record_hidden(ledger: Ledger, paths: Iterable[str]) -> None:
     """Move the synced state of hidden paths to `Journal.hidden`. Blocking."""
     rows = {path: ledger.synced_state(path) for path in paths}
     with ledger.transaction():
-        ledger.journal.hidden.update({path: was for path, was in rows.items() if was is not None})
+        ledger.journal.hidden.update(
+            {at: was for at, was in rows.items() if was and not was.fingerprint.is_online}
+        )
         ledger.forget(rows)
         ledger.clear_pending(rows)
 

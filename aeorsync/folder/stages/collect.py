@@ -150,6 +150,7 @@ class ChangeCollector:
             unconfirmed,
             self._unrecorded_downloads,
             may_upload=self._pair.may_upload,
+            online=mount.new_listing(self._context) if (mount := self._pair.mount) else None,
         )
         reading = asyncio.create_task(reader.run(self._inline_contents))
         try:
@@ -194,7 +195,7 @@ class ChangeCollector:
                 journal.cursor, journal.patterns_digest = None, salt
                 state_reset.begin_fresh_start(self._ledger)
         self._needs_listing = journal.cursor is None
-        if announced := self._scan_scope.announced:
+        if (announced := self._scan_scope.announced) and self._pair.mount is None:
             self._inline_contents = select_inline_contents(self._pair, announced, self._exclusions)
 
     def _discard_unreliable_state(self) -> None:
@@ -250,6 +251,8 @@ class ChangeCollector:
         found = scan.all_changes() if paths is None else scan.changes_at(paths)
         changes = {change.path: change for change in found}
         self._context.stats.unscanned |= scan.unread
+        if self._pair.mount is not None:
+            changes = self._pair.mount.correct_changes(self._context, changes, paths)
         changes = exclusions.keep_parent_directories(self._ledger, self._exclusions, changes)
         changes, has_lost = placeholders.filter_local_changes(
             self._pair.root, self._ledger, changes

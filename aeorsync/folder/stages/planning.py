@@ -161,7 +161,9 @@ class _PlanBuilder:
             if not is_included or is_own or placeholder_files.blocks_change(path, state):
                 skipped.add(path)
                 continue
-            is_unseen = path in status.never_seen
+            # An unchanged online-only file cannot be uploaded again, so the server's state wins.
+            is_local = change is not None or synced is None or not synced.fingerprint.is_online
+            is_unseen = is_local and path in status.never_seen
             if is_unseen and synced is not None:
                 change = change or reread_for_upload(context, path, synced, status)
             planner.add_path(path, synced, change, state, is_unseen=is_unseen)

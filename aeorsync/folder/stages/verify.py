@@ -57,6 +57,8 @@ async def verify_changes(
     options, is_rolled_back = pair.options, pair.is_rolled_back
     scan = changes.local.scan
     pending = await blocking.run(_pending_in_scope, pair.ledger, scan_scope, changes)
+    if pair.mount is not None:
+        pending = await pair.mount.add_chunk_ids(context, pending, changes.local.changes)
     local_changes = await blocking.run(
         adopt_conflict_copies, context, changes.local.changes, pending
     )

@@ -165,11 +165,15 @@ def _is_unchanged(fingerprint: Fingerprint, before: Fingerprint) -> bool:
 def _was_renamed_earlier(ledger: Ledger, upload: Upload, before: SyncedState) -> bool:
     """Whether an earlier pass has uploaded the file that was at a path, under another name."""
     fingerprint = before.fingerprint
-    return fingerprint.inode != upload.fingerprint.inode and any(
-        path != upload.path
-        and duplicate.fingerprint.equals_ignoring_ctime(fingerprint)
-        and not temporary_names.is_move_to_temporary(upload.path, path)
-        for path, duplicate in ledger.find_by_content(before.content, _MAX_DUPLICATES)
+    return (
+        fingerprint.inode != upload.fingerprint.inode
+        and not fingerprint.is_online
+        and any(
+            path != upload.path
+            and duplicate.fingerprint.equals_ignoring_ctime(fingerprint)
+            and not temporary_names.is_move_to_temporary(upload.path, path)
+            for path, duplicate in ledger.find_by_content(before.content, _MAX_DUPLICATES)
+        )
     )
 
 

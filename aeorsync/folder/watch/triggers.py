@@ -38,10 +38,12 @@ from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Problem, ProblemReason, Report
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, Server
+from aeorsync.folder.on_demand.state import OnDemand
 from aeorsync.folder.pair import AnnouncedFile, ScanScope
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.folder.scan.scan import PRIVATE_EXCLUSION
 from aeorsync.folder.watch.events import IgnorePredicate
+from aeorsync.folder.watch.reported import ReportedChanges
 from aeorsync.folder.watch.watch import FolderWatcher, WatchTiming
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.backoff import backoff
@@ -345,9 +347,16 @@ def _small_files_of(event: Any, scope: RemoteScope) -> list[AnnouncedFile]:  # n
 
 
 def create_watcher(
-    root: SafeRoot, ledger: Ledger, options: Options, report: Report
+    root: SafeRoot,
+    ledger: Ledger,
+    options: Options,
+    report: Report,
+    on_demand: OnDemand | None = None,
 ) -> FolderWatcher:
     """Return a watcher for a folder. It starts when entered, and reports its problems."""
+    timing = WatchTiming(quiet=options.debounce_s, rescan=options.rescan_s)
+    if on_demand is not None:
+        return ReportedChanges(root, on_demand, timing)
     given = Ignore.parse(options.include, options.exclude)
 
     def rules() -> IgnorePredicate:
@@ -357,9 +366,7 @@ def create_watcher(
         ]
         return PathFilter(root, given.with_exclusions(excluded)).ignores
 
-    return FolderWatcher(
-        root, rules, report, WatchTiming(quiet=options.debounce_s, rescan=options.rescan_s)
-    )
+    return FolderWatcher(root, rules, report, timing)
 
 
 async def listen_to_folder(

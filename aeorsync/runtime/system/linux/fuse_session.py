@@ -19,6 +19,8 @@ from aeorsync.runtime.system.linux.fuse_operations import OPERATIONS, Operation,
 
 REQUESTS_PER_TURN: Final = 16
 """How many requests are answered before the event loop's other work gets a turn."""
+INTERRUPT_DELAY_S: Final = 0.5
+"""Few programs expect ``EINTR`` from a file system, so a quick call is allowed to finish."""
 
 _DISCONNECTED: Final = (errno.ENODEV, errno.ECONNABORTED)
 _log = get_logger(__name__)
@@ -113,7 +115,7 @@ class Session:
         request_id = NUMBER.unpack_from(body)[0] if len(body) >= NUMBER.size else None
         if request_id in self._tasks and request_id not in self._interrupted:
             self._interrupted.add(request_id)
-            self._tasks[request_id].cancel()
+            self._loop.call_later(INTERRUPT_DELAY_S, self._tasks[request_id].cancel)
 
     def _finish(self, request_id: int, operation: Operation, task: asyncio.Future[Any]) -> None:
         del self._tasks[request_id]

@@ -1,0 +1,50 @@
+"""The points at which a pass calls this package."""
+
+from collections.abc import Collection, Container, Mapping
+
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.model.local import LocalChange
+from aeorsync.folder.model.options import Options
+from aeorsync.folder.model.steps import Plan
+from aeorsync.folder.on_demand import chunk_ids, missing, steps
+from aeorsync.folder.on_demand.listing import OnlineListing
+from aeorsync.folder.on_demand.state import OnDemand
+from aeorsync.runtime import blocking
+
+
+class PassHooks:
+    """Adjusts the passes of a backing folder. Only a mount loads this module."""
+
+    def __init__(self, on_demand: OnDemand, options: Options) -> None:
+        self._on_demand = on_demand
+        self._options = options
+
+    def new_listing(self, context: PassContext) -> OnlineListing:
+        """Return the store for the new remote files of a pass."""
+        return OnlineListing(context, self._options, self._on_demand)
+
+    def correct_changes(
+        self,
+        context: PassContext,
+        found: Mapping[str, LocalChange],
+        scanned: Collection[str] | None,
+    ) -> dict[str, LocalChange]:
+        """See `missing.correct_changes`. Blocking."""
+        return missing.correct_changes(context, found, scanned)
+
+    async def add_chunk_ids(
+        self, context: PassContext, pending: list[tuple[str, bytes]], changed: Container[str]
+    ) -> list[tuple[str, bytes]]:
+        """See `chunk_ids.add_chunk_ids`."""
+        return await chunk_ids.add_chunk_ids(context, self._on_demand, pending, changed)
+
+    async def apply_online_steps(self, context: PassContext, plan: Plan) -> None:
+        """See `steps.apply_online_steps`."""
+        for event in await blocking.run(steps.apply_online_steps, context, self._on_demand, plan):
+            context.report(event)
+
+    async def finish_pass(self, context: PassContext, *, is_full: bool) -> None:
+        """Record that a pass has executed its plan."""
+        if is_full and not context.remaining.needs_full_pass:
+            await blocking.run(setattr, context.ledger.journal, "is_listed", True)  # noqa: FBT003
+        self._on_demand.pass_ended.set()

@@ -1,0 +1,116 @@
+"""Corrects a scan of a backing folder, which knows nothing about online-only files.
+
+    the ledger has          the disk has    unlinked    result
+    --------------          ------------    --------    ------
+    anything                nothing         yes         a deletion
+    a file                  nothing         no          the file is online-only
+    a directory, a symlink  nothing         no          it is created again
+    a conflict copy         nothing         no          it is downloaded again
+    an online-only file     an entry                    an edit of that version
+
+So neither a crash nor a program that cleans up the backing folder deletes anything on the server.
+"""
+
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+
+from msgspec.structs import replace
+
+from aeorsync.core import modes
+from aeorsync.core.versions import Kind
+from aeorsync.errors import AeorError
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.model import local
+from aeorsync.folder.model.local import LocalChange, SyncedState
+from aeorsync.folder.on_demand.state import (
+    LocalRules,
+    is_online,
+    request_downloads,
+    to_online_state,
+    to_remote_state,
+)
+from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
+from aeorsync.runtime.system import files
+
+
+def correct_changes(
+    context: PassContext, found: Mapping[str, LocalChange], scanned: Collection[str] | None
+) -> dict[str, LocalChange]:
+    """Return the true changes among the ``scanned`` paths, or in the whole folder. Blocking."""
+    ledger, root, changes = context.ledger, context.root, dict[str, LocalChange]()
+    with ledger.transaction(durable=False):
+        unlinked = {
+            path
+            for top in ([""] if scanned is None else scanned)
+            for path in ledger.online.unlinked_below(top)
+        }
+        for path, change in found.items():
+            synced = ledger.synced_state(path)
+            if change.fingerprint is None:
+                if ledger.online.is_unlinked(path):
+                    changes[path] = change
+                elif not root.exists(path):
+                    _recover(context, change, synced)
+            elif is_online(synced):
+                changes[path] = replace(change, synced=synced)
+            elif change.synced is None and change.copy is None and synced is not None:
+                context.remaining.retry_paths.add(path)  # it was fetched during the scan
+            else:
+                changes[path] = change
+        existing = {path for path in unlinked if root.exists(path)}
+        states = {path: ledger.synced_state(path) for path in unlinked - existing}
+        for path, synced in states.items():
+            if is_online(synced):
+                changes[path] = LocalChange(path, None, synced, was_looked_up=True)
+        ledger.online.remove_unlinked(existing)
+        if not ledger.journal.unconfirmed_commits:  # such a commit may yet add a synced state
+            settled = {path for path, synced in states.items() if synced is None}
+            ledger.online.remove_unlinked(settled - ledger.conflict_copies().keys())
+        _request_required_files(context, scanned)
+    return {path: one for path, one in changes.items() if one.fingerprint or path not in existing}
+
+
+def _recover(context: PassContext, change: LocalChange, synced: SyncedState | None) -> None:
+    """Handle a missing entry that nobody has removed through the mount."""
+    ledger, path = context.ledger, change.path
+    if change.copy is not None:
+        ledger.drop_copy(path)
+        if (original := ledger.synced_state(change.copy.path)) and original.kind is Kind.FILE:
+            request_downloads(ledger, {change.copy.path: original})
+        return
+    if synced is None:
+        return
+    if synced.kind is Kind.FILE and not synced.version:  # it stood for a state that must go
+        ledger.forget([path])
+        ledger.journal.patterns_digest = None  # the next pass lists everything
+        context.remaining.needs_full_pass = True
+        return
+    with suppress(AeorError, OSError):
+        make_directories(context, path if synced.kind is Kind.DIRECTORY else local.parent(path))
+        if synced.kind is Kind.SYMLINK:
+            with context.root.open_parent(path) as (folder, name):
+                files.make_symlink(synced.content.decode(), name, folder.handle)
+                files.set_symlink_times(name, folder.handle, synced.fingerprint.mtime_ns)
+    if synced.kind is Kind.FILE and not is_online(synced):
+        ledger.record_synced([(path, to_online_state(to_remote_state(synced)))])
+
+
+def make_directories(context: PassContext, path: str) -> None:
+    """Create a directory and its ancestors, with their synced permissions. Blocking."""
+    for one in reversed(list(local.path_and_ancestors(path))):
+        if not context.root.exists(one):
+            synced = context.ledger.synced_state(one)
+            closed = synced.permissions.shared if synced and synced.permissions else 0
+            with context.root.open_parent(one) as (folder, name):
+                files.make_directory(name, folder.handle, mode=modes.restrict_mode(0o777, closed))
+
+
+def _request_required_files(context: PassContext, scanned: Collection[str] | None) -> None:
+    """Make the online-only files pending that must be local."""
+    ledger, rules = context.ledger, LocalRules(context.ledger)
+    if scanned is None:
+        tops = [*ledger.online.pins(), *ledger.online.paths_named(IGNORE_FILE_NAME)]
+    else:
+        tops = [path for path in scanned if rules.must_be_local(path)]
+    paths = {path for top in tops for path in ledger.online.paths_below(top)}
+    request_downloads(ledger, {at: synced for at in paths if (synced := ledger.synced_state(at))})

@@ -1,0 +1,160 @@
+"""Renames online-only files, or changes their times and modes, without downloading them.
+
+The commit names the chunks that the server already has. It is logged and recorded like the commits
+of a pass, so the next pass recovers a lost response (`observe.interrupted`). The caller holds
+`OnDemand.pass_lock`.
+"""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+import msgspec
+
+from aeorsync.errors import StaleError, UnavailableError
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.model import local
+from aeorsync.folder.model.remote import RemoteState
+from aeorsync.folder.model.steps import SentChange
+from aeorsync.folder.observe import interrupted
+from aeorsync.folder.on_demand.chunk_ids import look_up_paths
+from aeorsync.folder.on_demand.state import OnDemand, to_online_state
+from aeorsync.folder.scan.ignore import Ignore, PathFilter
+from aeorsync.runtime import blocking
+from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitFolder, CommitOrigin, CommitRequest
+from aeorsync.wire.headers import format_mode
+
+_LOOKUP_TIMEOUT_S: Final = 8.0
+_COMMIT_TIMEOUT_S: Final = 60.0
+_FILES_PER_COMMIT: Final = 1000
+
+
+class Rewrite(msgspec.Struct, frozen=True):
+    """An online-only file, its new path, and its synced version with the new times and mode."""
+
+    source: str
+    target: str
+    state: RemoteState
+
+
+class MovedDirectory(msgspec.Struct, frozen=True):
+    """The former path and the restricted mode bits of a directory that is being renamed."""
+
+    source: str
+    closed: int
+
+
+def would_be_ignored(context: PassContext, path: str, *, is_folder: bool) -> bool:
+    """Whether the ignore rules keep a path off the server. Blocking."""
+    return not PathFilter(context.root, Ignore.parse()).includes(path, is_folder=is_folder)
+
+
+async def require_server(on_demand: OnDemand) -> None:
+    """Raise `AeorError` or `TimeoutError` unless the server responds."""
+    async with asyncio.timeout(_LOOKUP_TIMEOUT_S):
+        await _new_context(on_demand).server.blob_config()
+
+
+def _new_context(on_demand: OnDemand) -> PassContext:
+    if on_demand.new_context is None:
+        raise UnavailableError("the mount is not connected to its server")
+    return on_demand.new_context()
+
+
+async def commit_rewrites(
+    on_demand: OnDemand,
+    rewrites: Sequence[Rewrite],
+    directories: Mapping[str, MovedDirectory],
+) -> None:
+    """Commit and record rewrites. ``directories`` are their new parents, by new path.
+
+    Raises:
+        StaleError: The server has another version of a file.
+        TimeoutError: The server did not respond.
+    """
+    context, remaining = _new_context(on_demand), dict(directories)
+    for at in range(0, len(rewrites), _FILES_PER_COMMIT):
+        some = rewrites[at : at + _FILES_PER_COMMIT]
+        sources = [one.source for one in some]
+        current = await look_up_paths(context, on_demand, sources, _LOOKUP_TIMEOUT_S)
+        for one in some:
+            if one.source not in current or current[one.source].version != one.state.version:
+                raise StaleError(f"{one.source} has just changed on the server")
+        parents = sorted(local.ancestor_folders(one.target for one in some) & remaining.keys())
+        await _commit(context, some, current, {path: remaining.pop(path) for path in parents})
+
+
+async def _commit(
+    context: PassContext,
+    rewrites: Sequence[Rewrite],
+    current: Mapping[str, RemoteState],
+    directories: Mapping[str, MovedDirectory],
+) -> None:
+    absolute, ledger = context.scope.absolute, context.ledger
+    moves = [one for one in rewrites if one.source != one.target]
+
+    def log() -> tuple[str, list[SentChange], dict[str, str]]:
+        states = ((one.target, ledger.synced_state(one.target)) for one in rewrites)
+        bases = {path: synced.base for path, synced in states if synced is not None}
+        rows = [SentChange(one.source, None) for one in moves]
+        rows += [_sent_change(one, is_new=one.target not in bases) for one in rewrites]
+        with ledger.transaction():
+            # Otherwise a pass would delete the file that is about to get this name.
+            ledger.online.remove_unlinked(one.target for one in moves)
+            return interrupted.log_commit(context, rows), rows, bases
+
+    op, rows, bases = await blocking.run(log)
+    origins: list[tuple[str, str, str | None]] = [
+        (path, one.source, None) for path, one in directories.items()
+    ]
+    origins += [(one.target, one.source, one.state.base) for one in moves]
+    request = CommitRequest(
+        deletes=[CommitDelete(path=absolute(one.source), base=one.state.base) for one in moves],
+        folders=[
+            CommitFolder(
+                path=absolute(path), mode=format_mode(is_executable=True, closed=x.closed)
+            )
+            for path, x in directories.items()
+        ],
+        files=[
+            _commit_file(
+                absolute(one.target), one.state, current[one.source], bases.get(one.target, "")
+            )
+            for one in rewrites
+        ],
+        origins=[
+            CommitOrigin(path=absolute(path), source=absolute(source), base=base)
+            for path, source, base in origins
+        ],
+        on_conflict="keep",
+        op=op,
+    )
+    async with asyncio.timeout(_COMMIT_TIMEOUT_S):
+        reply = await context.server.commit(request)
+    await blocking.run(context.record_commit, op, rows, reply, is_racy=False)
+
+
+def _sent_change(rewrite: Rewrite, *, is_new: bool) -> SentChange:
+    synced = to_online_state(rewrite.state)
+    return SentChange(
+        rewrite.target,
+        synced.fingerprint,
+        synced.mtime_ns,
+        synced.content,
+        is_new=is_new,
+        permissions=synced.permissions,
+    )
+
+
+def _commit_file(path: str, state: RemoteState, current: RemoteState, base: str) -> CommitFile:
+    return CommitFile(
+        path=path,
+        chunk_ids=current.chunks,
+        content_hash=state.content.hex(),
+        size=state.size,
+        base=base,
+        mtime_ns=state.mtime_ns,
+        executable=state.executable,
+        mode=format_mode(is_executable=False, closed=state.closed),
+        exact_mode=bool(current.closed & ~state.closed),
+    )

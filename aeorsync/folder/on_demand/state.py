@@ -1,0 +1,105 @@
+"""What a mount shares with its folder client, and which files must be local."""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from collections.abc import Set as AbstractSet
+from typing import TYPE_CHECKING
+
+from aeorsync.core.versions import Kind
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.model import local, remote
+from aeorsync.folder.model.local import Fingerprint, SyncedState
+from aeorsync.folder.model.permissions import Permissions
+from aeorsync.folder.model.remote import RemoteState
+from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
+from aeorsync.runtime.system.interface.changes import PathEvent
+
+if TYPE_CHECKING:
+    from aeorsync.client.private.server import PrivateServer
+
+
+class OnDemand:
+    """Connects a mount with the folder client, which is closed during pauses and some failures.
+
+    Attributes:
+        pass_lock: Held during each pass. Others hold it to run between passes.
+        pass_ended: Set when a pass has completed.
+        new_context: Returns a context for a commit between passes; None if the folder is closed.
+        private: The server of the open folder, if it is private.
+        report_changes: Tells the client about local changes. A closed client finds them later.
+        paths_open_for_writing: Returns the files that must not be replaced now. Thread-safe.
+    """
+
+    def __init__(self) -> None:
+        self.pass_lock = asyncio.Lock()
+        self.pass_ended = asyncio.Event()
+        self.new_context: Callable[[], PassContext] | None = None
+        self.private: PrivateServer | None = None
+        self.report_changes: Callable[[list[PathEvent]], None] = ignore_changes
+        self.paths_open_for_writing: Callable[[], AbstractSet[str]] = frozenset
+
+
+def ignore_changes(_: list[PathEvent]) -> None:
+    """Do nothing."""
+
+
+class LocalRules:
+    """Decides which files must be local. Create one for each use. Blocking."""
+
+    def __init__(self, ledger: Ledger) -> None:
+        self._pins = frozenset(ledger.online.pins())
+        self._with_copies = {copy.path for copy in ledger.conflict_copies().values()}
+
+    def must_be_local(self, path: str) -> bool:
+        """Whether a file is pinned, is an ignore file, or has conflict copies."""
+        if path in self._with_copies or local.name(path) == IGNORE_FILE_NAME:
+            return True
+        pins = self._pins
+        return bool(pins) and ("" in pins or not pins.isdisjoint(local.path_and_ancestors(path)))
+
+
+def is_online(synced: SyncedState | None) -> bool:
+    """Whether a synced state is that of an online-only file."""
+    return synced is not None and synced.fingerprint.is_online
+
+
+def to_online_state(state: RemoteState) -> SyncedState:
+    """Return the synced state of an online-only file."""
+    fingerprint = Fingerprint(
+        Kind.FILE, state.size, state.mtime_ns, 0, local.ONLINE_INODE, state.executable
+    )
+    permissions = Permissions(state.closed, state.closed) if state.closed else None
+    return SyncedState(
+        fingerprint,
+        state.mtime_ns,
+        state.content,
+        base=state.base,
+        version=state.version,
+        permissions=permissions,
+    )
+
+
+def to_remote_state(synced: SyncedState) -> RemoteState:
+    """Return what the server has for a synced file, without chunk ids."""
+    return RemoteState(
+        Kind.FILE,
+        synced.content,
+        synced.fingerprint.size,
+        executable=synced.fingerprint.executable,
+        mtime_ns=synced.mtime_ns,
+        base=synced.base,
+        version=synced.version,
+        closed=synced.permissions.shared if synced.permissions else 0,
+    )
+
+
+def request_downloads(ledger: Ledger, files: Mapping[str, SyncedState]) -> None:
+    """Make synced files pending, so that a pass downloads them or their copies. Blocking."""
+    ledger.add_pending(
+        {
+            path: remote.encode(to_remote_state(synced))
+            for path, synced in files.items()
+            if ledger.pending_at(path) is None
+        }
+    )

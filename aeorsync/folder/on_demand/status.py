@@ -1,0 +1,35 @@
+"""Reads the state of a mount without a server. Blocking."""
+
+from pathlib import Path
+
+from aeorsync.folder.disk.root import SafeRoot
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.scan.ignore import Ignore
+from aeorsync.folder.scan.scan import Scan
+from aeorsync.runtime.clock import SystemClock
+
+
+def is_listed(ledger: Path) -> bool:
+    """Whether a pass has stored the whole tree, so that the mount can show it."""
+    if not ledger.exists():
+        return False
+    with Ledger(ledger) as opened:
+        return bool(opened.journal.is_listed)
+
+
+def count_unsent(backing: Path, ledger: Path) -> int:
+    """Return how many local changes the server lacks. The folder client must be closed."""
+    if not (ledger.exists() and backing.exists()):
+        return 0
+    with Ledger(ledger) as opened, SafeRoot(backing, opened.journal.tag or "") as root:
+        if not opened.is_mount:
+            return 0
+        scan = Scan(root, opened, Ignore.parse(), SystemClock(), lambda _: None)
+        changed = {one.path for one in scan.all_changes() if one.fingerprint is not None}
+        copies = opened.conflict_copies()
+        removed = {
+            path
+            for path in opened.online.unlinked_below()
+            if not root.exists(path) and (path in copies or opened.synced_state(path))
+        }
+        return len(changed | removed | scan.unread)

@@ -1,0 +1,25 @@
+"""Collects the changes that a mount reports, so that its backing folder needs no watches."""
+
+import asyncio
+from typing import Self
+
+from aeorsync.folder.disk.root import SafeRoot
+from aeorsync.folder.on_demand.state import OnDemand, ignore_changes
+from aeorsync.folder.watch.watch import FolderWatcher, WatchTiming
+
+
+class ReportedChanges(FolderWatcher):
+    """A watcher whose events come from `OnDemand.report_changes`."""
+
+    def __init__(self, root: SafeRoot, on_demand: OnDemand, timing: WatchTiming) -> None:
+        super().__init__(root, lambda: lambda *_, **__: False, lambda _: None, timing)
+        self._on_demand = on_demand
+
+    async def __aenter__(self) -> Self:
+        self._loop = asyncio.get_running_loop()
+        self._last_full_scan = self._loop.time()
+        self._on_demand.report_changes = self._process_events
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self._on_demand.report_changes = ignore_changes

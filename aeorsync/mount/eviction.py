@@ -1,0 +1,134 @@
+"""Keeps the cached blocks and the unpinned local files within the cache size.
+
+The least recently used go first. A file is evicted only if the server has its exact content and no
+program has it open. Eviction runs between passes, and only after one has reached the server.
+"""
+
+import asyncio
+import os
+from collections.abc import Mapping
+from typing import Final
+
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.model import local
+from aeorsync.folder.model.local import Fingerprint
+from aeorsync.folder.on_demand.state import LocalRules, OnDemand, to_online_state, to_remote_state
+from aeorsync.mount.cache import BlockCache
+from aeorsync.mount.nodes import NodeTable
+from aeorsync.mount.overlay import Overlay
+from aeorsync.runtime import blocking
+from aeorsync.runtime.log import get_logger
+from aeorsync.runtime.system import files
+from aeorsync.runtime.system.interface.changes import FileChange
+
+_MIN_INTERVAL_S: Final = 1.0
+_INTERVAL_TO_WORK_RATIO: Final = 20
+_BLOCKED_RETRY_S: Final = 10.0
+_log = get_logger(__name__)
+
+
+class Evictor:
+    """Evicts blocks and files. Belongs to one event loop.
+
+    Attributes:
+        file_bytes: The size of the synced local files that need not be local.
+    """
+
+    def __init__(
+        self,
+        overlay: Overlay,
+        nodes: NodeTable,
+        cache: BlockCache,
+        on_demand: OnDemand,
+        last_opened_ns: dict[str, int],
+    ) -> None:
+        self._overlay = overlay
+        self._nodes = nodes
+        self._cache = cache
+        self._on_demand = on_demand
+        self._last_opened_ns = last_opened_ns
+        self.file_bytes = 0
+
+    async def run(self, limit: int) -> None:
+        """Evict after each pass, until cancelled."""
+        loop = asyncio.get_running_loop()
+        while True:
+            await self._on_demand.pass_ended.wait()
+            self._on_demand.pass_ended.clear()
+            began = loop.time()
+            candidates = await self._find_candidates()
+            work_s = loop.time() - began
+            try:
+                await self._evict(candidates, limit)
+            except OSError as error:
+                _log.warning("a file could not be evicted", reason=str(error))
+            self._cache.reserve(self.file_bytes)
+            await asyncio.sleep(max(_MIN_INTERVAL_S, _INTERVAL_TO_WORK_RATIO * work_s))
+            if self.file_bytes and self.file_bytes + self._cache.size > limit:
+                loop.call_later(_BLOCKED_RETRY_S, self._on_demand.pass_ended.set)
+
+    async def _find_candidates(self) -> list[tuple[int, str, int]]:
+        """Return the last use, path and size of each unpinned local file, oldest first."""
+        opened = dict(self._last_opened_ns)
+
+        def read() -> list[tuple[int, str, int]]:
+            with Ledger(self._overlay.ledger.path, read_only=True) as ledger:
+                return _unpinned_files(ledger, opened)
+
+        candidates = await blocking.run(read)
+        for path in opened.keys() - {path for _, path, _ in candidates}:
+            self._last_opened_ns.pop(path, None)
+        self.file_bytes = sum(size for _, _, size in candidates)
+        return candidates
+
+    async def _evict(self, candidates: list[tuple[int, str, int]], limit: int) -> None:
+        cache = self._cache
+        if self.file_bytes + cache.size <= limit:
+            return
+        async with self._on_demand.pass_lock:
+            for used_ns, path, size in candidates:
+                while self.file_bytes + cache.size > limit and (
+                    (oldest := cache.oldest_use_ns) is not None and oldest <= used_ns
+                ):
+                    cache.evict_oldest()
+                    await asyncio.sleep(0)
+                if self.file_bytes + cache.size <= limit:
+                    return
+                async with self._overlay.changing():
+                    self.file_bytes -= size * self._evict_file(path)
+                await asyncio.sleep(0)
+
+    def _evict_file(self, path: str) -> bool:
+        """Make a file online-only if nothing can be lost, and return whether it did."""
+        ledger, entry = self._overlay.ledger, self._overlay.find(path)
+        synced, journal = ledger.synced_state(path), ledger.journal
+        if (
+            synced is None
+            or not (synced.version and synced.base)
+            or not isinstance(entry, os.stat_result)
+            or Fingerprint.from_stat(entry) != synced.fingerprint
+            or self._nodes.handles_of(self._nodes.at_path(path))
+            or ledger.pending_at(path) is not None
+            or path in journal.conflicts
+            or path in journal.unreported_changes
+            or journal.server_in_doubt
+            or LocalRules(ledger).must_be_local(path)
+        ):
+            return False
+        if synced.is_racy:  # a scan has to confirm the content first
+            self._on_demand.report_changes([(FileChange.CHANGED, path)])
+            return False
+        ledger.record_synced([(path, to_online_state(to_remote_state(synced)))])
+        ledger.online.remove_unlinked([path])
+        with self._overlay.directory(local.parent(path)) as folder:
+            files.remove(local.name(path), folder)
+        return True
+
+
+def _unpinned_files(ledger: Ledger, opened_ns: Mapping[str, int]) -> list[tuple[int, str, int]]:
+    rules = LocalRules(ledger)
+    return sorted(
+        (max(ctime_ns, opened_ns.get(path, 0)), path, size)
+        for path, size, ctime_ns in ledger.online.local_files()
+        if not rules.must_be_local(path)
+    )

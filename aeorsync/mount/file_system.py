@@ -1,0 +1,328 @@
+"""The operations of a mount, as the kernel calls them. `docs/mount.md` has their semantics.
+
+An online-only file is fetched at the first write, not when it is opened, because ``touch`` and
+many other programs open files for writing without writing to them.
+"""
+
+import errno
+import os
+import stat
+from collections.abc import Awaitable, Iterator
+from functools import partial
+from itertools import count
+from typing import Final
+
+import msgspec
+
+from aeorsync.folder.disk.directory import FileDescriptor
+from aeorsync.folder.model import local
+from aeorsync.folder.on_demand.state import OnDemand, to_remote_state
+from aeorsync.mount.content import ContentReader
+from aeorsync.mount.indexers import is_indexer
+from aeorsync.mount.local_copies import LocalCopier
+from aeorsync.mount.namespace import Namespace, make_directory
+from aeorsync.mount.nodes import Node, NodeTable, OpenHandle, attributes_of, identity_of
+from aeorsync.mount.overlay import Entry, Overlay, os_error
+from aeorsync.runtime import blocking
+from aeorsync.runtime.clock import SystemClock
+from aeorsync.runtime.system import files, fuse
+from aeorsync.runtime.system.interface.changes import FileChange
+from aeorsync.runtime.system.interface.fuse import (
+    AttributeChanges,
+    Attributes,
+    DiskUsage,
+    NodeEntry,
+    OpenFile,
+    Result,
+)
+
+_WRITE_FLAGS: Final = os.O_WRONLY | os.O_RDWR
+_NAMES_PER_LOOKUP: Final = 32
+_DOT_NAMES: Final = (".", "..")
+
+
+class _OpenDirectory(msgspec.Struct):
+    """A directory with its names at the time when a program began to read it."""
+
+    node: Node
+    names: list[str] | None = None
+
+
+class MountedFolder:
+    """Implements `runtime.system.interface.fuse.FileSystem`. Belongs to one event loop.
+
+    Attributes:
+        last_opened_ns: When each local file was last opened, by path. Eviction prunes it.
+    """
+
+    def __init__(
+        self,
+        overlay: Overlay,
+        nodes: NodeTable,
+        content: ContentReader,
+        copier: LocalCopier,
+        on_demand: OnDemand,
+    ) -> None:
+        self._overlay = overlay
+        self._nodes = nodes
+        self._content = content
+        self._copier = copier
+        self._on_demand = on_demand
+        self._namespace = Namespace(overlay, nodes, copier, on_demand)
+        self._directories: dict[int, _OpenDirectory] = {}
+        self._directory_numbers = count(1)
+        self._clock = SystemClock()
+        self.last_opened_ns: dict[str, int] = {}
+
+    # Names and attributes
+
+    def look_up(self, parent: int, name: str) -> NodeEntry:
+        directory = self._nodes[parent]
+        folder = directory.path
+        if (entry := self._overlay.find(local.join(folder, name))) is None:
+            raise os_error(errno.ENOENT)
+        return self._nodes.add_lookup(directory, folder, name, entry)
+
+    def forget(self, node: int, count: int) -> None:
+        self._nodes.forget(node, count)
+
+    def get_attributes(self, node: int) -> Attributes:
+        found = self._nodes[node]
+        if not (handles := self._nodes.handles_of(found)):
+            return attributes_of(found, self._current_entry(found))
+        if (descriptor := handles[0].descriptor) is not None:
+            return attributes_of(found, files.fstat(descriptor))
+        state = to_remote_state(self._copier.online_state(found))
+        row = "", state.size, state.mtime_ns, state.executable, state.closed, b"", ""
+        return attributes_of(found, row)
+
+    async def set_attributes(self, node: int, changes: AttributeChanges) -> Attributes:
+        found = self._nodes[node]
+        if changes == AttributeChanges():
+            return self.get_attributes(node)
+        if found.is_online and changes.size is not None:
+            await self._copier.make_local(found, is_emptied=changes.size == 0)
+        elif found.is_online:
+            await self._namespace.set_online_attributes(found, changes)
+        if not found.is_online:
+            self._set_local_attributes(found, changes)
+            self._report(FileChange.CHANGED, found)
+        return self.get_attributes(node)
+
+    def _set_local_attributes(self, node: Node, changes: AttributeChanges) -> None:
+        handles = self._nodes.handles_of(node)
+        usable = [one for one in handles if one.is_writable or changes.size is None]
+        if usable and (descriptor := usable[0].descriptor) is not None:
+            if changes.size is not None:
+                os.ftruncate(descriptor, changes.size)
+            if changes.mode is not None:
+                files.set_mode(descriptor, changes.mode)
+            if changes.mtime_ns is not None:
+                files.set_times(descriptor, changes.mtime_ns)
+            return
+        entry, name = self._current_entry(node), node.name or "."
+        with self._overlay.directory(local.parent(node.path)) as folder:
+            if changes.size is not None:
+                with FileDescriptor(files.open_to_update(name, folder)) as opened:
+                    os.ftruncate(opened, changes.size)
+            if changes.mode is not None:
+                if not node.name or (
+                    isinstance(entry, os.stat_result) and stat.S_ISLNK(entry.st_mode)
+                ):
+                    raise os_error(errno.EPERM)  # the backing folder must stay private
+                os.chmod(name, changes.mode, dir_fd=folder)
+            if changes.mtime_ns is not None:
+                files.set_symlink_times(name, folder, changes.mtime_ns)
+
+    def read_link(self, node: int) -> str:
+        found = self._nodes[node]
+        self._current_entry(found)
+        with self._overlay.directory(local.parent(found.path)) as folder:
+            return files.read_symlink(found.name, folder)
+
+    def make_directory(self, parent: int, name: str, mode: int) -> Awaitable[NodeEntry]:
+        make = partial(make_directory, name, stat.S_IMODE(mode))
+        return self._namespace.create(self._nodes[parent], name, make)
+
+    def make_symlink(self, parent: int, name: str, target: str) -> Awaitable[NodeEntry]:
+        make = partial(files.make_symlink, target, name)
+        return self._namespace.create(self._nodes[parent], name, make)
+
+    def unlink(self, parent: int, name: str) -> Awaitable[None]:
+        return self._namespace.remove(self._nodes[parent], name, is_directory=False)
+
+    def remove_directory(self, parent: int, name: str) -> Awaitable[None]:
+        return self._namespace.remove(self._nodes[parent], name, is_directory=True)
+
+    def rename(
+        self, parent: int, name: str, new_parent: int, new_name: str, *, may_replace: bool
+    ) -> Awaitable[None]:
+        source, target = self._nodes[parent], self._nodes[new_parent]
+        return self._namespace.rename(source, name, target, new_name, may_replace=may_replace)
+
+    def disk_usage(self) -> DiskUsage:
+        space = self._overlay.space()
+        return DiskUsage(space.total, space.free)
+
+    # Files
+
+    async def create(
+        self, parent: int, name: str, mode: int, flags: int
+    ) -> tuple[NodeEntry, OpenFile]:
+        created: list[int] = []
+
+        def make(folder: int) -> None:
+            created.append(files.create(name, folder, private=True))
+            files.set_mode(created[0], stat.S_IMODE(mode))
+
+        # After ESTALE, the kernel looks the name up again and opens the file that has appeared.
+        taken = errno.EEXIST if flags & os.O_EXCL else errno.ESTALE
+        try:
+            entry = await self._namespace.create(self._nodes[parent], name, make, taken=taken)
+        except BaseException:
+            for descriptor in created:
+                os.close(descriptor)
+            raise
+        node = self._nodes[entry.node]
+        self._report(FileChange.WRITING, node)
+        handle = OpenHandle(node, is_writable=True, descriptor=created[0], has_written=True)
+        return entry, OpenFile(self._nodes.add_handle(handle))
+
+    def open(self, node: int, flags: int, pid: int) -> Result[OpenFile]:
+        found = self._nodes[node]
+        if flags & (_WRITE_FLAGS | os.O_TRUNC):
+            return self._open_for_writing(found, is_truncated=bool(flags & os.O_TRUNC))
+        if found.is_online:
+            synced = self._copier.online_state(found)
+            if is_indexer(fuse.program_name(pid)) and not self._copier.is_cached(
+                found.path, synced
+            ):
+                raise os_error(errno.EACCES)
+        return self._add_handle(found, is_writable=False)
+
+    async def _open_for_writing(self, node: Node, *, is_truncated: bool) -> OpenFile:
+        if is_truncated:
+            await self._copier.make_local(node, is_emptied=True)
+        async with self._overlay.changing():  # from now on, no pass replaces an online-only file
+            opened = self._add_handle(node, is_writable=True)
+        handle = self._nodes.handles[opened.handle]
+        if is_truncated:
+            try:
+                if handle.descriptor is None:
+                    raise os_error(errno.ESTALE)
+                os.ftruncate(handle.descriptor, 0)
+            except OSError:
+                self.release(opened.handle)
+                raise
+            self._record_write(handle)
+        return opened
+
+    def _add_handle(self, node: Node, *, is_writable: bool) -> OpenFile:
+        entry, path = self._current_entry(node), node.path
+        handle = OpenHandle(node, is_writable)
+        if isinstance(entry, os.stat_result):
+            with self._overlay.directory(local.parent(path)) as folder:
+                open_file = files.open_to_update if is_writable else files.open_to_read
+                handle.descriptor = open_file(node.name, folder)
+            if identity_of(files.fstat(handle.descriptor)) != node.identity:
+                os.close(handle.descriptor)  # a download has just replaced the file
+                raise os_error(errno.ESTALE)
+            self.last_opened_ns[path] = self._clock.now_ns()
+        else:
+            handle.online = self._copier.online_state(node)
+            handle.reader = self._content.open(self._copier.locate(path, handle.online))
+        return OpenFile(self._nodes.add_handle(handle), keeps_cache=node.is_online)
+
+    def read(self, handle: int, offset: int, size: int) -> Result[bytes | memoryview]:
+        opened = self._nodes.handles[handle]
+        if opened.descriptor is not None:
+            return files.read_at(opened.descriptor, size, offset)
+        if opened.reader is None:
+            raise os_error(errno.EBADF)
+        return opened.reader.read(offset, size)
+
+    def write(self, handle: int, offset: int, data: memoryview) -> Result[int]:
+        opened = self._nodes.handles[handle]
+        if opened.descriptor is None:
+            return self._fetch_and_write(opened, offset, bytes(data))
+        return self._write_local(opened, offset, data)
+
+    async def _fetch_and_write(self, handle: OpenHandle, offset: int, data: bytes) -> int:
+        await self._copier.make_local(handle.node)
+        return self._write_local(handle, offset, data)
+
+    def _write_local(self, handle: OpenHandle, offset: int, data: bytes | memoryview) -> int:
+        if handle.descriptor is None:
+            raise os_error(errno.EBADF)
+        written = files.write_at(handle.descriptor, [data], offset)
+        # The kernel takes a short write of mapped pages for a complete one.
+        while written < len(data):
+            written += files.write_at(handle.descriptor, [data[written:]], offset + written)
+        self._record_write(handle)
+        return written
+
+    def _record_write(self, handle: OpenHandle) -> None:
+        handle.has_written = True
+        self._report(FileChange.WRITING, handle.node)
+
+    def sync(self, node: int) -> Awaitable[None]:
+        found = self._nodes[node]
+        descriptors = (one.descriptor for one in self._nodes.handles_of(found))
+        own = next((os.dup(one) for one in descriptors if one is not None), None)
+        return blocking.run_shielded(self._overlay.sync, found.find_path(), own)
+
+    def release(self, handle: int) -> None:
+        opened = self._nodes.remove_handle(handle)
+        if opened.reader is not None:
+            opened.reader.close()
+        if opened.descriptor is not None:
+            os.close(opened.descriptor)
+        if opened.is_writable:  # even without a write, a remote change may have waited for this
+            self._report(FileChange.SAVED, opened.node)
+
+    def close(self) -> None:
+        """Close the files that were still open when the file system was unmounted."""
+        for handle in list(self._nodes.handles):
+            self.release(handle)
+
+    # Directories
+
+    def open_directory(self, node: int) -> int:
+        number = next(self._directory_numbers)
+        self._directories[number] = _OpenDirectory(self._nodes[node])
+        return number
+
+    def read_directory(self, handle: int, offset: int) -> Iterator[tuple[str, int, NodeEntry]]:
+        opened = self._directories[handle]
+        node, folder = opened.node, opened.node.path
+        if opened.names is None or offset == 0:
+            opened.names = self._overlay.list_names(folder)
+        for at in range(offset, len(_DOT_NAMES)):
+            shown = (node.parent or node) if at else node
+            yield (
+                _DOT_NAMES[at],
+                at + 1,
+                NodeEntry(0, Attributes(shown.inode, stat.S_IFDIR, 0, 0, 0)),
+            )
+        first = max(offset - len(_DOT_NAMES), 0)
+        for start in range(first, len(opened.names), _NAMES_PER_LOOKUP):
+            some = opened.names[start : start + _NAMES_PER_LOOKUP]
+            found = zip(some, self._overlay.find_all(folder, some), strict=True)
+            for after, (name, entry) in enumerate(found, start + len(_DOT_NAMES) + 1):
+                if entry is not None:
+                    yield name, after, self._nodes.add_lookup(node, folder, name, entry)
+
+    def release_directory(self, handle: int) -> None:
+        del self._directories[handle]
+
+    # Helpers
+
+    def _current_entry(self, node: Node) -> Entry:
+        entry = self._overlay.find(node.path)
+        if entry is None or identity_of(entry) != node.identity:
+            raise os_error(errno.ESTALE)
+        return entry
+
+    def _report(self, change: FileChange, node: Node) -> None:
+        if path := node.find_path():
+            self._on_demand.report_changes([(change, path)])

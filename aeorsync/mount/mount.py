@@ -1,0 +1,80 @@
+"""A writable mount of a server's folder. The caller runs the folder client beside it."""
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.model.local import SyncedState
+from aeorsync.folder.model.remote import RemoteScope
+from aeorsync.folder.on_demand.state import OnDemand
+from aeorsync.mount import serving
+from aeorsync.mount.cache import BlockCache
+from aeorsync.mount.content import RemoteFile
+from aeorsync.mount.eviction import Evictor
+from aeorsync.mount.fetching import Connect
+
+_LEDGER_CHECK_S: Final = 1.0
+
+
+class Mount:
+    """A mount that works whether or not the folder client is open. Belongs to one event loop.
+
+    Attributes:
+        on_demand: To be passed to the `FolderSync` of the backing folder.
+    """
+
+    def __init__(
+        self,
+        backing: Path,
+        ledger: Path,
+        cache: Path,
+        remote_path: str,
+        cache_size: int,
+        connect: Connect,
+    ) -> None:
+        self.on_demand = OnDemand()
+        self._backing = backing
+        self._ledger = ledger
+        self._cache = BlockCache(cache, cache_size)
+        self._cache_size = cache_size
+        self._scope = RemoteScope.from_path(remote_path)
+        self._connect = connect
+        self._evictor: Evictor | None = None
+
+    @property
+    def cache_bytes(self) -> int:
+        """The size of the cached blocks, and of the local files that may be evicted."""
+        return self._cache.size + (self._evictor.file_bytes if self._evictor else 0)
+
+    async def serve(self, directory: Path, on_mounted: Callable[[], None]) -> None:
+        """Serve until the directory is unmounted. Cancellation unmounts it.
+
+        The ledger must have the whole tree (`folder.on_demand.status.is_listed`).
+
+        Raises:
+            MountError: The directory cannot be mounted.
+            LedgerLostError: The ledger was deleted.
+        """
+        async with serving.assemble(
+            self._backing, self._ledger, self._cache, self._connect, self._locate, self.on_demand
+        ) as parts:
+            last_opened = parts.file_system.last_opened_ns
+            self._evictor = Evictor(
+                parts.overlay, parts.nodes, parts.cache, self.on_demand, last_opened
+            )
+            evict = partial(self._evictor.run, self._cache_size)
+            check = partial(_require_ledger_forever, parts.overlay.ledger)
+            await serving.serve(parts, directory, on_mounted, evict, check)
+
+    def _locate(self, path: str, synced: SyncedState) -> RemoteFile:
+        absolute = self._scope.absolute(path)
+        return RemoteFile(absolute, synced.version, synced.content, synced.fingerprint.size)
+
+
+async def _require_ledger_forever(ledger: Ledger) -> None:
+    while True:
+        await asyncio.sleep(_LEDGER_CHECK_S)
+        ledger.require_file()

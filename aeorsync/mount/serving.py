@@ -1,0 +1,84 @@
+"""Assembles the file system over a backing folder and a ledger, and serves it."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Coroutine
+from contextlib import AsyncExitStack, asynccontextmanager, closing
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from aeorsync.folder.on_demand.state import OnDemand
+from aeorsync.mount.cache import BlockCache
+from aeorsync.mount.cold_nodes import ColdNodes
+from aeorsync.mount.content import ContentReader
+from aeorsync.mount.fetching import Connect
+from aeorsync.mount.file_system import MountedFolder
+from aeorsync.mount.local_copies import LocalCopier, Locator
+from aeorsync.mount.nodes import NodeTable
+from aeorsync.mount.overlay import Overlay
+from aeorsync.runtime import blocking
+from aeorsync.runtime.concurrency.task_group import cancel_and_wait
+from aeorsync.runtime.system import files, fuse
+
+
+class MountParts(msgspec.Struct, frozen=True):
+    """An assembled file system that is not mounted yet."""
+
+    overlay: Overlay
+    nodes: NodeTable
+    cache: BlockCache
+    file_system: MountedFolder
+
+
+@asynccontextmanager
+async def assemble(
+    backing: Path,
+    ledger: Path,
+    cache: BlockCache,
+    connect: Connect,
+    locate: Locator,
+    on_demand: OnDemand,
+) -> AsyncIterator[MountParts]:
+    """Open the parts of a file system during the block."""
+    async with AsyncExitStack() as stack:
+        overlay = await blocking.run(Overlay, backing, ledger)
+        stack.callback(overlay.close)
+        cold = stack.enter_context(closing(ColdNodes(backing.with_name(f"{backing.name}.nodes"))))
+        nodes = NodeTable(files.stat(backing).st_ino, cold)
+        content = ContentReader(connect, cache)
+        stack.push_async_callback(content.close)
+        staging = backing.with_name(f"{backing.name}.incoming")
+        copier = LocalCopier(overlay, nodes, content, locate, staging)
+        file_system = MountedFolder(overlay, nodes, content, copier, on_demand)
+        stack.callback(file_system.close)
+        on_demand.paths_open_for_writing = nodes.paths_open_for_writing
+        yield MountParts(overlay, nodes, cache, file_system)
+
+
+async def serve(
+    parts: MountParts,
+    directory: Path,
+    on_mounted: Callable[[], None],
+    *background: Callable[[], Coroutine[Any, Any, None]],
+    is_read_only: bool = False,
+) -> None:
+    """Serve until the file system is unmounted, or one of the ``background`` tasks ends."""
+    mounted = await fuse.mount(directory, parts.file_system, is_read_only=is_read_only)
+    works = mounted.serve(), _load_cache(parts.cache), *(one() for one in background)
+    tasks = [asyncio.create_task(one) for one in works]
+    try:
+        on_mounted()
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        for task in done:
+            task.result()
+    finally:
+        try:
+            await mounted.unmount()
+        finally:
+            await cancel_and_wait(tasks)
+
+
+async def _load_cache(cache: BlockCache) -> None:
+    await cache.load()
+    await asyncio.Event().wait()
