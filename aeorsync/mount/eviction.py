@@ -12,7 +12,7 @@ from typing import Final
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import Fingerprint
-from aeorsync.folder.on_demand.state import LocalRules, OnDemand, to_online_state, to_remote_state
+from aeorsync.folder.on_demand.state import LocalRules, MountState, to_online_state, to_remote_state
 from aeorsync.mount.cache import BlockCache
 from aeorsync.mount.nodes import NodeTable
 from aeorsync.mount.overlay import Overlay
@@ -39,7 +39,7 @@ class Evictor:
         overlay: Overlay,
         nodes: NodeTable,
         cache: BlockCache,
-        on_demand: OnDemand,
+        on_demand: MountState,
         last_opened_ns: dict[str, int],
     ) -> None:
         self._overlay = overlay

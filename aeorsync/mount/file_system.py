@@ -16,7 +16,7 @@ import msgspec
 
 from aeorsync.folder.disk.directory import FileDescriptor
 from aeorsync.folder.model import local
-from aeorsync.folder.on_demand.state import OnDemand, to_remote_state
+from aeorsync.folder.on_demand.state import MountState, to_remote_state
 from aeorsync.mount.content import ContentReader
 from aeorsync.mount.indexers import is_indexer
 from aeorsync.mount.local_copies import LocalCopier
@@ -33,10 +33,10 @@ from aeorsync.runtime.system.interface.fuse import (
     DiskUsage,
     NodeEntry,
     OpenFile,
+    OpenFlags,
     Result,
 )
 
-_WRITE_FLAGS: Final = os.O_WRONLY | os.O_RDWR
 _NAMES_PER_LOOKUP: Final = 32
 _DOT_NAMES: Final = (".", "..")
 
@@ -61,7 +61,7 @@ class MountedFolder:
         nodes: NodeTable,
         content: ContentReader,
         copier: LocalCopier,
-        on_demand: OnDemand,
+        on_demand: MountState,
     ) -> None:
         self._overlay = overlay
         self._nodes = nodes
@@ -167,7 +167,7 @@ class MountedFolder:
     # Files
 
     async def create(
-        self, parent: int, name: str, mode: int, flags: int
+        self, parent: int, name: str, mode: int, flags: OpenFlags
     ) -> tuple[NodeEntry, OpenFile]:
         created: list[int] = []
 
@@ -176,7 +176,7 @@ class MountedFolder:
             files.set_mode(created[0], stat.S_IMODE(mode))
 
         # After ESTALE, the kernel looks the name up again and opens the file that has appeared.
-        taken = errno.EEXIST if flags & os.O_EXCL else errno.ESTALE
+        taken = errno.EEXIST if flags.is_exclusive else errno.ESTALE
         try:
             entry = await self._namespace.create(self._nodes[parent], name, make, taken=taken)
         except BaseException:
@@ -188,10 +188,10 @@ class MountedFolder:
         handle = OpenHandle(node, is_writable=True, descriptor=created[0], has_written=True)
         return entry, OpenFile(self._nodes.add_handle(handle))
 
-    def open(self, node: int, flags: int, pid: int) -> Result[OpenFile]:
+    def open(self, node: int, flags: OpenFlags, pid: int) -> Result[OpenFile]:
         found = self._nodes[node]
-        if flags & (_WRITE_FLAGS | os.O_TRUNC):
-            return self._open_for_writing(found, is_truncated=bool(flags & os.O_TRUNC))
+        if flags.is_writable or flags.is_truncated:
+            return self._open_for_writing(found, is_truncated=flags.is_truncated)
         if found.is_online:
             synced = self._copier.online_state(found)
             if is_indexer(fuse.program_name(pid)) and not self._copier.is_cached(

@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from aeorsync.folder.on_demand.state import OnDemand
+from aeorsync.folder.on_demand.state import MountState
 from aeorsync.mount.cache import BlockCache
 from aeorsync.mount.cold_nodes import ColdNodes
 from aeorsync.mount.content import ContentReader
@@ -38,7 +38,7 @@ async def assemble(
     cache: BlockCache,
     connect: Connect,
     locate: Locator,
-    on_demand: OnDemand,
+    on_demand: MountState,
 ) -> AsyncIterator[MountParts]:
     """Open the parts of a file system during the block."""
     async with AsyncExitStack() as stack:

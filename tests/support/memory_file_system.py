@@ -88,7 +88,7 @@ class MemoryFileSystem:
         self.add(name, os.fsencode(target), stat.S_IFLNK | 0o777, parent)
         return self.look_up(parent, name)
 
-    def create(self, parent: int, name: str, mode: int, _flags: int) -> tuple[NodeEntry, OpenFile]:
+    def create(self, parent: int, name: str, mode: int, _flags) -> tuple[NodeEntry, OpenFile]:
         node = self.add(name, b"", stat.S_IFREG | mode, parent)
         return self.look_up(parent, name), OpenFile(self.open_directory(node))
 
@@ -107,9 +107,9 @@ class MemoryFileSystem:
             raise OSError(errno.EEXIST, new_name)
         self.nodes[new_parent].children[new_name] = self.nodes[parent].children.pop(name)
 
-    def open(self, node: int, flags: int, pid: int) -> OpenFile:
+    def open(self, node: int, flags, pid: int) -> OpenFile:
         self.programs.append(fuse.program_name(pid))
-        if flags & os.O_TRUNC:
+        if flags.is_truncated:
             self.nodes[node].data.clear()
         return OpenFile(self.open_directory(node))
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer
 
 
-class OnDemand:
+class MountState:
     """Connects a mount with the folder client, which is closed during pauses and some failures.
 
     Attributes:

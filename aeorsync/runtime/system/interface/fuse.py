@@ -61,6 +61,14 @@ class AttributeChanges(msgspec.Struct, frozen=True):
     mtime_ns: int | None = None
 
 
+class OpenFlags(msgspec.Struct, frozen=True):
+    """How a program opens a file."""
+
+    is_writable: bool = False
+    is_truncated: bool = False
+    is_exclusive: bool = False
+
+
 class OpenFile(msgspec.Struct, frozen=True):
     """An open file. With ``keeps_cache``, the kernel keeps the pages that it has already read."""
 
@@ -100,9 +108,9 @@ class FileSystem(Protocol):
         """Create a symlink."""
 
     def create(
-        self, parent: int, name: str, mode: int, flags: int
+        self, parent: int, name: str, mode: int, flags: OpenFlags
     ) -> Result[tuple[NodeEntry, OpenFile]]:
-        """Create and open a file. ``flags`` are those of `os.open`."""
+        """Create and open a file."""
 
     def unlink(self, parent: int, name: str) -> Result[None]:
         """Remove a file or a symlink."""
@@ -115,8 +123,8 @@ class FileSystem(Protocol):
     ) -> Result[None]:
         """Rename an entry. An exchange of two entries is refused earlier, with ``EINVAL``."""
 
-    def open(self, node: int, flags: int, pid: int) -> Result[OpenFile]:
-        """Open a file for the thread ``pid``. This method has to apply ``O_TRUNC`` itself."""
+    def open(self, node: int, flags: OpenFlags, pid: int) -> Result[OpenFile]:
+        """Open a file for the thread ``pid``. This method has to truncate the file itself."""
 
     def read(self, handle: int, offset: int, size: int) -> Result[bytes | memoryview]:
         """Read from a file. Fewer bytes than requested mean that the file ends there."""

@@ -15,6 +15,7 @@ from aeorsync.runtime.system.interface.fuse import (
     FileSystem,
     NodeEntry,
     OpenFile,
+    OpenFlags,
     Result,
 )
 from aeorsync.runtime.system.linux import fuse_messages as messages
@@ -105,7 +106,7 @@ def _make_node(system: FileSystem, request: Request) -> Result[NodeEntry]:
     (mode,) = messages.MKNOD.unpack_from(request.body)
     if not stat.S_ISREG(mode):
         _refuse(errno.EPERM)
-    name, flags = _name(request, messages.MKNOD.size), os.O_WRONLY | os.O_CREAT | os.O_EXCL
+    name, flags = _name(request, messages.MKNOD.size), OpenFlags(is_writable=True, is_exclusive=True)
 
     async def create_and_release(parent: int) -> NodeEntry:
         created = system.create(parent, name, stat.S_IMODE(mode), flags)
@@ -125,7 +126,7 @@ def _make_directory(system: FileSystem, request: Request) -> Result[NodeEntry]:
 def _create(system: FileSystem, request: Request) -> Result[tuple[NodeEntry, OpenFile]]:
     flags, mode = messages.CREATE.unpack_from(request.body)
     name = _name(request, messages.CREATE.size)
-    return system.create(request.node, name, stat.S_IMODE(mode), flags)
+    return system.create(request.node, name, stat.S_IMODE(mode), _open_flags(flags))
 
 
 def _rename(system: FileSystem, request: Request) -> Result[None]:
@@ -143,7 +144,12 @@ def _rename_with_flags(system: FileSystem, request: Request) -> Result[None]:
 
 def _open(system: FileSystem, request: Request) -> Result[OpenFile]:
     (flags,) = messages.OPEN.unpack_from(request.body)
-    return system.open(request.node, flags, request.pid)
+    return system.open(request.node, _open_flags(flags), request.pid)
+
+
+def _open_flags(flags: int) -> OpenFlags:
+    is_writable = bool(flags & (os.O_WRONLY | os.O_RDWR))
+    return OpenFlags(is_writable, bool(flags & os.O_TRUNC), bool(flags & os.O_EXCL))
 
 
 def _read(system: FileSystem, request: Request) -> Result[bytes | memoryview]:
