@@ -12,7 +12,12 @@ from typing import Final
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import Fingerprint
-from aeorsync.folder.on_demand.state import LocalRules, MountState, to_online_state, to_remote_state
+from aeorsync.folder.on_demand.state import (
+    LocalRules,
+    MountState,
+    to_online_state,
+    to_remote_state,
+)
 from aeorsync.mount.cache import BlockCache
 from aeorsync.mount.nodes import NodeTable
 from aeorsync.mount.overlay import Overlay

@@ -10,6 +10,7 @@ import stat
 from collections.abc import Awaitable, Iterator
 from functools import partial
 from itertools import count
+from pathlib import Path
 from typing import Final
 
 import msgspec
@@ -125,12 +126,9 @@ class MountedFolder:
             if changes.size is not None:
                 with FileDescriptor(files.open_to_update(name, folder)) as opened:
                     os.ftruncate(opened, changes.size)
-            if changes.mode is not None:
-                if not node.name or (
-                    isinstance(entry, os.stat_result) and stat.S_ISLNK(entry.st_mode)
-                ):
-                    raise os_error(errno.EPERM)  # the backing folder must stay private
-                os.chmod(name, changes.mode, dir_fd=folder)
+            is_link = isinstance(entry, os.stat_result) and stat.S_ISLNK(entry.st_mode)
+            if changes.mode is not None and node.name and not is_link:  # the root stays private
+                Path(files.real_path(folder), name).chmod(changes.mode)
             if changes.mtime_ns is not None:
                 files.set_symlink_times(name, folder, changes.mtime_ns)
 

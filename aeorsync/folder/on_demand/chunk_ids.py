@@ -62,7 +62,10 @@ async def add_chunk_ids(
 
 
 async def look_up_paths(
-    context: PassContext, on_demand: MountState, paths: Sequence[str], timeout_s: float | None = None
+    context: PassContext,
+    on_demand: MountState,
+    paths: Sequence[str],
+    timeout_s: float | None = None,
 ) -> dict[str, RemoteState]:
     """Return the current state of those paths that exist. The timeout applies to each request."""
     found: dict[str, RemoteState] = {}

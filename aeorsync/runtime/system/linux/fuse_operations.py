@@ -106,7 +106,10 @@ def _make_node(system: FileSystem, request: Request) -> Result[NodeEntry]:
     (mode,) = messages.MKNOD.unpack_from(request.body)
     if not stat.S_ISREG(mode):
         _refuse(errno.EPERM)
-    name, flags = _name(request, messages.MKNOD.size), OpenFlags(is_writable=True, is_exclusive=True)
+    name, flags = (
+        _name(request, messages.MKNOD.size),
+        OpenFlags(is_writable=True, is_exclusive=True),
+    )
 
     async def create_and_release(parent: int) -> NodeEntry:
         created = system.create(parent, name, stat.S_IMODE(mode), flags)
