@@ -50,6 +50,7 @@ _COMMAND_MODULES: Final = {
         "accept": "devices.accept",
         "devices": "devices.command",
         "sync": "sync.command",
+        "mount": "mount.command",
         "service": "devices.service_command",
         "desktop": "desktop.command",
         "hash": "files.hashes",

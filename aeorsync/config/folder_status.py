@@ -18,7 +18,7 @@ from aeorsync.folder.ledger.heartbeat import Liveness
 from aeorsync.folder.ledger.registry import FolderRecord, FolderState, StatusRecord
 from aeorsync.folder.ledger.user_pauses import Pause, Pauses
 from aeorsync.folder.model.events import Cause
-from aeorsync.runtime.command_lines import forget_command
+from aeorsync.runtime.command_lines import find_mount, forget_command
 from aeorsync.runtime.system import processes, volumes
 
 
@@ -142,7 +142,9 @@ def _derive_client_state(
 
 
 def _derive_folder_status(stored: StatusRecord, client: ClientState) -> FolderStatus:
-    restart = f"restart its service, or run `{stored.command} --watch`."
+    mount = find_mount(stored.local)
+    command = f"{stored.command} --watch" if mount is None else mount.command
+    restart = f"restart its service, or run `{command}`."
     if client is ClientState.WAITING:
         _, when = _CAUSE_CODES_AND_ADVICE.get(
             stored.cause, _CAUSE_CODES_AND_ADVICE[Cause.PRIVATE.value]

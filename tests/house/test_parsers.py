@@ -38,6 +38,8 @@ OWN = {
     "desktop.page.settings_file:_edit_text": "a file that was just loaded, and what we made of it",
     "desktop.alerts:AlertHistory.__init__": "a file that we wrote in a private directory",
     "folder.ledger.user_pauses:Pauses._read": "a file beside our own ledger",
+    "cli.mount.mount_point:parse_real_path": "a command-line argument",
+    "config.mounts:MountPoint.states": "a file that we wrote in a private directory",
     "cli.sync.pausing:_parse_length": "a command-line argument",
     "config.folders:parse_limit": "a command-line argument or a setting of this user",
     "remote.proxies:_parse": "an environment variable",

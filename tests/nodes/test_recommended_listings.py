@@ -21,7 +21,7 @@ NOT_LISTINGS = re.compile(
     # These change something, and need a test that starts from their message.
     r"(accept|cp|emergency-reset|export|fork|gc|get|import|invite|key|leave|ln|logout|mkdir|move"
     r"|mv|put|restore|rm|snapshots|start|trigger)\b"
-    r"|(login|purge|share|sync)\b(?! (--list|--status|status|--help))"
+    r"|(login|mount|purge|share|sync)\b(?! (--list|--status|status|--help))"
     r"|(addresses|certificates|cluster|conflicts|devices|keys|peers|policies|private|service"
     r"|users) (?!authority|diff|diverged|list|path|show|status)"
     # This writes test files and uses no server; tests/cli/test_check_system.py runs it.
@@ -30,7 +30,7 @@ NOT_LISTINGS = re.compile(
     r"|(console|desktop|events|shell|top|verify)\b|.*--watch"
 )
 PROSE = re.compile(
-    r" (shows|tells|lists|prints|there|and|on the|a command|> )\b.*|  .*| '$| \[LOCAL\].*"
+    r" (shows|tells|lists|prints|there|and|on the|a command|> )\b.*|  .*| '$| \[(LOCAL|DIR)\].*"
 )
 PLAN = "/docs/plan.txt"
 FILES = (PLAN, "/photos/cat.jpg", "/notes/hello.txt", "/logs/app.log", "/docs/annual report")
@@ -43,6 +43,7 @@ EXPECTED = {
     "hash": "cat.jpg",
     "history": "root",
     "login": "work",
+    "mount": "mount",
     "private list": "recovery",
     "private path": "/diary.private/",
     "search": "annual report",

@@ -102,6 +102,8 @@ def test_every_command_works_on_windows_or_is_listed_with_a_reason(
     resolve_conflicts(run, node, client, windows.home)
     release_and_forget(run, node, client, windows.home)
     manage_private_folders(run, node, client, windows.home)
+    run(f"mount {node.url}/docs mounted", "WebDAV", Exit.CONFIG)
+    run("mount status", "Nothing is mounted")
     manage_access(run, node)
     manage_devices_and_addresses(run, tmp_path / "tls")
     manage_cluster(run, node, tmp_path / "other")

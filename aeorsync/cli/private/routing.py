@@ -1,5 +1,6 @@
 """Finds the private folder that the paths of a command are in, and its key; see `opening`."""
 
+import os
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
@@ -152,15 +153,16 @@ async def _obtain_folder_key(client: BaseClient, root: str, where: ServerPath) -
 
 
 def _synced_private_folders() -> "Iterator[tuple[StatusRecord, PrivateKey]]":
-    """Yield the private folders that this machine syncs."""
+    """Yield the private folders that this machine syncs or mounts."""
     state = app_directory("XDG_STATE_HOME")
-    if not any(state.glob("folders/*/private.key")):
+    if not (any(state.glob("folders/*/private.key")) or os.path.isdir(state / "mounts")):  # noqa: PTH112  # does not raise
         return
     # Imported here: they take a while to load.
+    from aeorsync.config.mounts import mount_records  # noqa: PLC0415
     from aeorsync.folder.ledger.private_key import read_key  # noqa: PLC0415
     from aeorsync.folder.ledger.registry import FolderRegistry  # noqa: PLC0415
 
-    for record, note in FolderRegistry(state).all():
+    for record, note in (*FolderRegistry(state).all(), *mount_records(state)):
         with suppress(CorruptError):
             if stored := read_key(record.folder):
                 yield note, stored

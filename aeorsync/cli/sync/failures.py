@@ -109,7 +109,9 @@ def explain_failure(error: Exception, folder: SyncFolder, node: TargetNode | Non
 
 
 def sync_command(folder: SyncFolder) -> str:
-    """Return the command that syncs a folder once, with all its options."""
+    """Return the command that syncs a folder once, with all its options; or that mounts it."""
+    if mount := command_lines.find_mount(folder.local):
+        return mount.command
     words = ["aeorsync", "sync", str(folder.local), folder.remote.url + quote(folder.remote.path)]
     default = SyncFolder(folder.local, folder.remote)
     for flag, value, usual in (

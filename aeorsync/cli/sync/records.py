@@ -1,7 +1,6 @@
 """Commands that change a synced folder's local state without touching its files.
 
-``aeorsync sync forget_folder`` deletes the records; ``aeorsync sync release_held_changes``
-confirms held deletions.
+``aeorsync sync forget`` deletes the records. ``aeorsync sync release`` confirms held deletions.
 """
 
 import json
@@ -77,8 +76,16 @@ def release_held_changes(text: str | None, sides: Sequence[Side] = (), *, as_jso
     ``text`` is the folder; or the URL it was synced with, if one folder has several. Without
     ``sides``, there must be no doubt which deletions the user means.
     """
-    record, stored = _find_synced_folder(text, "release")
-    name = redact(stored.local)
+    return release_in_record(*_find_synced_folder(text, "release"), sides, as_json=as_json)
+
+
+def release_in_record(
+    record: FolderRecord, stored: StatusRecord, sides: Sequence[Side], *, as_json: bool
+) -> int:
+    """Release what is held in a synced folder or a mount. See `release_held_changes`."""
+    mount = command_lines.find_mount(stored.local)
+    local, command = (stored.local, "sync") if mount is None else (str(mount.directory), "mount")
+    name = redact(local)
     if not record.ledger.exists():
         raise StartupError(f"{name} has never completed a sync; nothing is held", Exit.USAGE)
     # A process that syncs the folder checks the ledger for this every second.
@@ -94,19 +101,28 @@ def release_held_changes(text: str | None, sides: Sequence[Side] = (), *, as_jso
         where = f" {holds.SIDE_PHRASES[sides[0]]}" if len(sides) == 1 else ""
         reason = f"no deletions are held{where} in {name}; nothing was changed"
         if any(problem.why == ProblemReason.WITHHELD.value for problem in stored.problems):
-            reason += ". To upload withheld files: aeorsync sync release --withheld PATH"
+            release = command_lines.command_line(command, "release", "--withheld", "PATH")
+            reason += f". To upload withheld files: {release}"
         raise StartupError(reason, Exit.USAGE)
     if as_json:
-        fields = {"local": stored.local, "count": forged or sum(counts.values())}
+        fields = {"local": local, "count": forged or sum(counts.values())}
         by_side = {"sides": {side.value: count for side, count in counts.items()}}
         print(json.dumps({"released": fields | by_side}))  # noqa: T201
         return Exit.OK
-    when = "now" if record.is_running else "with the next aeorsync sync"
+    when = describe_release_time(record, stored)
     if forged:
         print(f"{name}: the local files replace the forged ones {when}")  # noqa: T201
     for side in counts:
         print(f"{name}: the held files are deleted {holds.SIDE_PHRASES[side]} {when}")  # noqa: T201
     return Exit.OK
+
+
+def describe_release_time(record: FolderRecord, stored: StatusRecord) -> str:
+    """Return when a release takes effect."""
+    if record.is_running:
+        return "now"
+    is_mount = command_lines.find_mount(stored.local) is not None
+    return "when it is mounted and online again" if is_mount else "with the next aeorsync sync"
 
 
 def _only_held_side(ledger: Ledger, root: Path) -> list[Side]:

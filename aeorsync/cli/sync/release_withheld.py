@@ -1,15 +1,17 @@
 """``aeorsync sync release --withheld``: allows the upload of files that used to be ignored."""
 
 import json
+from collections.abc import Iterable
 from pathlib import Path
 
+from aeorsync.cli.sync.records import describe_release_time
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import RawValue
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import StartupError
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.registry import FolderRegistry
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
 from aeorsync.folder.model import local
 from aeorsync.folder.plan import withheld
 from aeorsync.runtime.redact import redact
@@ -22,14 +24,28 @@ def release_withheld(text: str | None, *, as_json: bool) -> int:
         raise StartupError(f"specify the path to release; {advice}", Exit.USAGE)
     registry = FolderRegistry(app_directory("XDG_STATE_HOME"))
     path = registry.recorded_spelling(parse_local(RawValue(text, "PATH")))
-    released: dict[Path, bool] = {}
-    for record, stored in registry.containing(path):
+    folders = [
+        (Path(stored.local), record, stored) for record, stored in registry.containing(path)
+    ]
+    return release_withheld_in(path, folders, advice, as_json=as_json)
+
+
+def release_withheld_in(
+    path: Path,
+    folders: Iterable[tuple[Path, FolderRecord, StatusRecord]],
+    advice: str,
+    *,
+    as_json: bool,
+) -> int:
+    """Release a path in the synced folders or mounts that contain it, each given with its root."""
+    released: dict[Path, str] = {}
+    for root, record, stored in folders:
         if record.ledger.exists():
-            inner = "/".join(path.relative_to(stored.local).parts)
+            inner = "/".join(path.relative_to(root).parts)
             with Ledger(record.ledger) as ledger:
                 _refuse_part_of_directory(ledger, inner)
                 for one in withheld.release_withheld(ledger, inner):
-                    released[Path(stored.local, one)] = record.is_running
+                    released[root / one] = describe_release_time(record, stored)
     if not released:
         reason = f"nothing is withheld at or below {redact(str(path))}, so nothing was changed"
         raise StartupError(f"{reason}; {advice}", Exit.USAGE)
@@ -37,8 +53,7 @@ def release_withheld(text: str | None, *, as_json: bool) -> int:
         fields = {"local": str(path), "count": len(released), "paths": list(map(str, released))}
         print(json.dumps({"released": fields}))  # noqa: T201 - this line is the product
         return Exit.OK
-    for target, is_running in released.items():
-        when = "now" if is_running else "with the next aeorsync sync"
+    for target, when in released.items():
         print(f"released {redact(str(target))}: it is synced {when}")  # noqa: T201
     return Exit.OK
 

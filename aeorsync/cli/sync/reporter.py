@@ -24,6 +24,7 @@ from aeorsync.cli.sync.failures import exit_code
 from aeorsync.cli.sync.status_writer import StatusWriter
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
+from aeorsync.config.mounts import mount_records
 from aeorsync.config.values import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import AeorError, NotFoundError
@@ -318,7 +319,7 @@ def _known_folder_ids(state: Path, client_id: str) -> list[str] | None:
     """Return the ids of all folders that have a record; None if there are too many. Blocking."""
     known = {
         _identify_folder(client_id, status.local, status.path, _read_key_if_possible(record))
-        for record, status in FolderRegistry(state).all()
+        for record, status in (*FolderRegistry(state).all(), *mount_records(state))
     }
     return sorted(known) if len(known) <= MAX_KNOWN_FOLDERS else None
 

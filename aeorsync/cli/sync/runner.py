@@ -88,6 +88,7 @@ from aeorsync.runtime.system.interface.processes import Signal
 if TYPE_CHECKING:
     from aeorsync.cli.sync.watcher import Watcher
     from aeorsync.client.private.server import PrivateServer
+    from aeorsync.folder.model.options import Options
 
 
 _PAUSE_POLL_S: Final = 0.5
@@ -126,7 +127,7 @@ def run(folders: Sequence[SyncFolder], sync_options: SyncOptions, file_limit: in
     ``file_limit`` is the bandwidth limit of ``aeorsync.toml``. Returns the exit code of the folder
     with the worst status.
     """
-    screen = _make_screen(
+    screen = make_screen(
         as_json=sync_options.as_json, quiet=sync_options.quiet, folder_count=len(folders)
     )
     registry = FolderRegistry(app_directory("XDG_STATE_HOME"))
@@ -157,7 +158,7 @@ def run(folders: Sequence[SyncFolder], sync_options: SyncOptions, file_limit: in
         return processes.run(_run_folders(group, settings, sync_options))
 
 
-def _make_screen(*, as_json: bool, quiet: bool, folder_count: int) -> Screen:
+def make_screen(*, as_json: bool, quiet: bool, folder_count: int) -> Screen:
     """Return the screen for this process.
 
     With a single folder (``folder_count``), lines do not repeat its name.
@@ -171,6 +172,13 @@ def _make_screen(*, as_json: bool, quiet: bool, folder_count: int) -> Screen:
     from aeorsync.cli.sync.live import terminal_screen  # noqa: PLC0415
 
     return terminal_screen(is_named=is_named, quiet=quiet)
+
+
+def find_node(folder: SyncFolder, key: str | None) -> TargetNode:
+    """Return a folder's server and key from the current login, unless a ``key`` is given."""
+    node = resolve_target(folder.remote.url, key, profile=folder.profile)
+    # A folder's URL is only one of its cluster's addresses.
+    return dataclasses.replace(node, is_explicit=False)
 
 
 def _is_watched(registry: FolderRegistry, folder: SyncFolder) -> bool:
@@ -295,11 +303,7 @@ class FolderRunner:
         return self._status.record
 
     def _find_node(self) -> TargetNode:
-        node = resolve_target(
-            self._folder.remote.url, self._sync_options.key, profile=self._folder.profile
-        )
-        # A folder's URL is only one of its cluster's addresses.
-        return dataclasses.replace(node, is_explicit=False)
+        return find_node(self._folder, self._sync_options.key)
 
     def _create_client(
         self, node: TargetNode, limit: BandwidthLimit | None = None
@@ -391,10 +395,7 @@ class FolderRunner:
                 # Before checking for overlaps, so that one of two concurrent starts sees the
                 # other.
                 await blocking.run(stack.enter_context, self._record.mark_running())
-                await blocking.run(self._refuse_overlaps)
-                await blocking.run(
-                    write_sync_marker, self._folder, self._record, self._status.status_record
-                )
+                await blocking.run(self._claim_folder)
                 server = self._status.status_record.cluster or self._folder.remote.url
                 lock = await blocking.run(
                     FolderLock, root, f"{server}\0{self._folder.remote.path}"
@@ -412,18 +413,8 @@ class FolderRunner:
             )
             options = replace(options, exclude=(*options.exclude, *outputs))
             self._status.set_fields(options=StoredOptions.from_options(options))
-            path = self._folder.remote.path
             while True:
-                sync = FolderSync(
-                    root,
-                    client,
-                    path,
-                    options,
-                    ledger,
-                    private=private,
-                    private_folders=self._private_folders,
-                    max_rate=lambda: self._limit.rate,
-                )
+                sync = self._create_sync(root, ledger, client, private, options)
                 try:
                     return await self._run_passes(sync, client)
                 except MassDeletionError as error:
@@ -432,6 +423,25 @@ class FolderRunner:
                     options = replace(
                         options, confirmed_paths=options.confirmed_paths | error.paths
                     )
+
+    def _create_sync(
+        self,
+        root: Path,
+        ledger: Path,
+        client: FolderClient,
+        private: "PrivateServer | None",
+        options: "Options",
+    ) -> FolderSync:
+        return FolderSync(
+            root,
+            client,
+            self._folder.remote.path,
+            options,
+            ledger,
+            private=private,
+            private_folders=self._private_folders,
+            max_rate=lambda: self._limit.rate,
+        )
 
     async def _switch_to_record(self, client: FolderClient) -> bool:
         """Select the folder's record. Return True if the remote path was found to be unencrypted.
@@ -521,6 +531,11 @@ class FolderRunner:
             await watcher.on_pass_ended()
             # Another user may have begun to sync a folder around this one.
             await blocking.run(self._refuse_other_users_overlaps)
+
+    def _claim_folder(self) -> None:
+        """Refuse a folder that overlaps with another, and mark it as synced. Blocking."""
+        self._refuse_overlaps()
+        write_sync_marker(self._folder, self._record, self._status.status_record)
 
     def _refuse_overlaps(self) -> None:
         refuse_overlaps(self._registry, self._folder, self._record, self._status.status_record)

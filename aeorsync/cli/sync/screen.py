@@ -49,6 +49,9 @@ class Screen:
     def show_settings_problem(self, text: str) -> None:
         """Show why ``aeorsync.toml`` cannot be applied."""
 
+    def show_mounted(self, folder: str, remote: str) -> None:
+        """Show that a path on a server has been mounted."""
+
     def set_folders(self, folders: Collection[str]) -> None:
         """Note which folders are synced from now on."""
 
@@ -134,6 +137,10 @@ class JsonScreen(Screen):
         """Print why ``aeorsync.toml`` cannot be applied."""
         self._print({"event": "settings-problem", "message": text, "folder": ""})
 
+    def show_mounted(self, folder: str, remote: str) -> None:
+        """Print that a path on a server has been mounted."""
+        self._print({"event": "mounted", "remote": remote, "folder": folder})
+
     @staticmethod
     def _print(fields: dict[str, object], *, flush: bool = True) -> None:
         text = msgspec.json.format(msgspec.json.encode(fields), indent=0)
@@ -149,6 +156,7 @@ class LineScreen(Screen):
     """Prints each event as one line of text, for another program or a log."""
 
     def __init__(self, *, is_named: bool, quiet: bool = False) -> None:
+        self._status_command = "aeorsync sync status --json"
         self._is_named = is_named
         self._quiet = quiet
         self._reported: dict[tuple[str, type[Event], str], set[Event]] = {}
@@ -165,7 +173,7 @@ class LineScreen(Screen):
         elif isinstance(event, events.PassEnded):
             rest = self._problem_counts.pop(folder, 0) - MAX_PROBLEMS
             if rest > 0:
-                more = f"... and {rest:,} more; all of them: aeorsync sync status --json"
+                more = f"... and {rest:,} more; all of them: {self._status_command}"
                 self._print(folder, [(more, "")])
         words = messages.format_important_event if self._quiet else messages.format_event
         flush = not isinstance(event, _BUFFERED_EVENTS)
@@ -192,6 +200,12 @@ class LineScreen(Screen):
         with _output_guard:
             self._write_line([("problem:", "red"), (f" {redact(text)}", "")], is_prose=True)
             sys.stdout.flush()
+
+    def show_mounted(self, folder: str, remote: str) -> None:
+        """Print that a path on a server has been mounted."""
+        self._status_command = "aeorsync mount status --json"
+        if not self._quiet:
+            self._print(folder, [("mounted", "green"), (redact(f" {remote} at {folder}"), "")])
 
     def set_folders(self, folders: Collection[str]) -> None:
         """Name the folder in each line once there are several."""

@@ -1,7 +1,7 @@
 """``aeorsync sync status``: shows the status of synced folders (`folder_status`)."""
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from textwrap import TextWrapper
 from typing import Any, Final
@@ -31,6 +31,7 @@ from aeorsync.folder.ledger.registry import (
     StatusRecord,
 )
 from aeorsync.runtime import command_lines
+from aeorsync.runtime.command_lines import MountNames
 from aeorsync.runtime.redact import redact
 
 _MAX_SHOWN: Final = 20
@@ -42,6 +43,11 @@ _CLIENT_STATE_LABELS: Final = {
     ClientState.WAITING: "the client keeps trying",
     ClientState.PAUSED: "paused by another command",
     ClientState.NOT_RESPONDING: "the client does not respond",
+}
+_MOUNT_STATE_LABELS: Final = {
+    ClientState.NONE: "not mounted",
+    ClientState.WATCHING: "mounted",
+    ClientState.WAITING: "mounted, and keeps trying",
 }
 _STATE_STYLES: Final = {
     FolderState.NEW: "dim",
@@ -77,21 +83,38 @@ def show_status(local: str | None, *, as_json: bool) -> int:
             raise StartupError(text, Exit.USAGE)
     shown = [(status, record) for record, _ in found if (status := read_status(record))]
     if as_json:
-        objects = [_status_to_dict(status, record) for status, record in shown]
+        objects = [status_to_dict(status, record) for status, record in shown]
         print(json.dumps({"folders": objects}))  # noqa: T201 - this line is the product
     else:
-        console = Console(highlight=False, markup=False, emoji=False, soft_wrap=True)
-        width = console.width if console.is_terminal else None
+        console = status_console()
         for status, record in shown:
-            for line in _status_lines(status, _private_state_code(record), width):
-                console.print(line)
+            print_status(console, status, record)
         if not shown:
             console.print(
                 "No synced folders. To start: aeorsync sync LOCAL REMOTE_URL", style="dim"
             )
-    worst = min((status for status, _ in shown), key=_severity_rank, default=None)
+    return worst_exit_code([status for status, _ in shown])
+
+
+def status_console() -> Console:
+    """Return a console that prints names literally, and leaves wrapping to the caller."""
+    return Console(highlight=False, markup=False, emoji=False, soft_wrap=True)
+
+
+def print_status(
+    console: Console, status: FolderStatus, record: FolderRecord, mount: MountNames | None = None
+) -> None:
+    """Print the status of a synced folder, or of a ``mount``."""
+    width = console.width if console.is_terminal else None
+    for line in _status_lines(status, _private_state_code(record), width, mount):
+        console.print(line)
+
+
+def worst_exit_code(statuses: Sequence[FolderStatus]) -> int:
+    """Return the exit code of the folder with the worst status."""
+    worst = min(statuses, key=_severity_rank, default=None)
     code = Exit.OK if worst is None else worst.exit_code
-    has_settings_problem = any(status.status_record.settings_problem for status, _ in shown)
+    has_settings_problem = any(status.status_record.settings_problem for status in statuses)
     return Exit.CONFIG if has_settings_problem and not code else code
 
 
@@ -107,7 +130,8 @@ def _private_state_code(record: FolderRecord) -> str:
     return ""
 
 
-def _status_to_dict(status: FolderStatus, record: FolderRecord) -> dict[str, Any]:
+def status_to_dict(status: FolderStatus, record: FolderRecord) -> dict[str, Any]:
+    """Return the JSON object of a folder's status."""
     fields = {
         **msgspec.to_builtins(status.status_record),
         "is_running": record.is_running or status.client is not ClientState.NONE,
@@ -127,12 +151,16 @@ def _status_to_dict(status: FolderStatus, record: FolderRecord) -> dict[str, Any
     return {**fields, "state_code": code} if (code := _private_state_code(record)) else fields
 
 
-def _status_lines(status: FolderStatus, code: str, width: int | None) -> Iterator[Text]:
+def _status_lines(
+    status: FolderStatus, code: str, width: int | None, mount: MountNames | None
+) -> Iterator[Text]:
     stored = status.status_record
     arrow = {"pull": "<-", "push": "->"}.get(stored.direction, "<->")
     remote = redact(f"{stored.url}{stored.path}")
     yield Text.assemble((redact(stored.local), "bold"), f" {arrow} {remote}")
     state, client = _describe_state(stored, status.client), _CLIENT_STATE_LABELS[status.client]
+    if mount is not None:
+        client = _MOUNT_STATE_LABELS.get(status.client, client)
     if status.pause is not None and stored.state is FolderState.PAUSED:
         state = describe_pause(status.pause)
         client = client if status.client is ClientState.NONE else "a client is waiting"
@@ -158,8 +186,10 @@ def _status_lines(status: FolderStatus, code: str, width: int | None) -> Iterato
         yield Text.assemble(
             "  ", (late.why, "yellow"), f" {redact(late.path)}{_format_transferred(late)}"
         )
+    # In a mount, a file that is not downloaded has no copies either.
+    without_copies = "one side deleted it" if mount is None else "its versions are on the server"
     for copies in stored.conflicts[:_MAX_SHOWN]:
-        beside = ", ".join(map(redact, copies.copies)) or "one side deleted it"
+        beside = ", ".join(map(redact, copies.copies)) or without_copies
         yield Text.assemble("  ", ("conflict", "yellow"), f" {redact(copies.path)}: {beside}")
     yield from _and_more_line(stored.conflict_count, len(stored.conflicts[:_MAX_SHOWN]))
     for problem in stored.problems[:_MAX_SHOWN]:
@@ -170,7 +200,13 @@ def _status_lines(status: FolderStatus, code: str, width: int | None) -> Iterato
         yield from (first, *rest)
     count = max(stored.problem_count, len(stored.problems))
     yield from _and_more_line(count, len(stored.problems[:_MAX_SHOWN]))
-    if stored.conflict_count:
+    if mount is not None and stored.conflicts:
+        first_path = stored.conflicts[0].path
+        show = mount.server_command(["conflicts", "show"], first_path)
+        resolve = mount.server_command(["conflicts", "resolve"], first_path, "--pick", "1")
+        advice = f"To compare the versions, run `{show}`. To keep the first, run `{resolve}`."
+        yield from _wrap_message(advice, width)
+    elif stored.conflict_count:
         command = command_lines.join(["aeorsync", "conflicts", "list", stored.local])
         yield Text(f"  To resolve them, start with: {redact(command)}", "dim")
 

@@ -248,7 +248,9 @@ def local_problems(root: SafeRoot, excluded: Mapping[str, str], rules: Ignore) -
         if kind == LINK:
             problems.append(_problem(path, ProblemReason.CLASH, _OUTSIDE_LINK_MESSAGE))
         elif kind == PRIVATE_EXCLUSION:
-            unmark = command_lines.join(["aeorsync", "private", "unmark", str(root.path / path)])
+            unmark = command_lines.command_line(
+                "private", "unmark", command_lines.visible_path(root.path) / path
+            )
             problems.append(
                 _problem(
                     path,

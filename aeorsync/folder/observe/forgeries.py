@@ -77,7 +77,7 @@ async def defer_forged_paths(
     newly_forged = await blocking.run(
         _record_forged, context.ledger, forged, remote_states, released
     )
-    release = command_lines.join(["aeorsync", "sync", "release", str(context.root.path)])
+    release = command_lines.folder_command("release", context.root.path)
     advice = _ADVICE.format(local.printable(release))
     for path in sorted(forged.keys() - newly_forged - released):
         if forged[path] == HEADER_UNAVAILABLE:

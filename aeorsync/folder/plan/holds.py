@@ -20,7 +20,7 @@ from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Side
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.runtime.clock import format_exact_time
-from aeorsync.runtime.command_lines import command_line
+from aeorsync.runtime.command_lines import command_line, find_mount, folder_command
 from aeorsync.wire.sync import ClientVersion
 
 SIDE_PHRASES: Final = {Side.LOCAL: "locally", Side.REMOTE: "on the server"}
@@ -111,13 +111,17 @@ def forget_held(ledger: Ledger, path: str, unrestorable: Container[str] = ()) ->
 
 def release_command(root: Path, side: Side) -> str:
     """Return the command that applies the held deletions of one side."""
-    return command_line("sync", "release", root, f"--delete-{side.value}")
+    return folder_command("release", root, f"--delete-{side.value}")
 
 
 def restore_command(root: Path, hold: Hold) -> str:
     """Return the command that brings back the files of a hold, on both sides."""
     # After a restore the server is as the user wants it, and only this disk lacks the files.
     at = "now" if hold.is_restored else format_exact_time(hold.before_ms)
+    if mount := find_mount(root):
+        if hold.side is Side.REMOTE:
+            return folder_command("restore", root)
+        return mount.server_command(["restore"], hold.directory, "--at", at)
     return command_line("restore", root / hold.directory, "--at", at)
 
 

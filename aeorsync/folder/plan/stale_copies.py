@@ -345,9 +345,7 @@ class StaleCopyFinder:
                 context.report(Noted("", _REFILLING_MESSAGE.format_map(counts)))
                 stale = {}
             elif self._may_delete_local and not self._is_confirmed_by_user(files):
-                release = command_lines.join(
-                    ["aeorsync", "sync", "release", str(context.root.path)]
-                )
+                release = command_lines.folder_command("release", context.root.path)
                 message = _TOO_MANY_MESSAGE.format(**counts, release=release)
                 if not options.dry_run:
                     self._journal.held.update({"": False})  # the empty path stands for all

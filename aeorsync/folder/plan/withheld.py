@@ -239,8 +239,7 @@ class WithheldFinder:
 def report_withheld(context: PassContext, recorded: Iterable[str]) -> None:
     """Report withheld paths, each with the command that releases it."""
     for path in sorted(set(recorded)):
-        target = str(context.root.path.absolute() / path)
-        command = command_lines.join(["aeorsync", "sync", "release", "--withheld", target])
+        command = command_lines.release_withheld_command(context.root.path, path)
         text = _MESSAGE.format(file=IGNORE_FILE_NAME, command=local.printable(command))
         context.report_problem(path, ProblemReason.WITHHELD, text)
 

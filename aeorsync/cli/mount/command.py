@@ -1,0 +1,228 @@
+"""``aeorsync mount``: shows a path on a server as a folder, and downloads files on demand.
+
+    aeorsync mount URL/path DIR                 mounts it (`running`)
+    aeorsync mount URL/path DIR --at WHEN       mounts its past, read-only (`past`)
+    aeorsync mount status [DIR]                 shows the status of mounts (`status`)
+    aeorsync mount pin|unpin PATH...            keeps paths on this disk, or stops that (`pins`)
+    aeorsync mount release|restore|forget DIR   changes a mount's records (`records`)
+
+This module defines the arguments and the help. It loads each implementation only when needed.
+"""
+
+from collections.abc import Mapping
+from typing import Annotated, Final
+
+import typer
+
+from aeorsync.cli.amounts import parse_size
+from aeorsync.cli.commands import Commands
+from aeorsync.cli.file_client import AtOption, SnapshotOption, parse_at_option
+from aeorsync.cli.incompatible_flags import reject_incompatible_flags
+from aeorsync.cli.loading import loading_modules
+from aeorsync.cli.node_requests import KeyOption, ProfileOption
+from aeorsync.config.values import Exit, RawValue
+from aeorsync.errors import StartupError
+
+_DEFAULT_CACHE_SIZE: Final = "10G"
+_SUBCOMMANDS: Final = ("status", "pin", "unpin", "release", "restore", "forget")
+
+EPILOG: Final = """\
+Examples:
+
+aeorsync mount https://files.example:6830/photos ~/photos
+
+aeorsync mount https://files.example:6830/photos ~/photos --cache-size 50G
+
+aeorsync mount https://files.example:6830/docs ~/then --at yesterday
+
+aeorsync mount pin ~/photos/2026
+
+aeorsync mount status
+
+A mount is not a backup, because most files exist only on the server. The key comes from
+AEORSYNC_KEY or from aeorsync login. See docs/mount.md.
+"""
+
+commands = Commands()
+
+
+def _complete_subcommand(incomplete: str) -> list[str]:
+    return [name for name in _SUBCOMMANDS if name.startswith(incomplete)]
+
+
+@commands.command("mount", epilog=EPILOG)
+def mount(  # noqa: PLR0913  # one parameter a flag
+    source: Annotated[
+        str,
+        typer.Argument(
+            metavar="REMOTE_URL",
+            help=f"The server and the path on it. Or a subcommand: {', '.join(_SUBCOMMANDS)}.",
+            autocompletion=_complete_subcommand,
+        ),
+    ],
+    paths: Annotated[
+        list[str] | None,
+        typer.Argument(
+            metavar="DIR",
+            help="An empty directory, created if missing. After pin or unpin: paths in a mount.",
+            show_default=False,
+        ),
+    ] = None,
+    *,
+    cache_size: Annotated[
+        str | None,
+        typer.Option(
+            metavar="SIZE",
+            help="Disk space for files that are not pinned. (default 10G)",
+        ),
+    ] = None,
+    private: Annotated[
+        bool,
+        typer.Option("--private", help="Encrypt locally, so that nodes cannot read the folder."),
+    ] = False,
+    max_delete: Annotated[
+        str | None,
+        typer.Option(
+            metavar="N|P%",
+            help="Require confirmation to delete more files than this. (default 50%)",
+        ),
+    ] = None,
+    at: AtOption = None,
+    snapshot: SnapshotOption = None,
+    delete_local: Annotated[
+        bool,
+        typer.Option("--delete-local", help="With release: apply the server's deletions."),
+    ] = False,
+    delete_remote: Annotated[
+        bool,
+        typer.Option("--delete-remote", help="With release: apply the mount's deletions."),
+    ] = False,
+    withheld: Annotated[
+        bool,
+        typer.Option("--withheld", help="With release: upload files that used to be ignored."),
+    ] = False,
+    discard_unsent: Annotated[
+        bool,
+        typer.Option("--discard-unsent", help="With forget: delete changes not yet uploaded."),
+    ] = False,
+    profile: ProfileOption = None,
+    key: KeyOption = None,
+    as_json: Annotated[
+        bool, typer.Option("--json", help="Print every event as one line of JSON.")
+    ] = False,
+    quiet: Annotated[
+        bool, typer.Option("--quiet", "-q", help="Print only conflicts and problems.")
+    ] = False,
+) -> None:
+    """Show a path on a server as a folder, and download files on demand (Linux).
+
+    All names are available offline. Content is downloaded when it is read, and changes are
+    uploaded as in a synced folder. With --at or --snapshot, the mount is read-only.
+
+    The command runs until Ctrl-C, SIGTERM or fusermount3 -u DIR. It then uploads for up to 10
+    seconds, and exits with 31 if changes remain for the next mount.
+
+    aeorsync mount pin PATH downloads a file or folder and keeps it on this disk, until aeorsync
+    mount unpin PATH.
+
+    aeorsync mount status [DIR] shows each mount's pending changes, conflicts, problems, pins and
+    cache size. It does not contact a server.
+
+    aeorsync mount release DIR carries out the deletions that are held because they exceed
+    --max-delete. To bring back the files that were deleted in the mount instead, run aeorsync
+    mount restore DIR.
+
+    aeorsync mount forget DIR removes the cache, pins and records of an unmounted directory.
+    """
+    flags: dict[str, object] = {
+        "--cache-size": cache_size,
+        "--private": private,
+        "--max-delete": max_delete,
+        "--at": at,
+        "--snapshot": snapshot,
+        "--profile": profile,
+        "--key": key,
+        "--quiet": quiet,
+    }
+    subcommand_flags = {
+        "--delete-local": delete_local,
+        "--delete-remote": delete_remote,
+        "--withheld": withheld,
+        "--discard-unsent": discard_unsent,
+    }
+    if source in _SUBCOMMANDS:
+        reject_incompatible_flags(f"aeorsync mount {source}", flags)
+        raise typer.Exit(_run_subcommand(source, paths or [], subcommand_flags, as_json=as_json))
+    reject_incompatible_flags("mounting", subcommand_flags)
+    if "://" not in source or len(paths or ()) != 1 or not paths:
+        text = "specify REMOTE_URL and then DIR, or a subcommand; see aeorsync mount --help"
+        raise StartupError(text, Exit.USAGE)
+    is_past = at is not None or snapshot is not None
+    if is_past:
+        reject_incompatible_flags("a read-only mount", {"--max-delete": max_delete})
+    moment = parse_at_option(at, snapshot=snapshot)
+    with loading_modules():
+        from aeorsync.cli.mount import mount_point  # noqa: PLC0415  # loads the registry
+        from aeorsync.config import folders  # noqa: PLC0415
+
+    options = ["--private"] * private
+    for flag in ("--cache-size", "--max-delete"):
+        options += [] if flags[flag] is None else [flag, str(flags[flag])]
+    request = mount_point.MountRequest(
+        remote=folders.parse_remote(RawValue(source, "REMOTE_URL")),
+        directory=mount_point.parse_real_path(paths[0], "DIR"),
+        cache_size=parse_size(
+            _DEFAULT_CACHE_SIZE if cache_size is None else cache_size, "--cache-size"
+        ),
+        max_delete=folders.parse_max_delete(RawValue(max_delete or "50%", "--max-delete")),
+        private=private,
+        profile=profile,
+        key=key,
+        as_json=as_json,
+        quiet=quiet,
+        options=tuple(options),
+    )
+    with mount_point.prepared(request.directory) as point:
+        with loading_modules():
+            from aeorsync.cli.mount import past, running  # noqa: PLC0415  # loads HTTP
+
+        code = (
+            past.mount_past(request, point, at=moment, snapshot=snapshot)
+            if is_past
+            else running.run_mount(request, point)
+        )
+    raise typer.Exit(code)
+
+
+def _run_subcommand(
+    name: str, paths: list[str], flags: Mapping[str, bool], *, as_json: bool
+) -> int:
+    allowed = {
+        "release": ["--withheld"]
+        if flags["--withheld"]
+        else ["--delete-local", "--delete-remote"],
+        "forget": ["--discard-unsent"],
+    }.get(name, [])
+    others = {flag: value for flag, value in flags.items() if flag not in allowed}
+    reject_incompatible_flags(f"aeorsync mount {name}", others)
+    takes_several = name in {"pin", "unpin"}
+    if (not paths and name != "status") or (len(paths) > 1 and not takes_several):
+        what = "the paths" if takes_several else "one mounted directory"
+        raise StartupError(f"specify {what} after {name}; see aeorsync mount --help", Exit.USAGE)
+    with loading_modules():
+        from aeorsync.cli.mount import pins, records, status  # noqa: PLC0415  # loads the ledger
+
+    match name:
+        case "status":
+            return status.show_status(paths[0] if paths else None, as_json=as_json)
+        case "pin" | "unpin":
+            return (pins.pin if name == "pin" else pins.unpin)(paths, as_json=as_json)
+        case "forget":
+            return records.forget(paths[0], may_discard=flags["--discard-unsent"], as_json=as_json)
+        case "restore":
+            return records.restore(paths[0], as_json=as_json)
+        case _ if flags["--withheld"]:
+            return records.release_withheld(paths[0], as_json=as_json)
+        case _:
+            sides = [side for side in ("local", "remote") if flags[f"--delete-{side}"]]
+            return records.release(paths[0], sides, as_json=as_json)

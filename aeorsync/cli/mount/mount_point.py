@@ -1,0 +1,137 @@
+"""Checks and claims the directory of a mount, and finds the mount that contains a path."""
+
+import os
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+
+import msgspec
+
+from aeorsync.config.folders import RemoteLocation, parse_local
+from aeorsync.config.mounts import MountPoint, MountState, mount_points, mount_states, remove_tree
+from aeorsync.config.values import Exit, RawValue
+from aeorsync.config.xdg import app_directory
+from aeorsync.errors import BusyError, StartupError
+from aeorsync.folder.ledger.registry import FolderRegistry
+from aeorsync.folder.local_checks.private_folders import PrivateFolders
+from aeorsync.folder.model.options import DeleteLimit
+from aeorsync.runtime.command_lines import forget_command
+from aeorsync.runtime.system import fuse
+from aeorsync.runtime.system.interface.fuse import MountError
+
+
+class MountRequest(msgspec.Struct, frozen=True, kw_only=True):
+    """The arguments of ``aeorsync mount``.
+
+    Attributes:
+        directory: The mount point, without symlinks.
+        options: The options that advice repeats, as they were typed.
+    """
+
+    remote: RemoteLocation
+    directory: Path
+    cache_size: int
+    max_delete: DeleteLimit
+    private: bool
+    profile: str | None
+    key: str | None
+    as_json: bool
+    quiet: bool
+    options: tuple[str, ...]
+
+
+def parse_real_path(text: str, origin: str) -> Path:
+    """Return an argument as an absolute path without symlinks. It need not exist."""
+    path = parse_local(RawValue(text, origin))
+    # A mount point is not examined, because its process may be suspended.
+    if MountPoint.at(app_directory("XDG_STATE_HOME"), path).is_claimed:
+        return path
+    return Path(os.path.realpath(path))
+
+
+def find_mount(text: str, origin: str) -> tuple[MountState, str]:
+    """Return the latest mount that contains a path, and the path relative to that mount."""
+    path = parse_real_path(text, origin)
+    found = mounts_containing(path)[0]
+    return found, "/".join(path.relative_to(found.directory).parts)
+
+
+def mounts_containing(path: Path) -> list[MountState]:
+    """Return all that was mounted at the innermost mount point above a path, the latest first."""
+    states = mount_states(app_directory("XDG_STATE_HOME"))
+    found = [state for state in states if path.is_relative_to(state.directory)]
+    if not found:
+        text = f"{path} is not in a writable mount; aeorsync mount status lists them"
+        raise StartupError(text, Exit.USAGE)
+    return [state for state in found if state.directory == found[-1].directory]
+
+
+@contextmanager
+def prepared(directory: Path) -> Iterator[MountPoint]:
+    """Claim an empty directory for the block, creating it or clearing a stale mount if needed."""
+    home = app_directory("XDG_STATE_HOME")
+    try:
+        fuse.require_support()
+        with ExitStack() as stack:
+            point = MountPoint.at(home, directory)
+            try:
+                stack.enter_context(point.claim())
+            except BusyError as error:
+                text = f"another aeorsync process is already mounting {directory}"
+                text += "; see aeorsync mount status"
+                raise StartupError(text, Exit.DATA_LOCKED) from error
+            fuse.clear_stale_mount(directory)
+            remove_tree(point.scratch)
+            _remove_abandoned_scratch(home)
+            _require_usable(directory, home)
+            yield point
+    except MountError as error:
+        raise StartupError(error.strerror or str(error), Exit.CONFIG) from error
+
+
+def require_outside_private_folders(directory: Path) -> None:
+    """Refuse to mount an unencrypted path where the user expects files to be encrypted."""
+    private = PrivateFolders(app_directory("XDG_STATE_HOME")).find_enclosing(directory)
+    if private is not None:
+        raise StartupError(
+            f"{directory} is inside the private folder {private}, and this mount is not encrypted."
+            " Nothing was mounted. Choose another directory",
+            Exit.CONFIG,
+        )
+
+
+def _remove_abandoned_scratch(home: Path) -> None:
+    """Remove the temporary files of read-only mounts whose process was killed."""
+    for point in mount_points(home):
+        if point.scratch.exists() and not point.is_claimed:
+            with suppress(BusyError, OSError), point.claim():
+                remove_tree(point.scratch)
+
+
+def _require_usable(directory: Path, home: Path) -> None:
+    # A sync skips mount points inside its folder, so only the folder itself is refused.
+    for _, stored in FolderRegistry(home).all():
+        if Path(os.path.realpath(stored.local)) == directory:
+            raise StartupError(
+                f"{directory} is a synced folder. Nothing was mounted. Choose another directory,"
+                f" or stop syncing it and run `{forget_command(stored.local)}`",
+                Exit.CONFIG,
+            )
+    if directory.is_relative_to(os.path.realpath(home)):
+        text = f"{directory} is in aeorsync's state directory. Choose another directory"
+        raise StartupError(text, Exit.CONFIG)
+    try:
+        directory.mkdir(parents=True, exist_ok=True)
+        is_empty = not any(directory.iterdir())
+    except FileExistsError as error:
+        text = f"{directory} is a file. Nothing was mounted. Choose an empty directory"
+        raise StartupError(text, Exit.CONFIG) from error
+    except OSError as error:
+        text = f"cannot use {directory} as a mount point: {error.strerror}"
+        raise StartupError(text, Exit.CONFIG) from error
+    if not is_empty:
+        raise StartupError(
+            f"{directory} is not empty, and a mount would hide its files. Nothing was mounted."
+            " Choose an empty directory",
+            Exit.CONFIG,
+        )

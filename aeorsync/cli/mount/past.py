@@ -1,0 +1,65 @@
+"""``aeorsync mount --at`` and ``--snapshot``: mounts an earlier state, read-only."""
+
+from aeorsync.cli.file_client import ServerPath
+from aeorsync.cli.mount.mount_point import MountRequest
+from aeorsync.cli.mount.signals import StopSignals
+from aeorsync.cli.private.checks import PrivateCheck
+from aeorsync.cli.private.opening import run_on_paths
+from aeorsync.cli.sync.folder_group import run_until_first_done
+from aeorsync.cli.sync.screen import JsonScreen, LineScreen
+from aeorsync.client.base import BaseClient
+from aeorsync.config.mounts import MountPoint, remove_tree
+from aeorsync.config.target import resolve_target
+from aeorsync.config.values import Exit
+from aeorsync.errors import StartupError
+from aeorsync.folder.model import events
+from aeorsync.mount.past_mount import serve_past
+from aeorsync.runtime import durable
+from aeorsync.runtime.system.interface.fuse import MountError
+
+
+def mount_past(
+    request: MountRequest, point: MountPoint, *, at: int | None, snapshot: str | None
+) -> int:
+    """Serve the state at a time or in a snapshot until it is unmounted; return the exit code."""
+    remote, name = request.remote, str(request.directory)
+    screen = JsonScreen() if request.as_json else LineScreen(is_named=False, quiet=request.quiet)
+    is_mounted = False
+
+    def on_mounted() -> None:
+        nonlocal is_mounted
+        is_mounted = True
+        screen.show_mounted(name, str(remote))
+
+    def on_problem(path: str, message: str) -> None:
+        screen.show_event(name, events.Problem(path, events.ProblemReason.REFUSED, message))
+
+    async def serve(client: BaseClient) -> None:
+        if request.private and not client.is_private:
+            text = f"{remote.path} is not a private folder. Nothing was mounted"
+            raise StartupError(text, Exit.USAGE)
+        serving = serve_past(
+            request.directory,
+            point.scratch,
+            client,
+            remote.path,
+            at=at,
+            snapshot=snapshot,
+            cache_size=request.cache_size,
+            on_problem=on_problem,
+            on_mounted=on_mounted,
+        )
+        try:
+            await run_until_first_done(serving, StopSignals().wait())
+        except MountError as error:
+            raise StartupError(error.strerror or str(error), Exit.CONFIG) from error
+
+    node = resolve_target(remote.url, request.key, profile=request.profile)
+    durable.make_folders(point.scratch, mode=0o700)
+    try:
+        run_on_paths([ServerPath(node, remote.path, is_folder=True)], serve, PrivateCheck.MARKER)
+    finally:
+        remove_tree(point.scratch)
+    code = Exit.OK if is_mounted else Exit.INTERRUPTED
+    screen.show_ended(name, "unmounted", code, "")
+    return code

@@ -1,0 +1,142 @@
+"""``aeorsync mount release``, ``restore`` and ``forget``, which change a mount's records."""
+
+import json
+from collections.abc import Sequence
+from contextlib import ExitStack
+
+from aeorsync.cli.mount.mount_point import find_mount, mounts_containing, parse_real_path
+from aeorsync.cli.mount.unsent import count_unsent_changes, describe_unsent, find_unsynced_files
+from aeorsync.cli.output.text import format_count
+from aeorsync.cli.sync.records import release_in_record
+from aeorsync.cli.sync.release_withheld import release_withheld_in
+from aeorsync.config.mounts import MountPoint, MountState, remove_tree
+from aeorsync.config.values import Exit
+from aeorsync.config.xdg import app_directory
+from aeorsync.errors import BusyError, StartupError
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.ledger.registry import StatusRecord
+from aeorsync.folder.model import local
+from aeorsync.folder.model.events import Side
+from aeorsync.folder.plan import holds
+from aeorsync.runtime import command_lines
+from aeorsync.runtime.clock import format_exact_time
+from aeorsync.runtime.redact import redact
+from aeorsync.runtime.system import fuse
+
+
+def open_ledger(state: MountState) -> Ledger:
+    """Open a mount's ledger. A running mount notices changes within a second."""
+    _require_listed(state)
+    return Ledger(state.record.ledger)
+
+
+def release(text: str, sides: Sequence[str], *, as_json: bool) -> int:
+    """Carry out a mount's held deletions, or replace its forged paths; return the exit code."""
+    state = _mounts_at(text)[0]
+    chosen = [Side(side) for side in sides]
+    return release_in_record(state.record, _require_listed(state), chosen, as_json=as_json)
+
+
+def release_withheld(text: str, *, as_json: bool) -> int:
+    """Release what is withheld at or below a path in a mount, and return the exit code."""
+    state, path = find_mount(text, "PATH")
+    folders = [(state.directory, state.record, _require_listed(state))]
+    advice = "aeorsync mount status lists the withheld paths"
+    return release_withheld_in(state.directory / path, folders, advice, as_json=as_json)
+
+
+def restore(text: str, *, as_json: bool) -> int:
+    """Bring back the files whose deletion in the mount is held, and return the exit code."""
+    state = _mounts_at(text)[0]
+    with open_ledger(state) as ledger:
+        held = {hold.side: hold for hold in holds.unreleased_holds(ledger)}
+        count = ledger.online.undo_deletions()
+    if not count:
+        reason = f"no deletions made in {state.directory} are held; nothing was changed"
+        if Side.LOCAL in held:
+            command = holds.restore_command(state.backing, held[Side.LOCAL])
+            reason += f". To get back the files that were deleted on the server, run `{command}`"
+        raise StartupError(reason, Exit.USAGE)
+    hold = held.get(Side.REMOTE)
+    earlier = 0 if hold is None or hold.is_restored else hold.earlier
+    if as_json:
+        fields = {"local": str(state.directory), "count": count, "deleted_earlier": earlier}
+        print(json.dumps({"restored": fields}))  # noqa: T201 - this line is the product
+        return Exit.OK
+    print(f"{redact(str(state.directory))}: restored {format_count(count, 'file')}")  # noqa: T201
+    if hold is not None and earlier:
+        at = format_exact_time(hold.before_ms)
+        command = state.names.server_command(["restore"], hold.directory, "--at", at)
+        print(  # noqa: T201
+            f"The server had already deleted {format_count(earlier, 'file')} before the limit was"
+            f" reached.\nTo restore the folder as it was before:\n    {redact(command)}"
+        )
+    return Exit.OK
+
+
+def forget(text: str, *, may_discard: bool, as_json: bool) -> int:
+    """Delete the state of all that was mounted at a directory, and return the exit code."""
+    directory = parse_real_path(text, "DIR")
+    point = MountPoint.at(app_directory("XDG_STATE_HOME"), directory)
+    states = point.states() if point.scratch.exists() else _mounts_at(text)
+    with ExitStack() as stack:
+        try:
+            stack.enter_context(point.claim())
+        except BusyError as error:
+            unmount = command_lines.join(["fusermount3", "-u", str(directory)])
+            reason = f"{directory} is mounted. Nothing was forgotten. First run `{unmount}`"
+            raise StartupError(reason, Exit.DATA_LOCKED) from error
+        for state in () if may_discard else states:
+            _require_all_uploaded(state)
+        fuse.clear_stale_mount(directory)
+        remove_tree(point.scratch)
+        for state in states:
+            state.remove()
+    if as_json:
+        objects = [
+            {"local": str(directory), "url": state.settings.url, "path": state.settings.path}
+            for state in states
+        ]
+        print(json.dumps({"forgotten": objects}))  # noqa: T201 - this line is the product
+        return Exit.OK
+    for state in states:
+        print(redact(f"forgot {directory} <-> {state.settings.url}{state.settings.path}"))  # noqa: T201
+    print("Its cache and pins were removed. The files on the server are unchanged.")  # noqa: T201
+    return Exit.OK
+
+
+def _require_all_uploaded(state: MountState) -> None:
+    if count := count_unsent_changes(state):
+        reason = describe_unsent(state, count)
+    elif paths := find_unsynced_files(state):
+        more = f" and {len(paths) - 1:,} more" if paths[1:] else ""
+        reason = (
+            f"Some ignored files exist only on this disk: {local.printable(paths[0])}{more}."
+            f" To copy them elsewhere, first run `{state.names.command}`."
+        )
+    else:
+        return
+    discard = command_lines.folder_command("forget", state.backing, "--discard-unsent")
+    raise StartupError(
+        f"nothing was forgotten. {reason} To discard everything that is not uploaded, run"
+        f" `{discard}`",
+        Exit.PROBLEMS,
+    )
+
+
+def _mounts_at(text: str) -> list[MountState]:
+    """Return all that was mounted at exactly this directory, the latest first."""
+    path = parse_real_path(text, "DIR")
+    states = mounts_containing(path)
+    if states[0].directory != path:
+        reason = f"this command applies to the whole mount; specify {states[0].directory}"
+        raise StartupError(f"{reason}. Nothing was changed", Exit.USAGE)
+    return states
+
+
+def _require_listed(state: MountState) -> StatusRecord:
+    stored = state.record.read()
+    if stored is None or not state.record.ledger.exists():
+        text = f"the files of {state.directory} have not been listed yet; nothing was changed"
+        raise StartupError(text, Exit.USAGE)
+    return stored

@@ -1,0 +1,32 @@
+"""Ends a mount when the process is asked to stop."""
+
+import asyncio
+from functools import partial
+
+from aeorsync.runtime.system import processes
+from aeorsync.runtime.system.interface.processes import Signal
+
+
+class StopSignals:
+    """Catches Ctrl-C, SIGTERM and a closed terminal. The same signal again ends the process."""
+
+    def __init__(self) -> None:
+        """Install the handlers in the running event loop."""
+        self._received = asyncio.Event()
+        for signal in Signal:
+            is_under_nohup = signal is Signal.RELOAD and processes.is_signal_ignored(signal)
+            if not is_under_nohup:
+                processes.add_signal_handler(signal, partial(self._receive, signal))
+
+    @property
+    def is_received(self) -> bool:
+        """Whether one of the signals has arrived."""
+        return self._received.is_set()
+
+    async def wait(self) -> None:
+        """Wait for one of the signals."""
+        await self._received.wait()
+
+    def _receive(self, signal: Signal) -> None:
+        processes.reset_signal_handler(signal)
+        self._received.set()
