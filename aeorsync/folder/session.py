@@ -63,7 +63,7 @@ from aeorsync.runtime.concurrency.task_group import task_group
 
 if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer
-    from aeorsync.folder.on_demand.state import MountState
+    from aeorsync.folder.on_demand.state import MountBridge
     from aeorsync.folder.watch.triggers import PassTriggers
     from aeorsync.folder.watch.watch import FolderWatcher
 
@@ -121,7 +121,7 @@ class FolderSync:
         clock: WallClock | None = None,
         private_folders: PrivateFolders | None = None,
         max_rate: Callable[[], int] = int,
-        on_demand: "MountState | None" = None,
+        on_demand: "MountBridge | None" = None,
     ) -> None:
         """Store the settings without opening anything.
 

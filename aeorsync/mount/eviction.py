@@ -14,7 +14,7 @@ from aeorsync.folder.model import local
 from aeorsync.folder.model.local import Fingerprint
 from aeorsync.folder.on_demand.state import (
     LocalRules,
-    MountState,
+    MountBridge,
     to_online_state,
     to_remote_state,
 )
@@ -44,7 +44,7 @@ class Evictor:
         overlay: Overlay,
         nodes: NodeTable,
         cache: BlockCache,
-        on_demand: MountState,
+        on_demand: MountBridge,
         last_opened_ns: dict[str, int],
     ) -> None:
         self._overlay = overlay

@@ -17,7 +17,7 @@ import msgspec
 
 from aeorsync.folder.disk.directory import FileDescriptor
 from aeorsync.folder.model import local
-from aeorsync.folder.on_demand.state import MountState, to_remote_state
+from aeorsync.folder.on_demand.state import MountBridge, to_remote_state
 from aeorsync.mount.content import ContentReader
 from aeorsync.mount.indexers import is_indexer
 from aeorsync.mount.local_copies import LocalCopier
@@ -62,7 +62,7 @@ class MountedFolder:
         nodes: NodeTable,
         content: ContentReader,
         copier: LocalCopier,
-        on_demand: MountState,
+        on_demand: MountBridge,
     ) -> None:
         self._overlay = overlay
         self._nodes = nodes

@@ -9,7 +9,7 @@ from typing import Final
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.remote import RemoteScope
-from aeorsync.folder.on_demand.state import MountState
+from aeorsync.folder.on_demand.state import MountBridge
 from aeorsync.mount import serving
 from aeorsync.mount.cache import BlockCache
 from aeorsync.mount.content import RemoteFile
@@ -35,7 +35,7 @@ class Mount:
         cache_size: int,
         connect: Connect,
     ) -> None:
-        self.on_demand = MountState()
+        self.on_demand = MountBridge()
         self._backing = backing
         self._ledger = ledger
         self._cache = BlockCache(cache, cache_size)

@@ -27,7 +27,7 @@ from aeorsync.folder.on_demand.rewrites import (
     require_server,
     would_be_ignored,
 )
-from aeorsync.folder.on_demand.state import MountState, to_remote_state
+from aeorsync.folder.on_demand.state import MountBridge, to_remote_state
 from aeorsync.mount.local_copies import LocalCopier
 from aeorsync.mount.nodes import Node, NodeTable
 from aeorsync.mount.overlay import Entry, Overlay, os_error
@@ -48,7 +48,7 @@ class Namespace:
     """Changes the names of a mount. Belongs to one event loop."""
 
     def __init__(
-        self, overlay: Overlay, nodes: NodeTable, copier: LocalCopier, on_demand: MountState
+        self, overlay: Overlay, nodes: NodeTable, copier: LocalCopier, on_demand: MountBridge
     ) -> None:
         self._overlay = overlay
         self._online = overlay.ledger.online

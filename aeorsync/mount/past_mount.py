@@ -14,7 +14,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.remote import RemoteScope
-from aeorsync.folder.on_demand.state import MountState, to_online_state
+from aeorsync.folder.on_demand.state import MountBridge, to_online_state
 from aeorsync.mount import serving
 from aeorsync.mount.cache import BlockCache
 from aeorsync.mount.content import RemoteFile
@@ -62,7 +62,7 @@ async def serve_past(  # noqa: PLR0913 - the options of one command
         return RemoteFile(source, synced.version, synced.content, size, snapshot)
 
     cache = BlockCache(scratch / "cache", cache_size)
-    async with serving.assemble(backing, ledger, cache, connect, locate, MountState()) as parts:
+    async with serving.assemble(backing, ledger, cache, connect, locate, MountBridge()) as parts:
         await serving.serve(parts, directory, on_mounted, is_read_only=True)
 
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from aeorsync.folder.on_demand.state import MountState
+from aeorsync.folder.on_demand.state import MountBridge
 from aeorsync.mount.cache import BlockCache
 from aeorsync.mount.cold_nodes import ColdNodes
 from aeorsync.mount.content import ContentReader
@@ -38,7 +38,7 @@ async def assemble(
     cache: BlockCache,
     connect: Connect,
     locate: Locator,
-    on_demand: MountState,
+    on_demand: MountBridge,
 ) -> AsyncIterator[MountParts]:
     """Open the parts of a file system during the block."""
     async with AsyncExitStack() as stack:

@@ -10,7 +10,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.model import remote
 from aeorsync.folder.model.remote import LosingVersion, RemoteState
-from aeorsync.folder.on_demand.state import LocalRules, MountState
+from aeorsync.folder.on_demand.state import LocalRules, MountBridge
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.wire.sync import FolderAdded
@@ -31,7 +31,7 @@ def lacks_chunk_ids(state: RemoteState | None) -> bool:
 
 async def add_chunk_ids(
     context: PassContext,
-    on_demand: MountState,
+    on_demand: MountBridge,
     pending: list[tuple[str, bytes]],
     changed: Container[str],
 ) -> list[tuple[str, bytes]]:
@@ -63,7 +63,7 @@ async def add_chunk_ids(
 
 async def look_up_paths(
     context: PassContext,
-    on_demand: MountState,
+    on_demand: MountBridge,
     paths: Sequence[str],
     timeout_s: float | None = None,
 ) -> dict[str, RemoteState]:
@@ -83,7 +83,7 @@ async def look_up_paths(
 
 
 async def _look_up(
-    context: PassContext, on_demand: MountState, paths: Sequence[str]
+    context: PassContext, on_demand: MountBridge, paths: Sequence[str]
 ) -> dict[str, RemoteState]:
     wanted = {context.scope.absolute(path): path for path in paths}
     if on_demand.private is not None:

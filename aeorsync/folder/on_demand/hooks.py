@@ -8,14 +8,14 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.on_demand import chunk_ids, missing, steps
 from aeorsync.folder.on_demand.listing import OnlineListing
-from aeorsync.folder.on_demand.state import MountState
+from aeorsync.folder.on_demand.state import MountBridge
 from aeorsync.runtime import blocking
 
 
 class PassHooks:
     """Adjusts the passes of a backing folder. Only a mount loads this module."""
 
-    def __init__(self, on_demand: MountState, options: Options) -> None:
+    def __init__(self, on_demand: MountBridge, options: Options) -> None:
         self._on_demand = on_demand
         self._options = options
 

@@ -17,7 +17,7 @@ from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Problem, Side
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteState
-from aeorsync.folder.on_demand.state import LocalRules, MountState, is_online, to_online_state
+from aeorsync.folder.on_demand.state import LocalRules, MountBridge, is_online, to_online_state
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.runtime.system import files
 
@@ -25,7 +25,7 @@ from aeorsync.runtime.system import files
 class OnlineListing:
     """Implements `observe.changes.OnlineStore` for one pass. Blocking."""
 
-    def __init__(self, context: PassContext, options: Options, on_demand: MountState) -> None:
+    def __init__(self, context: PassContext, options: Options, on_demand: MountBridge) -> None:
         self._context = context
         self._ledger = context.ledger
         self._on_demand = on_demand

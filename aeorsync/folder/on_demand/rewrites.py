@@ -2,7 +2,7 @@
 
 The commit names the chunks that the server already has. It is logged and recorded like the commits
 of a pass, so the next pass recovers a lost response (`observe.interrupted`). The caller holds
-`MountState.pass_lock`.
+`MountBridge.pass_lock`.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.model.steps import SentChange
 from aeorsync.folder.observe import interrupted
 from aeorsync.folder.on_demand.chunk_ids import look_up_paths
-from aeorsync.folder.on_demand.state import MountState, to_online_state
+from aeorsync.folder.on_demand.state import MountBridge, to_online_state
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.runtime import blocking
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitFolder, CommitOrigin, CommitRequest
@@ -49,20 +49,20 @@ def would_be_ignored(context: PassContext, path: str, *, is_folder: bool) -> boo
     return not PathFilter(context.root, Ignore.parse()).includes(path, is_folder=is_folder)
 
 
-async def require_server(on_demand: MountState) -> None:
+async def require_server(on_demand: MountBridge) -> None:
     """Raise `AeorError` or `TimeoutError` unless the server responds."""
     async with asyncio.timeout(_LOOKUP_TIMEOUT_S):
         await _new_context(on_demand).server.blob_config()
 
 
-def _new_context(on_demand: MountState) -> PassContext:
+def _new_context(on_demand: MountBridge) -> PassContext:
     if on_demand.new_context is None:
         raise UnavailableError("the mount is not connected to its server")
     return on_demand.new_context()
 
 
 async def commit_rewrites(
-    on_demand: MountState,
+    on_demand: MountBridge,
     rewrites: Sequence[Rewrite],
     directories: Mapping[str, MovedDirectory],
 ) -> None:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer
 
 
-class MountState:
+class MountBridge:
     """Connects a mount with the folder client, which is closed during pauses and some failures.
 
     Attributes:

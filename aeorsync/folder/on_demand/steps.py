@@ -19,10 +19,10 @@ from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.remote import RemoteState, is_folder
 from aeorsync.folder.model.steps import Download, Plan
 from aeorsync.folder.on_demand.chunk_ids import lacks_chunk_ids
-from aeorsync.folder.on_demand.state import LocalRules, MountState, is_online, to_online_state
+from aeorsync.folder.on_demand.state import LocalRules, MountBridge, is_online, to_online_state
 
 
-def apply_online_steps(context: PassContext, on_demand: MountState, plan: Plan) -> list[Event]:
+def apply_online_steps(context: PassContext, on_demand: MountBridge, plan: Plan) -> list[Event]:
     """Apply the table above to a plan, and return the events to report. Blocking."""
     if not (plan.has_steps or plan.state_updates):
         return []
@@ -31,7 +31,7 @@ def apply_online_steps(context: PassContext, on_demand: MountState, plan: Plan) 
 
 
 class _OnlineSteps:
-    def __init__(self, context: PassContext, on_demand: MountState, plan: Plan) -> None:
+    def __init__(self, context: PassContext, on_demand: MountBridge, plan: Plan) -> None:
         self._context = context
         self._ledger = context.ledger
         self._plan = plan

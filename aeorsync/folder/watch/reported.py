@@ -4,14 +4,14 @@ import asyncio
 from typing import Self
 
 from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.on_demand.state import MountState, ignore_changes
+from aeorsync.folder.on_demand.state import MountBridge, ignore_changes
 from aeorsync.folder.watch.watch import FolderWatcher, WatchTiming
 
 
 class ReportedChanges(FolderWatcher):
-    """A watcher whose events come from `MountState.report_changes`."""
+    """A watcher whose events come from `MountBridge.report_changes`."""
 
-    def __init__(self, root: SafeRoot, on_demand: MountState, timing: WatchTiming) -> None:
+    def __init__(self, root: SafeRoot, on_demand: MountBridge, timing: WatchTiming) -> None:
         super().__init__(root, lambda: lambda *_, **__: False, lambda _: None, timing)
         self._on_demand = on_demand
 

@@ -38,7 +38,7 @@ from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Problem, ProblemReason, Report
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, Server
-from aeorsync.folder.on_demand.state import MountState
+from aeorsync.folder.on_demand.state import MountBridge
 from aeorsync.folder.pair import AnnouncedFile, ScanScope
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.folder.scan.scan import PRIVATE_EXCLUSION
@@ -351,7 +351,7 @@ def create_watcher(
     ledger: Ledger,
     options: Options,
     report: Report,
-    on_demand: MountState | None = None,
+    on_demand: MountBridge | None = None,
 ) -> FolderWatcher:
     """Return a watcher for a folder. It starts when entered, and reports its problems."""
     timing = WatchTiming(quiet=options.debounce_s, rescan=options.rescan_s)
