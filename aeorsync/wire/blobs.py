@@ -13,7 +13,8 @@ Hashes are hex. ``mtime_ns`` is nanoseconds since the Unix epoch. A ``base`` is 
 the file that was edited, or ``""`` if there was none. None means the current version at the path.
 """
 
-from typing import Annotated, Literal
+from collections.abc import Iterable
+from typing import Annotated, Any, Literal
 
 import msgspec
 
@@ -138,6 +139,32 @@ class CommitFile(
     executable: bool | None = None
     mode: str = "644"
     exact_mode: bool = False
+
+
+class CommitFileWithSizes(CommitFile, frozen=True, kw_only=True):
+    """A file to create, whose writer knows where its chunks begin. Never sent in this form.
+
+    Attributes:
+        part_sizes: How many bytes of the file each chunk holds. A private folder stores offsets
+            from them in the file's header.
+    """
+
+    part_sizes: tuple[int, ...] = ()
+
+    @classmethod
+    def of(cls, file: CommitFile, part_sizes: Iterable[int]) -> "CommitFileWithSizes":
+        """Return a file with the sizes of its parts."""
+        return cls(**_commit_file_fields(file), part_sizes=tuple(part_sizes))
+
+
+def without_sizes(file: CommitFile) -> CommitFile:
+    """Return a file in the form that a node accepts."""
+    is_extended = isinstance(file, CommitFileWithSizes)
+    return CommitFile(**_commit_file_fields(file)) if is_extended else file
+
+
+def _commit_file_fields(file: CommitFile) -> dict[str, Any]:
+    return {name: getattr(file, name) for name in CommitFile.__struct_fields__}
 
 
 class CommitLink(

@@ -290,3 +290,11 @@ def test_infinity_or_nan_in_a_patch_deletes_no_member(
     with pytest.raises(BadRequestError, match="nothing was sent"):
         client.patch(path, {"price": number})
     assert client.read(path) == b'{"price": 2}'
+
+
+def test_diff_can_omit_chunk_ids(client, folder):
+    client.put(f"{folder}/a", b"content")
+    for omit_chunks in (False, True):
+        page = client.diff(None, [f"{folder}/**"], packed=True, omit_chunks=omit_chunks)
+        (file,) = page.changes.files_added
+        assert (file.size, bool(file.chunk_ids)) == (7, not omit_chunks)

@@ -11,6 +11,7 @@ import pytest
 from aeorsync.client.private import deletion_records
 from aeorsync.client.private.server import PrivateServer
 from aeorsync.core.private import layout
+from aeorsync.core.private.seals import pieces_hash
 from aeorsync.core.reconcile import Direction
 from aeorsync.errors import FolderMismatchError
 from aeorsync.folder.ledger.ledger import Ledger
@@ -66,6 +67,28 @@ def test_symlinks_modes_empty_entries_and_longest_names_are_synced_and_deleted(d
     b.write("link/file", "a folder now")
     sync_all(b, a)
     assert a.names == ["empty", "link", "link/file", "run"]
+
+
+def test_headers_of_synced_files_have_offsets_also_after_a_rename_and_chmod(diary):
+    def offsets(name):
+        async def look_up(calls):
+            server = PrivateServer(calls, diary.root, diary.key)
+            (file,) = (await server.look_up([f"{diary.root}/{name}"])).values()
+            return server.known_offsets.get(pieces_hash([file.chunk_ids]))
+
+        return diary.call(look_up)
+
+    a, b = diary.add_device(), diary.add_device()
+    (a.path / "film").write_bytes(random.Random(1).randbytes(3_000_000))
+    sync_all(a, b)
+    written = offsets("film")
+    assert written is not None
+    (b.path / "film").rename(b.path / "movie")
+    sync_all(b, a)
+    assert offsets("movie") == written
+    (a.path / "movie").chmod(0o700)
+    sync_all(a, b)
+    assert offsets("movie") == written
 
 
 def test_a_move_transfers_no_content_and_an_insertion_only_nearby_chunks(diary):

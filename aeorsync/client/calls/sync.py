@@ -338,6 +338,8 @@ class SyncCalls(BaseCalls):
                 names it. The commit can be retried without that path. For other errors,
                 `commit_result` reports the outcome.
         """
+        files = list(map(blobs.without_sizes, request.files))
+        request = msgspec.structs.replace(request, files=files)
         if any(one.confirmed for one in request.deletes):
             if (await self._cached_config()).confirmations:
                 try:

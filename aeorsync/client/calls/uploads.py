@@ -39,6 +39,7 @@ class ChunkBatcher:
 
     Attributes:
         names: IDs of all chunks so far, in file order.
+        part_sizes: How many bytes of the file each of these chunks holds.
         size: Bytes read so far.
     """
 
@@ -59,6 +60,7 @@ class ChunkBatcher:
         self._hasher = hasher()
         self._is_done = False
         self.names: list[bytes] = []
+        self.part_sizes: list[int] = []
         self.size = 0
 
     @property
@@ -84,6 +86,7 @@ class ChunkBatcher:
                 chunk = bytes(self.chunking.to_chunk(part))
                 name = chunk_id(chunk)
                 self.names.append(name)
+                self.part_sizes.append(len(part))
                 found[name] = chunk
                 size += len(chunk)
         return found

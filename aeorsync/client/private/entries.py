@@ -6,6 +6,7 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
+from aeorsync.client.private.piece_cache import KnownOffsets
 from aeorsync.client.private.vault import chunk_ids_of
 from aeorsync.core import modes
 from aeorsync.core.hashing import content_hash
@@ -43,22 +44,25 @@ class EntryDecryptor:
         root: The path of the private folder.
         key: Its key.
         headers: The encrypted headers of the entries, by chunk ID.
+        known_offsets: Receives the piece offsets from the headers.
     """
 
     root: str
     key: FolderKey
     headers: Mapping[bytes, bytes]
+    known_offsets: KnownOffsets
 
     def _decrypt_version(self, path: str, version: FileAdded | Loser) -> DecryptedVersion:
         ids, inner = chunk_ids_of(version), path[len(self.root) + 1 :]
         flaw = HEADER_UNAVAILABLE if ids else "it was written without the key"
         if ids and ids[0] in self.headers:
             try:
-                return DecryptedVersion(
-                    seals.decrypt_seal(self.key, self.headers[ids[0]], inner, ids[1:]), ids[1:]
-                )
+                seal = seals.decrypt_seal(self.key, self.headers[ids[0]], inner, ids[1:])
             except ForgedError as error:
                 flaw = error.message
+            else:
+                self.known_offsets.remember(seal.pieces, seal.offsets)
+                return DecryptedVersion(seal, ids[1:])
         return DecryptedVersion(
             Seal("file", inner, [], 0, _EMPTY_CONTENT_HASH, b"", 0, modes.DEFAULT_MODE, ""),
             [],

@@ -7,11 +7,12 @@ piece is verified against its ID:
     version                 IDs come from           pieces come from
     -------                 -------------           ----------------
     small                   one read of its bytes   the same read
-    large, current          the change feed         requests by ID
-    large, past             one read of its bytes   a second read
+    large, current content  the change feed         requests by ID
+    large, past content     one read of its bytes   a second read
 
-Pieces are padded, so the file offset of a piece is known only from its neighbors. A seek decrypts
-pieces starting from the nearest known offset, which is initially one end of the file.
+Pieces are padded, so the file offset of a piece is known only from the header or its neighbors. A
+seek decrypts pieces starting from the nearest known offset. In a file whose header has no offsets,
+that is initially one of its ends.
 """
 
 from collections import deque
@@ -39,6 +40,8 @@ class EncryptedPieces(NamedTuple):
 
     ids: Sequence[bytes]
     fetch: Callable[[range], Awaitable[Sequence[bytes]]]
+    # The known file offsets by piece index. All downloads of a version share and extend them.
+    starts: dict[int, int] | None = None
 
 
 class PieceSplitter:
@@ -92,7 +95,8 @@ class PrivateDownload(Download):
         self._buffered = memoryview(b"")
         self._is_whole = (start, self.stop) == (0, entry.size)
         self._hasher = hasher()
-        self._starts = {len(pieces.ids): entry.size, 0: 0}  # file offsets by piece index
+        self._starts = {} if pieces.starts is None else pieces.starts
+        self._starts |= {len(pieces.ids): entry.size, 0: 0}
         self._stream: AsyncGenerator[list[bytes], None] | None = None
         self._ready: deque[bytes] = deque()
 
@@ -159,10 +163,11 @@ class PrivateDownload(Download):
 
         Batches start small after a seek, because another seek may follow.
         """
-        end, batch_size = (
-            len(self._encrypted_pieces.ids),
-            PIECES_PER_FETCH if self._is_whole else 1,
+        end = min(
+            (known for known, offset in self._starts.items() if offset >= self.stop),
+            default=len(self._encrypted_pieces.ids),
         )
+        batch_size = PIECES_PER_FETCH if self._is_whole else 1
         while index < end:
             yield await self._encrypted_pieces.fetch(range(index, min(index + batch_size, end)))
             index, batch_size = index + batch_size, min(2 * batch_size, PIECES_PER_FETCH)

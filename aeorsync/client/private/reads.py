@@ -153,7 +153,7 @@ class PrivateReadCalls(BaseClient):
         if_match: str | None = None,
         consistency: Consistency | None = None,
     ) -> AsyncGenerator[Download, None]:
-        """Open a file or byte range for reading. A seek decrypts from the nearer end."""
+        """Open a file or byte range for reading. `pieces` describes how it seeks."""
         full_path = self._require_inside(path)
         await self._catch_up_with_quorum(full_path, consistency)
         found = (

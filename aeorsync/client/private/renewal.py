@@ -35,7 +35,7 @@ from aeorsync.core import paths
 from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.private import layout
 from aeorsync.core.private.keys import FolderKey
-from aeorsync.core.private.seals import strip_mark
+from aeorsync.core.private.seals import PieceOffsets, pieces_hash, strip_mark
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,
@@ -319,12 +319,14 @@ async def encrypt_and_upload(
 ) -> list[bytes]:
     """Encrypt and upload the data that ``read`` returns, and return the IDs of the pieces.
 
-    ``count`` is called with the number of bytes of each read.
+    ``count`` is called with the number of bytes of each read. The target remembers the offsets of
+    the pieces for the commit.
     """
-    chunker, piece_ids = Chunker(target.key), list[bytes]()
+    chunker, piece_ids, sizes = Chunker(target.key), list[bytes](), list[int]()
 
     def encrypt_chunks(data: bytes) -> list[Chunk]:
         parts = list(chunker.feed(data)) if data else [chunker.finish()]
+        sizes.extend(len(part) for part in parts if part)
         return [vault.as_chunk(target.key.to_chunk(part)) for part in parts if part]
 
     while True:
@@ -334,6 +336,9 @@ async def encrypt_and_upload(
         piece_ids += (chunk.id for chunk in chunks)
         count(len(data))
         if not data:
+            target.server.known_offsets.remember(
+                pieces_hash(piece_ids), PieceOffsets.from_sizes(sizes)
+            )
             return piece_ids
 
 

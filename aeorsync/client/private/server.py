@@ -40,6 +40,7 @@ from aeorsync.client.private.deletion_records import DeletionRecords
 from aeorsync.client.private.entries import HEADER_UNAVAILABLE as HEADER_UNAVAILABLE  # noqa: PLC0414  # released
 from aeorsync.client.private.entries import DecryptedVersion, EntryDecryptor
 from aeorsync.client.private.events import decrypt_event
+from aeorsync.client.private.piece_cache import KnownOffsets
 from aeorsync.client.private.rewrites import pick_version, rewrite_commit, winning_version
 from aeorsync.client.private.rewrites import rewrite_change as written_again  # noqa: F401  # released
 from aeorsync.client.private.trash_lookup import PrivateTrashLookup
@@ -50,7 +51,7 @@ from aeorsync.core.paths import MAX_PATH, path_to_literal_glob
 from aeorsync.core.paths import parse as parse_path
 from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import NAME_CONTINUATION, FolderKey
-from aeorsync.core.private.seals import STATELESS_WRITER, MarkedId, Seal, strip_mark
+from aeorsync.core.private.seals import STATELESS_WRITER, MarkedId, PieceOffsets, Seal, strip_mark
 from aeorsync.errors import (
     AeorError,
     BadRequestError,
@@ -67,6 +68,7 @@ from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.wire.blobs import (
     CommitDelete,
     CommitFile,
+    CommitFileWithSizes,
     CommitLink,
     CommitReply,
     CommitRequest,
@@ -120,6 +122,7 @@ class PrivateServer:
         self._clock = SystemClock() if clock is None else clock
         self._last_edit = 0
         self.deletion_records = DeletionRecords(calls, root, key)
+        self.known_offsets = KnownOffsets()
         self._foreign_paths: set[str] = set()
         self._is_marker_verified = False
 
@@ -282,7 +285,7 @@ class PrivateServer:
         versions += [loser for folder in folders for loser in folder.losers]
         first = {ids[0] for one in versions if (ids := chunk_ids_of(one))}
         headers = inline | await vault.read_chunks(self._calls, first - inline.keys())
-        decryptor = EntryDecryptor(self.root, self.key, headers)
+        decryptor = EntryDecryptor(self.root, self.key, headers, self.known_offsets)
         # Our symlinks are stored as files, so a real symlink on the node has no header.
         files += [link_as_empty_file(link) for link in links]
         entries = await blocking.run(lambda: [decryptor.decrypt_entry(file) for file in files])
@@ -488,8 +491,14 @@ class PrivateServer:
             mode |= modes.REOPENED
         ids = parse_ids(one.chunk_ids) or list(map(parse_hash, one.chunk_hashes or one.chunks))
         content, pieces = parse_hash(one.content_hash), seals.pieces_hash(ids)
+        sizes = one.part_sizes if isinstance(one, CommitFileWithSizes) else ()
+        if (len(sizes), sum(sizes)) == (len(ids), one.size):
+            offsets = PieceOffsets.from_sizes(sizes)
+            self.known_offsets.remember(pieces, offsets)
+        else:
+            offsets = self.known_offsets.get(pieces)
         return DecryptedVersion(
-            Seal("file", inner, edits, one.size, content, pieces, mtime_ns, mode, ""), ids
+            Seal("file", inner, edits, one.size, content, pieces, mtime_ns, mode, "", offsets), ids
         )
 
     def _next_edit_number(self) -> int:

@@ -4,10 +4,13 @@
 instead reads the authenticated header from the start of each file.
 """
 
+import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import accumulate
 from typing import Final, NamedTuple, TypeVar
+from weakref import WeakValueDictionary
 
 from msgspec.structs import replace
 
@@ -15,6 +18,7 @@ from aeorsync.client.base import BaseClient
 from aeorsync.client.call import Backoff
 from aeorsync.client.model import FILE, SYMLINK, Entry
 from aeorsync.client.private import vault
+from aeorsync.client.private.piece_cache import PieceCache
 from aeorsync.client.private.pieces import EncryptedPieces, PieceSplitter, forged_error
 from aeorsync.client.private.rewrites import winning_version
 from aeorsync.client.private.server import HEADER_UNAVAILABLE, REPLAYED, PrivateServer
@@ -22,8 +26,8 @@ from aeorsync.core.chunks.chunking import MAX_CHUNK
 from aeorsync.core.file_types import media_type_of_name
 from aeorsync.core.hashing import chunk_id, parse_ids
 from aeorsync.core.private import layout, seals
-from aeorsync.core.private.keys import FolderKey
-from aeorsync.core.private.seals import MarkedId, strip_mark
+from aeorsync.core.private.keys import FolderKey, piece_size
+from aeorsync.core.private.seals import MarkedId, PieceOffsets, strip_mark
 from aeorsync.errors import (
     AeorError,
     ForgedError,
@@ -45,6 +49,8 @@ SMALL_VERSION_SIZE: Final = 4 * MIB
 """Maximum size of a version that is read in one request."""
 _HEADER_READ_SIZE: Final = 1024
 """A read size that covers nearly every header."""
+_MAX_CACHED_IDS: Final = 250_000
+"""Enough for open files of about 30 GB, in about 40 MB."""
 _CONCURRENCY: Final = 8
 _MAX_ATTEMPTS: Final = 8
 RECORD_CACHE_S: Final = 1.0
@@ -82,6 +88,7 @@ class StoredVersion(NamedTuple):
     encrypted_path: str = ""
     pieces_hash: bytes = b""  # `Seal.pieces`
     stored_bytes: bytes | None = None  # all stored bytes, if they were read
+    offsets: PieceOffsets | None = None  # `Seal.offsets`
 
     def require_authentic(self) -> "StoredVersion":
         """Return this version, or raise an exception if it failed authentication."""
@@ -101,6 +108,8 @@ class EncryptedStore:
         self.kdf = f"{vault.store_path(root)}/{layout.KDF_FILE}"
         self.moved_paths: dict[str, str] = {}
         """The node's paths of versions that were moved with their whole folder, by version ID."""
+        self._verified: PieceCache[EncryptedPieces] = PieceCache(_MAX_CACHED_IDS)
+        self._verifying: WeakValueDictionary[object, asyncio.Lock] = WeakValueDictionary()
 
     def subfolder_server(self, folder: str) -> PrivateServer:
         """Return a server whose change feed covers only one subfolder."""
@@ -201,8 +210,8 @@ class EncryptedStore:
                 node_entry, data = download.entry, await download.read()
         try:
             first = PieceSplitter().feed(data[:MAX_CHUNK])[:1]
-            if not first and len(data) < node_entry.size and max_size < MAX_CHUNK:
-                return await self.read_header(path, state, MAX_CHUNK)
+            if not first and len(data) < node_entry.size and max_size < piece_size(data):
+                return await self.read_header(path, state, piece_size(data))
             inner = path[len(self.root) + 1 :]
             seal = seals.decrypt_seal(self.key, b"".join(first), inner, None)
         except ForgedError as error:
@@ -222,9 +231,9 @@ class EncryptedStore:
             target=None if is_file else seal.target,
             mode=f"{seal.mode & 0o777:03o}" if is_file else None,
         )
-        return StoredVersion(
-            entry, state, hidden, seal.pieces, data if len(data) == node_entry.size else None
-        )
+        self.server.known_offsets.remember(seal.pieces, seal.offsets)
+        stored_bytes = data if len(data) == node_entry.size else None
+        return StoredVersion(entry, state, hidden, seal.pieces, stored_bytes, seal.offsets)
 
     async def verified_pieces(self, sealed: StoredVersion) -> EncryptedPieces:
         """Return the pieces of a file after verifying their IDs against its header.
@@ -233,14 +242,56 @@ class EncryptedStore:
             ForgedError: The IDs do not match the header.
             PreconditionError: The file changed after it was looked up.
         """
-        path = sealed.require_authentic().entry.path
-        if sealed.stored_bytes is None and sealed.state == CURRENT_STATE:
-            listed = (await self.server.look_up([path])).get(path)
+        sealed.require_authentic()
+        if sealed.stored_bytes is not None:
+            return _with_offsets(await self._verify_stored_pieces(sealed), sealed)
+        # Finding the IDs costs far more than a short range read, so it is done once per version.
+        key = sealed.encrypted_path, sealed.state, sealed.entry.version, sealed.pieces_hash
+        async with self._verifying.setdefault(key, asyncio.Lock()):
+            if (found := self._verified.get(key)) is None:
+                found = _with_offsets(await self._find_large_pieces(sealed), sealed)
+                self._verified.put(key, found, len(found.ids))
+        return found
+
+    async def _find_large_pieces(self, sealed: StoredVersion) -> EncryptedPieces:
+        path = sealed.entry.path
+        listed = (await self.server.look_up([path])).get(path)
+        if sealed.state == CURRENT_STATE:
             if not isinstance(listed, FileAdded) or strip_mark(listed.etag) != strip_mark(
                 sealed.entry.etag
             ):
                 raise PreconditionError(f"{path} was changed concurrently; try again")
-            return self.pieces_from_feed(path, winning_version(listed))
+            found = self.pieces_from_feed(path, winning_version(listed))
+            if seals.pieces_hash(found.ids) != sealed.pieces_hash:
+                raise PreconditionError(f"{path} was changed concurrently; try again")
+            return found
+        current = (
+            [winning_version(listed), *listed.losers] if isinstance(listed, FileAdded) else []
+        )
+        for version in current:
+            if seals.pieces_hash([version.chunk_ids]) == sealed.pieces_hash:
+                return self._with_fallback(self.pieces_from_feed(path, version), sealed)
+        return await self._verify_stored_pieces(sealed)
+
+    def _with_fallback(self, by_id: EncryptedPieces, sealed: StoredVersion) -> EncryptedPieces:
+        """Return pieces that are read through their version once they are not served by ID.
+
+        That happens to a key with rules after the version has been replaced.
+        """
+        source = by_id
+
+        async def fetch(indexes: range) -> Sequence[bytes]:
+            nonlocal source
+            if source is by_id:
+                with suppress(UnavailableError):
+                    return await by_id.fetch(indexes)
+                source = await self._verify_stored_pieces(sealed)
+            return await source.fetch(indexes)
+
+        return by_id._replace(fetch=fetch)
+
+    async def _verify_stored_pieces(self, sealed: StoredVersion) -> EncryptedPieces:
+        path = sealed.entry.path
         try:
             found = await (
                 self._pieces_by_rereading(sealed)
@@ -300,6 +351,12 @@ class EncryptedStore:
             return found
 
         return EncryptedPieces(ids, fetch)
+
+
+def _with_offsets(pieces: EncryptedPieces, sealed: StoredVersion) -> EncryptedPieces:
+    offsets = sealed.offsets
+    starts = {} if offsets is None else offsets.by_index(len(pieces.ids), sealed.entry.size)
+    return pieces._replace(starts=starts)
 
 
 async def _pieces_from_bytes(whole: bytes) -> EncryptedPieces:

@@ -29,6 +29,7 @@ from aeorsync.runtime import blocking
 from aeorsync.wire.blobs import (
     CommitDelete,
     CommitFile,
+    CommitFileWithSizes,
     CommitFolder,
     CommitLink,
     CommitReply,
@@ -140,11 +141,12 @@ class PrivateWriteCalls(PrivateReadCalls):
     async def _commit_upload(
         self, path: str, batcher: ChunkBatcher, options: WriteOptions, chunks: Sequence[Chunk] = ()
     ) -> WriteResult:
-        file = CommitFile(
+        file = CommitFileWithSizes(
             path=path,
             chunk_ids=b"".join(batcher.names),
             content_hash=batcher.content_hash,
             size=batcher.size,
+            part_sizes=tuple(batcher.part_sizes),
             base=await self._base_etag(path, options.base),
             mtime_ns=None if options.mtime_ns is None else clamp_mtime(options.mtime_ns),
             executable=options.executable,

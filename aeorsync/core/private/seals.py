@@ -14,6 +14,8 @@ that it derives from.
 
 import base64
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import accumulate, islice, pairwise, starmap
+from operator import lt
 from typing import Annotated, Final, Literal, NamedTuple, TypeAlias
 
 import msgspec
@@ -34,10 +36,36 @@ MAX_INITIAL_WRITER: Final = 1024
 Otherwise a writer's edit of one side of a conflict would cover the other side, if the same writer
 had created that side. The range is small, so the deletion record of a path stays small however
 often the path is created and deleted."""
+MIN_OFFSET_STEP: Final = 8
+"""Minimum number of pieces between two offsets in a seal."""
+MAX_OFFSETS: Final = 16_384
+"""Maximum number of offsets in a seal, which has to fit into one piece."""
 
 _MARK: Final = "~"
 _INVALID_PREFIX: Final = "!"
 _encode: Final = msgspec.msgpack.Encoder(order="sorted").encode
+
+
+class PieceOffsets(msgspec.Struct, frozen=True, array_like=True):
+    """The plaintext offsets of every n-th piece of a file, which let a reader seek."""
+
+    step: int
+    offsets: tuple[int, ...]  # of the pieces `step`, 2 * `step` and so on, counted from 0
+
+    @classmethod
+    def from_sizes(cls, sizes: Sequence[int]) -> "PieceOffsets | None":
+        """Return the offsets for pieces of these plaintext sizes; None if there are only a few."""
+        step = max(MIN_OFFSET_STEP, -(-len(sizes) // MAX_OFFSETS))
+        offsets = tuple(islice(accumulate(sizes), step - 1, max(len(sizes) - 1, 0), step))
+        return cls(step, offsets) if offsets else None
+
+    def by_index(self, count: int, size: int) -> dict[int, int]:
+        """Return the offsets by piece index; none unless they fit a file's pieces and size."""
+        indexes = range(self.step, count, self.step) if self.step > 0 else ()
+        is_ascending = all(starmap(lt, pairwise((0, *self.offsets, size))))
+        if len(indexes) != len(self.offsets) or not is_ascending:
+            return {}
+        return dict(zip(indexes, self.offsets, strict=True))
 
 
 class Seal(msgspec.Struct, frozen=True, array_like=True):
@@ -52,6 +80,7 @@ class Seal(msgspec.Struct, frozen=True, array_like=True):
     mtime_ns: int
     mode: int  # permission bits for a local copy; see `core.modes`
     target: str
+    offsets: PieceOffsets | None = None  # absent for small files, and from older writers
 
     @property
     def history(self) -> History:
@@ -66,7 +95,8 @@ def pieces_hash(ids: Iterable[bytes]) -> bytes:
 
 def encrypt_seal(key: FolderKey, seal: Seal) -> bytes:
     """Encrypt a seal into the first piece of a file."""
-    return key.encrypt("seal", _encode(seal))
+    elements = msgspec.structs.astuple(seal)
+    return key.encrypt("seal", _encode(elements if seal.offsets else elements[:-1]))
 
 
 def decrypt_seal(key: FolderKey, piece: bytes, path: str, ids: Sequence[bytes] | None) -> Seal:

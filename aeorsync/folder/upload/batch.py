@@ -10,12 +10,13 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import (
     StaleError,
 )
-from aeorsync.folder.model.local import Content, chunk_ids
+from aeorsync.folder.model.local import Content, chunk_ids, chunk_ranges
 from aeorsync.folder.model.remote import RemoteScope, RemoteState
 from aeorsync.folder.model.steps import DeleteRemote, SentChange, Upload
 from aeorsync.wire.blobs import (
     CommitDelete,
     CommitFile,
+    CommitFileWithSizes,
     CommitFolder,
     CommitLink,
     CommitRequest,
@@ -131,7 +132,7 @@ def make_commit_file(path: str, upload: Upload, mode: int | None) -> CommitFile:
     content = upload.content or (upload.synced.file_content if upload.synced else None)
     if content is None:
         raise StaleError(f"{path} has not been read")
-    return CommitFile(
+    file = CommitFile(
         path=path,
         chunks=[name.hex() for name in chunk_ids(content.chunks)],
         content_type=upload.media_type,
@@ -145,6 +146,9 @@ def make_commit_file(path: str, upload: Upload, mode: int | None) -> CommitFile:
         mode=_format_file_mode(upload.restricted_bits(DEFAULT_MODE if mode is None else mode)),
         exact_mode=upload.widens_access,
     )
+    if len(file.chunks) <= 1:  # saves time for the many small files
+        return file
+    return CommitFileWithSizes.of(file, (one.size for one in chunk_ranges(content.chunks)))
 
 
 def _executable_without_modes(upload: Upload) -> bool | None:
