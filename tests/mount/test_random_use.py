@@ -1,0 +1,110 @@
+"""Random operations have the same results in a mount as in a local directory, and on the server.
+
+``MOUNT_SEEDS=200`` runs more seeds.
+"""
+
+import os
+import random
+import shutil
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.mount.places import Place, files_in, place_on
+from tests.support.nodes import NodeProcess, wait_until
+
+SEEDS = range(int(os.environ.get("MOUNT_SEEDS", "4")))
+DIRECTORIES = ("d", "e", "d/d", "e/d")
+FILES = tuple(f"{folder}/{name}".lstrip("/") for folder in ("", *DIRECTORIES) for name in "abc")
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
+    with NodeProcess(tmp_path_factory.mktemp("node") / "data") as started:
+        yield started
+
+
+def overwrite(path: Path, data: bytes) -> None:
+    with path.open("r+b") as file:
+        file.seek(3)
+        file.write(data)
+
+
+def save(path: Path, data: bytes) -> None:
+    path.with_name("saving").write_bytes(data)
+    path.with_name("saving").replace(path)
+
+
+def draw_operation(source: random.Random) -> tuple[str, Callable[[Path], object]]:
+    file, other = source.choices(FILES, k=2)
+    folder, other_folder = source.choices(DIRECTORIES, k=2)
+    data = source.randbytes(source.choice([0, 10, 200_000]))
+    operations = {
+        f"read {file}": lambda top: (top / file).read_bytes(),
+        f"write {file}": lambda top: (top / file).write_bytes(data),
+        f"overwrite {file}": lambda top: overwrite(top / file, data),
+        f"save {file}": lambda top: save(top / file, data),
+        f"truncate {file}": lambda top: os.truncate(top / file, 5),
+        f"chmod {file}": lambda top: (top / file).chmod(0o755),
+        f"unlink {file}": lambda top: (top / file).unlink(),
+        f"rename {file} {other}": lambda top: os.rename(top / file, top / other),
+        f"rename {folder} {other_folder}": lambda top: os.rename(top / folder, top / other_folder),
+        f"mkdir {folder}": lambda top: (top / folder).mkdir(),
+        f"remove {folder}": lambda top: shutil.rmtree(top / folder),
+        "list": lambda top: sorted(str(path.relative_to(top)) for path in top.rglob("*")),
+    }
+    weights = 2, 3, 2, 2, 1, 1, 1, 5, 4, 3, 0.5, 1
+    return source.choices(list(operations.items()), weights)[0]
+
+
+def outcome(operation: Callable[[Path], object], top: Path) -> object:
+    try:
+        return operation(top)
+    except OSError as error:
+        return f"error {error.errno}"
+
+
+def fill_from_server(place: Place, model: Path, source: random.Random) -> None:
+    """Add or replace files on the server, once it has all local changes."""
+    assert place.mount.await_in_sync()["conflicts"] == []
+    assert place.remote_files() == files_in(model)
+    for path in source.sample(FILES, 8):
+        data = source.randbytes(source.choice([1, 150_000]))
+        (model / path).parent.mkdir(parents=True, exist_ok=True)
+        (model / path).write_bytes(data)
+        place.put(path, data)
+
+    def describe(top: Path) -> dict[str, int]:
+        return {path: (top / path).stat().st_size for path in FILES if (top / path).exists()}
+
+    place.put("marker", marker := source.randbytes(8))
+    (model / "marker").write_bytes(marker)
+    place.await_shown("marker", marker)
+    place.mount.await_in_sync()
+    wait_until(lambda: describe(place.mount.path) == describe(model))
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_mount_behaves_like_a_local_directory(node, tmp_path, seed):
+    source, model = random.Random(seed), tmp_path / "model"
+    model.mkdir()
+    (model / "marker").touch()
+    with place_on(node, tmp_path, is_private=seed % 4 == 3) as place:
+        top = place.start({"marker": b""}, "--cache-size", "300K", "--max-delete", "100%")
+        if seed % 4 == 2:
+            (top / "d").mkdir()
+            (model / "d").mkdir()
+            place.mount.run("mount", "pin", top / "d")
+        for _ in range(2):
+            fill_from_server(place, model, source)
+            for _ in range(40):
+                name, operation = draw_operation(source)
+                print(name)  # noqa: T201 - shown after a failure
+                assert outcome(operation, top) == outcome(operation, model), name
+            if source.random() < 0.5:
+                place.mount.kill()
+                place.mount.start()
+        assert files_in(top) == files_in(model)
+        assert place.mount.await_in_sync()["conflicts"] == []
+        assert place.remote_files() == files_in(top) == files_in(model)
