@@ -158,13 +158,13 @@ class FolderSync:
         await blocking.run(self._open)
         if self._on_demand is not None:
             self._on_demand.private = self._private
-            self._on_demand.new_context = self._new_commit_context
+            self._on_demand.set_open_folder(self._new_commit_context)
         return self
 
     async def __aexit__(self, *_: object) -> None:
         """Close the folder and its ledger. The next run resumes interrupted transfers."""
         if self._on_demand is not None:
-            self._on_demand.new_context = None
+            self._on_demand.set_open_folder(None)
         if self._pair is not None:
             await self._pair.transfers.close()
         await blocking.run_shielded(self._close)

@@ -160,10 +160,11 @@ class Namespace:
         return is_small and self._copier.is_cached(node.path, synced)
 
     async def _is_ignored(self, path: str, *, is_folder: bool) -> bool:
-        new_context = self._on_demand.new_context
-        if new_context is None:
-            raise os_error(errno.EHOSTDOWN)
-        return await blocking.run(would_be_ignored, new_context(), path, is_folder=is_folder)
+        try:
+            context = await self._on_demand.new_context()
+        except TimeoutError:
+            raise os_error(errno.EHOSTDOWN) from None
+        return await blocking.run(would_be_ignored, context, path, is_folder=is_folder)
 
     def _rename_local_entries(self, path: str, new_path: str) -> None:
         moved = [one for one, _ in self._overlay.local_entries(path)]

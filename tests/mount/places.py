@@ -91,3 +91,7 @@ def error_of(action: Callable[[], object]) -> int:
     with pytest.raises(OSError) as caught:
         action()
     return caught.value.errno
+
+
+def names_in(folder: Path) -> list[str]:
+    return sorted(path.name for path in folder.iterdir())

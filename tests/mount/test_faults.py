@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.wire.limits import MIB
-from tests.mount.places import error_of, files_in, place_on
+from tests.mount.places import error_of, files_in, names_in, place_on
 from tests.support.mounts import disk
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.relay import Relay
@@ -43,7 +43,7 @@ def write_durably(path: Path, data: bytes, mode: str = "wb") -> None:
 
 
 def test_a_power_cut_keeps_what_was_flushed_and_deletes_nothing_else(node, tmp_path):
-    with disk("xfs", tmp_path / "disk") as drive, place_on(node, tmp_path) as place:
+    with disk("ext4", tmp_path / "disk") as drive, place_on(node, tmp_path) as place:
         place.mount.environment["XDG_STATE_HOME"] = str(drive.path)
         files = {"appended": b"1", "replaced": b"2", "read": LARGE, "d/untouched": b"4"}
         top = place.start(files)
@@ -94,7 +94,9 @@ class CommitCutter(Relay):
 
 
 @pytest.mark.parametrize("is_private", [False, True])
-def test_a_rename_whose_response_is_lost_leaves_each_file_under_one_name(node, tmp_path, is_private):
+def test_a_rename_whose_response_is_lost_leaves_each_file_under_one_name(
+    node, tmp_path, is_private
+):
     with place_on(node, tmp_path, is_private=is_private, relay=CommitCutter) as place:
         top = place.start({f"d/{number}": b"%d" % number for number in range(15)})
         (top / "d/local").write_bytes(b"local")
@@ -109,14 +111,16 @@ def test_a_rename_whose_response_is_lost_leaves_each_file_under_one_name(node, t
         assert place.remote_files() == expected
 
 
-def test_a_file_that_a_node_drops_from_a_private_folder_stays_listed_and_is_reported(node, tmp_path):
+def test_a_file_that_a_node_drops_from_a_private_folder_stays_listed_and_is_reported(
+    node, tmp_path
+):
     with place_on(node, tmp_path, is_private=True) as place:
         before = node.paths()
         top = place.start({"diary": b"secret"})
         [stored] = node.paths() - before
         node.delete(stored)
         [problem] = place.mount.await_state("problems")["problems"]
-        assert (problem["path"], problem["why"], os.listdir(top)) == ("diary", "forged", ["diary"])
+        assert (problem["path"], problem["why"], names_in(top)) == ("diary", "forged", ["diary"])
         place.mount.run("mount", "release", top)
-        wait_until(lambda: os.listdir(top) == [])
+        wait_until(lambda: names_in(top) == [])
         place.mount.await_in_sync()

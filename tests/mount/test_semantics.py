@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.wire.limits import KIB, MIB
-from tests.mount.places import Place, error_of, files_in, place_on
+from tests.mount.places import Place, error_of, files_in, names_in, place_on
 from tests.support.nodes import NodeProcess, wait_until
 
 LARGE = random.Random(1).randbytes(3 * MIB)
@@ -95,7 +95,7 @@ def test_a_remote_edit_gets_a_new_inode_and_an_open_file_keeps_its_version(place
         place.await_shown("file", b"new")
         assert (top / "file").stat().st_ino != os.fstat(old.fileno()).st_ino
         assert first + old.readall() == LARGE
-    wait_until(lambda: os.listdir(top) == ["file"])
+    wait_until(lambda: names_in(top) == ["file"])
     assert not place.is_local("file")
 
 
@@ -163,7 +163,7 @@ def test_renaming_and_changing_uncached_files_downloads_nothing(place):
 @plain_only
 def test_ignored_files_are_neither_shown_nor_sent_under_an_ignored_name(place):
     top = place.start({".aeorsyncignore": b"*.key\n", "a.key": b"1", "b": b"2", "c.log": b"3"})
-    assert sorted(os.listdir(top)) == [".aeorsyncignore", "b", "c.log"]
+    assert names_in(top) == [".aeorsyncignore", "b", "c.log"]
     (top / "b").rename(top / "b.key")
     place.put(".aeorsyncignore", b"*.key\n*.log\n")
     wait_until(lambda: not (top / "c.log").exists())
@@ -177,7 +177,9 @@ def test_a_mapped_write_and_a_write_to_a_removed_file_work(place):
     top = place.start({"mapped": LARGE, "removed": b"content"})
     # A page fault in this process would hold the interpreter lock, and stop the relay.
     script = f"import mmap; mmap.mmap(3, 0)[{MIB}:{MIB + 4}] = b'edit'"
-    subprocess.run(["sh", "-c", '"$0" -c "$1" 3<>mapped', sys.executable, script], cwd=top, check=True)
+    subprocess.run(
+        ["sh", "-c", '"$0" -c "$1" 3<>mapped', sys.executable, script], cwd=top, check=True
+    )
     with (top / "removed").open("r+b", buffering=0) as file:
         (top / "removed").unlink()
         file.write(b"C")
@@ -191,7 +193,9 @@ def test_a_thumbnailer_reads_only_cached_files(place, tmp_path):
     top = place.start({"cached": b"1", "uncached": b"2"})
     (top / "cached").read_bytes()
     program = shutil.copy(shutil.which("cat"), tmp_path / "video-thumbnailer")
-    done = subprocess.run([program, "cached", "uncached"], cwd=top, capture_output=True, check=False)
+    done = subprocess.run(
+        [program, "cached", "uncached"], cwd=top, capture_output=True, check=False
+    )
     assert (done.stdout, done.returncode) == (b"1", 1)
 
 
@@ -217,7 +221,12 @@ def test_eviction_spares_pinned_open_and_unsent_files(place):
         wait_until(lambda: not place.is_local("closed") and place.is_local("pinned/later"))
         assert place.is_local("open")
     wait_until(lambda: not place.is_local("open"))
-    expected = {"pinned/a": LARGE, "pinned/later": b"later", "open": LARGE[1:], "closed": LARGE[2:]}
+    expected = {
+        "pinned/a": LARGE,
+        "pinned/later": b"later",
+        "open": LARGE[1:],
+        "closed": LARGE[2:],
+    }
     assert files_in(top) == place.remote_files() == expected
     place.relay.cut()
     (top / "unsent").write_bytes(LARGE)
@@ -230,5 +239,5 @@ def test_eviction_spares_pinned_open_and_unsent_files(place):
 def test_a_remote_rename_of_most_files_is_not_a_mass_deletion(place):
     top = place.start({f"a/{number}": b"%d" % number for number in range(30)})
     place.server.move(f"{place.root}/a", f"{place.root}/b")
-    wait_until(lambda: os.listdir(top) == ["b"])
-    assert (len(os.listdir(top / "b")), place.mount.await_in_sync()["held"]) == (30, [])
+    wait_until(lambda: names_in(top) == ["b"])
+    assert (len(names_in(top / "b")), place.mount.await_in_sync()["held"]) == (30, [])

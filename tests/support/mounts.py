@@ -12,13 +12,14 @@ from pathlib import Path
 import pytest
 
 PROGRAMS = {
+    "ext4": ("mkfs.ext4", "losetup"),
     "xfs": ("mkfs.xfs", "losetup"),
     "exfat": ("mkfs.exfat", "mount.exfat-fuse", "losetup"),
     "ntfs": ("mkfs.ntfs", "ntfs-3g"),
     "sshfs": ("sshfs", "/usr/lib/openssh/sftp-server"),
 }
-MKFS_FLAGS = {"xfs": ("-q",), "exfat": (), "ntfs": ("-q", "-F", "-Q")}
-SIZES = {"xfs": 300 << 20, "exfat": 16 << 20, "ntfs": 16 << 20}
+MKFS_FLAGS = {"ext4": ("-q",), "xfs": ("-q",), "exfat": (), "ntfs": ("-q", "-F", "-Q")}
+SIZES = {"ext4": 64 << 20, "xfs": 300 << 20, "exfat": 16 << 20, "ntfs": 16 << 20}
 
 
 class Disk:
@@ -37,7 +38,7 @@ class Disk:
         missing = [name for name in PROGRAMS[kind] if shutil.which(name) is None]
         if os.geteuid() != 0:
             missing.append("root")
-        if not Path("/dev/fuse").exists() and kind != "xfs":
+        if not Path("/dev/fuse").exists() and kind not in {"ext4", "xfs"}:
             missing.append("/dev/fuse")
         if missing:
             pytest.skip(f"a disk with {kind} needs {', '.join(missing)}")
@@ -61,10 +62,10 @@ class Disk:
             Skipped: The kernel lacks the driver.
         """
         match self.kind:
-            case "xfs":
+            case "ext4" | "xfs":
                 mount = ["mount", self._attach(), self.path]
                 if subprocess.run(mount, check=False).returncode:
-                    pytest.skip("a disk with xfs needs its driver")
+                    pytest.skip(f"a disk with {self.kind} needs its driver")
             case "exfat":
                 run("mount.exfat-fuse", self._attach(), self.path)
             case "ntfs":

@@ -368,6 +368,8 @@ class RemoteChangeReader:
             return synced is None and state is None
         if state.losers or state.kind != synced.kind:
             return False
+        if synced.fingerprint.is_online and self._ledger.pending_at(path) is not None:
+            return False  # its download may have been requested
         return (state.version, state.base) == (synced.version, synced.base)
 
     def _store_final_cursor(self, listed: set[str] | None, cursor: str) -> list[str]:

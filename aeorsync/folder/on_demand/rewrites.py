@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.errors import StaleError, UnavailableError
+from aeorsync.errors import StaleError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.model import local
 from aeorsync.folder.model.remote import RemoteState
@@ -52,13 +52,7 @@ def would_be_ignored(context: PassContext, path: str, *, is_folder: bool) -> boo
 async def require_server(on_demand: MountBridge) -> None:
     """Raise `AeorError` or `TimeoutError` unless the server responds."""
     async with asyncio.timeout(_LOOKUP_TIMEOUT_S):
-        await _new_context(on_demand).server.blob_config()
-
-
-def _new_context(on_demand: MountBridge) -> PassContext:
-    if on_demand.new_context is None:
-        raise UnavailableError("the mount is not connected to its server")
-    return on_demand.new_context()
+        await (await on_demand.new_context()).server.blob_config()
 
 
 async def commit_rewrites(
@@ -72,7 +66,7 @@ async def commit_rewrites(
         StaleError: The server has another version of a file.
         TimeoutError: The server did not respond.
     """
-    context, remaining = _new_context(on_demand), dict(directories)
+    context, remaining = await on_demand.new_context(), dict(directories)
     for at in range(0, len(rewrites), _FILES_PER_COMMIT):
         some = rewrites[at : at + _FILES_PER_COMMIT]
         sources = [one.source for one in some]

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Mapping
 from collections.abc import Set as AbstractSet
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
@@ -18,6 +18,9 @@ from aeorsync.runtime.system.interface.changes import PathEvent
 if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer
 
+_OPENING_TIMEOUT_S: Final = 8.0
+"""The folder opens shortly after the mount has started, and again after a change of nodes."""
+
 
 class MountBridge:
     """Connects a mount with the folder client, which is closed during pauses and some failures.
@@ -25,7 +28,6 @@ class MountBridge:
     Attributes:
         pass_lock: Held during each pass. Others hold it to run between passes.
         pass_ended: Set when a pass has completed.
-        new_context: Returns a context for a commit between passes; None if the folder is closed.
         private: The server of the open folder, if it is private.
         report_changes: Tells the client about local changes. A closed client finds them later.
         paths_open_for_writing: Returns the files that must not be replaced now. Thread-safe.
@@ -34,10 +36,26 @@ class MountBridge:
     def __init__(self) -> None:
         self.pass_lock = asyncio.Lock()
         self.pass_ended = asyncio.Event()
-        self.new_context: Callable[[], PassContext] | None = None
+        self._new_context: Callable[[], PassContext] | None = None
+        self._opened = asyncio.Event()
         self.private: PrivateServer | None = None
         self.report_changes: Callable[[list[PathEvent]], None] = ignore_changes
         self.paths_open_for_writing: Callable[[], AbstractSet[str]] = frozenset
+
+    def set_open_folder(self, new_context: Callable[[], PassContext] | None) -> None:
+        """Say how to get a context of the open folder, or with None that it is closed."""
+        self._new_context = new_context
+        if new_context is None:
+            self._opened.clear()
+        else:
+            self._opened.set()
+
+    async def new_context(self) -> PassContext:
+        """Return a context for work between passes. Raise `TimeoutError` if none can be had."""
+        async with asyncio.timeout(_OPENING_TIMEOUT_S):
+            while self._new_context is None:
+                await self._opened.wait()
+        return self._new_context()
 
 
 def ignore_changes(_: list[PathEvent]) -> None:
