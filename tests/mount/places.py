@@ -75,7 +75,8 @@ def read_or_none(path: Path) -> bytes | None:
     try:
         return path.read_bytes()
     except OSError as error:
-        assert error.errno in {errno.ENOENT, errno.EIO}
+        if error.errno not in {errno.ENOENT, errno.EIO}:
+            raise
         return None
 
 

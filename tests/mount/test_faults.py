@@ -83,7 +83,7 @@ def test_on_a_full_disk_reads_work_and_writes_fail_until_there_is_space(node, tm
 
 
 class CommitCutter(Relay):
-    """Once ``captured`` is set, breaks all connections instead of returning a commit's response."""
+    """Once ``captured`` is set, breaks all connections before a commit's response."""
 
     def _throttle(self, size: int, *, is_forward: bool) -> None:
         if not is_forward and b"/blobs/commit" in (self.captured or b""):

@@ -60,9 +60,10 @@ def draw_operation(source: random.Random) -> tuple[str, Callable[[Path], object]
 
 def outcome(operation: Callable[[Path], object], top: Path) -> object:
     try:
-        return operation(top)
+        result = operation(top)
     except OSError as error:
         return f"error {error.errno}"
+    return None if isinstance(result, Path) else result
 
 
 def fill_from_server(place: Place, model: Path, source: random.Random) -> None:
