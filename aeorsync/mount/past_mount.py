@@ -6,6 +6,8 @@ It has a temporary ledger and backing folder, but no folder client.
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from aeorsync.client.base import BaseClient
 from aeorsync.core import modes
 from aeorsync.core.versions import Kind
@@ -87,7 +89,9 @@ def _store_entries(overlay: Overlay, entries: Iterable[PastEntry]) -> list[tuple
                 _make_directories(overlay, folder)
                 folders.add(folder)
             if state.kind == Kind.FILE:
-                rows.append((path, to_online_state(state)))
+                # A snapshot's files are read by path, but only rows with a version are shown.
+                shown = replace(state, version=state.version or state.content.hex())
+                rows.append((path, to_online_state(shown)))
                 continue
             with overlay.directory(folder) as handle:
                 if state.kind == Kind.SYMLINK:

@@ -5,7 +5,7 @@ from collections.abc import Container, Sequence
 from typing import Final
 
 from aeorsync.client.calls.changes import diff_pages
-from aeorsync.client.private.vault import bounded_glob
+from aeorsync.core.globs import MAX_GLOBS, exact_path_globs
 from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.model import remote
@@ -15,7 +15,7 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.wire.sync import FolderAdded
 
-_PATHS_PER_LOOKUP: Final = 20
+_PATHS_PER_PRIVATE_LOOKUP: Final = 20
 """For more paths, a private folder would be listed completely."""
 _CONCURRENT_LOOKUPS: Final = 8
 
@@ -69,13 +69,14 @@ async def look_up_paths(
 ) -> dict[str, RemoteState]:
     """Return the current state of those paths that exist. The timeout applies to each request."""
     found: dict[str, RemoteState] = {}
-    starts = iter(range(0, len(paths), _PATHS_PER_LOOKUP))
+    step = MAX_GLOBS if on_demand.private is None else _PATHS_PER_PRIVATE_LOOKUP
+    starts = iter(range(0, len(paths), step))
 
     async def work() -> None:
         for at in starts:
             async with asyncio.timeout(timeout_s):
                 found.update(
-                    await _look_up(context, on_demand, paths[at : at + _PATHS_PER_LOOKUP])
+                    await _look_up(context, on_demand, paths[at : at + step])
                 )
 
     await task_group(*(work() for _ in range(_CONCURRENT_LOOKUPS)))
@@ -94,6 +95,7 @@ async def _look_up(
             if not isinstance(entry, FolderAdded)
         }
     states: dict[str, RemoteState | None] = {}
-    async for page in diff_pages(context.server.diff, None, sorted(map(bounded_glob, wanted))):
-        states |= remote.read_page(page, context.scope)
+    for globs in exact_path_globs(wanted):
+        async for page in diff_pages(context.server.diff, None, globs):
+            states |= remote.read_page(page, context.scope)
     return {path: state for path in paths if (state := states.get(path)) is not None}
