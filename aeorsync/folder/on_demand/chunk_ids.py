@@ -75,9 +75,7 @@ async def look_up_paths(
     async def work() -> None:
         for at in starts:
             async with asyncio.timeout(timeout_s):
-                found.update(
-                    await _look_up(context, on_demand, paths[at : at + step])
-                )
+                found.update(await _look_up(context, on_demand, paths[at : at + step]))
 
     await task_group(*(work() for _ in range(_CONCURRENT_LOOKUPS)))
     return found
