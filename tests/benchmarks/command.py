@@ -28,6 +28,7 @@ from tests.benchmarks.listing import LISTING_WORKS
 from tests.benchmarks.load import LOAD_WORKS
 from tests.benchmarks.machine_limits import LIMITS_WORKS
 from tests.benchmarks.measuring import Figures, Wanted, set_scale
+from tests.benchmarks.mount import MOUNT_WORKS
 from tests.benchmarks.node import NODE_WORKS
 from tests.benchmarks.placement import PLACEMENT_WORKS
 from tests.benchmarks.private_folders import PRIVATE_WORKS
@@ -61,6 +62,7 @@ WORKS: dict[str, Callable[[Path, Figures], None]] = {
     **PLACEMENT_WORKS,
     **SEARCH_WORKS,
     **PRIVATE_WORKS,
+    **MOUNT_WORKS,
 }
 
 

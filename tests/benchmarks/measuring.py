@@ -105,7 +105,12 @@ def make_big(path: Path) -> None:
 
 
 def peak_mib(node: NodeProcess) -> float:
-    status = Path(f"/proc/{node.process.pid}/status").read_text()
+    return process_peak_mib(node.process.pid)
+
+
+def process_peak_mib(pid: int) -> float:
+    """Peak resident memory of one process."""
+    status = Path(f"/proc/{pid}/status").read_text()
     line = next(line for line in status.splitlines() if line.startswith("VmHWM"))
     return int(line.split()[1]) / 1024
 

@@ -9,7 +9,15 @@ from typing import Any
 
 import pytest
 
-from tests.benchmarks import arithmetic, comparison_tables, machine_limits, recording
+from tests.benchmarks import (
+    arithmetic,
+    comparison_tables,
+    machine_limits,
+    measuring,
+    mount,
+    recording,
+)
+from tests.support.mounted import skip_without_fuse
 
 
 def figure(value: float, unit: str = "s", spread: tuple[float, float] | None = None) -> Any:
@@ -194,3 +202,17 @@ def test_lower_bounds_are_computed_from_machine_measurements() -> None:
     assert found["1 GiB, node to node"] == "2.147 s"
     assert found["nothing changed in 10 000 files"] == "0.040 s"
     assert found["small write, readable on the peer"] == "0.001 s"
+
+
+def test_mount_benchmarks_run_with_little_data(tmp_path: Path) -> None:
+    skip_without_fuse()
+    figures = measuring.Figures(measuring.Wanted(rounds=1))
+    measuring.set_scale(0.001)
+    try:
+        for work in mount.MOUNT_WORKS.values():
+            work(tmp_path, figures)
+    finally:
+        measuring.set_scale(1)
+    comparison, million = figures.tables
+    assert "64 KiB from the middle" in comparison
+    assert "remount" in million
