@@ -16,6 +16,8 @@ import pytest
 
 from aeorsync import Client
 from aeorsync.config.values import Exit
+from aeorsync.runtime.clock import SystemClock, format_exact_time
+from tests.support.advice import find_recommended_command
 from tests.support.mounted import MountFailedError, MountProcess
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import REFUSING_URL
@@ -207,6 +209,17 @@ def test_sync_commands_do_not_see_or_pause_a_mount(
         assert stat.S_IMODE(directory.stat().st_mode) == 0o700
 
 
+def test_a_sync_does_not_remove_a_mount_from_the_list_of_devices(
+    node: NodeProcess, root: str, mount: MountProcess, tmp_path: Path
+) -> None:
+    wait_until(
+        lambda: f'"{root}"' in mount.run("devices", "list", "--json", *node.client_flags).stdout
+    )
+    assert mount.stop() == Exit.OK
+    mount.run("sync", tmp_path / "synced", node.url + next(_ROOTS))
+    assert f'"{root}"' in mount.run("devices", "list", "--json", *node.client_flags).stdout
+
+
 def test_deleting_the_state_ends_the_mount_and_deletes_nothing_on_the_server(
     node: NodeProcess, root: str, mount: MountProcess
 ) -> None:
@@ -367,6 +380,21 @@ def test_the_advised_restore_brings_back_files_that_were_deleted_on_the_server(
     assert count_on_server(node, root) == len(names(idle.path / "many")) == 30
 
 
+def test_the_advised_release_uploads_a_withheld_file(
+    node: NodeProcess, root: str, idle: MountProcess
+) -> None:
+    node.put(f"{root}/.aeorsyncignore", b"*.env\n")
+    idle.start()
+    (idle.path / "local.env").write_text("secret")
+    idle.await_in_sync()
+    node.put(f"{root}/.aeorsyncignore", b"")
+    [problem] = idle.await_state("problems")["problems"]
+    assert_no_backing_folder(idle)
+    assert node.read(f"{root}/local.env") is None
+    idle.run(*find_recommended_command(problem["message"], "mount release"))
+    wait_until(lambda: node.read(f"{root}/local.env") == b"secret")
+
+
 def test_forget_keeps_ignored_files_unless_told_to_discard_them(
     node: NodeProcess, root: str, mount: MountProcess
 ) -> None:
@@ -413,3 +441,29 @@ def test_a_private_mount_asks_for_its_passphrase_once_and_stays_private(
             assert (mount.path / "diary.txt").read_text() == "secret"
         assert private.read(f"{root}/new.txt") == b"new"
     assert not any("new.txt" in path for path in node.paths() if path.startswith(f"{root}."))
+
+
+def test_the_past_is_mounted_read_only_and_leaves_no_files_even_after_a_kill(
+    node: NodeProcess, root: str, idle: MountProcess
+) -> None:
+    with Client(node.url, node.key) as client:
+        then = client.stat(f"{root}/docs/deep/c.txt").updated_at
+    wait_until(lambda: SystemClock().now_ms() > then + 10)
+    node.put(f"{root}/a.txt", b"changed")
+    idle.flags = ("--snapshot", "unknown")
+    assert start_fails(idle).code == Exit.NOT_FOUND
+    idle.flags = ("--at", format_exact_time(then))
+    idle.start()
+    assert (idle.path / "a.txt").read_text() == "a.txt"
+    with pytest.raises(OSError, match="Read-only"):
+        (idle.path / "new.txt").write_text("new")
+    state = Path(idle.environment["XDG_STATE_HOME"])
+    [scratch] = state.rglob("past")
+    assert stat.S_IMODE(scratch.stat().st_mode) == 0o700
+    (scratch / "left").touch()
+    idle.kill()
+    idle.start()
+    assert not (scratch / "left").exists()
+    assert idle.stop(signal.SIGINT) == Exit.OK
+    assert not scratch.exists()
+    assert not os.path.ismount(idle.path)

@@ -22,7 +22,8 @@ from aeorsync.errors import StartupError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderState
 from aeorsync.folder.model import local
-from aeorsync.folder.model.events import NOT_ALL_WATCHED, ProblemReason
+from aeorsync.folder.model.events import ProblemReason
+from aeorsync.folder.plan import holds
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import redact
@@ -109,7 +110,7 @@ async def _wait_until_downloaded(target: _MountedPath, *, shows_progress: bool) 
         open_ledger(target.state) as ledger,
         Progress(*columns, console=console, transient=True, disable=is_hidden) as progress,
     ):
-        task, total = progress.add_task("downloading"), 0
+        task, total = progress.add_task("downloading", total=None), 0
         last, progressed_at = None, clock.monotonic()
         while True:
             count, size = ledger.online.missing_below(target.path)
@@ -145,10 +146,11 @@ def _find_obstacle(
         return "the mount has ended", Exit.PROBLEMS
     if stored.state in {FolderState.OFFLINE, FolderState.STOPPED}:
         return stored.reason, status.exit_code
+    harmless = {ProblemReason.CHANGING.value}
+    if holds.unreleased_holds(ledger):  # held deletions do not stop downloads
+        harmless.add(ProblemReason.HELD.value)
     for problem in stored.problems:
-        if problem.why == ProblemReason.CHANGING.value or problem.message.startswith(
-            NOT_ALL_WATCHED
-        ):
+        if problem.why in harmless:
             continue
         is_above = local.is_inside(target.path, problem.path)
         if is_above or (

@@ -236,7 +236,10 @@ class _MountSession:
             await run_until_first_done(self._sync(watch=False), asyncio.sleep(_FINAL_UPLOAD_S))
             count = await blocking.run(count_unsent_changes, self._state)
         if count:
-            return self._end(Exit.PROBLEMS, describe_unsent(self._state, count))
+            advice, failure = describe_unsent(self._state, count), self._sync_screen.failure
+            has_failed = failure and self._sync_code is not None
+            reason = f"{failure.rstrip('.')}. {advice}" if has_failed else advice
+            return self._end(Exit.PROBLEMS, reason)
         return self._end(Exit.OK, "")
 
     def _end(self, code: int, reason: str) -> int:

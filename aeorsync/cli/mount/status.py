@@ -73,9 +73,10 @@ def read_mount_status(state: MountState) -> FolderStatus:
         return FolderStatus(stopped, ClientState.NONE, advice)
     if count:
         return FolderStatus(replace(waiting, waiting=count, late=[]), ClientState.NONE, advice)
-    if stored.last_pass and stored.state not in {FolderState.CONFLICTS, FolderState.PROBLEMS}:
+    if stored.last_pass and stored.state is not FolderState.PROBLEMS:
         # Whatever it waited for when it was unmounted no longer matters.
-        stored = replace(waiting, state=FolderState.SYNCED, waiting=0, bytes_left=0, late=[])
+        result = FolderState.CONFLICTS if stored.conflict_count else FolderState.SYNCED
+        stored = replace(waiting, state=result, waiting=0, bytes_left=0, late=[])
     return FolderStatus(stored, ClientState.NONE)
 
 

@@ -1,6 +1,5 @@
 """Finds the private folder that the paths of a command are in, and its key; see `opening`."""
 
-import os
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
@@ -155,7 +154,8 @@ async def _obtain_folder_key(client: BaseClient, root: str, where: ServerPath) -
 def _synced_private_folders() -> "Iterator[tuple[StatusRecord, PrivateKey]]":
     """Yield the private folders that this machine syncs or mounts."""
     state = app_directory("XDG_STATE_HOME")
-    if not (any(state.glob("folders/*/private.key")) or os.path.isdir(state / "mounts")):  # noqa: PTH112  # does not raise
+    records = ("folders/*", "mounts/*/*/record")
+    if not any(any(state.glob(f"{pattern}/private.key")) for pattern in records):
         return
     # Imported here: they take a while to load.
     from aeorsync.config.mounts import mount_records  # noqa: PLC0415
