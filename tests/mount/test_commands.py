@@ -467,3 +467,14 @@ def test_the_past_is_mounted_read_only_and_leaves_no_files_even_after_a_kill(
     assert idle.stop(signal.SIGINT) == Exit.OK
     assert not scratch.exists()
     assert not os.path.ismount(idle.path)
+
+
+def test_a_snapshot_is_mounted_with_its_files(
+    node: NodeProcess, root: str, idle: MountProcess
+) -> None:
+    idle.run("snapshots", "create", "before", *node.client_flags)
+    node.put(f"{root}/a.txt", b"changed")
+    idle.flags = ("--snapshot", "before")
+    idle.start()
+    assert names(idle.path) == ["a.txt", "docs/b.txt", "docs/deep/c.txt"]
+    assert (idle.path / "a.txt").read_text() == "a.txt"

@@ -397,10 +397,9 @@ class FolderRunner:
                 await blocking.run(stack.enter_context, self._record.mark_running())
                 await blocking.run(self._claim_folder)
                 server = self._status.status_record.cluster or self._folder.remote.url
-                lock = await blocking.run(
-                    FolderLock, root, f"{server}\0{self._folder.remote.path}"
-                )
-                stack.callback(lock.release)
+                target = f"{server}\0{self._folder.remote.path}"
+                # The thread registers the release, because a cancellation discards its result.
+                await blocking.run(lambda: stack.callback(FolderLock(root, target).release))
                 await blocking.run(
                     self._registry.remove_obsolete, self._record, self._status.status_record
                 )
@@ -511,7 +510,7 @@ class FolderRunner:
             self._report_event(events.Noted("", warning))
 
     async def _run_passes(self, sync: FolderSync, client: FolderClient) -> int:
-        async with sync, self._status.write_in_background(sync.status):
+        async with _opened(sync), self._status.write_in_background(sync.status):
             if watcher := self._watcher:
                 await watcher.on_folder_opened()
                 await run_until_first_done(
@@ -603,6 +602,14 @@ class FolderRunner:
             with suppress(OSError):
                 await blocking.run(self._record.create_directory)
         await self._status.write()
+
+
+@asynccontextmanager
+async def _opened(sync: FolderSync) -> AsyncIterator[None]:
+    """Open a folder for the block. It is also closed if the task is cancelled while it opens."""
+    async with AsyncExitStack() as stack:
+        await stack.push_async_exit(sync).__aenter__()
+        yield
 
 
 def _own_output_patterns(root: Path) -> list[str]:
