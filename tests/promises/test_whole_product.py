@@ -5,6 +5,7 @@ from random import Random
 
 import pytest
 
+from tests.support.mounted import skip_without_fuse
 from tests.tools.folders.trees import Leaf, Seen
 from tests.tools.product.drawing import draw_features
 from tests.tools.product.model import ContentRegistry, Model, PublicLink
@@ -13,6 +14,7 @@ from tests.tools.product.scripts import (
     DESKTOP_FEATURES,
     FIRST_DESKTOP_SEED,
     FIRST_FULL_SEED,
+    FIRST_MOUNT_SEED,
     FIRST_SYSTEMS_SEED,
     SYSTEMS,
     Script,
@@ -44,16 +46,29 @@ def test_the_four_invariants_hold_with_merging_pausing_and_subfolders(base: Path
     assert {feature for _, feature in result.covered} >= {*DESKTOP_FEATURES}
 
 
+def test_the_four_invariants_hold_with_a_mount(base: Path) -> None:
+    skip_without_fuse()
+    features = frozenset({"mount", "conflicts", "key-rules", "renames"})
+    result = run_seed(base / "run", FIRST_MOUNT_SEED, 30, features)
+    require_invariants(result)
+    assert any(route == "mount" for route, _ in result.covered)
+
+
 def test_lower_seeds_keep_their_features() -> None:
     seeds = (0, 1, FIRST_FULL_SEED, FIRST_SYSTEMS_SEED - 1)
     assert not any(draw_features(Random(seed), seed) & {*SYSTEMS} for seed in seeds)
     seeds += (FIRST_SYSTEMS_SEED, FIRST_DESKTOP_SEED - 1)
     assert not any(draw_features(Random(seed), seed) & {*DESKTOP_FEATURES} for seed in seeds)
+    seeds += (FIRST_DESKTOP_SEED, FIRST_MOUNT_SEED - 1)
+    assert not any("mount" in draw_features(Random(seed), seed) for seed in seeds)
 
 
 @pytest.mark.parametrize("file", SCRIPTS, ids=lambda file: file.stem)
 def test_the_four_invariants_hold_for_a_script_that_once_failed(base: Path, file: Path) -> None:
-    require_invariants(run_script(base / "run", Script.parse(file.read_text())))
+    script = Script.parse(file.read_text())
+    if "mount" in script.features:
+        skip_without_fuse()
+    require_invariants(run_script(base / "run", script))
 
 
 # The model
@@ -104,4 +119,4 @@ def test_a_failing_script_is_shrunk_to_the_steps_and_features_that_matter() -> N
 
 
 def test_the_coverage_table_counts_pairs_of_route_and_feature() -> None:
-    assert coverage_table({("webdav", "links")}).endswith("1 of 210 pairs covered")
+    assert coverage_table({("webdav", "links")}).endswith("1 of 231 pairs covered")

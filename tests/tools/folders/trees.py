@@ -99,7 +99,11 @@ def look(root: Path, files: Container[str] = ()) -> Seen:
         files: Paths that are files, whatever their names look like: a conflict copy in a folder
             that somebody renamed is one.
     """
-    tree = walk(root)
+    return separate_copies(walk(root), files)
+
+
+def separate_copies(tree: Tree, files: Container[str] = ()) -> Seen:
+    """List the conflict copies of a folder's entries separately. See `look`."""
     temps = [path for path in tree if TEMP_PREFIX in path]
     beside = {path for path in tree if _is_copy(path) and path not in files}
     copies: Versions = {}

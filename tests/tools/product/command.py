@@ -14,10 +14,19 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from aeorsync.runtime.system import fuse
+from aeorsync.runtime.system.interface.fuse import MountError
 from tests.support import processes
 from tests.tools.crashes.stories import scratch
 from tests.tools.product.running import LENGTH, RunResult, coverage_table, run_script, run_seed
-from tests.tools.product.scripts import FEATURES, FIRST_DESKTOP_SEED, SETUP, Script, shrink
+from tests.tools.product.scripts import (
+    FEATURES,
+    FIRST_DESKTOP_SEED,
+    FIRST_MOUNT_SEED,
+    SETUP,
+    Script,
+    shrink,
+)
 
 
 def _say(text: str) -> None:
@@ -67,9 +76,19 @@ def _options() -> argparse.Namespace:
     return parser.parse_args()
 
 
+def _random_seed() -> int:
+    """Return a seed that has a mount, if this user can mount."""
+    try:
+        fuse.require_support()
+    except MountError as error:
+        _say(f"The runs have no mount: {error}")
+        return FIRST_DESKTOP_SEED + random.randrange(10**6)
+    return FIRST_MOUNT_SEED + random.randrange(10**6)
+
+
 def main() -> int:
     options, began = _options(), time.monotonic()
-    first = FIRST_DESKTOP_SEED + random.randrange(10**6) if options.seed is None else options.seed
+    first = _random_seed() if options.seed is None else options.seed
     for name in ("http_proxy", "https_proxy", "all_proxy", "HTTPS_PROXY", "ALL_PROXY"):
         os.environ.pop(name, None)  # all nodes are on this machine
     with (

@@ -158,7 +158,8 @@ def check_devices(world: World) -> None:
     for node in world.site.nodes if "devices" in world.features else ():
         listed = world.site.observer(node).get("/devices").raise_for_status().json()["items"]
         for laptop in world.laptops.values():
-            device = laptop.device
+            if (device := laptop.device) is None:
+                continue
             folders = [
                 each for one in listed if one["id"] == device.key_id for each in one["folders"]
             ]

@@ -15,10 +15,12 @@ from tests.tools.product.scripts import (
     FEATURES,
     FIRST_DESKTOP_SEED,
     FIRST_FULL_SEED,
+    FIRST_MOUNT_SEED,
     FIRST_SYSTEMS_SEED,
     IGNORE_FILE,
     LATER_FEATURES,
     LINK_NAME,
+    MOUNTED,
     SECRET_NAME,
     SETUP,
     SYSTEMS,
@@ -45,10 +47,11 @@ _OTHER_OPTIONS: Final = (
 
 
 def draw_features(source: random.Random, seed: int) -> frozenset[str]:
-    omitted = LATER_FEATURES if seed < FIRST_FULL_SEED else ()
+    omitted = ("mount", *(LATER_FEATURES if seed < FIRST_FULL_SEED else ()))
     omitted += SYSTEMS if seed < FIRST_SYSTEMS_SEED else ()
     omitted += DESKTOP_FEATURES if seed < FIRST_DESKTOP_SEED else ()
     chosen = {one for one in (*FEATURES, *SETUP) if one not in omitted and source.random() < 0.5}
+    chosen |= {"mount"} if seed >= FIRST_MOUNT_SEED else set()
     return frozenset(chosen if "peer" in chosen else chosen - {"placement"})
 
 
@@ -98,6 +101,10 @@ class StepGenerator:
             (self._edit_lines_concurrently, "merging", 7),
             (self._pause, "pausing", 5),
             (self._deselect, "subfolders", 5),
+            (self._use_the_mount, "mount", 14),
+            (self._rename_in_the_mount, "mount", 5),
+            (self._use_the_mount_offline, "mount", 6),
+            (self._use_a_private_mount, "mount", 5),
         ]
         self._weights = {
             activity: weight
@@ -119,7 +126,8 @@ class StepGenerator:
         return self._source.random() < share
 
     def _laptop(self) -> str:
-        return self._source.choice([*self._world.laptops])
+        names = [*self._world.laptops]
+        return self._source.choice(names + [MOUNTED] * (MOUNTED in names))
 
     def _route(self, verb: str) -> str:
         routes = [name for name, route in self._world.routes.items() if verb in route.verbs]
@@ -498,7 +506,8 @@ class StepGenerator:
 
     def _revoke(self) -> Iterator[Step]:
         """Revoke a folder or a device that has made something, and change files on both sides."""
-        who = self._laptop()
+        while (who := self._laptop()) == MOUNTED:
+            pass
         if self._world.site.is_cut:
             yield ["heal"]
         if self._chance(0.5):
@@ -568,6 +577,71 @@ class StepGenerator:
             yield from self._maybe_sync(laptop)
         verb, who = self._source.choice(["save", "delete"]), self._source.choice(["http", laptop])
         yield from ([verb, who, self._source.choice(paths)], ["sync", laptop])
+
+    def _change_in_the_mount(self) -> Step:
+        path = self._existing(MOUNTED, "file")
+        either = self._existing(MOUNTED, "file", "folder")
+        return self._source.choice(
+            [
+                self._save(MOUNTED, path),
+                self._save(MOUNTED, self._new_file()),
+                ["append", MOUNTED, path],
+                ["chmod", MOUNTED, path, self._source.choice(["600", "755"])],
+                ["rename", MOUNTED, either, self._new_name(MOUNTED, either)],
+                ["delete", MOUNTED, either],
+            ]
+        )
+
+    def _use_the_mount(self) -> Iterator[Step]:
+        """Read, pin or unpin something, and make a change, after which the mount may be killed."""
+        if self._chance(0.3):
+            yield [self._source.choice(["save", "save-large"]), "http", self._new_file()]
+        verb = self._source.choice(["read", "read", "read", "pin", "unpin", "idle", "remount"])
+        path = self._existing(MOUNTED, "file", "folder")
+        yield [verb, MOUNTED, *[path] * (verb in {"read", "pin"})]
+        verb, _, *arguments = step = self._change_in_the_mount()
+        yield ["crash", MOUNTED, verb, *arguments] if self._chance(0.2) else step
+        if self._chance(0.3):
+            yield ["read", MOUNTED, self._existing(MOUNTED, "folder")]
+
+    def _rename_in_the_mount(self) -> Iterator[Step]:
+        """Rename a directory whose files are online-only, cached or local, in any mixture."""
+        directory = self._source.choice(_DIRECTORIES)
+        yield ["sync", MOUNTED]
+        for path in (f"{directory}/{name}" for name in _NAMES[:2]):
+            yield self._save(self._source.choice(["http", MOUNTED]), path)
+            yield from [["read", MOUNTED, path]] * self._chance(0.3)
+        target = self._new_name(MOUNTED, directory)
+        yield from (["rename", MOUNTED, directory, target], ["read", MOUNTED, target])
+
+    def _use_the_mount_offline(self) -> Iterator[Step]:
+        """Change files offline, while someone else may change the same ones."""
+        path = self._existing(MOUNTED, "file", "folder")
+        yield from [["pin", MOUNTED, path]] * self._chance(0.5)
+        yield ["sleep", MOUNTED]
+        yield from [["read", MOUNTED, path]] * self._chance(0.4)
+        yield from (self._change_in_the_mount() for _ in range(2))
+        yield from self._source.choice([self._edit, self._remove, self._rename])()
+        yield from [["crash", MOUNTED]] * self._chance(0.3)
+        yield from self._maybe_sync(MOUNTED, 0.8)
+
+    def _use_a_private_mount(self) -> Iterator[Step]:
+        if "private" not in self._world.features:
+            return
+        choice = self._source.choice
+        yield ["private-mount", "receive", *(self._new_file() for _ in range(3))]
+        for _ in range(5):
+            tree = self._world.private_mount.expected.entries()
+            path = choice(sorted(tree) or ["a"])
+            file = choice(sorted(one for one in tree if "." in one) or [self._new_file()])
+            new = self._new_file() if "." in path else f"d{self._world.step_number}"
+            steps = [
+                ["save", choice([file, self._new_file()]), choice(["in-place", "move-over"])],
+                *(["read", file], ["append", file], ["chmod", file, "755"], ["delete", path]),
+                *(["rename", path, new], ["rename", path, new], ["pin", path], ["unpin"]),
+                *(["sleep"], ["crash"]),
+            ]
+            yield ["private-mount", *choice(steps)]
 
     def _fork(self) -> Iterator[Step]:
         if self._world.fork and self._chance(0.4):

@@ -17,7 +17,7 @@ from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry
 from tests.support.nodes import NodeProcess
 from tests.support.restricted import child
 from tests.support.restricted.systems import Capability, System, is_marker
-from tests.tools.folders.trees import FOLDER, TEMP_PREFIX, Leaf, Seen, look
+from tests.tools.folders.trees import FOLDER, TEMP_PREFIX, Leaf, Seen, Tree, separate_copies, walk
 from tests.tools.product.device import Device
 from tests.tools.product.entrances import Entrances
 from tests.tools.product.model import Placed
@@ -135,9 +135,12 @@ class Laptop:
 
     # The disk
 
+    def entries(self) -> Tree:
+        return walk(self.folder)
+
     def tree(self, server: Seen | None = None) -> Seen:
         """Return the local tree. A conflict copy name counts as a file if the server has it."""
-        seen = look(self.folder, server.tree if server else ())
+        seen = separate_copies(self.entries(), server.tree if server else ())
         visible = {path: leaf for path, leaf in seen.tree.items() if not is_marker(path)}
         return Seen(visible, seen.copies, seen.temps)
 
@@ -167,11 +170,19 @@ class Laptop:
         file = self.folder / path
         file.parent.mkdir(parents=True, exist_ok=True)
         if is_renamed:
-            temporary = self.account.home / "saving"
+            temporary = self.temporary_file(path)
             temporary.write_bytes(body)
             temporary.replace(file)
         else:
             file.write_bytes(body)
+
+    def temporary_file(self, _path: str) -> Path:
+        """Return the file that a save by rename writes first."""
+        return self.account.home / "saving"
+
+    def append(self, path: str, tail: bytes) -> None:
+        with (self.folder / path).open("ab") as file:
+            file.write(tail)
 
     def delete(self, path: str) -> None:
         file = self.folder / path
@@ -310,11 +321,14 @@ class Laptop:
         """Return what the last single run, or the watching client, has printed."""
         return self._log.read_text()
 
+    def release_command(self) -> tuple[object, ...]:
+        return "sync", "release", self.folder
+
     def release_all(self) -> None:
         """Release the held deletions of each side, or those of a fresh start, which has none."""
         sides = [[f"--delete-{one['side']}"] for one in self.status()["held"]]
         for options in sides or [[]]:
-            self.account.run("sync", "release", self.folder, *options)
+            self.account.run(*self.release_command(), *options)
 
     def start_watching(self) -> None:
         with self._log.open("wb") as log:

@@ -28,6 +28,15 @@ def save(world: World, laptop: Laptop, path: str, style: str = "in-place") -> No
         laptop.write(path, world.model.contents.new(), is_renamed=style != "in-place")
 
 
+def append(world: World, laptop: Laptop, path: str) -> None:
+    leaf = laptop.tree().tree.get(path)
+    if leaf and _may_use(laptop, path) and (found := world.model.contents.extend(leaf.content)):
+        content, tail = found
+        laptop.append(path, tail)
+        if laptop.tree().tree[path].content != content:
+            raise InvariantError("truth", "an append has a wrong result", path)
+
+
 def edit_line(world: World, laptop: Laptop, path: str, line: str, style: str = "in-place") -> None:
     """Change one line of a draft, unless the edit would have to wait for a new grant."""
     leaf = laptop.tree().tree.get(path)
@@ -67,7 +76,7 @@ def chmod(_: World, laptop: Laptop, path: str, mode: str) -> None:
 
 def resolve(_: World, laptop: Laptop, path: str, keep: str = "file") -> None:
     """Delete a conflict copy, or rename it over its file."""
-    for copy in sorted(one for one in walk(laptop.folder) if one != path == original_of(one))[:1]:
+    for copy in sorted(one for one in laptop.entries() if one != path == original_of(one))[:1]:
         if keep == "file":
             (laptop.folder / copy).unlink()
         else:
@@ -163,10 +172,10 @@ def backup(world: World, laptop: Laptop) -> None:
         world.cover("commands", (), "private")
 
 
-_STEPS: Final = {
+STEPS: Final = {
     step.__name__.replace("_", "-"): step
     for step in (
-        *(save, edit_line, delete, rename, symlink, chmod, resolve, sleep),
+        *(save, append, edit_line, delete, rename, symlink, chmod, resolve, sleep),
         *(project, secret, release_withheld, diary, copy_diary, unmark, backup),
     )
 }
@@ -179,7 +188,7 @@ def perform(world: World, laptop: Laptop, verb: str, *arguments: str) -> None:
     with laptop.suspended():
         before = versions_in(laptop.tree())
         with changing_disk(world, laptop):
-            _STEPS[verb](world, laptop, *arguments)
+            STEPS[verb](world, laptop, *arguments)
         after = versions_in(laptop.tree())
     laptop.is_report_outdated = True
     if laptop.device:

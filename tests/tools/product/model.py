@@ -22,6 +22,7 @@ DRAFT_LINES: Final = 4
 _MARKER: Final = re.compile(rb"marker-\d{4}-[0-9a-f]{12}")
 _NOISE: Final = 200
 """Random bytes after a marker. They prevent compression, so a search finds it in a pack."""
+_LARGE_BYTES: Final = 600_000
 
 
 class InvariantError(Exception):
@@ -101,6 +102,8 @@ class ContentRegistry:
         self._hashes: dict[bytes, str] = {}
         self._numbers: dict[str, int] = {}
         self._texts: dict[bytes, str] = {}
+        self._bodies: dict[str, bytes] = {}
+        self._tails: dict[bytes, bytes] = {}
         self.drafts: dict[str, Draft] = {}
 
     def new(self, text: bytes | None = None) -> bytes:
@@ -110,7 +113,27 @@ class ContentRegistry:
         marker = f"marker-{number:04}-{source.randbytes(6).hex()}".encode()
         body = b"# " + marker + b"\n" + (text or source.randbytes(_NOISE))
         self._hashes[marker], self._numbers[digest(body)] = digest(body), number
+        self._bodies[digest(body)] = body
         return body
+
+    def new_large(self) -> bytes:
+        """Return a new content that fills several blocks of a mount's cache."""
+        return self.new(random.Random(len(self._numbers)).randbytes(_LARGE_BYTES))
+
+    def extend(self, content: str) -> tuple[str, bytes] | None:
+        """Return the hash of a content after an append, and the bytes to append.
+
+        Return None for a draft, and for a large content, which a node may store in pieces.
+        """
+        start = self._bodies.get(content)
+        if start is None or len(start) > _LARGE_BYTES:
+            return None
+        tail = self.new()
+        body = start + tail
+        self._hashes[_MARKER.findall(tail)[0]] = digest(body)
+        self._numbers[digest(body)] = self._numbers.pop(digest(tail))
+        self._bodies[digest(body)], self._tails[body] = body, tail
+        return digest(body), tail
 
     def new_draft(self, path: str) -> bytes:
         source = random.Random(len(self._numbers))
@@ -138,6 +161,8 @@ class ContentRegistry:
 
     def found_in(self, data: bytes) -> set[str]:
         """Return the hashes of the contents whose markers or texts occur in some bytes."""
+        for body, tail in reversed(self._tails.items()):
+            data = data.replace(body, tail)  # only the last marker stands for the whole content
         texts = {content for body, content in self._texts.items() if body in data}
         return texts | {self._hashes[marker] for marker in _MARKER.findall(data)}
 

@@ -2,6 +2,7 @@
 
 convergence   A client that reports "in sync" has the server's files on its disk.
               With the policy ``merge``, edits of different lines end as one version with both.
+              A mount lists these files too, and each read returns their bytes.
 secrecy       Ignored, private, denied, unshared and purged content stays where it belongs.
               A device reaches only its grants, and what it made ends with them.
 no loss       Acknowledged content is current, in a conflict, or replaced by someone who read it.
@@ -31,6 +32,7 @@ from tests.tools.product import (
     device_steps,
     history_steps,
     laptop_steps,
+    mount_steps,
     pause_steps,
     recovery_steps,
     server_steps,
@@ -41,12 +43,13 @@ from tests.tools.product.drawing import StepGenerator, draw_features
 from tests.tools.product.frozen import check_frozen_paths
 from tests.tools.product.merges import await_merges
 from tests.tools.product.model import InvariantError, versions_in
-from tests.tools.product.scripts import FEATURES, ROUTES, Script, Step
+from tests.tools.product.mounted_laptop import MountedLaptop
+from tests.tools.product.scripts import FEATURES, MOUNTED, ROUTES, Script, Step
 from tests.tools.product.world import World, changed_paths
 
 LENGTH: Final = 45
 _FINAL_ROUNDS: Final = 4
-_SITE_STEPS: Final = server_steps.SITE_STEPS | history_steps.SITE_STEPS
+_SITE_STEPS: Final = server_steps.SITE_STEPS | history_steps.SITE_STEPS | mount_steps.SITE_STEPS
 _CLIENT_STEPS: Final = (
     syncing.STEPS
     | afresh_steps.STEPS
@@ -120,7 +123,9 @@ def _perform(world: World, step: Step) -> None:
     verb, *arguments = step
     if verb in _SITE_STEPS:
         _SITE_STEPS[verb](world, *arguments)
-    elif (laptop := world.laptops.get(arguments[0])) and verb in _CLIENT_STEPS:
+    elif isinstance(laptop := world.laptops.get(arguments[0]), MountedLaptop):
+        mount_steps.perform(world, laptop, verb, *arguments[1:])
+    elif laptop and verb in _CLIENT_STEPS:
         _CLIENT_STEPS[verb](world, laptop, *arguments[1:])
     elif laptop:
         laptop_steps.perform(world, laptop, verb, *arguments[1:])
@@ -149,6 +154,8 @@ def _observe(world: World) -> None:
 def _finish(world: World) -> None:
     """Reconnect everything. Then all laptops must become equal to the server, and stay so."""
     _perform(world, ["heal"])
+    if world.private_mount:
+        _perform(world, ["private-mount", "finish"])
     for name, laptop in world.laptops.items():
         if laptop.is_locked_out:
             _perform(world, ["grant", name])
@@ -165,6 +172,8 @@ def _finish(world: World) -> None:
             for one in world.differences(laptop).values()
         ]
         if not differences:
+            if MOUNTED in world.laptops:
+                _perform(world, ["read", MOUNTED])
             _check_the_past(world)
             return
     raise InvariantError("convergence", "the laptops never become equal", "; ".join(differences))

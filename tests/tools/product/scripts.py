@@ -26,6 +26,8 @@ NEWEST: Final = "b"
 """With policies, the last edit wins in this directory."""
 VAULT: Final = "vault"
 """An ordinary directory, until ``private convert`` makes it a private folder."""
+MOUNTED: Final = "mia"
+"""The laptop whose folder is a mount."""
 LINK_NAME: Final = "link"
 SECRET_NAME: Final = ".env"
 IGNORE_FILE: Final = ".aeorsyncignore"
@@ -41,6 +43,7 @@ ROUTES: Final = (
     "http",
     "link",
     "peer",
+    "mount",
 )
 FEATURES: Final = (
     "ignore-rules",
@@ -75,7 +78,9 @@ FIRST_SYSTEMS_SEED: Final = 10**7
 DESKTOP_FEATURES: Final = ("merging", "pausing", "subfolders")
 FIRST_DESKTOP_SEED: Final = 10**8
 """Only seeds from here on choose from `DESKTOP_FEATURES`."""
-SETUP: Final = ("watching", "peer", "new-node", *SYSTEMS)
+FIRST_MOUNT_SEED: Final = 10**9
+"""All seeds from here on have a mount, and no lower seed has one."""
+SETUP: Final = ("watching", "peer", "new-node", *SYSTEMS, "mount")
 """Parts of a run that cost a process each, and are therefore switched on and off like features."""
 
 

@@ -78,6 +78,10 @@ def save(
         world.model.replace({(content, path) for content in read}, [written] * is_done)
 
 
+def save_large(world: World, route: Route, path: str) -> None:
+    save(world, route, path, body=world.model.contents.new_large())
+
+
 def draft(world: World, route: Route, path: str) -> None:
     """Create a text file whose edits can be merged."""
     if "merging" in world.features and can_create(world.trees[route.node], path):
@@ -338,9 +342,12 @@ def heal(world: World) -> None:
         laptop.is_ahead = False
 
 
-ROUTE_STEPS: Final = {"open": open_file, "fork-save": fork_save, "edit-line": edit_line} | {
-    step.__name__: step
-    for step in (save, draft, delete, fill, rename, copy, symlink, resolve, probe, roam, share)
+ROUTE_STEPS: Final = {"open": open_file} | {
+    step.__name__.replace("_", "-"): step
+    for step in (
+        *(save, save_large, fork_save, draft, edit_line, delete, fill, rename, copy, symlink),
+        *(resolve, probe, roam, share),
+    )
 }
 SITE_STEPS: Final = {
     step.__name__: step for step in (promote, upload, publish, revoke, restart, cut, heal)

@@ -68,7 +68,7 @@ def release(world: World, laptop: Laptop, side: str) -> None:
     before = guard.pending_deletions(world, laptop)
     known = len(world.trees[laptop.node].tree | laptop.tree().tree)
     released, other = (HERE, THERE) if side == "local" else (THERE, HERE)
-    world.log_command(laptop.account.run("sync", "release", laptop.folder, f"--delete-{side}"))
+    world.log_command(laptop.account.run(*laptop.release_command(), f"--delete-{side}"))
     world.model.confirmed |= before[released]
     catch_up(world, laptop)
     after = guard.pending_deletions(world, laptop)

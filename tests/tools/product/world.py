@@ -24,6 +24,8 @@ from tests.tools.product.model import (
     hashes_of,
     versions_in,
 )
+from tests.tools.product.mounted_laptop import MountedLaptop
+from tests.tools.product.private_mount import PrivateMount
 from tests.tools.product.routes import (
     CommandRoute,
     ConsoleRoute,
@@ -36,6 +38,7 @@ from tests.tools.product.routes import (
 from tests.tools.product.scripts import (
     DENIED,
     IGNORE_FILE,
+    MOUNTED,
     NEWEST,
     TOP,
     VAULT,
@@ -94,6 +97,7 @@ class World:
         self.marks: list[RestorePoint] = []
         self.fork: OpenFork | None = None
         self.diary: dict[str, bytes] | None = None
+        self.private_mount: PrivateMount | None = None
         self.converted: set[Placed] = set()
         self.covered: set[tuple[str, str]] = set()
         self.history: set[tuple[str, str]] = set()
@@ -130,6 +134,19 @@ class World:
         self.before_cut = self.past_trees[0]
         if "watching" in features:
             self.laptops["cy"].start_watching()
+        if "mount" in features:
+            self._add_mount()
+
+    def _add_mount(self) -> None:
+        """Add the last laptop. Its key, node and deletion limit vary with the other features."""
+        features, variant = self.features, len(self.features)
+        is_limited = "key-rules" in features and variant % 3 > 0
+        account = self.site.account(MOUNTED, variant, is_limited=is_limited)
+        self.site.await_replication()
+        is_strict = "guard" in features and "bulk" not in features
+        laptop = MountedLaptop(MOUNTED, account, is_limited, "1" if is_strict else DEFAULT_LIMIT)
+        laptop.mount(self.site)
+        self.laptops[MOUNTED] = laptop
 
     def observe(self, node: NodeProcess) -> Seen:
         """Read a node's tree again, and record in the model what has changed."""
