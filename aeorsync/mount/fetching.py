@@ -13,6 +13,7 @@ from contextlib import AsyncExitStack, suppress
 from typing import Final, NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.client.base import BaseClient
 from aeorsync.client.calls.reads import Download
@@ -178,7 +179,7 @@ class Fetcher:
         sink: BlockSink,
     ) -> None:
         start, stop = numbers.start * BLOCK_SIZE, min(numbers.stop * BLOCK_SIZE, file.size)
-        opened = await _open(client, file, start, stop)
+        opened = await _open_any_version(client, file, start, stop)
         async with opened.stack:
             await self._read_blocks(opened.download, file, numbers, attempt, sink)
 
@@ -242,7 +243,26 @@ async def _open_private(client: BaseClient, file: RemoteFile) -> _OpenDownload:
             BadRequestError, CorruptError, ForgedError, NotFoundError, PreconditionError
         ):
             return await _open(client, file, file.size, None, is_current=True)
-    return await _open(client, file, file.size, None)
+    return await _open_any_version(client, file, file.size, None)
+
+
+async def _open_any_version(
+    client: BaseClient, file: RemoteFile, start: int, stop: int | None
+) -> _OpenDownload:
+    """Open a file's version, or another one with its content.
+
+    After a deletion or a rename, the history of the path has the content under a new version id.
+    """
+    try:
+        return await _open(client, file, start, stop)
+    except NotFoundError:
+        if file.snapshot is not None:
+            raise
+        for version in (await client.history(file.path)).versions:
+            if version.content_hash == file.content.hex():
+                kept = replace(file, path=version.path or file.path, version=version.id)
+                return await _open(client, kept, start, stop)
+        raise
 
 
 async def _open(

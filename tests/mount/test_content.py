@@ -237,13 +237,23 @@ async def test_an_open_file_keeps_its_version(server: Server, new_size: int):
         assert await read_all(contents.open(file)) == data
 
 
+@pytest.mark.parametrize("is_renamed", [False, True])
+async def test_a_file_stays_readable_after_someone_deletes_or_renames_it(
+    server: Server, *, is_renamed: bool
+):
+    file, data = await server.put(300 * KIB)
+    async with server.reading() as contents, server.connect(server.node.url) as client:
+        await (client.move(file.path, file.path + "2") if is_renamed else client.delete(file.path))
+        assert await read_all(contents.open(file)) == data
+
+
 @plain_only
 async def test_a_version_that_the_server_has_dropped_is_an_io_error(server: Server):
     file, _ = await server.put(5 * MIB)
-    async with server.reading() as contents, server.connect(server.node.url) as client:
+    async with server.reading() as contents:
         reader = contents.open(file)
         await read(reader, 0, 1)
-        await client.delete(file.path)
+        server.node.post("/system/purges", path=file.path)
         with raises_eio():
             await read_all(reader)
 
