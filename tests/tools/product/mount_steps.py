@@ -10,7 +10,7 @@ from typing import Final
 
 from tests.support.mounted import MountProcess
 from tests.support.nodes import wait_until
-from tests.tools.folders.trees import Seen, digest, look, original_of
+from tests.tools.folders.trees import Seen, digest, look
 from tests.tools.product import laptop_steps, syncing
 from tests.tools.product.checks import require_versions
 from tests.tools.product.history_steps import recoverable
@@ -146,8 +146,9 @@ def _change(world: World, laptop: MountedLaptop, verb: str, *arguments: str) -> 
             for content, one in _files(before)
             if target or not is_within(one, source)
         }
-        # A conflict copy in a renamed directory may be uploaded as a file at any moment.
-        found = {(one, original_of(at)) for one, at in _files(laptop.tree())}
+        # The other side of a conflict may become a file at any moment.
+        sides = set().union(*world.trees[laptop.node].copies.values(), *before.copies.values())
+        found = {one for one in _files(laptop.tree()) if one in expected or one[0] not in sides}
         require_versions(world, f"the result of {verb} in a mount is wrong", found, expected)
         laptop.pinned = {one for one in laptop.pinned if not touches(one[1], source)}
 
