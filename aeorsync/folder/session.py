@@ -155,7 +155,11 @@ class FolderSync:
             BusyError: Another process is syncing this folder.
             CorruptError: The ledger is damaged.
         """
-        await blocking.run(self._open)
+        try:
+            await blocking.run(self._open)
+        except asyncio.CancelledError:  # the thread may have finished opening
+            await blocking.run_shielded(self._close)
+            raise
         if self._on_demand is not None:
             self._on_demand.private = self._private
             self._on_demand.set_open_folder(self._new_commit_context)

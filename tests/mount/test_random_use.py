@@ -6,12 +6,17 @@
 import os
 import random
 import shutil
+import time
+from collections import defaultdict
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
 from tests.mount.places import Place, files_in, place_on
+from tests.support.mounted import MountProcess
 from tests.support.nodes import NodeProcess, wait_until
 
 SEEDS = range(int(os.environ.get("MOUNT_SEEDS", "4")))
@@ -109,3 +114,41 @@ def test_a_mount_behaves_like_a_local_directory(node, tmp_path, seed):
         assert files_in(top) == files_in(model)
         assert place.mount.await_in_sync()["conflicts"] == []
         assert place.remote_files() == files_in(top) == files_in(model)
+
+
+@pytest.mark.parametrize("seed", SEEDS[: max(2, len(SEEDS) // 2)])
+def test_no_line_is_lost_while_two_mounts_append_to_the_same_files(node, tmp_path, seed):
+    with place_on(node, tmp_path / "one") as place, ExitStack() as stack:
+        shared = [f"shared/{number}" for number in range(3)]
+        own = {name: f"shared/only-{name}" for name in ("one", "two")}
+        place.start(dict.fromkeys([*shared, *own.values()], b"base\n"), "--cache-size", "0")
+        other = MountProcess(tmp_path / "two", place.mount.url, node.key, "--cache-size", "0")
+        mounts = {"one": place.mount, "two": stack.enter_context(other)}
+
+        def append_lines(name: str) -> dict[str, list[bytes]]:
+            source, written = random.Random(f"{seed} {name}"), defaultdict(list)
+            for number in range(40):
+                path, line = source.choice([*shared, own[name]]), f"{name} {number}".encode()
+                with (mounts[name].path / path).open("ab", buffering=0) as file:
+                    file.write(line + b"\n")
+                written[path].append(line)
+                time.sleep(source.choice([0, 0, 0.02, 0.3]))
+            return written
+
+        with ThreadPoolExecutor() as pool:
+            written = dict(zip(mounts, pool.map(append_lines, mounts), strict=True))
+        for mount in mounts.values():
+            mount.await_in_sync()
+        for name, path in own.items():
+            assert place.read(path).splitlines() == [b"base", *written[name][path]]
+            assert not place.server.stat(f"{place.root}/{path}").conflict
+        for mount in mounts.values():
+            mount.run("mount", "pin", mount.path)  # so that it has all conflict copies
+        lines = {line for one in written.values() for some in one.values() for line in some}
+
+        def shown_lines(mount: MountProcess) -> set[bytes]:
+            return {
+                x for data in files_in(mount.path).values() for x in (data or b"").splitlines()
+            }
+
+        wait_until(lambda: all(lines <= shown_lines(mount) for mount in mounts.values()))

@@ -510,7 +510,7 @@ class FolderRunner:
             self._report_event(events.Noted("", warning))
 
     async def _run_passes(self, sync: FolderSync, client: FolderClient) -> int:
-        async with _opened(sync), self._status.write_in_background(sync.status):
+        async with sync, self._status.write_in_background(sync.status):
             if watcher := self._watcher:
                 await watcher.on_folder_opened()
                 await run_until_first_done(
@@ -602,14 +602,6 @@ class FolderRunner:
             with suppress(OSError):
                 await blocking.run(self._record.create_directory)
         await self._status.write()
-
-
-@asynccontextmanager
-async def _opened(sync: FolderSync) -> AsyncIterator[None]:
-    """Open a folder for the block. It is also closed if the task is cancelled while it opens."""
-    async with AsyncExitStack() as stack:
-        await stack.push_async_exit(sync).__aenter__()
-        yield
 
 
 def _own_output_patterns(root: Path) -> list[str]:
