@@ -38,7 +38,7 @@ from aeorsync.errors import (
 )
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.directory import Directory
-from aeorsync.folder.disk.file_content import read_hash_or_target, read_modes
+from aeorsync.folder.disk.file_content import read_files, read_hash_or_target, read_modes
 from aeorsync.folder.disk.root import ParentGoneError
 from aeorsync.folder.download.large_files import download_and_install
 from aeorsync.folder.download.local_writer import LocalWriter
@@ -402,6 +402,7 @@ async def _push_copy_edit(context: PassContext, edit: ConflictCopyEdit) -> None:
     versions = [make_commit_file(path, upload.with_mode(mode, winner), mode)]
     links = []
     if winner is not None and winner.kind is Kind.FILE:
+        winner = await _with_chunk_list(context, edit.path, winner)
         versions.append(_resubmit_file(path, winner, has_modes=context.root.has_modes))
     elif winner is not None and winner.kind is Kind.SYMLINK:
         links.append(CommitLink(path=path, target=winner.content.decode(), base=winner.base))
@@ -412,6 +413,20 @@ async def _push_copy_edit(context: PassContext, edit: ConflictCopyEdit) -> None:
     # The server reports the new version's id next; until then the copy is known by its content.
     copy = ConflictCopy(edit.path, "", edit.copy.etag, found.content.hash, fingerprint)
     await blocking.run(context.ledger.add_copy, found.path, copy)
+
+
+async def _with_chunk_list(context: PassContext, path: str, synced: SyncedState) -> SyncedState:
+    """Return a synced state with its chunks, which a mount does not record when it fetches."""
+    if synced.chunks or not synced.fingerprint.size:
+        return synced
+    wanted = {path: synced.fingerprint}
+    read = await blocking.run(read_files, context.root, wanted, keep_data=False)
+    content = read.contents.get(path)
+    if content is None or content.hash != synced.content:
+        raise StaleError("the visible version has changed")
+    upload = Upload(path, synced.fingerprint, content, "", synced.base, None)
+    await upload_missing_chunks(context, upload, durable=True)
+    return replace(synced, chunks=content.chunks)
 
 
 def _resubmit_file(path: str, winner: SyncedState, *, has_modes: bool) -> CommitFile:

@@ -7,6 +7,7 @@ program has it open. Eviction runs between passes, and only after one has reache
 import asyncio
 import os
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Final
 
 from aeorsync.folder.ledger.ledger import Ledger
@@ -99,8 +100,9 @@ class Evictor:
                     await asyncio.sleep(0)
                 if self.file_bytes + cache.size <= limit:
                     return
-                async with self._overlay.changing():
-                    self.file_bytes -= size * self._evict_file(path)
+                with suppress(PermissionError):  # a read-only directory must not block the rest
+                    async with self._overlay.changing():
+                        self.file_bytes -= size * self._evict_file(path)
                 await asyncio.sleep(0)
 
     def _evict_file(self, path: str) -> bool:

@@ -21,13 +21,18 @@ from aeorsync.folder.disk import names
 from aeorsync.folder.disk.directory import FileDescriptor
 from aeorsync.folder.model import local
 from aeorsync.folder.on_demand.rewrites import (
-    MovedDirectory,
+    NewDirectory,
     Rewrite,
     commit_rewrites,
     require_server,
     would_be_ignored,
 )
-from aeorsync.folder.on_demand.state import MountBridge, to_remote_state
+from aeorsync.folder.on_demand.state import (
+    MountBridge,
+    is_online,
+    request_downloads,
+    to_remote_state,
+)
 from aeorsync.mount.local_copies import LocalCopier
 from aeorsync.mount.nodes import Node, NodeTable
 from aeorsync.mount.overlay import Entry, Overlay, os_error
@@ -125,7 +130,7 @@ class Namespace:
             node = self._nodes.child(parent, name)
             if online == [path] and node and await self._should_fetch(node, new_path):
                 await self._copier.make_local(node)
-            elif await self._is_ignored(new_path, is_folder=online != [path]):
+            elif await self._is_ignored([new_path + one[len(path) :] for one in online]):
                 raise os_error(errno.EXDEV)  # programs then copy the files
             else:
                 return await self._on_server(rename_remotely)
@@ -151,7 +156,7 @@ class Namespace:
         return (
             self._is_cheap_to_fetch(node)
             or isinstance(self._overlay.find(new_path), os.stat_result)
-            or await self._is_ignored(new_path, is_folder=False)
+            or await self._is_ignored([new_path])
         )
 
     def _is_cheap_to_fetch(self, node: Node) -> bool:
@@ -159,15 +164,16 @@ class Namespace:
         is_small = synced.fingerprint.size <= _MAX_COPIED_BYTES
         return is_small and self._copier.is_cached(node.path, synced)
 
-    async def _is_ignored(self, path: str, *, is_folder: bool) -> bool:
+    async def _is_ignored(self, paths: Sequence[str]) -> bool:
         try:
             context = await self._on_demand.new_context()
         except TimeoutError:
             raise os_error(errno.EHOSTDOWN) from None
-        return await blocking.run(would_be_ignored, context, path, is_folder=is_folder)
+        return await blocking.run(would_be_ignored, context, paths)
 
     def _rename_local_entries(self, path: str, new_path: str) -> None:
         moved = [one for one, _ in self._overlay.local_entries(path)]
+        self._forget_unshown_files([new_path + one[len(path) :] for one in moved[1:]])
         if moved:
             with (
                 self._overlay.directory(local.parent(path)) as source,
@@ -180,18 +186,47 @@ class Namespace:
             [(FileChange.CHANGED, path), (FileChange.RENAMED_INTO_PLACE, new_path)]
         )
 
+    def _forget_unshown_files(self, paths: Sequence[str]) -> None:
+        """Turn remote files in a directory that does not exist yet back into remote changes.
+
+        A local file that is moved there then conflicts with them, instead of replacing them.
+        """
+        ledger = self._overlay.ledger
+        unshown = {
+            path: synced
+            for path in paths
+            if (synced := ledger.synced_state(path))
+            and is_online(synced)
+            and not self._online.is_unlinked(path)
+        }
+        request_downloads(ledger, unshown)
+        ledger.forget(unshown)
+
     async def _move_on_server(self, path: str, new_path: str, moves: Mapping[str, str]) -> None:
         if any(isinstance(self._overlay.find(one), os.stat_result) for one in moves.values()):
             raise StaleError("a local file has appeared at the new name")
-        directories = {
-            new_path + one[len(path) :]: MovedDirectory(
-                one, modes.missing_read_bits(found.st_mode)
-            )
+        ledger = self._overlay.ledger
+        entries = [
+            (new_path + one[len(path) :], one, found)
             for one, found in self._overlay.local_entries(path)
+        ]
+        entries += [
+            (one, one, found)
+            for one in local.ancestor_folders([new_path])
+            if ledger.synced_state(one) is None
+            and isinstance(found := self._overlay.find(one), os.stat_result)
+        ]
+        directories = {
+            target: NewDirectory(source, modes.missing_read_bits(found.st_mode))
+            for target, source, found in entries
             if stat.S_ISDIR(found.st_mode)
         }
-        states = ((one, self._overlay.ledger.synced_state(one)) for one in moves)
+        states = ((one, ledger.synced_state(one)) for one in moves)
         rewrites = [Rewrite(one, moves[one], to_remote_state(it)) for one, it in states if it]
+        # These would be replaced, although no program has seen them.
+        if path not in moves:
+            async with self._overlay.changing(holds_gate=True):
+                self._forget_unshown_files(list(moves.values()))
         await self._commit(rewrites, directories)
 
     # Times and modes
@@ -238,7 +273,7 @@ class Namespace:
         raise os_error(errno.EBUSY)
 
     async def _commit(
-        self, rewrites: Sequence[Rewrite], directories: Mapping[str, MovedDirectory]
+        self, rewrites: Sequence[Rewrite], directories: Mapping[str, NewDirectory]
     ) -> None:
         try:
             await commit_rewrites(self._on_demand, rewrites, directories)

@@ -6,7 +6,8 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.steps import Plan
-from aeorsync.folder.on_demand import chunk_ids, missing, steps
+from aeorsync.folder.observe.unseen import VersionStatus
+from aeorsync.folder.on_demand import chunk_ids, lost, missing, steps
 from aeorsync.folder.on_demand.listing import OnlineListing
 from aeorsync.folder.on_demand.state import MountBridge
 from aeorsync.runtime import blocking
@@ -37,6 +38,12 @@ class PassHooks:
     ) -> list[tuple[str, bytes]]:
         """See `chunk_ids.add_chunk_ids`."""
         return await chunk_ids.add_chunk_ids(context, self._on_demand, pending, changed)
+
+    async def correct_status(
+        self, context: PassContext, status: VersionStatus, unreported_edits: Collection[str]
+    ) -> VersionStatus:
+        """See `lost.correct_status`."""
+        return await blocking.run(lost.correct_status, context, status, unreported_edits)
 
     async def apply_online_steps(self, context: PassContext, plan: Plan) -> None:
         """See `steps.apply_online_steps`."""

@@ -110,6 +110,7 @@ def _request_required_files(context: PassContext, scanned: Collection[str] | Non
     ledger, rules = context.ledger, LocalRules(context.ledger)
     if scanned is None:
         tops = [*ledger.online.pins(), *ledger.online.paths_named(IGNORE_FILE_NAME)]
+        tops += [copy.path for copy in ledger.conflict_copies().values()]
     else:
         tops = [path for path in scanned if rules.must_be_local(path)]
     paths = {path for top in tops for path in ledger.online.paths_below(top)}

@@ -6,14 +6,16 @@ of a pass, so the next pass recovers a lost response (`observe.interrupted`). Th
 """
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 import msgspec
 
 from aeorsync.errors import StaleError
 from aeorsync.folder.context import PassContext
+from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.model import local
+from aeorsync.folder.model.permissions import Permissions
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.model.steps import SentChange
 from aeorsync.folder.observe import interrupted
@@ -21,7 +23,14 @@ from aeorsync.folder.on_demand.chunk_ids import look_up_paths
 from aeorsync.folder.on_demand.state import MountBridge, to_online_state
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.runtime import blocking
-from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitFolder, CommitOrigin, CommitRequest
+from aeorsync.wire.blobs import (
+    CommitDelete,
+    CommitFile,
+    CommitFolder,
+    CommitOrigin,
+    CommitReply,
+    CommitRequest,
+)
 from aeorsync.wire.headers import format_mode
 
 _LOOKUP_TIMEOUT_S: Final = 8.0
@@ -37,16 +46,17 @@ class Rewrite(msgspec.Struct, frozen=True):
     state: RemoteState
 
 
-class MovedDirectory(msgspec.Struct, frozen=True):
-    """The former path and the restricted mode bits of a directory that is being renamed."""
+class NewDirectory(msgspec.Struct, frozen=True):
+    """A directory that the server lacks: its current local path, and its restricted mode bits."""
 
     source: str
     closed: int
 
 
-def would_be_ignored(context: PassContext, path: str, *, is_folder: bool) -> bool:
-    """Whether the ignore rules keep a path off the server. Blocking."""
-    return not PathFilter(context.root, Ignore.parse()).includes(path, is_folder=is_folder)
+def would_be_ignored(context: PassContext, files: Iterable[str]) -> bool:
+    """Whether the ignore rules keep any of some files off the server. Blocking."""
+    selection = PathFilter(context.root, Ignore.parse())
+    return not all(selection.includes(path, is_folder=False) for path in files)
 
 
 async def require_server(on_demand: MountBridge) -> None:
@@ -58,7 +68,7 @@ async def require_server(on_demand: MountBridge) -> None:
 async def commit_rewrites(
     on_demand: MountBridge,
     rewrites: Sequence[Rewrite],
-    directories: Mapping[str, MovedDirectory],
+    directories: Mapping[str, NewDirectory],
 ) -> None:
     """Commit and record rewrites. ``directories`` are their new parents, by new path.
 
@@ -82,7 +92,7 @@ async def _commit(
     context: PassContext,
     rewrites: Sequence[Rewrite],
     current: Mapping[str, RemoteState],
-    directories: Mapping[str, MovedDirectory],
+    directories: Mapping[str, NewDirectory],
 ) -> None:
     absolute, ledger = context.scope.absolute, context.ledger
     moves = [one for one in rewrites if one.source != one.target]
@@ -92,14 +102,31 @@ async def _commit(
         bases = {path: synced.base for path, synced in states if synced is not None}
         rows = [SentChange(one.source, None) for one in moves]
         rows += [_sent_change(one, is_new=one.target not in bases) for one in rewrites]
+        # Without a synced state, a directory that is removed before the next pass would return.
+        rows += [
+            SentChange(
+                path,
+                local.FOLDER_FINGERPRINT,
+                is_new=True,
+                permissions=Permissions(one.closed, one.closed),
+            )
+            for path, one in directories.items()
+            if ledger.synced_state(path) is None and ledger.pending_at(path) is None
+        ]
         with ledger.transaction():
             # Otherwise a pass would delete the file that is about to get this name.
             ledger.online.remove_unlinked(one.target for one in moves)
             return interrupted.log_commit(context, rows), rows, bases
 
+    def record(reply: CommitReply) -> None:
+        context.record_commit(op, rows, reply, is_racy=False)
+        new = {row.path: directories[row.path].source for row in rows if row.path in directories}
+        ids = directory_ids.read_ids(context.root, new.values())
+        directory_ids.store_ids(ledger, {at: ids[was] for at, was in new.items() if was in ids})
+
     op, rows, bases = await blocking.run(log)
     origins: list[tuple[str, str, str | None]] = [
-        (path, one.source, None) for path, one in directories.items()
+        (path, one.source, None) for path, one in directories.items() if path != one.source
     ]
     origins += [(one.target, one.source, one.state.base) for one in moves]
     request = CommitRequest(
@@ -125,7 +152,7 @@ async def _commit(
     )
     async with asyncio.timeout(_COMMIT_TIMEOUT_S):
         reply = await context.server.commit(request)
-    await blocking.run(context.record_commit, op, rows, reply, is_racy=False)
+    await blocking.run(record, reply)
 
 
 def _sent_change(rewrite: Rewrite, *, is_new: bool) -> SentChange:

@@ -30,6 +30,8 @@ def count_unsent(backing: Path, ledger: Path) -> int:
         removed = {
             path
             for path in opened.online.unlinked_below()
-            if not root.exists(path) and (path in copies or opened.synced_state(path))
+            if not root.exists(path)
+            and (path in copies or opened.synced_state(path))
+            and not opened.pending_inside(path)  # the server keeps a directory with ignored files
         }
         return len(changed | removed | scan.unread)

@@ -115,12 +115,19 @@ class _OnlineSteps:
             {at: None if one is None else to_online_state(one) for at, one in states.items()}
         )
         self._ledger.online.remove_unlinked(states)
+        # A scan brings back a deleted directory that has a new file (`missing`).
+        above = local.ancestor_folders(path for path, state in states.items() if state is not None)
+        self._context.remaining.retry_paths.update(filter(self._was_removed, above))
 
     def _postpone_incomplete_steps(self) -> None:
         """Postpone what lacks chunk ids, and keep the directories that still show files."""
         plan, postponed = self._plan, self._postponed
         postponed.update(step.path for step in plan.downloads if lacks_chunk_ids(step.remote))
         postponed.update(at for at, one in plan.conflict_updates.items() if lacks_chunk_ids(one))
+        # The pull would notice a writer too, but only after moving its file aside for a moment.
+        replaced = [step.path for step in plan.downloads if not step.has_same_content]
+        replaced += [step.path for step in plan.local_deletes]
+        postponed.update(path for path in replaced if path in self._open_for_writing)
         removed = [step.path for step in plan.local_deletes if is_folder(step.fingerprint)]
         removed += [
             step.path

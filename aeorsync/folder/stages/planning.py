@@ -208,6 +208,7 @@ class _PlanBuilder:
                 is_visible
                 and not copy.is_provisional
                 and self._context.root.fingerprint(at) is None
+                and (self._pair.mount is None or self._ledger.online.is_unlinked(at))
             ):
                 planner.add_changed_copy(LocalChange(at, None, copy=copy), copy)
 

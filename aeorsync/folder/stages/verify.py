@@ -79,6 +79,8 @@ async def verify_changes(
     if is_rolled_back:
         pair.is_rolled_back = pair.is_generation_current = False
     status = await query_version_status(context, pending, changes.remote)
+    if pair.mount is not None and (status.never_seen or status.hidden):
+        status = await pair.mount.correct_status(context, status, changes.remote.unreported_edits)
     if status.hidden:  # these paths no longer have a synced state
         scanned = await blocking.run(rescan)
         scan = scanned.scan

@@ -1,0 +1,198 @@
+"""A mount combined with other features: backups, key rules, pins, ignore files and conflicts."""
+
+import os
+import shutil
+import stat
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from aeorsync.core.versions import Kind
+from aeorsync.folder.ledger.journal import ChangeKind
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.model import remote
+from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
+from tests.mount.places import PASSPHRASE, Place, files_in, place_on
+from tests.support.nodes import NodeProcess, wait_until
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
+    with NodeProcess(tmp_path_factory.mktemp("node") / "data") as started:
+        yield started
+
+
+@pytest.fixture
+def place(node: NodeProcess, tmp_path: Path) -> Iterator[Place]:
+    with place_on(node, tmp_path) as made:
+        yield made
+
+
+def copy_data(node: NodeProcess, source: Path, target: Path) -> None:
+    """Back up or restore a node while it is stopped."""
+    node.stop()
+    shutil.rmtree(target, ignore_errors=True)
+    shutil.copytree(source, target)
+    node.start()
+
+
+def names_in(directory: Path) -> list[str]:
+    return sorted(one.name for one in directory.iterdir())
+
+
+def await_marker(place: Place, name: str) -> None:
+    """Wait until the mount has handled all earlier remote changes."""
+    place.put(name, b"")
+    place.await_shown(name, b"")
+
+
+def test_a_server_restored_to_before_a_rename_keeps_its_only_copy(place, tmp_path):
+    place.put("old", b"only copy")
+    copy_data(place.node, place.node.data, tmp_path / "backup")
+    top = place.start({})
+    (top / "old").rename(top / "new")
+    await_marker(place, "later")
+    assert place.mount.stop() == 0
+    copy_data(place.node, tmp_path / "backup", place.node.data)
+    place.mount.start()
+    place.await_shown("new", None)
+    place.mount.await_in_sync()
+    assert place.remote_files() == files_in(top) == {"old": b"only copy"}
+
+
+def test_a_file_stays_listed_if_a_restored_server_has_lost_its_new_mode(place, tmp_path):
+    top = place.start({"script": b"text"})
+    assert place.mount.stop() == 0
+    with Ledger(place.mount.state.record.ledger) as ledger:
+        cursor = ledger.journal.cursor
+    copy_data(place.node, place.node.data, tmp_path / "backup")
+    place.mount.start()
+    (top / "script").chmod(0o755)
+    assert place.mount.stop() == 0
+    with Ledger(place.mount.state.record.ledger) as ledger:  # as if no pass had followed
+        ledger.journal.cursor = cursor
+        ledger.journal.unreported_changes.update({"script": ChangeKind.EDITED})
+    copy_data(place.node, tmp_path / "backup", place.node.data)
+    place.mount.start()
+    wait_until(lambda: not os.access(top / "script", os.X_OK))
+    place.await_shown("script", b"text")
+
+
+def test_directories_that_become_hidden_are_removed_and_return_with_the_access(place):
+    files = {"open/a": b"1", "closed/deep/b": b"2"}
+    top = place.start(files)
+    assert place.mount.stop() == 0
+    rules = [{f"{place.root}/closed/**": "--------"}, {"/**": "crudlify"}]
+    place.mount.environment["AEORSYNC_KEY"] = place.server.make_key(rules=rules).key
+    place.mount.start()
+    wait_until(lambda: names_in(top / "closed") == [])
+    place.mount.await_in_sync()
+    assert place.mount.stop() == 0
+    place.mount.environment["AEORSYNC_KEY"] = place.node.key
+    place.mount.start()
+    wait_until(lambda: files_in(top) == files)
+    assert place.remote_files() == files
+
+
+def test_a_new_directory_keeps_its_mode_when_an_uncached_file_is_moved_into_it(place, tmp_path):
+    top = place.start({"diary": b"secret"})
+    place.mount.await_in_sync()
+    (top / "closed").mkdir(0o700)
+    (top / "diary").rename(top / "closed/diary")
+    place.mount.await_in_sync()
+    place.mount.run("sync", tmp_path / "other", place.mount.url)
+    assert stat.S_IMODE((tmp_path / "other/closed").stat().st_mode) == 0o700
+
+
+def test_an_uncached_file_that_is_moved_into_a_pinned_directory_is_downloaded(place):
+    names = [f"{number}.txt" for number in range(5)]
+    top = place.start({"pinned/a": b"a"} | {name: name.encode() for name in names})
+    place.mount.run("mount", "pin", top / "pinned")
+    for name in names:
+        (top / name).rename(top / "pinned" / name)
+    wait_until(lambda: all(place.is_local(f"pinned/{name}") for name in names))
+
+
+def test_a_directory_that_is_renamed_repeatedly_leaves_no_empty_directories(place):
+    top = place.start({"0/sub/file": b"x"})
+    for number in range(4):
+        (top / str(number)).rename(top / str(number + 1))
+    place.mount.await_in_sync()
+    await_marker(place, "later")
+    assert names_in(top) == ["4", "later"]
+
+
+def test_files_do_not_vanish_when_their_directory_moves_to_where_they_are_ignored(place):
+    top = place.start({f"shared/{IGNORE_FILE_NAME}": b"*.key\n", "d/a.key": b"key", "d/b": b"b"})
+    shutil.move(top / "d", top / "shared/d")
+    place.mount.await_in_sync()
+    assert place.read("shared/d/a.key") is None
+    assert files_in(top / "shared/d") == {"a.key": b"key", "b": b"b"}
+
+
+def test_renaming_the_parent_of_a_private_folder_moves_that_folder(place):
+    before, after = f"{place.root}/a/safe", f"{place.root}/b/safe"
+    place.server.make_private(before, passphrase=PASSPHRASE)
+    place.server.private(before, passphrase=PASSPHRASE).put(f"{before}/diary", b"secret")
+    top = place.start({"a/plain": b"plain"})
+    (top / "a").rename(top / "b")
+    place.mount.await_in_sync()
+    await_marker(place, "later")
+    assert place.server.private(after, passphrase=PASSPHRASE).read(f"{after}/diary") == b"secret"
+    assert names_in(top) == ["b", "later"]
+
+
+def test_a_removed_directory_with_ignored_files_on_the_server_is_not_an_unsent_change(place):
+    top = place.start({IGNORE_FILE_NAME: b"*.key\n", "d/a.key": b"key", "d/b": b"b"})
+    shutil.rmtree(top / "d")
+    wait_until(lambda: place.read("d/b") is None)
+    assert place.mount.stop() == 0
+    assert place.read("d/a.key") == b"key"
+
+
+def test_a_renamed_directory_does_not_overwrite_remote_files_that_were_never_shown(place):
+    top = place.start({"final/report": b"theirs"})
+    assert place.mount.stop() == 0
+    # The mount was stopped after it had stored the file, and before it created the directory.
+    (place.mount.state.backing / "final").rmdir()
+    with Ledger(place.mount.state.record.ledger) as ledger:
+        ledger.forget(["final"])
+        ledger.add_pending({"final": remote.encode(remote.RemoteState(Kind.DIRECTORY))})
+    place.relay.cut()
+    place.mount.start()
+    (top / "draft").mkdir()
+    (top / "draft/report").write_bytes(b"ours")
+    (top / "draft").rename(top / "final")
+    place.relay.restore()
+    wait_until(lambda: {*files_in(top).values()} == {b"ours", b"theirs"})
+
+
+def test_a_new_remote_file_is_shown_in_a_directory_whose_deletion_is_held(place):
+    top = place.start({f"d/{number}": b"%d" % number for number in range(30)}, "--max-delete", "5")
+    place.mount.await_in_sync()
+    place.relay.cut()
+    shutil.rmtree(top / "d")
+    place.relay.restore()
+    wait_until(lambda: place.mount.status()["held"])
+    place.put("d/new", b"new")
+    wait_until(lambda: files_in(top) == {"d/new": b"new"})
+
+
+@pytest.mark.parametrize("is_private", [False, True])
+def test_editing_a_conflict_copy_keeps_a_visible_version_that_was_fetched(
+    node, tmp_path, is_private
+):
+    with place_on(node, tmp_path, is_private=is_private) as place:
+        place.put("plan", b"first")
+        place.server.put(f"{place.root}/plan", b"second", base="")
+        top = place.start({})
+        visible = (top / "plan").read_bytes()
+        (top / "plan").chmod(0o664)  # this fetches the file, and is not a change to upload
+        (top / IGNORE_FILE_NAME).write_bytes(b"*.key\n")  # the conflict is listed again
+        wait_until(lambda: list(top.glob("plan?*")))
+        next(top.glob("plan?*")).write_bytes(b"edited")
+        wait_until(
+            lambda: any(one["path"] == "plan" for one in place.mount.events("uploaded"))
+        )
+        assert place.read("plan") == visible
