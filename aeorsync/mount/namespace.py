@@ -33,6 +33,7 @@ from aeorsync.folder.on_demand.state import (
     request_downloads,
     to_remote_state,
 )
+from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.mount.local_copies import LocalCopier
 from aeorsync.mount.nodes import Node, NodeTable
 from aeorsync.mount.overlay import Entry, Overlay, os_error
@@ -155,6 +156,7 @@ class Namespace:
         """Whether to make an online-only file local, so that the folder client renames it."""
         return (
             self._is_cheap_to_fetch(node)
+            or local.name(new_path) == IGNORE_FILE_NAME  # its rules must apply at once
             or isinstance(self._overlay.find(new_path), os.stat_result)
             or await self._is_ignored([new_path])
         )

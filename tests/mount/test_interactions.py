@@ -192,7 +192,31 @@ def test_editing_a_conflict_copy_keeps_a_visible_version_that_was_fetched(
         (top / IGNORE_FILE_NAME).write_bytes(b"*.key\n")  # the conflict is listed again
         wait_until(lambda: list(top.glob("plan?*")))
         next(top.glob("plan?*")).write_bytes(b"edited")
-        wait_until(
-            lambda: any(one["path"] == "plan" for one in place.mount.events("uploaded"))
-        )
+        wait_until(lambda: any(one["path"] == "plan" for one in place.mount.events("uploaded")))
         assert place.read("plan") == visible
+
+
+def test_a_restored_private_folder_is_reported_and_a_release_accepts_its_files(node, tmp_path):
+    with place_on(node, tmp_path, is_private=True) as place:
+        place.put("old", b"only copy")
+        copy_data(node, node.data, tmp_path / "backup")
+        top = place.start({})
+        (top / "old").rename(top / "new")
+        await_marker(place, "later")
+        assert place.mount.stop() == 0
+        copy_data(node, tmp_path / "backup", node.data)
+        place.mount.start()
+        problems = place.mount.await_state("problems")["problems"]
+        forged = {one["path"] for one in problems if one["why"] == "forged"}
+        assert (forged, names_in(top)) == ({"later", "new", "old"}, ["later", "new"])
+        place.mount.run("mount", "release", top)
+        wait_until(lambda: files_in(top) == {"old": b"only copy"})
+
+
+def test_an_uncached_file_that_is_renamed_to_an_ignore_file_applies_at_once(place):
+    top = place.start({"template": b"*.key\n"})
+    (top / "template").rename(top / IGNORE_FILE_NAME)
+    (top / "secret.key").write_bytes(b"secret")
+    assert place.is_local(IGNORE_FILE_NAME)
+    place.mount.await_in_sync()
+    assert place.remote_files() == {IGNORE_FILE_NAME: b"*.key\n"}

@@ -104,6 +104,9 @@ def _exempt_paths(
 
     def is_sent_again(path: str) -> bool:
         state, ended = remote_states.get(path), response.resurrected.get(path)
+        synced = context.ledger.synced_state(path)
+        if synced is not None and synced.fingerprint.is_online:
+            return False  # a mount has no content to send
         # If the user has deleted another version, the visible one would be downloaded.
         is_deleted_again = state is None or (ended is not None and ended.version == state.version)
         return is_deleted_again or context.root.fingerprint(path) is not None

@@ -2,7 +2,7 @@
 
     the server                                  what happens
     ----------                                  ------------
-    has never seen an online-only version       the files that it brings back are not deleted again
+    has a deleted file again                    the file is not deleted again
     has lost an edit of an online-only file     everything is listed again
     hides a directory                           it is removed if it is empty
 
@@ -29,11 +29,12 @@ def correct_status(
     ledger = context.ledger
     if status.hidden:
         _remove_empty_directories(context, status.hidden)
-    lost = {path for path in status.never_seen if is_online(ledger.synced_state(path))}
-    if not lost:
-        return status
     # The server has not said which version it has at these paths.
-    unknown = {path for path in lost if path in unreported_edits and not ledger.pending_at(path)}
+    unknown = {
+        path
+        for path in status.never_seen.intersection(unreported_edits)
+        if is_online(ledger.synced_state(path)) and not ledger.pending_at(path)
+    }
     if unknown:
         ledger.journal.cursor = None
         context.remaining.needs_full_pass = True

@@ -82,6 +82,7 @@ def _recover(context: PassContext, change: LocalChange, synced: SyncedState | No
         return
     if synced.kind is Kind.FILE and not synced.version:  # it stood for a state that must go
         ledger.forget([path])
+        ledger.journal.tombstones.remove([path])  # the user has accepted the server's state
         ledger.journal.patterns_digest = None  # the next pass lists everything
         context.remaining.needs_full_pass = True
         return
