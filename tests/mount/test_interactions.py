@@ -13,7 +13,7 @@ from aeorsync.folder.ledger.journal import ChangeKind
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import remote
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
-from tests.mount.places import PASSPHRASE, Place, files_in, place_on
+from tests.mount.places import PASSPHRASE, Place, files_in, names_in, place_on
 from tests.support.nodes import NodeProcess, wait_until
 
 
@@ -35,10 +35,6 @@ def copy_data(node: NodeProcess, source: Path, target: Path) -> None:
     shutil.rmtree(target, ignore_errors=True)
     shutil.copytree(source, target)
     node.start()
-
-
-def names_in(directory: Path) -> list[str]:
-    return sorted(one.name for one in directory.iterdir())
 
 
 def await_marker(place: Place, name: str) -> None:
@@ -220,3 +216,19 @@ def test_an_uncached_file_that_is_renamed_to_an_ignore_file_applies_at_once(plac
     assert place.is_local(IGNORE_FILE_NAME)
     place.mount.await_in_sync()
     assert place.remote_files() == {IGNORE_FILE_NAME: b"*.key\n"}
+
+
+def test_packing_refs_on_both_sides_does_not_rewind_an_uncached_branch(place):
+    old, new = "a" * 40, "b" * 40
+    files = {"HEAD": "ref: refs/heads/main", "refs/heads/main": new, "packed-refs": ""}
+    files |= {"objects/x": "object"}
+    top = place.start({f"r/.git/{name}": f"{text}\n".encode() for name, text in files.items()})
+    place.relay.cut()
+    (top / "r/.git/HEAD").write_text("ref: refs/heads/main\n")
+    (top / "r/.git/packed-refs").write_text(f"{old} refs/heads/main\n{old} refs/heads/ours\n")
+    place.put("r/.git/packed-refs", f"{old} refs/heads/theirs\n".encode())
+    place.relay.restore()
+    wait_until(lambda: place.read("r/.git/refs/heads/ours"))
+    place.mount.await_in_sync()
+    assert place.read("r/.git/refs/heads/main") == f"{new}\n".encode()
+    assert not place.is_local("r/.git/objects/x")

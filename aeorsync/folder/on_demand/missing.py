@@ -94,6 +94,8 @@ def _recover(context: PassContext, change: LocalChange, synced: SyncedState | No
                 files.set_symlink_times(name, folder.handle, synced.fingerprint.mtime_ns)
     if synced.kind is Kind.FILE and not is_online(synced):
         ledger.record_synced([(path, to_online_state(to_remote_state(synced)))])
+        if LocalRules(ledger).must_be_local(path):
+            request_downloads(ledger, {path: synced})
 
 
 def make_directories(context: PassContext, path: str) -> None:

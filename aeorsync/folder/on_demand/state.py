@@ -1,6 +1,7 @@
 """What a mount shares with its folder client, and which files must be local."""
 
 import asyncio
+import re
 from collections.abc import Callable, Mapping
 from collections.abc import Set as AbstractSet
 from typing import TYPE_CHECKING, Final
@@ -18,6 +19,8 @@ from aeorsync.runtime.system.interface.changes import PathEvent
 if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer
 
+_GIT_REFERENCES: Final = re.compile(r"\.git/(?:modules/.+/)?(?:HEAD\Z|packed-refs\Z|refs/|logs/)")
+"""The files that `plan.git_merge` compares, so that it rewinds no branch."""
 _OPENING_TIMEOUT_S: Final = 8.0
 """The folder opens shortly after the mount has started, and again after a change of nodes."""
 
@@ -70,8 +73,10 @@ class LocalRules:
         self._with_copies = {copy.path for copy in ledger.conflict_copies().values()}
 
     def must_be_local(self, path: str) -> bool:
-        """Whether a file is pinned, is an ignore file, or has conflict copies."""
+        """Whether a file is pinned, has conflict copies, or is one that passes read."""
         if path in self._with_copies or local.name(path) == IGNORE_FILE_NAME:
+            return True
+        if ".git/" in path and _GIT_REFERENCES.search(path):
             return True
         pins = self._pins
         return bool(pins) and ("" in pins or not pins.isdisjoint(local.path_and_ancestors(path)))
