@@ -10,13 +10,13 @@ from tests.tools.product.model import (
     Placed,
 )
 from tests.tools.product.routes import RefusedError, Route
-from tests.tools.product.scripts import DENIED, is_within
+from tests.tools.product.scripts import is_denied, is_within
 from tests.tools.product.webdav import WebDavRoute
 from tests.tools.product.world import World, changed_paths
 
 
 def visible_to(route: Route, versions: Collection[Placed]) -> set[Placed]:
-    return {one for one in versions if not (route.is_limited and is_within(one[1], DENIED))}
+    return {one for one in versions if not (route.is_limited and is_denied(one[1]))}
 
 
 def require_versions(world: World, rule: str, found: set[Placed], expected: set[Placed]) -> None:
@@ -54,7 +54,7 @@ def attempt(
         path
         for path in changed_paths(before, after)
         if not any(is_within(original_of(path), one) or is_within(one, path) for one in allowed)
-        or (route.is_limited and is_within(path, DENIED))
+        or (route.is_limited and is_denied(path))
     }
     if changed:
         raise InvariantError("truth", "an action changed other paths", str(sorted(changed)))

@@ -21,7 +21,14 @@ from tests.tools.folders.trees import FOLDER, TEMP_PREFIX, Leaf, Seen, Tree, sep
 from tests.tools.product.device import Device
 from tests.tools.product.entrances import Entrances
 from tests.tools.product.model import Placed
-from tests.tools.product.scripts import DENIED, LINK_NAME, SECRET_NAME, TOP, is_within, parent_of
+from tests.tools.product.scripts import (
+    LINK_NAME,
+    SECRET_NAME,
+    TOP,
+    is_denied,
+    is_within,
+    parent_of,
+)
 from tests.tools.product.site import Account, Deployment
 
 PRIVATE_NAME: Final = "diary"
@@ -210,7 +217,7 @@ class Laptop:
             or self.is_deselected(path)
             or TEMP_PREFIX in path
             or not self.can_hold(path)
-            or (self.is_limited and is_within(path, DENIED))
+            or (self.is_limited and is_denied(path))
         )
 
     def syncable(self, versions: set[Placed]) -> set[Placed]:
@@ -218,7 +225,7 @@ class Laptop:
 
     def readable(self, versions: set[Placed]) -> set[Placed]:
         """Return the versions that this laptop's key may read on the server."""
-        return {one for one in versions if not (self.is_limited and is_within(one[1], DENIED))}
+        return {one for one in versions if not (self.is_limited and is_denied(one[1]))}
 
     def differences(self, server: Seen) -> dict[str, str]:
         """Describe each path that this folder is meant to sync, and that differs on the server."""
@@ -228,7 +235,7 @@ class Laptop:
         # A directory may stay on one side for the sake of what the folder does not sync.
         hidden = [one for one in (*disk.tree, *server.tree) if not self.is_meant_to_sync(one)]
         for path in hidden:
-            path = self._comparable_path(path)  # noqa: PLW2901
+            path = self.comparable_path(path)  # noqa: PLW2901
             while path := parent_of(path):
                 for side in (here, there):
                     if side.get(path) == (FOLDER.kind, "", frozenset()):
@@ -248,7 +255,7 @@ class Laptop:
     def _comparable(self, seen: Seen) -> dict[str, tuple[str, str, frozenset[str]]]:
         leaves = dict.fromkeys(seen.copies, Leaf("nothing")) | seen.tree
         return {
-            self._comparable_path(path): (
+            self.comparable_path(path): (
                 "program" if leaf.executable and self.has(Capability.MODES) else leaf.kind,
                 leaf.content,
                 frozenset(seen.copies.get(path, ())),
@@ -257,7 +264,7 @@ class Laptop:
             if self.is_meant_to_sync(path)
         }
 
-    def _comparable_path(self, path: str) -> str:
+    def comparable_path(self, path: str) -> str:
         """A Mac uploads a new name in composed form, whichever form its disk has."""
         has_forms = self.has(Capability.DISTINCT_FORMS)
         return path if has_forms else unicodedata.normalize("NFC", path)

@@ -9,7 +9,7 @@ from tests.tools.folders.trees import digest, original_of, walk
 from tests.tools.product.frozen import changing_disk
 from tests.tools.product.laptop import IN_SYNC, PRIVATE_NAME, Laptop
 from tests.tools.product.model import InvariantError, can_create, hashes_of, kind_at, versions_in
-from tests.tools.product.scripts import DENIED, IGNORE_FILE, SECRET_NAME, is_within
+from tests.tools.product.scripts import IGNORE_FILE, SECRET_NAME, is_denied, is_within
 from tests.tools.product.site import PASSPHRASE
 from tests.tools.product.world import World
 
@@ -19,7 +19,7 @@ DIARY_COPY: Final = "diary-copy"
 def _may_use(laptop: Laptop, path: str) -> bool:
     if not laptop.can_hold(path) or laptop.has_twin_of(path):
         return False
-    return not (laptop.is_limited and is_within(path, DENIED)) and not laptop.is_private(path)
+    return not (laptop.is_limited and is_denied(path)) and not laptop.is_private(path)
 
 
 def save(world: World, laptop: Laptop, path: str, style: str = "in-place") -> None:

@@ -10,6 +10,7 @@ does not hold is skipped, so every subset of a script is also a valid script.
 """
 
 import shlex
+import unicodedata
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Final, Self, TypeAlias
@@ -126,6 +127,11 @@ def _without(script: Script, feature: str, fails: Callable[[Script], bool]) -> S
 def is_within(path: str, directory: str) -> bool:
     """Whether a path is that directory or lies below it. The empty path is the top."""
     return not directory or path == directory or path.startswith(f"{directory}/")
+
+
+def is_denied(path: str) -> bool:
+    """Whether a path is within `DENIED`, which a Mac creates under its composed name."""
+    return is_within(unicodedata.normalize("NFD", path), DENIED)
 
 
 def touches(path: str, other: str) -> bool:

@@ -16,7 +16,7 @@ from tests.tools.product.model import (
     versions_in,
 )
 from tests.tools.product.routes import RefusedError, Route
-from tests.tools.product.scripts import DENIED, NEWEST, TOP, is_within, moved, parent_of
+from tests.tools.product.scripts import DENIED, NEWEST, TOP, is_denied, is_within, moved, parent_of
 from tests.tools.product.webdav import WebDavRoute, temporary_names
 from tests.tools.product.world import OpenFork, World
 
@@ -213,7 +213,7 @@ def resolve(world: World, route: Route, path: str, _keep: str = "file") -> None:
 def probe(world: World, route: Route) -> None:
     """Try to read the private folder and denied files, directly and through symlinks."""
     tree = world.trees[route.node].tree
-    denied = [one for one, leaf in tree.items() if leaf.kind == "file" and is_within(one, DENIED)]
+    denied = [one for one, leaf in tree.items() if leaf.kind == "file" and is_denied(one)]
     links = [one for one, leaf in tree.items() if leaf.kind == "link"]
     tails = ["", *(f"/{one.split('/', cut)[-1]}" for one in denied[:1] for cut in range(3))]
     paths = [*denied[:2], *(link + tail for link in links[:1] for tail in tails)]

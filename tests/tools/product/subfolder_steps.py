@@ -17,7 +17,7 @@ from tests.tools.product.frozen import changing_disk
 from tests.tools.product.laptop import Laptop
 from tests.tools.product.model import InvariantError, kind_at, versions_in
 from tests.tools.product.routes import RefusedError
-from tests.tools.product.scripts import DENIED, IGNORE_FILE, is_within, touches
+from tests.tools.product.scripts import IGNORE_FILE, is_denied, touches
 from tests.tools.product.world import World, changed_paths
 
 
@@ -102,7 +102,7 @@ def _removable(laptop: Laptop, disk: Seen, server: Seen) -> set[str]:
         and leaf.kind != "folder"
         and leaf == server.tree.get(path)
         and path not in server.copies
-        and not (laptop.is_limited and is_within(path, DENIED))
+        and not (laptop.is_limited and is_denied(path))
     }
 
 

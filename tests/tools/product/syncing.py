@@ -352,7 +352,9 @@ def _require_equal(world: World, laptop: Laptop, problems: Collection[str] = ())
     unreported = [
         text
         for path, text in differences.items()
-        if not any(touches(path, one) for one in problems)
+        if not any(
+            touches(laptop.comparable_path(path), laptop.comparable_path(one)) for one in problems
+        )
     ]
     if unreported:
         detail = f"{laptop.name}: {'; '.join(unreported)}"
