@@ -54,6 +54,20 @@ def test_the_four_invariants_hold_with_a_mount(base: Path) -> None:
     assert any(route == "mount" for route, _ in result.covered)
 
 
+def test_a_mount_shows_a_recreated_directory_while_a_peer_is_away(base: Path) -> None:
+    skip_without_fuse()
+    script = """
+        features: mount peer renames
+        save library b/notes.txt
+        cut
+        delete library b
+        save library b/plan.txt
+    """
+    result = run_script(base / "run", Script.parse(script))
+    require_invariants(result)
+    assert not [line for line in result.log if "reports" in line]
+
+
 def test_lower_seeds_keep_their_features() -> None:
     seeds = (0, 1, FIRST_FULL_SEED, FIRST_SYSTEMS_SEED - 1)
     assert not any(draw_features(Random(seed), seed) & {*SYSTEMS} for seed in seeds)

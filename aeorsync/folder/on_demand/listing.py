@@ -83,6 +83,8 @@ class OnlineListing:
             return frozenset(entry.name for entry in files.list_entries(folder.handle))
         if not path or root.exists(path) or self._ledger.synced_state(path) is not None:
             return None
+        if self._ledger.journal.tombstones.has_folder(path):
+            return None  # only its new files show that a lagging node has not brought it back
         return None if self._list_directory(local.parent(path)) is None else frozenset()
 
     def _is_authentic(self, path: str, state: RemoteState, *, is_listing: bool) -> bool:
