@@ -231,7 +231,8 @@ class Laptop:
         """Describe each path that this folder is meant to sync, and that differs on the server."""
         disk = self.tree(server)
         here, there = self._comparable(disk), self._comparable(server)
-        twins = self._twins({*there})
+        paths = {one for one in (*server.tree, *server.copies) if self.is_meant_to_sync(one)}
+        twins = {*map(self.comparable_path, self._twins(paths))}
         # A directory may stay on one side for the sake of what the folder does not sync.
         hidden = [one for one in (*disk.tree, *server.tree) if not self.is_meant_to_sync(one)]
         for path in hidden:
