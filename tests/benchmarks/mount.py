@@ -14,6 +14,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -106,13 +107,14 @@ class _Workloads:
         self._pattern = random.Random(1).randbytes(_DISTINCT_CHUNKS * _CHUNK_BYTES)
         self._store_huge_file()
 
-    def list_tree(self, mounter: _Mounter) -> float:
-        """Return the processor time of `ls -lR`, including the start, when aeorsync lists."""
+    def list_tree(self, mounter: _Mounter, *, includes_start: bool = False) -> float:
+        """Return the processor time of `ls -lR`. aeorsync fetches the names when it starts."""
         with self._mount(mounter, "/tree") as mount:
+            before = 0 if includes_start else mount.cpu_seconds
             listing = subprocess.run(["ls", "-lR", mount.path], capture_output=True, check=True)
             if listing.stdout.count(b".dat\n") != scaled(TREE_FILES):
                 raise WrongError("the listing is incomplete")
-            return mount.cpu_seconds
+            return max(mount.cpu_seconds - before, _TICK_S)
 
     def read_sequentially(self, mounter: _Mounter) -> float:
         """Return the processor time for reading an uncached file."""
@@ -206,10 +208,11 @@ class _Row:
 
 
 _ROWS: Final = (
+    _Row("`ls -lR` of 10,000 files", "CPU s", _Workloads.list_tree, 1, is_relative=True),
     _Row(
-        "first mount and `ls -lR` of 10,000 files",
+        "the same, including the first mount",
         "CPU s",
-        _Workloads.list_tree,
+        partial(_Workloads.list_tree, includes_start=True),
         1,
         is_relative=True,
     ),
