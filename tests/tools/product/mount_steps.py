@@ -134,7 +134,8 @@ def _change(world: World, laptop: MountedLaptop, verb: str, *arguments: str) -> 
         if not (
             error.errno in OFFLINE_ERRORS and needs_server and _may_lack_content(world, laptop)
         ):
-            raise InvariantError("truth", "a mount refuses a change", repr(error)) from error
+            detail = f"{error}: {laptop.output()[-1000:]}"
+            raise InvariantError("truth", "a mount refuses a change", detail) from error
         world.log.append(f"  {error}")
         require_versions(
             world, "a refused change had effects", _files(laptop.tree()), _files(before)
