@@ -24,6 +24,7 @@ from aeorsync.folder.on_demand.rewrites import (
     NewDirectory,
     Rewrite,
     commit_rewrites,
+    lacks_chunks,
     require_server,
     would_be_ignored,
 )
@@ -250,7 +251,12 @@ class Namespace:
             if state != before:
                 await self._commit([Rewrite(node.path, node.path, state)], {})
 
-        return await self._on_server(rewrite)
+        try:
+            return await self._on_server(rewrite)
+        except OSError as error:
+            if error.errno != errno.EXDEV:
+                raise
+        return await self._copier.make_local(node)
 
     # Changes on the server
 
@@ -330,6 +336,8 @@ def _error_number(error: AeorError | TimeoutError) -> int:
         return errno.EACCES
     if isinstance(error, ReadOnlyError):
         return errno.EROFS
+    if lacks_chunks(error):
+        return errno.EXDEV  # programs then copy the files
     return errno.EHOSTDOWN if isinstance(error, TimeoutError) or error.retry else errno.EIO
 
 

@@ -11,7 +11,8 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.errors import StaleError
+from aeorsync.errors import AeorError, BadRequestError, StaleError
+from aeorsync.folder.chunks import fetch_chunks, split_chunk_ids
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.model import local
@@ -36,6 +37,8 @@ from aeorsync.wire.headers import format_mode
 _LOOKUP_TIMEOUT_S: Final = 8.0
 _COMMIT_TIMEOUT_S: Final = 60.0
 _FILES_PER_COMMIT: Final = 1000
+_MAX_SUPPLIED_BYTES: Final = 16 << 20
+"""All other changes in the mount wait while this much is downloaded and uploaded."""
 
 
 class Rewrite(msgspec.Struct, frozen=True):
@@ -151,8 +154,30 @@ async def _commit(
         op=op,
     )
     async with asyncio.timeout(_COMMIT_TIMEOUT_S):
-        reply = await context.server.commit(request)
+        try:
+            reply = await context.server.commit(request)
+        except AeorError as error:
+            states = [current[one.source] for one in rewrites]
+            if not (lacks_chunks(error) and await _supply_chunks(context, states)):
+                raise
+            reply = await context.server.commit(request)
     await blocking.run(record, reply)
+
+
+def lacks_chunks(error: Exception) -> bool:
+    """Whether a node has rejected a commit because it does not store some of the content."""
+    return isinstance(error, BadRequestError) and "missing" in error.details
+
+
+async def _supply_chunks(context: PassContext, states: Sequence[RemoteState]) -> bool:
+    """Upload the chunks that only other nodes store. Return False if they are too large."""
+    ids = [split_chunk_ids(state.chunks) for state in states]
+    missing = await context.server.check(sorted({name for some in ids for name in some}))
+    sizes = (it.size for it, some in zip(states, ids, strict=True) if not missing.isdisjoint(some))
+    if sum(sizes) > _MAX_SUPPLIED_BYTES:
+        return False
+    await context.server.send_chunks(await fetch_chunks(context, missing), volatile=True)
+    return True
 
 
 def _sent_change(rewrite: Rewrite, *, is_new: bool) -> SentChange:
