@@ -110,7 +110,9 @@ class JsonReader:
         facts = {"repository": self.repository, "seal_secret": SECRET, "cluster": ""}
         node: Any = SimpleNamespace(**facts)
         asked = DiffRequest()
-        body, _ = diff._json_page(node, self.token, self.sieve, asked, set(), is_peer=self.is_peer)
+        body, _ = diff._json_page(
+            node, self.token, self.sieve, asked, set(), is_peer=self.is_peer, omits_chunks=False
+        )
         reply = msgspec.json.decode(body, type=DiffReply)
         self.tree.apply(reply)
         self.token = reply.root_hash

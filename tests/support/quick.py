@@ -49,6 +49,8 @@ INCLUDED: Final = (
     "folder/test_soak_model.py",
     "folder/test_races.py",
     "folder/test_sync_pass.py",
+    "mount/test_cache.py",
+    "mount/test_nodes.py",
     "remote",
     "runtime",
     "search/test_decoding.py",
