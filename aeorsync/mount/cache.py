@@ -23,6 +23,7 @@ import msgspec
 from aeorsync.core.hashing import hasher
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock, WallClock
+from aeorsync.runtime.durable import write_all_at
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.system import files
 from aeorsync.wire.limits import KIB
@@ -175,8 +176,8 @@ class BlockCache:
             _make_private_directory(self._directory)
             descriptor = files.open_to_update(path, create=True, private=True)
         try:
-            write_all(descriptor, [checksum, data], _slot_offset(slot))
-            write_all(descriptor, [_PRESENT], slot)
+            write_all_at(descriptor, [checksum, data], _slot_offset(slot))
+            write_all_at(descriptor, [_PRESENT], slot)
             disk_size = _disk_size(files.fstat(descriptor))
         finally:
             os.close(descriptor)
@@ -217,14 +218,6 @@ class BlockCache:
     def _trim(self) -> None:
         while self._size > self._allowed:
             self.evict_oldest()
-
-
-def write_all(descriptor: int, buffers: list[bytes | memoryview], offset: int) -> None:
-    """Write buffers completely at an offset, or raise `OSError`."""
-    size = sum(map(len, buffers))
-    written = files.write_at(descriptor, buffers, offset)
-    while written < size:
-        written += files.write_at(descriptor, [b"".join(buffers)[written:]], offset + written)
 
 
 def _segment_name(content: bytes, number: int) -> str:

@@ -14,9 +14,10 @@ from collections.abc import Awaitable, Coroutine, Iterable, Iterator
 from typing import Any, Final
 
 from aeorsync.core.hashing import hasher
-from aeorsync.mount.cache import BLOCK_SIZE, BlockCache, block_count, block_length, write_all
+from aeorsync.mount.cache import BLOCK_SIZE, BlockCache, block_count, block_length
 from aeorsync.mount.fetching import Connect, Fetcher, RemoteFile, Source, read_error
 from aeorsync.runtime.concurrency.task_group import cancel_and_wait
+from aeorsync.runtime.durable import write_all_at
 from aeorsync.runtime.log import get_logger
 from aeorsync.wire.limits import KIB, MIB
 
@@ -87,7 +88,7 @@ class ContentReader:
 
         def write(number: int, data: Block) -> None:
             digest.update(data)
-            write_all(descriptor, [data], number * BLOCK_SIZE)
+            write_all_at(descriptor, [data], number * BLOCK_SIZE)
 
         number, count = 0, block_count(file.size)
         while number < count:

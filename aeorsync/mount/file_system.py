@@ -26,6 +26,7 @@ from aeorsync.mount.nodes import Node, NodeTable, OpenHandle, attributes_of, ide
 from aeorsync.mount.overlay import Entry, Overlay, os_error
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
+from aeorsync.runtime.durable import write_all_at
 from aeorsync.runtime.system import files, fuse
 from aeorsync.runtime.system.interface.changes import FileChange
 from aeorsync.runtime.system.interface.fuse import (
@@ -183,18 +184,16 @@ class MountedFolder:
             raise
         node = self._nodes[entry.node]
         self._report(FileChange.WRITING, node)
-        handle = OpenHandle(node, is_writable=True, descriptor=created[0], has_written=True)
+        handle = OpenHandle(node, is_writable=True, descriptor=created[0])
         return entry, OpenFile(self._nodes.add_handle(handle))
 
     def open(self, node: int, flags: OpenFlags, pid: int) -> Result[OpenFile]:
         found = self._nodes[node]
         if flags.is_writable or flags.is_truncated:
             return self._open_for_writing(found, is_truncated=flags.is_truncated)
-        if found.is_online:
+        if found.is_online and is_indexer(fuse.program_name(pid)):
             synced = self._copier.online_state(found)
-            if is_indexer(fuse.program_name(pid)) and not self._copier.is_cached(
-                found.path, synced
-            ):
+            if not self._copier.is_cached(found.path, synced):
                 raise os_error(errno.EACCES)
         return self._add_handle(found, is_writable=False)
 
@@ -212,7 +211,7 @@ class MountedFolder:
             except OSError:
                 self.release(opened.handle)
                 raise
-            self._record_write(handle)
+            self._report(FileChange.WRITING, node)
         return opened
 
     def _add_handle(self, node: Node, *, is_writable: bool) -> OpenFile:
@@ -252,16 +251,10 @@ class MountedFolder:
     def _write_local(self, handle: OpenHandle, offset: int, data: bytes | memoryview) -> int:
         if handle.descriptor is None:
             raise os_error(errno.EBADF)
-        written = files.write_at(handle.descriptor, [data], offset)
         # The kernel takes a short write of mapped pages for a complete one.
-        while written < len(data):
-            written += files.write_at(handle.descriptor, [data[written:]], offset + written)
-        self._record_write(handle)
-        return written
-
-    def _record_write(self, handle: OpenHandle) -> None:
-        handle.has_written = True
+        written = write_all_at(handle.descriptor, [data], offset)
         self._report(FileChange.WRITING, handle.node)
+        return written
 
     def sync(self, node: int) -> Awaitable[None]:
         found = self._nodes[node]

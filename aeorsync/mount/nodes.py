@@ -74,7 +74,6 @@ class OpenHandle(msgspec.Struct, eq=False):
     descriptor: int | None = None
     online: SyncedState | None = None
     reader: FileReader | None = None
-    has_written: bool = False
 
 
 def identity_of(entry: Entry) -> int:

@@ -10,6 +10,7 @@ Blocking; safe from any thread.
 """
 
 import os
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -59,6 +60,16 @@ def append(descriptor: int, data: bytes | bytearray | memoryview) -> None:
     rest = memoryview(data).cast("B")
     while rest:
         rest = rest[os.write(descriptor, rest) :]
+
+
+def write_all_at(descriptor: int, buffers: Sequence[bytes | memoryview], offset: int) -> int:
+    """Write up to 1024 buffers completely at an offset, and return their size. Not durable."""
+    size, written = sum(map(len, buffers)), files.write_at(descriptor, buffers, offset)
+    if written != size:
+        joined = memoryview(b"".join(buffers))
+        while written < size:
+            written += files.write_at(descriptor, [joined[written:]], offset + written)
+    return size
 
 
 def write_atomically(path: Path, data: bytes, mode: int = 0o600) -> None:

@@ -10,7 +10,13 @@ from rich.text import Text
 
 from aeorsync.cli.mount.mount_point import mounts_containing, parse_real_path
 from aeorsync.cli.mount.unsent import count_unsent_changes, describe_unsent
-from aeorsync.cli.sync.status import print_status, status_console, status_to_dict, worst_exit_code
+from aeorsync.cli.sync.status import (
+    held_to_dicts,
+    print_status,
+    status_console,
+    status_to_dict,
+    worst_exit_code,
+)
 from aeorsync.config.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.config.mounts import MountState, mount_states
 from aeorsync.config.xdg import app_directory
@@ -95,7 +101,7 @@ def _mount_to_dict(state: MountState, status: FolderStatus) -> dict[str, Any]:
     return {
         **status_to_dict(_hide_backing(state, status), state.record),
         # Its commands are derived from the backing folder.
-        "held": status_to_dict(status, state.record)["held"],
+        "held": held_to_dicts(status, state.record),
         "pinned": _read_pins(state),
         "cache_bytes": state.settings.cache_bytes,
     }

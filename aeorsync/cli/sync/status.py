@@ -138,17 +138,22 @@ def status_to_dict(status: FolderStatus, record: FolderRecord) -> dict[str, Any]
         "client": status.client.value,
         "advice": status.advice,
         "pause": msgspec.to_builtins(status.pause),
-        "held": [
-            {
-                "side": one.side.value,
-                "count": one.count,
-                "restore": one.restore,
-                "release": one.release,
-            }
-            for one in read_held_deletions(record, status.status_record)
-        ],
+        "held": held_to_dicts(status, record),
     }
     return {**fields, "state_code": code} if (code := _private_state_code(record)) else fields
+
+
+def held_to_dicts(status: FolderStatus, record: FolderRecord) -> list[dict[str, Any]]:
+    """Return the JSON objects of a folder's held deletions."""
+    return [
+        {
+            "side": one.side.value,
+            "count": one.count,
+            "restore": one.restore,
+            "release": one.release,
+        }
+        for one in read_held_deletions(record, status.status_record)
+    ]
 
 
 def _status_lines(

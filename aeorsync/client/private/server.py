@@ -93,7 +93,7 @@ from aeorsync.wire.trash import TrashReply, TrashRequest
 
 REPLAYED: Final = "it was deleted, and has reappeared on the node without the key"
 """The failure reason that callers detect from the deletion records."""
-_MAX_GLOBS: Final = 20
+MAX_LOOKUP_PATHS: Final = 20
 """Maximum paths per lookup request. For more paths, the whole folder is listed."""
 _Path = TypeVar("_Path", PathOnly, FolderAdded, FileAdded, LinkAdded)
 _Written = TypeVar("_Written", CommitFile, CommitLink, CommitDelete)
@@ -226,7 +226,7 @@ class PrivateServer:
         """Return the current entries at some paths, omitting paths that do not exist."""
         hidden = set(map(self.encrypt_path, paths))
         globs = sorted(map(bounded_glob, hidden))
-        if len(globs) > _MAX_GLOBS:
+        if len(globs) > MAX_LOOKUP_PATHS:
             globs = [path_to_literal_glob(self._store), f"{path_to_literal_glob(self._store)}/**"]
         return await self._list_matching(globs, hidden.__contains__)
 

@@ -5,6 +5,7 @@ from collections.abc import Container, Sequence
 from typing import Final
 
 from aeorsync.client.calls.changes import diff_pages
+from aeorsync.client.private.server import MAX_LOOKUP_PATHS
 from aeorsync.core.globs import MAX_GLOBS, exact_path_globs
 from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
@@ -15,8 +16,6 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.wire.sync import FolderAdded
 
-_PATHS_PER_PRIVATE_LOOKUP: Final = 20
-"""For more paths, a private folder would be listed completely."""
 _CONCURRENT_LOOKUPS: Final = 8
 
 
@@ -69,7 +68,7 @@ async def look_up_paths(
 ) -> dict[str, RemoteState]:
     """Return the current state of those paths that exist. The timeout applies to each request."""
     found: dict[str, RemoteState] = {}
-    step = MAX_GLOBS if on_demand.private is None else _PATHS_PER_PRIVATE_LOOKUP
+    step = MAX_GLOBS if on_demand.private is None else MAX_LOOKUP_PATHS
     starts = iter(range(0, len(paths), step))
 
     async def work() -> None:

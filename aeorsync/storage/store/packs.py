@@ -29,7 +29,7 @@ import msgspec
 from aeorsync.core.storage_ownership import StorageOwnership
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime.clock import WallClock
-from aeorsync.runtime.durable import sync_folder
+from aeorsync.runtime.durable import sync_folder, write_all_at
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.system import files
 from aeorsync.runtime.system.interface.files import FileInUseError
@@ -417,14 +417,7 @@ def group_adjacent_chunks(
 def _write_all(handle: int, buffers: list[bytes | memoryview], at: int) -> None:
     """Write all buffers at an offset, in several calls if needed."""
     for batch in batch_by_size(buffers, len, _MAX_WRITE_BYTES, _IOVECS):
-        total, written = sum(map(len, batch)), files.write_at(handle, batch, at)
-        if written != total:
-            rest = memoryview(b"".join(batch))[written:]
-            while rest:
-                done = files.write_at(handle, [rest], at + written)
-                rest = rest[done:]
-                written += done
-        at += total
+        at += write_all_at(handle, batch, at)
 
 
 class UnindexedChunks:
