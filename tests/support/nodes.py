@@ -211,8 +211,7 @@ class NodeProcess:
         return self
 
     def __exit__(self, *_: object) -> None:
-        if self.process.poll() is None:
-            self.kill()
+        self.kill()  # this also closes the pipe of a node that has crashed
 
     def _finish(self) -> int:
         assert self.process.stdout is not None
