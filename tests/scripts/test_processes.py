@@ -23,6 +23,7 @@ def plain(words: list[str], folder: Path) -> subprocess.CompletedProcess[str]:
         input="told\n",
         env={**os.environ, "COLOUR": "grün", "PYTHONPATH": str(Path(__file__).parents[2])},
         check=False,
+        umask=0o027,
     )
 
 
@@ -35,6 +36,7 @@ def forked(words: list[str], folder: Path) -> subprocess.CompletedProcess[str]:
         input="told\n",
         env={**os.environ, "COLOUR": "grün"},
         check=False,
+        umask=0o027,
     )
 
 

@@ -1,7 +1,7 @@
 """A fork server that has imported the package, and forks a process for each command.
 
-    request    JSON: module, script, words, folder, environment; with stdin, stdout and stderr,
-               and the caller's network namespace
+    request    JSON: module, script, words, folder, environment, umask; with stdin, stdout and
+               stderr, and the caller's network namespace
     response   the process id, in decimal
 
 The caller must be a subreaper. The process is forked twice, so it becomes the caller's child and
@@ -108,8 +108,10 @@ def next_request(channel: socket.socket) -> dict[str, Any]:
 
 
 def apply_request(request: dict[str, Any]) -> None:
-    """Apply the request's working directory, environment, streams and arguments."""
+    """Apply the request's working directory, umask, environment, streams and arguments."""
     os.chdir(request["folder"])
+    if request["umask"] >= 0:
+        os.umask(request["umask"])
     if any(os.environ.get(name) != request["environment"].get(name) for name in _CA_VARIABLES):
         system_trust.cache_clear()
     os.environ.clear()

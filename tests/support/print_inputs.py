@@ -12,7 +12,7 @@ def main(end: str, *more: str) -> None:
         sys.stdout.flush()
         time.sleep(60)
     shown = [more, sys.stdin.read(), os.getcwd(), os.environ["COLOUR"], __package__, sys.flags]  # noqa: PTH109
-    sys.stdout.write(repr(shown))
+    sys.stdout.write(repr([*shown, os.umask(0)]))
     if end == "error":
         raise ValueError(end)
     raise SystemExit(int(end))

@@ -74,14 +74,17 @@ class _ForkServer:
         self._lock = threading.Lock()
         self._channel: socket.socket | None = None
 
-    def fork(self, command: Command, folder: str, environment: object, files: list[int]) -> int:
-        """Start a command; return its process id."""
+    def fork(
+        self, command: Command, folder: str, environment: object, umask: int, files: list[int]
+    ) -> int:
+        """Start a command; return its process id. A negative umask means the server's own."""
         request = {
             "module": command.module,
             "script": _SCRIPT,
             "words": command.words,
             "folder": folder,
             "environment": environment,
+            "umask": umask,
         }
         with self._lock, THREAD_NAMESPACE.open() as network:
             if self._channel is None:
@@ -125,13 +128,13 @@ def using_fork_server() -> Iterator[None]:
         # shell, six files, restore_signals, gid, gids, uid, umask, start_new_session, group
         command = forkable_command(how[0])
         environment = dict(os.environ if how[6] is None else how[6])
-        is_usual = not (how[2] or how[4] or how[9]) and how[17:] == _POPEN_DEFAULTS
+        is_usual = not (how[2] or how[4] or how[9]) and how[17:20] + how[21:] == _POPEN_DEFAULTS
         if command is None or not is_usual or not has_same_interpreter_settings(environment):
             plain(self, *how)
             return
         files = [how[at] if how[at] >= 0 else own for own, at in enumerate((10, 13, 15))]
         folder = os.path.abspath(how[5] or ".")  # noqa: PTH100 - keeps links, as a shell does
-        self.pid = loader.fork(command, folder, environment, files)
+        self.pid = loader.fork(command, folder, environment, how[20], files)
         self._child_created = True
         self._close_pipe_fds(*how[10:16])
 
@@ -143,5 +146,5 @@ def using_fork_server() -> Iterator[None]:
         loader.stop()
 
 
-_POPEN_DEFAULTS: Final = (None, None, None, -1, False, -1)
-"""The defaults of `Popen` for user, groups, umask, session and process group."""
+_POPEN_DEFAULTS: Final = (None, None, None, False, -1)
+"""The defaults of `Popen` for user, groups, session and process group."""
