@@ -152,6 +152,7 @@ class PassContext(msgspec.Struct):
         conflict_updates: Paths whose conflict copies are written at the end of the pass. Until
             then their remote changes stay pending in the ledger.
         inline_chunks: The verified chunks that arrived with the remote changes, by ID.
+        online_downloads: The online-only files that the pass downloads, for example for a pin.
     """
 
     root: SafeRoot
@@ -167,6 +168,7 @@ class PassContext(msgspec.Struct):
     remaining: RemainingWork = msgspec.field(default_factory=RemainingWork)
     conflict_updates: set[str] = msgspec.field(default_factory=set)
     inline_chunks: Mapping[bytes, bytes] = {}
+    online_downloads: set[str] = msgspec.field(default_factory=set)
 
     @property
     def request_sizer(self) -> RequestSizer:

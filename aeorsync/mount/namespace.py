@@ -86,6 +86,8 @@ class Namespace:
             path = local.join(parent.path, name)
             entry = self._require_entry(path)
             self._require_replaceable(path, entry, by_directory=is_directory)
+            if is_directory:
+                self._overlay.discard_downloads(path)
             if isinstance(entry, os.stat_result):
                 with self._overlay.directory(parent.path) as directory:
                     (files.remove_directory if is_directory else files.remove)(name, directory)

@@ -145,6 +145,14 @@ class Overlay:
                 is_full = getattr(error.__cause__, "sqlite_errorcode", 0) == sqlite3.SQLITE_FULL
                 raise os_error(errno.ENOSPC if is_full else errno.EIO) from error
 
+    def discard_downloads(self, folder: str) -> None:
+        """Delete a directory's incomplete downloads, which are hidden but prevent its removal."""
+        with self.directory(folder) as handle:
+            for entry in list(files.list_entries(handle)):
+                if (temp := temp_names.parse(entry.name)) and temp.role == "s":
+                    with suppress(FileNotFoundError):
+                        files.remove(entry.name, handle)
+
     def sync(self, path: str | None, descriptor: int | None) -> None:
         """Make a file or directory durable, with its name and the ledger. Blocking.
 

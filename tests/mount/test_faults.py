@@ -124,3 +124,26 @@ def test_a_file_that_a_node_drops_from_a_private_folder_stays_listed_and_is_repo
         place.mount.run("mount", "release", top)
         wait_until(lambda: names_in(top) == [])
         place.mount.await_in_sync()
+
+
+@pytest.mark.parametrize("was_listed", [False, True])
+def test_a_release_deletes_a_private_file_that_fails_authentication_and_is_not_local(
+    node, tmp_path, was_listed
+):
+    with place_on(node, tmp_path, is_private=True) as place:
+        place.put("other", b"other")
+        before = node.paths()
+        place.put("diary", b"secret")
+        [stored] = node.paths() - before
+        if was_listed:
+            place.start({})
+        node.put(stored, b"not encrypted with the folder's key")
+        if not was_listed:
+            place.start({})
+        [problem] = place.mount.await_state("problems")["problems"]
+        assert (problem["path"], problem["why"]) == ("diary", "forged")
+        assert "local version" not in problem["message"]
+        place.mount.run("mount", "release", place.mount.path)
+        wait_until(lambda: stored not in node.paths(), 20)
+        place.mount.await_in_sync()
+        assert place.remote_files() == files_in(place.mount.path) == {"other": b"other"}

@@ -1,8 +1,10 @@
 """A mount combined with other features: backups, key rules, pins, ignore files and conflicts."""
 
 import os
+import random
 import shutil
 import stat
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,6 +15,7 @@ from aeorsync.folder.ledger.journal import ChangeKind
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import remote
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
+from aeorsync.wire.limits import MIB
 from tests.mount.places import PASSPHRASE, Place, files_in, names_in, place_on
 from tests.support.nodes import NodeProcess, wait_until
 
@@ -232,3 +235,21 @@ def test_packing_refs_on_both_sides_does_not_rewind_an_uncached_branch(place):
     place.mount.await_in_sync()
     assert place.read("r/.git/refs/heads/main") == f"{new}\n".encode()
     assert not place.is_local("r/.git/objects/x")
+
+
+@pytest.mark.parametrize("size", [100_000, 20 * MIB], ids=["batch", "large"])
+@pytest.mark.parametrize("removed", ["d/sub/a", "d/sub"])
+def test_what_is_removed_during_the_download_of_a_pin_stays_removed(place, removed, size):
+    files = {"d/sub/a": random.Random(1).randbytes(size), "d/b": b"kept"}
+    top = place.start(files)
+    place.mount.await_in_sync()
+    before, place.relay.rate = place.relay.bytes_returned, 10_000
+    with Ledger(place.mount.state.record.ledger) as ledger:
+        ledger.online.pin("d")
+    wait_until(lambda: place.relay.bytes_returned > before + 20_000)
+    subprocess.run(["rm", "-r", top / removed], check=True)
+    place.relay.rate = 0
+    wait_until(lambda: place.is_local("d/b"))
+    place.mount.await_in_sync()
+    assert not (top / removed).exists()
+    assert place.remote_files() == files_in(top) == {"d/b": b"kept"}

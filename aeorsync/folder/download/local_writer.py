@@ -16,9 +16,9 @@ previous batch durable (`pull`).
 
 import os
 import stat
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, contextmanager
 from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from msgspec.structs import replace
@@ -336,10 +336,25 @@ class LocalWriter:
         self, folder: Directory, download: Download, file: StagedFile, chunks: bytes
     ) -> SyncedState:
         """Rename a complete file into place. The caller syncs the directory."""
-        fingerprint = folder.install_staged(
-            file, local.name(download.path), self._prepare_target(folder, download)
-        )
+        with self.unless_removed(download.path):
+            fingerprint = folder.install_staged(
+                file, local.name(download.path), self._prepare_target(folder, download)
+            )
         return self._installed_state(fingerprint, download, chunks)
+
+    @contextmanager
+    def unless_removed(self, path: str) -> Iterator[None]:
+        """Run a block, or raise `StaleError` if an online-only file was removed since the plan.
+
+        The disk does not show such a removal. The transaction excludes one during the block.
+        """
+        if path not in self._context.online_downloads:
+            yield
+            return
+        with self._context.ledger.transaction(durable=False):
+            if self._context.ledger.online.is_unlinked(path):
+                raise StaleError("it was removed during its download")
+            yield
 
     def _apply_each(
         self,
@@ -530,9 +545,10 @@ class DownloadBatch:
 
     def _write_temp_file(self, sources: ChunkReader, download: Download) -> None:
         data, packed = _assemble_file(download, sources)
-        folder = self.folders.open_parent(download.path)
         with translate_disk_errors(download.path):
-            file = stage_download(folder, download)
+            with self._writer.unless_removed(download.path):  # do not create its directory again
+                folder = self.folders.open_parent(download.path)
+                file = stage_download(folder, download)
             try:
                 file.write(data)
                 set_metadata(folder, download, file)

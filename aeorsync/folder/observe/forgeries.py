@@ -42,6 +42,10 @@ _ROLLED_BACK_MESSAGE: Final = (
     "the node has dropped a version of it that nobody with the key replaced"
 )
 _ADVICE: Final = "Nothing was changed here. To restore the local version on the node: {}"
+_MOUNT_ADVICE: Final = (
+    "Nothing was changed here, and this mount has no copy. To accept the node's state, and to"
+    " delete the file if it fails authentication: {}"
+)
 
 
 async def defer_forged_paths(
@@ -77,14 +81,15 @@ async def defer_forged_paths(
     newly_forged = await blocking.run(
         _record_forged, context.ledger, forged, remote_states, released
     )
-    release = command_lines.folder_command("release", context.root.path)
-    advice = _ADVICE.format(local.printable(release))
+    release = local.printable(command_lines.folder_command("release", context.root.path))
+    uncached = await blocking.run(_uncached_paths, context, forged)
     for path in sorted(forged.keys() - newly_forged - released):
         if forged[path] == HEADER_UNAVAILABLE:
             context.report_problem(
                 path, ProblemReason.MISSING_CONTENT, f"{HEADER_UNAVAILABLE}; it will be retried"
             )
         else:
+            advice = (_MOUNT_ADVICE if path in uncached else _ADVICE).format(release)
             context.report_problem(path, ProblemReason.FORGED, f"{forged[path]}. {advice}")
     context.remaining.retry_paths |= newly_forged | released
     if newly_forged:
@@ -95,6 +100,16 @@ async def defer_forged_paths(
         path for path in local.ancestor_folders(forged) if not is_folder(remote_states.get(path))
     }
     return replace(response, not_yet_received=response.not_yet_received | forged.keys() | above)
+
+
+def _uncached_paths(context: PassContext, paths: Iterable[str]) -> set[str]:
+    """Return the paths of which a mount has no copy, although nobody removed them. Blocking."""
+    ledger = context.ledger
+    return {
+        path
+        for path in paths
+        if ledger.is_mount and not (context.root.exists(path) or ledger.online.is_unlinked(path))
+    }
 
 
 def _exempt_paths(
@@ -216,12 +231,17 @@ def _apply_releases(
 
     The remote state is recorded as synced, with both histories. The next pass then finds a local
     edit or deletion and uploads it with a valid history. A download-only folder instead forgets
-    its version and accepts the remote one.
+    its version and accepts the remote one. So does a mount without a copy (`on_demand.missing`),
+    unless no remote version is authentic.
     """
     ledger = context.ledger
     released = {path for path in forged if ledger.journal.forged.get(path)}
     released -= {path for path, reason in forged.items() if reason == HEADER_UNAVAILABLE}
     with ledger.transaction():
+        for path in _uncached_paths(context, released):
+            marks = _marked_versions(remote_states[path])
+            if marks and all(mark.invalid_reason for mark in marks):
+                ledger.online.add_unlinked([path])
         for path in released:
             synced, state = ledger.synced_state(path), remote_states[path]
             marks = [*_marked_versions(state), MarkedId.parse(synced.version if synced else "")]

@@ -85,6 +85,7 @@ class _OnlineSteps:
         elif stays_online:
             self._states[path] = state
         else:
+            self._context.online_downloads.add(path)
             return Download(path, state, None, None)
         return None
 
