@@ -17,7 +17,7 @@ from aeorsync.folder.model import remote
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.wire.limits import MIB
 from tests.mount.places import PASSPHRASE, Place, files_in, names_in, place_on
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes import NodeProcess, await_same_tree, pair, pause, wait_until
 
 
 @pytest.fixture(scope="module")
@@ -176,6 +176,36 @@ def test_a_new_remote_file_is_shown_in_a_directory_whose_deletion_is_held(place)
     wait_until(lambda: place.mount.status()["held"])
     place.put("d/new", b"new")
     wait_until(lambda: files_in(top) == {"d/new": b"new"})
+
+
+@pytest.mark.parametrize("path", ["d/new", "d/sub/new", "d/sub/old"])
+def test_a_file_from_another_node_is_shown_in_a_directory_that_the_mount_deleted(tmp_path, path):
+    with pair(tmp_path) as (ours, theirs), place_on(ours, tmp_path) as place:
+        top = place.start({"d/sub/old": b"old", "other": b"other"})
+        await_same_tree(ours, theirs)
+        pause(ours, theirs, is_paused=True)
+        shutil.rmtree(top / "d")
+        wait_until(lambda: f"{place.root}/d" not in ours.paths())
+        await_marker(place, "later")
+        theirs.put(f"{place.root}/{path}", b"theirs")
+        pause(ours, theirs, is_paused=False)
+        wait_until(lambda: files_in(top).get(path) == b"theirs", 15)
+        place.mount.await_in_sync()
+        shutil.rmtree(top / "d")
+        wait_until(lambda: f"{place.root}/d" not in ours.paths(), 15)
+
+
+def test_a_first_mount_shows_a_directory_that_exists_only_through_its_files(tmp_path):
+    with pair(tmp_path) as (ours, theirs), place_on(ours, tmp_path) as place:
+        place.put("d/sub/old", b"old")
+        await_same_tree(ours, theirs)
+        pause(ours, theirs, is_paused=True)
+        ours.request_json("DELETE", f"/files{place.root}/d?recursive=true")
+        theirs.put(f"{place.root}/d/sub/new", b"new")
+        pause(ours, theirs, is_paused=False)
+        await_same_tree(ours, theirs)
+        assert files_in(place.start({})) == {"d/sub/new": b"new"}
+        place.mount.await_in_sync()
 
 
 @pytest.mark.parametrize("is_private", [False, True])

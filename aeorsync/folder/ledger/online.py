@@ -59,6 +59,10 @@ class OnlineFiles:
         text = f"SELECT name FROM ({_SELECT_SHOWN}) LIMIT ?5"  # noqa: S608
         return [name for (name,) in self._file.select(text, values)]
 
+    def directories(self) -> list[str]:
+        """Return the directories that have synced entries, or have had some."""
+        return [path for (path,) in self._file.select("SELECT path FROM folders")]
+
     def paths_below(self, path: str) -> list[str]:
         """Return the online-only files at or below a path, except the unlinked ones."""
         text = f"SELECT {_PATH} {_from_subtree(path)} AND {_ONLINE_AND_SHOWN}"

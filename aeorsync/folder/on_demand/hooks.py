@@ -51,7 +51,13 @@ class PassHooks:
             context.report(event)
 
     async def finish_pass(self, context: PassContext, *, is_full: bool) -> None:
-        """Record that a pass has executed its plan."""
+        """Create the directories of new files, and record that a pass has executed its plan."""
+        filled = self._on_demand.filled_directories
+        if is_full:  # an earlier run may have been killed before this point
+            filled.update(await blocking.run(context.ledger.online.directories))
+        if filled:
+            await blocking.run(missing.show_directories, context, filled)
+            filled.clear()
         if is_full and not context.remaining.needs_full_pass:
             await blocking.run(setattr, context.ledger.journal, "is_listed", True)  # noqa: FBT003
         self._on_demand.pass_ended.set()

@@ -69,6 +69,7 @@ class OnlineListing:
             and self._is_authentic(path, state, is_listing=is_listing)
         }
         ledger.record_synced(stored.items())
+        self._on_demand.filled_directories.update(map(local.parent, stored))
         if ledger.journal.is_listed:  # the deletion guard recognizes a rename by these records
             ledger.recent.record_additions(Side.LOCAL, stored, self._context.began_ns // 1_000_000)
         return set(stored)

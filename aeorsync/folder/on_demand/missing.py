@@ -11,7 +11,7 @@
 So neither a crash nor a program that cleans up the backing folder deletes anything on the server.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -96,6 +96,21 @@ def _recover(context: PassContext, change: LocalChange, synced: SyncedState | No
         ledger.record_synced([(path, to_online_state(to_remote_state(synced)))])
         if LocalRules(ledger).must_be_local(path):
             request_downloads(ledger, {path: synced})
+
+
+def show_directories(context: PassContext, folders: Iterable[str]) -> None:
+    """Create those of some directories that are missing although they have files. Blocking.
+
+    The server reports no directory that exists only because it contains files. That happens when
+    one node deletes a directory while another stores a file in it.
+    """
+    ledger, root = context.ledger, context.root
+    for path in sorted(one for one in folders if one and not root.exists(one)):
+        with ledger.transaction(durable=False), suppress(AeorError, OSError):
+            if ledger.online.names_in(path, limit=1):
+                missing = [one for one in local.path_and_ancestors(path) if not root.exists(one)]
+                make_directories(context, path)
+                context.remaining.retry_paths.update(missing[-1:])
 
 
 def make_directories(context: PassContext, path: str) -> None:

@@ -31,6 +31,7 @@ class MountBridge:
     Attributes:
         pass_lock: Held during each pass. Others hold it to run between passes.
         pass_ended: Set when a pass has completed.
+        filled_directories: Those that have got online-only files since then, and may be missing.
         private: The server of the open folder, if it is private.
         report_changes: Tells the client about local changes. A closed client finds them later.
         paths_open_for_writing: Returns the files that must not be replaced now. Thread-safe.
@@ -39,6 +40,7 @@ class MountBridge:
     def __init__(self) -> None:
         self.pass_lock = asyncio.Lock()
         self.pass_ended = asyncio.Event()
+        self.filled_directories: set[str] = set()
         self._new_context: Callable[[], PassContext] | None = None
         self._opened = asyncio.Event()
         self.private: PrivateServer | None = None

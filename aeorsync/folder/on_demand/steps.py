@@ -37,6 +37,7 @@ class _OnlineSteps:
         self._plan = plan
         self._rules = LocalRules(context.ledger)
         self._open_for_writing = on_demand.paths_open_for_writing()
+        self._filled = on_demand.filled_directories
         self._states: dict[str, RemoteState | None] = {}  # what becomes online-only, or goes
         self._postponed: set[str] = set()
         self._events: list[Event] = []
@@ -116,9 +117,7 @@ class _OnlineSteps:
             {at: None if one is None else to_online_state(one) for at, one in states.items()}
         )
         self._ledger.online.remove_unlinked(states)
-        # A scan brings back a deleted directory that has a new file (`missing`).
-        above = local.ancestor_folders(path for path, state in states.items() if state is not None)
-        self._context.remaining.retry_paths.update(filter(self._was_removed, above))
+        self._filled.update(local.parent(at) for at, one in states.items() if one is not None)
 
     def _postpone_incomplete_steps(self) -> None:
         """Postpone what lacks chunk ids, and keep the directories that still show files."""
