@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.errors import AeorError, BadRequestError, StaleError
+from aeorsync.errors import AeorError, BadRequestError, StaleError, UnavailableError
 from aeorsync.folder.chunks import fetch_chunks, split_chunk_ids
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import directory_ids
@@ -170,13 +170,20 @@ def lacks_chunks(error: Exception) -> bool:
 
 
 async def _supply_chunks(context: PassContext, states: Sequence[RemoteState]) -> bool:
-    """Upload the chunks that only other nodes store. Return False if they are too large."""
+    """Upload the chunks that only other nodes store. Return False if they are too large.
+
+    Raises:
+        UnavailableError: Those nodes cannot be reached.
+    """
     ids = [split_chunk_ids(state.chunks) for state in states]
     missing = await context.server.check(sorted({name for some in ids for name in some}))
     sizes = (it.size for it, some in zip(states, ids, strict=True) if not missing.isdisjoint(some))
     if sum(sizes) > _MAX_SUPPLIED_BYTES:
         return False
-    await context.server.send_chunks(await fetch_chunks(context, missing), volatile=True)
+    chunks = await fetch_chunks(context, missing)
+    if len(chunks) < len(missing):
+        raise UnavailableError("no reachable node has the content; nothing was changed")
+    await context.server.send_chunks(chunks, volatile=True)
     return True
 
 
