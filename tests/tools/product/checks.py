@@ -26,10 +26,16 @@ def require_versions(world: World, rule: str, found: set[Placed], expected: set[
         raise InvariantError("truth", rule, detail)
 
 
-def require_refusal(world: World, done: subprocess.CompletedProcess) -> None:
-    """Require that the sync of a revoked folder has reported the loss of access."""
+def require_refusal(
+    world: World, done: subprocess.CompletedProcess, *, is_afresh: bool = False
+) -> None:
+    """Require that the sync of a revoked folder has reported the loss of access.
+
+    A client without records cannot know that it had access, so it reports its refused uploads.
+    """
     output = world.log_command(done)
-    is_problem = done.returncode == Exit.PROBLEMS and "no longer have access" in output
+    is_named = "no longer have access" in output or (is_afresh and "may not write" in output)
+    is_problem = done.returncode == Exit.PROBLEMS and is_named
     if done.returncode != Exit.NODE_REFUSED and not is_problem:
         raise InvariantError("truth", "a revoked folder is not reported as refused", output)
 

@@ -30,18 +30,24 @@ def pending_deletions(world: World, laptop: Laptop) -> dict[str, set[Placed]]:
     return {HERE: here - laptop.unsent, THERE: vanished(server, disk) & laptop.removed}
 
 
+def is_confirmed_elsewhere(world: World, laptop: Laptop) -> bool:
+    """Whether the laptop must accept another one's confirmation of all its pending deletions."""
+    return _are_confirmed(world, laptop, pending_deletions(world, laptop))
+
+
+def _are_confirmed(world: World, laptop: Laptop, pending: dict[str, set[Placed]]) -> bool:
+    is_trusting = laptop.max_delete == DEFAULT_LIMIT and not laptop.is_afresh
+    is_only_here = bool(pending[HERE]) and not pending[THERE]
+    return is_trusting and is_only_here and pending[HERE] <= world.model.confirmed
+
+
 def record_hold(world: World, laptop: Laptop, *, is_released: bool = False) -> None:
     """Record held deletions. The guard must not hold deletions that were already confirmed.
 
     With ``is_released``, the status may still show a hold that was released a moment ago.
     """
     pending = pending_deletions(world, laptop)
-    is_confirmed = pending[HERE] and pending[HERE] <= world.model.confirmed and not pending[THERE]
-    if (
-        is_confirmed
-        and laptop.max_delete == DEFAULT_LIMIT
-        and not (laptop.is_afresh or is_released)
-    ):
+    if _are_confirmed(world, laptop, pending) and not is_released:
         raise InvariantError("truth", "the guard asks again after a confirmation", laptop.name)
     laptop.was_held = True
     if laptop.confirms:
@@ -55,6 +61,9 @@ def record_hold(world: World, laptop: Laptop, *, is_released: bool = False) -> N
 def require_within_limit(world: World, laptop: Laptop, disk: Seen, server: Seen) -> None:
     """Require that an unconfirmed sync stayed within its deletion limit on both sides."""
     here, there = vanished(disk, laptop.tree()), vanished(server, world.trees[laptop.node])
+    if laptop.system:  # a file that takes another spelling of the name replaces the old one
+        names = {*map(laptop.system.fold, laptop.tree().tree)}
+        here = {one for one in here if laptop.system.fold(one[1]) not in names}
     limit = laptop.limit(len(disk.tree | server.tree))
     if laptop.max_delete == DEFAULT_LIMIT:
         here -= world.model.confirmed

@@ -134,6 +134,9 @@ class Deployment:
         self._observers.append(self.http(new, self.nodes[0].key))
         self._libraries.append(self._library(new))
         nodes.await_peer_connections(*self.nodes)
+        # The other nodes connect to it only after it has downloaded the files from the first one.
+        nodes.wait_until(lambda: {len(one.peers()) for one in self.nodes} == {len(self.nodes) - 1})
+        nodes.await_peer_connections(*self.nodes)
         return self.nodes
 
     def account(self, name: str, node: int, *, is_limited: bool) -> Account:

@@ -67,10 +67,11 @@ def free_space(world: World, laptop: Laptop) -> None:
     if not laptop.deselected or laptop.is_locked_out or laptop.is_asleep:
         return
     time.sleep(2 * TIMESTAMP_RESOLUTION_NS / 1e9)  # a file that was just written is kept
-    disk, server = laptop.tree(), world.trees[laptop.node]
+    server = world.trees[laptop.node]
+    disk = laptop.tree(server)
     try:
         preview = _request(world, laptop, "GET", "free-space")
-        if changed := changed_paths(disk, laptop.tree()):
+        if changed := changed_paths(disk, laptop.tree(server)):
             raise InvariantError("truth", "a preview changed files", str(sorted(changed)))
         with changing_disk(world, laptop):
             result = _request(world, laptop, "POST", "free-space")
@@ -78,7 +79,7 @@ def free_space(world: World, laptop: Laptop) -> None:
         return  # the only copy of a file is on the other node
     if changed := changed_paths(server, world.site.tree(laptop.node)):
         raise InvariantError("no loss", "freeing space changed the server", str(sorted(changed)))
-    after = laptop.tree()
+    after = laptop.tree(server)
     removed = {one for one in changed_paths(disk, after) if kind_at(disk, one) != "folder"}
     removable = _removable(laptop, disk, server)
     if lost := removed - removable:
@@ -90,7 +91,7 @@ def free_space(world: World, laptop: Laptop) -> None:
     if not preview["files"] == result["files"] == len(removed):
         detail = f"{preview}, then {result}, for {sorted(removed)}"
         raise InvariantError("truth", "freeing space has wrong counts", detail)
-    laptop.unsent &= versions_in(after)
+    laptop.unsent &= versions_in(laptop.tree())
 
 
 def _removable(laptop: Laptop, disk: Seen, server: Seen) -> set[str]:

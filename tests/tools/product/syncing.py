@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection
 from enum import Enum
 from typing import Final
 
+from aeorsync.folder.watch.confirmations import POLL_INTERVAL_S
 from tests.support.restricted.programs import hold_open
 from tests.tools.folders.trees import Seen, original_of
 from tests.tools.product import guard
@@ -25,6 +26,7 @@ from tests.tools.product.scripts import DENIED, is_within, touches
 from tests.tools.product.world import World, changed_paths
 
 _WATCH_TIMEOUT_S: Final = 60
+_CONFIRMATION_TIMEOUT_S: Final = 5 * POLL_INTERVAL_S
 _PROBLEMS_LAST_S: Final = 3
 """A watching client that reports problems for this long has finished what it can do."""
 _PURGED: Final = "purged on the server"
@@ -190,7 +192,7 @@ def _run_locked_out(world: World, laptop: Laptop) -> SyncOutcome:
     """Run a client whose folder was revoked. `device_steps` checks that the disk is unchanged."""
     laptop.set_asleep(is_asleep=False)
     if not laptop.watcher:
-        require_refusal(world, laptop.sync_once())
+        require_refusal(world, laptop.sync_once(), is_afresh=laptop.is_afresh)
     if changed := changed_paths(world.trees[laptop.node], world.site.tree(laptop.node)):
         raise InvariantError("secrecy", "a revoked device changed files", str(sorted(changed)))
     return SyncOutcome.INCOMPLETE
@@ -288,7 +290,7 @@ def _apply_to_links(world: World, laptop: Laptop, disk: Seen, partly: set[str] |
         laptop.pending.clear()
 
 
-def _run_once(world: World, laptop: Laptop) -> SyncOutcome:
+def _run_once(world: World, laptop: Laptop, *, is_repeated: bool = False) -> SyncOutcome:
     done = laptop.sync_once()
     if done.returncode == HELD:
         message = world.log_command(done)
@@ -308,8 +310,15 @@ def _run_once(world: World, laptop: Laptop) -> SyncOutcome:
         return SyncOutcome.INCOMPLETE
     problems = [] if done.returncode in IN_SYNC else laptop.status()["problems"]
     paths = [problem["path"].strip("/") for problem in problems]
+    differences = world.differences(laptop)
+    # A watching client that holds a file's deletion withdraws its version from a new conflict.
+    watching = [one for one in world.laptops.values() if one.watcher and not one.is_asleep]
+    if not is_repeated and any(differences.keys() & one.held for one in watching):
+        for one in watching:
+            _await_watcher(world, one)
+        return _run_once(world, laptop, is_repeated=True)
     # A problem with a conflict copy is reported under the name of the copy.
-    return _require_equal(world, laptop, [*paths, *map(original_of, paths)])
+    return _require_equal(laptop, differences, [*paths, *map(original_of, paths)])
 
 
 def _await_watcher(world: World, laptop: Laptop) -> SyncOutcome:
@@ -318,6 +327,10 @@ def _await_watcher(world: World, laptop: Laptop) -> SyncOutcome:
     while (now := time.monotonic()) - began < _WATCH_TIMEOUT_S and laptop.watcher.poll() is None:
         state, problems = laptop.peek_state() if laptop.has_applied_settings() else ("new", ())
         is_held = "held" in problems
+        may_poll = now - began < _CONFIRMATION_TIMEOUT_S and not is_released
+        if is_held and may_poll and guard.is_confirmed_elsewhere(world, laptop):
+            time.sleep(0.5)  # the hold began before another watching client confirmed it
+            continue
         if is_held:
             guard.record_hold(world, laptop, is_released=is_released)
         if is_held and laptop.confirms:
@@ -342,13 +355,14 @@ def _await_watcher(world: World, laptop: Laptop) -> SyncOutcome:
         time.sleep(min(0.05 + (now - began) / 4, 1))
     status = laptop.status()
     if status["state"] in {"in-sync", "conflicts"}:
-        _require_equal(world, laptop)
+        _require_equal(laptop, world.differences(laptop))
     raise InvariantError("convergence", "a watching client never catches up", str(status))
 
 
-def _require_equal(world: World, laptop: Laptop, problems: Collection[str] = ()) -> SyncOutcome:
-    """Require equality except where the client reports problems."""
-    differences = world.differences(laptop)
+def _require_equal(
+    laptop: Laptop, differences: dict[str, str], problems: Collection[str] = ()
+) -> SyncOutcome:
+    """Require that there are no differences, except where the client reports problems."""
     unreported = [
         text
         for path, text in differences.items()
