@@ -80,6 +80,7 @@ class PassStats(msgspec.Struct):
         unscanned: Paths that a scan could not read (`Scan.unread`).
         transfers_began: The monotonic time at which the earliest background transfer that is
             counted here began, or infinity if there is none.
+        first_guard_ms: When the deletion guard first checked a pass of this run; 0 before that.
     """
 
     uploaded: int = 0
@@ -95,6 +96,7 @@ class PassStats(msgspec.Struct):
     synced_paths: set[str] = msgspec.field(default_factory=set)
     unscanned: set[str] = msgspec.field(default_factory=set)
     transfers_began: float = math.inf
+    first_guard_ms: int = 0
 
     def add_transfer(self, transfer: "PassStats") -> None:
         """Count a finished background transfer, which may have begun in an earlier pass."""
@@ -153,6 +155,7 @@ class PassContext(msgspec.Struct):
             then their remote changes stay pending in the ledger.
         inline_chunks: The verified chunks that arrived with the remote changes, by ID.
         online_downloads: The online-only files that the pass downloads, for example for a pin.
+        ended_fresh_start: The former `Journal.fresh_start`, if the pass has ended one.
     """
 
     root: SafeRoot
@@ -169,6 +172,7 @@ class PassContext(msgspec.Struct):
     conflict_updates: set[str] = msgspec.field(default_factory=set)
     inline_chunks: Mapping[bytes, bytes] = {}
     online_downloads: set[str] = msgspec.field(default_factory=set)
+    ended_fresh_start: int | None = None
 
     @property
     def request_sizer(self) -> RequestSizer:

@@ -157,6 +157,8 @@ class SyncPass:
             await self._execute_plan(plan)
         await guard.finish()
         await blocking.run(stale_copies.report_removed, context)
+        if context.ended_fresh_start is not None:
+            await blocking.run(stale_copies.repeat_if_refused, context)
         await blocking.run(
             self._remove_stale_temps, verified.local.scan.temp_files, planned.skipped
         )

@@ -534,6 +534,18 @@ def test_an_arriving_ignore_file_neither_ends_a_hold_nor_blocks_its_end(
         assert sync_expecting_hold(a) == {Side.REMOTE: 29}
 
 
+def test_a_limit_applies_to_all_passes_of_a_run_together(a: Person, b: Person) -> None:
+    a.options = Options(max_delete=DeleteLimit.parse("1"))
+    create_and_sync(a, b, *PHOTOS, *NOTES)
+    b.write("photos/.aeorsyncignore", "*.tmp")  # its directory waits for a second pass
+    b.delete(PHOTOS[0], NOTES[0])
+    b.sync()
+    assert sync_expecting_hold(a) == {Side.LOCAL: 1}
+    assert (a.path / PHOTOS[0]).exists()
+    release(a, Side.LOCAL)
+    assert a.sync().deleted_local == 1
+
+
 def test_the_rest_stays_held_while_files_are_put_back(a: Person) -> None:
     a.create_files(*PHOTOS)
     a.sync()

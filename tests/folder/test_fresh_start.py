@@ -129,6 +129,16 @@ def test_a_renewed_limited_key_does_not_undo_deletions(hosted: PersonFactory, ho
     assert stays_deleted(a, b)
 
 
+def test_a_fresh_start_without_access_does_not_undo_deletions_later(a: Person, b: Person) -> None:
+    delete_and_rename(a, b)
+    delete_ledger(b)
+    token, rules = b.token, [{"/elsewhere/**": "crudlify"}]
+    b.token = b.root_request("POST", "/auth/keys", json={"rules": rules}).json()["key"]
+    assert {one.why for one in b.sync(DEFAULT).problems} == {ProblemReason.REFUSED}
+    b.token = token
+    assert stays_deleted(a, b)
+
+
 def test_edited_and_unknown_files_are_uploaded_after_a_fresh_start(a: Person, b: Person) -> None:
     create_and_sync(a, b, "keep", "d/edited", "d/same", "d/older")
     a.write("d/older", "newer")

@@ -124,6 +124,10 @@ class DeletionGuard:
         self._scanned = scanned
         self._is_watching = is_watching
         self._now_ms = context.began_ns // 1_000_000
+        first_ms = context.stats.first_guard_ms
+        context.stats.first_guard_ms = first_ms or self._now_ms
+        run_ms = self._now_ms - first_ms + 1 if first_ms else 0
+        self._window_ms = BURST_GAP_MS if is_watching else run_ms  # in which the limit applies
         self._stored_holds: dict[str, bool] = {}  # `Journal.held` as the pass found it
         self._held: dict[Side, dict[str, bool]] = {}  # the same by side, as it applies now
         self._summaries: dict[Side, Hold] = {}
@@ -351,7 +355,7 @@ class DeletionGuard:
         paths = {one.path for one in count.planned}
         limit = self._options.max_delete
         previous = DeleteLimit.parse(self._journal.delete_limit or str(limit))
-        since = count.exceeded_since(limit, BURST_GAP_MS if self._is_watching else 0)
+        since = count.exceeded_since(limit, self._window_ms)
         if paths <= self._options.confirmed_paths:
             decision.confirmed |= paths
         elif since is not None or (was_held and limit == previous and not limit.is_unlimited):

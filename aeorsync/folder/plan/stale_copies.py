@@ -20,7 +20,7 @@ protects.
 A stale copy is recorded as synced, without a version, together with a pending deletion. From then
 on it is planned and limited like any deletion. While the deletion is pending, each full pass has
 the server confirm the version again. A crash before the record repeats the search, since the same
-transaction ends the fresh start.
+transaction ends the fresh start. A pass whose key has no access to the folder begins it again.
 
 If there are more stale copies than `Options.max_delete` allows, or the server has none of the
 folder's files, the folder may be a backup that is meant to refill the server. In that case nothing
@@ -362,7 +362,7 @@ class StaleCopyFinder:
             context.ledger.record_synced(synced)
             context.ledger.add_pending(deletions)
             self._journal.stale_copies.update(stale)
-            self._journal.fresh_start = None
+            context.ended_fresh_start, self._journal.fresh_start = self._journal.fresh_start, None
         self._rows |= deletions
 
     def _counts_if_over_limit(self, files: Collection[str]) -> dict[str, int] | None:
@@ -412,6 +412,16 @@ class StaleCopyFinder:
             if some:
                 command = "aeorsync", "purge", self._context.scope.absolute(some[0]), *flags
                 self._context.report(_make_notice(text, some, command))
+
+
+def repeat_if_refused(context: PassContext) -> None:
+    """Resume the fresh start that a pass has ended, if the key had no access at all. Blocking.
+
+    The server does not tell such a key which files were deleted.
+    """
+    is_refused = any(one.why is ProblemReason.REFUSED for one in context.stats.problems.values())
+    if is_refused and context.ledger.is_empty():
+        context.ledger.journal.fresh_start = context.ended_fresh_start
 
 
 def report_removed(context: PassContext) -> None:
