@@ -195,6 +195,17 @@ def test_a_file_from_another_node_is_shown_in_a_directory_that_the_mount_deleted
         wait_until(lambda: f"{place.root}/d" not in ours.paths(), 15)
 
 
+def test_directories_that_a_new_ignore_file_covers_are_never_shown(place):
+    top = place.start({"other": b"other"})
+    place.relay.cut()
+    place.put("d/build/deep/output", b"output")
+    place.put(f"d/{IGNORE_FILE_NAME}", b"build/\n")
+    place.relay.restore()
+    place.await_shown(f"d/{IGNORE_FILE_NAME}", b"build/\n")
+    await_marker(place, "later")
+    assert names_in(top / "d") == [IGNORE_FILE_NAME]
+
+
 def test_a_first_mount_shows_a_directory_that_exists_only_through_its_files(tmp_path):
     with pair(tmp_path) as (ours, theirs), place_on(ours, tmp_path) as place:
         place.put("d/sub/old", b"old")

@@ -52,12 +52,14 @@ class PassHooks:
 
     async def finish_pass(self, context: PassContext, *, is_full: bool) -> None:
         """Create the directories of new files, and record that a pass has executed its plan."""
-        filled = self._on_demand.filled_directories
-        if is_full:  # an earlier run may have been killed before this point
-            filled.update(await blocking.run(context.ledger.online.directories))
-        if filled:
-            await blocking.run(missing.show_directories, context, filled)
-            filled.clear()
-        if is_full and not context.remaining.needs_full_pass:
-            await blocking.run(setattr, context.ledger.journal, "is_listed", True)  # noqa: FBT003
+        if not context.remaining.needs_full_pass:  # otherwise the ignore rules may be incomplete
+            if is_full or self._on_demand.filled_directories:
+                await blocking.run(self._create_directories, context, is_full=is_full)
+            if is_full:
+                await blocking.run(setattr, context.ledger.journal, "is_listed", True)  # noqa: FBT003
         self._on_demand.pass_ended.set()
+
+    def _create_directories(self, context: PassContext, *, is_full: bool) -> None:
+        bridge = self._on_demand
+        folders = context.ledger.online.directories() if is_full else bridge.filled_directories
+        bridge.filled_directories = missing.create_implicit_directories(context, folders)

@@ -98,19 +98,27 @@ def _recover(context: PassContext, change: LocalChange, synced: SyncedState | No
             request_downloads(ledger, {path: synced})
 
 
-def show_directories(context: PassContext, folders: Iterable[str]) -> None:
-    """Create those of some directories that are missing although they have files. Blocking.
+def create_implicit_directories(context: PassContext, folders: Iterable[str]) -> set[str]:
+    """Create those of some directories that have files, but are missing. Blocking.
 
     The server reports no directory that exists only because it contains files. That happens when
     one node deletes a directory while another stores a file in it.
+
+    Returns:
+        The directories that have to wait, because a pass has yet to create them or a parent.
     """
-    ledger, root = context.ledger, context.root
+    ledger, root, waiting = context.ledger, context.root, set[str]()
     for path in sorted(one for one in folders if one and not root.exists(one)):
         with ledger.transaction(durable=False), suppress(AeorError, OSError):
-            if ledger.online.names_in(path, limit=1):
-                missing = [one for one in local.path_and_ancestors(path) if not root.exists(one)]
+            missing = [one for one in local.path_and_ancestors(path) if not root.exists(one)]
+            if not (missing and ledger.online.names_in(path, limit=1)):
+                continue
+            if any(map(ledger.pending_at, missing)):
+                waiting.add(path)
+            else:
                 make_directories(context, path)
-                context.remaining.retry_paths.update(missing[-1:])
+                context.remaining.retry_paths.add(missing[-1])
+    return waiting
 
 
 def make_directories(context: PassContext, path: str) -> None:

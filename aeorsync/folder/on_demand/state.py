@@ -31,7 +31,7 @@ class MountBridge:
     Attributes:
         pass_lock: Held during each pass. Others hold it to run between passes.
         pass_ended: Set when a pass has completed.
-        filled_directories: Those that have got online-only files since then, and may be missing.
+        filled_directories: Directories that have new online-only files, and may not exist yet.
         private: The server of the open folder, if it is private.
         report_changes: Tells the client about local changes. A closed client finds them later.
         paths_open_for_writing: Returns the files that must not be replaced now. Thread-safe.
