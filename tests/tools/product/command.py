@@ -92,6 +92,7 @@ def main() -> int:
     first = _random_seed() if options.seed is None else options.seed
     for name in ("http_proxy", "https_proxy", "all_proxy", "HTTPS_PROXY", "ALL_PROXY"):
         os.environ.pop(name, None)  # all nodes are on this machine
+    os.environ["PYTHONFAULTHANDLER"] = "1"  # a process that crashes logs its stack
     os.environ.update(child.ENVIRONMENT)  # so that restricted laptops can use the fork server too
     with (
         processes.using_fork_server(),

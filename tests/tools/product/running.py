@@ -114,6 +114,8 @@ def _run(
             kind, failure = error.kind, str(error)
         except Exception as error:  # noqa: BLE001 - reported with the script that caused it
             kind, failure = f"error: {type(error).__name__}", traceback.format_exc()
+            for node in world.site.nodes:
+                failure += f"\nnode with exit code {node.process.poll()}: {node.log[-4000:]}"
     return RunResult(Script(features, tuple(performed)), kind, failure, world.log, world.covered)
 
 
