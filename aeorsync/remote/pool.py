@@ -280,17 +280,23 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             if proxy is not None and (trust is not None or not proxy.forwards_plain_requests):
                 await proxy.open_tunnel(sock, host, port)
                 proxy = None
+        except BaseException:
+            sock.close()
+            raise
+        try:
             transport, line = await loop.create_connection(
                 lambda: Http1Connection(origin, buffer, sock, proxy),
                 sock=sock,
                 ssl=trust,
                 server_hostname=None if trust is None else host.partition("%")[0],
             )
-            if trust is not None and self._is_cluster_trust(trust):
-                line.serial = int(transport.get_extra_info("peercert")["serialNumber"], 16)
         except BaseException:
-            sock.close()
+            _give_up_socket(sock)
             raise
+        if transport.is_closing():
+            _give_up_socket(sock)
+        elif trust is not None and self._is_cluster_trust(trust):
+            line.serial = int(transport.get_extra_info("peercert")["serialNumber"], 16)
         return line
 
     def _is_cluster_trust(self, trust: ssl.SSLContext) -> bool:
@@ -326,6 +332,18 @@ def origin_of(url: httpx.URL) -> tuple[str, str, int]:
         raise httpx.UnsupportedProtocol(f"unsupported URL scheme {url.scheme}")
     port = url.port or _PORTS[url.scheme]
     return url.scheme, unquote(url.raw_host.decode("ascii")), port
+
+
+def _give_up_socket(sock: socket.socket) -> None:
+    """Release a socket whose connection has ended while the event loop was taking it over.
+
+    uvloop closes the descriptor itself, and may not tell the socket object. The garbage collector
+    would then close whichever file has that descriptor next.
+    """
+    if isinstance(asyncio.get_running_loop(), asyncio.BaseEventLoop):
+        sock.close()
+    else:
+        sock.detach()
 
 
 def _describe_connect_error(error: OSError) -> str:

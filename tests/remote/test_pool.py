@@ -1,6 +1,9 @@
 """Tests for connection pool limits, reuse and address selection."""
 
 import asyncio
+import gc
+import select
+import socket
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -9,6 +12,7 @@ from aeorsync.errors import UnavailableError
 from aeorsync.remote import connection, pool
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.messages import Request
+from aeorsync.runtime.system import processes
 from tests.remote.servers import OK, Server, listening, serving
 from tests.support.loops import until
 
@@ -44,6 +48,35 @@ async def test_cancelled_or_timed_out_request_frees_its_pool_slot() -> None:
             async with way.exchange(Request("GET", "/silent", idle_s=0.05)):
                 pass
         assert await way.call("GET", "/") == b"{}"
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+@pytest.mark.parametrize("run", [processes.run, asyncio.run], ids=["product", "asyncio"])
+def test_a_connection_that_is_reset_at_once_closes_no_other_file(monkeypatch, run, scheme) -> None:
+    async def connect_and_reset(*_: object) -> socket.socket:
+        with socket.create_server(("127.0.0.1", 0)) as listener:  # closing it resets the client
+            sock = socket.create_connection(listener.getsockname())
+        select.select([sock], [], [])
+        return sock
+
+    async def call() -> list[socket.socket]:
+        client = Connection(f"{scheme}://127.0.0.1:1")
+        with pytest.raises(UnavailableError):
+            await client.call("GET", "/")
+        others = [socket.socket() for _ in range(20)]  # these get the free descriptors
+        await client.close()
+        return others
+
+    monkeypatch.setattr(pool.network, "connect", connect_and_reset)
+    gc.disable()
+    try:
+        others = run(call())
+    finally:
+        gc.enable()
+    gc.collect()
+    for other in others:
+        other.bind(("127.0.0.1", 0))  # fails if the descriptor was closed
+        other.close()
 
 
 async def test_all_addresses_are_tried_and_unknown_schemes_are_rejected(
