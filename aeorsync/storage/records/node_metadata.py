@@ -13,6 +13,7 @@ the current ones. Nodes without ``GET /addresses`` do not write it, and ignore i
 """
 
 import re
+import threading
 from collections.abc import Iterable, Mapping
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
@@ -132,7 +133,8 @@ class NodeMetadataStore:
         self._known: _CachedMetadata | None = None
         self._reached: set[str] = set()
         self.own = own  # this node's metadata; None if it publishes none
-        self.is_published = own is None  # whether `own` has been published
+        self._published: NodeMetadata | None = None
+        self._publishing = threading.Lock()  # or an older record could be written last
         if own is not None and (before := self._stored.current().metadata.get(self._node_id)):
             # A node that has already joined a mesh does not need to join again.
             has_joined = (own.topology, before.topology) == (Topology.JOINING, Topology.MESH)
@@ -144,12 +146,16 @@ class NodeMetadataStore:
                 limited=before.limited,
             )
 
+    @property
+    def is_published(self) -> bool:
+        """Whether `own` has been published."""
+        return self._published is self.own
+
     def update_own(self, **changes: object) -> None:
         """Update this node's metadata, if it has any. `publish` publishes the change."""
         if self.own is None or all(getattr(self.own, key) == changes[key] for key in changes):
             return
         self.own = msgspec.structs.replace(self.own, **changes)
-        self.is_published = False
 
     def record_reachable_address(self, address: str) -> None:
         """Record an address at which another node has just reached this node.
@@ -180,15 +186,15 @@ class NodeMetadataStore:
 
         If the disk is full, nothing is written and the next call retries.
         """
-        metadata = self.own
-        if metadata is None:
-            return
         path = TreePath(f"{NODES}/{self._node_id}.json")
-        with suppress(AeorError):
+        with self._publishing, suppress(AeorError):
+            metadata = self.own
+            if metadata is None:
+                return
             record = self._repository.store_bytes(msgspec.json.encode(metadata))
             state = FileState(record, "application/json")
             self._repository.commit(lambda draft: put_file(draft, path, state)).result()
-            self.is_published = metadata is self.own
+            self._published = metadata
 
     def _current_metadata(self) -> _CachedMetadata:
         """Return the metadata of all nodes, including this node's unpublished changes."""

@@ -1,5 +1,6 @@
 """Tests for publishing node facts and for ignoring invalid ones from peers."""
 
+from threading import Thread
 from unittest.mock import patch
 
 import pytest
@@ -38,6 +39,24 @@ def test_node_facts_are_written_only_when_they_change(node: Repository) -> None:
     assert node.head.seq == seq
     NodeMetadataStore(node, NodeMetadata("attic")).publish()
     assert NodeMetadataStore(node).names() == {7: "attic"}
+
+
+def test_a_slow_publication_does_not_overwrite_a_later_one(node: Repository) -> None:
+    book, store_bytes = NodeMetadataStore(node, NodeMetadata("old")), node.store_bytes
+    later = Thread(target=book.publish)
+
+    def store_slowly(data: bytes) -> object:
+        if b"old" in data:
+            book.update_own(name="new")
+            later.start()
+            later.join(0.2)
+        return store_bytes(data)
+
+    with patch.object(node, "store_bytes", store_slowly):
+        book.publish()
+        later.join()
+    assert NodeMetadataStore(node).names() == {7: "new"}
+    assert book.is_published
 
 
 def test_addresses_that_others_reached_a_node_at_outlive_a_restart(node: Repository) -> None:
