@@ -295,7 +295,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             raise
         if transport.is_closing():
             _give_up_socket(sock)
-        elif trust is not None and self._is_cluster_trust(trust):
+        if trust is not None and self._is_cluster_trust(trust):
             line.serial = int(transport.get_extra_info("peercert")["serialNumber"], 16)
         return line
 
