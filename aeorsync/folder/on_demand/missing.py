@@ -105,7 +105,7 @@ def create_implicit_directories(context: PassContext, folders: Iterable[str]) ->
     one node deletes a directory while another stores a file in it.
 
     Returns:
-        The directories that have to wait, because a pass has yet to create them or a parent.
+        The directories to retry: a pass has yet to create them or a parent, or creation failed.
     """
     ledger, root, waiting = context.ledger, context.root, set[str]()
     for path in sorted(one for one in folders if one and not root.exists(one)):
@@ -113,11 +113,11 @@ def create_implicit_directories(context: PassContext, folders: Iterable[str]) ->
             missing = [one for one in local.path_and_ancestors(path) if not root.exists(one)]
             if not (missing and ledger.online.names_in(path, limit=1)):
                 continue
-            if any(map(ledger.pending_at, missing)):
-                waiting.add(path)
-            else:
+            waiting.add(path)
+            if not any(map(ledger.pending_at, missing)):
                 make_directories(context, path)
                 context.remaining.retry_paths.add(missing[-1])
+                waiting.remove(path)
     return waiting
 
 
