@@ -60,9 +60,10 @@ def record_hold(world: World, laptop: Laptop, *, is_released: bool = False) -> N
 
 def require_within_limit(world: World, laptop: Laptop, disk: Seen, server: Seen) -> None:
     """Require that an unconfirmed sync stayed within its deletion limit on both sides."""
-    here, there = vanished(disk, laptop.tree()), vanished(server, world.trees[laptop.node])
+    after = laptop.tree()
+    here, there = vanished(disk, after), vanished(server, world.trees[laptop.node])
     if laptop.system:  # a file that takes another spelling of the name replaces the old one
-        names = {*map(laptop.system.fold, laptop.tree().tree)}
+        names = {*map(laptop.system.fold, after.tree)}
         here = {one for one in here if laptop.system.fold(one[1]) not in names}
     limit = laptop.limit(len(disk.tree | server.tree))
     if laptop.max_delete == DEFAULT_LIMIT:
