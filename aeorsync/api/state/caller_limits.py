@@ -338,6 +338,11 @@ class RateLimit:
         Raises:
             RateLimitedError: The window is full.
         """
+        self.require_capacity(name, now)
+        self._times[name].append(now)
+
+    def require_capacity(self, name: str, now: float) -> None:
+        """Raise `RateLimitedError` if the window is full, without counting an attempt."""
         times = self._times.pop(name, None) or deque()
         while times and times[0] <= now - self._window_s:
             times.popleft()
@@ -347,14 +352,15 @@ class RateLimit:
         if len(times) >= self._limit:
             wait = int(times[0] + self._window_s - now) + 1
             raise RateLimitedError(f"too many attempts; try again in {wait} seconds", wait)
-        times.append(now)
 
 
 class LinkPasswords:
     """Verifies the passwords of public links, one at a time. Used on a single event loop.
 
-    A correct password is cached, so that many people can open a link at the same time. Other
-    attempts are limited to ten per minute per address, and thirty per minute per link.
+    A correct password is cached and not counted again, so that many people can open a link at the
+    same time. Other attempts are limited to ten per minute per address, and thirty per minute per
+    link. Beyond a limit the correct password is refused too, and nothing is counted. Any
+    difference would tell the caller which guess was right.
     """
 
     def __init__(self) -> None:
@@ -372,6 +378,8 @@ class LinkPasswords:
         Raises:
             RateLimitedError: There were too many attempts.
         """
+        self._by_address.require_capacity(address, now)
+        self._by_link.require_capacity(str(key_id), now)
         name = blake3(f"{stored}\0{password}".encode(errors="replace"), key=self._key).digest()
         if name in self._verified:
             return True

@@ -274,16 +274,18 @@ def test_password_is_required_before_anything_is_revealed(
     assert request_as_visitor(call, url, BROWSER_HEADERS, headers=known).status_code == 401
 
 
-def test_wrong_passwords_are_rate_limited_without_blocking_the_right_one(
+def test_password_limit_refuses_the_right_guess_too_but_not_a_visitor_with_a_cookie(
     call: NodeClient, share: CreateLink
 ) -> None:
     put(call, "/a", b"1")
     one, other = (share("/a", password=word)["url"] for word in ("one", "other"))
-    assert request_as_visitor(call, one, password="one").status_code == 200
+    cookie = request_as_visitor(call, one, password="one").headers["set-cookie"].partition(";")[0]
     statuses = [request_as_visitor(call, one, password=f"no{n}").status_code for n in range(12)]
     assert (statuses[0], statuses[-1]) == (401, 429)
-    assert request_as_visitor(call, one, password="one").status_code == 200
+    assert request_as_visitor(call, one, password="one").status_code == 429
+    assert request_as_visitor(call, one, headers={"cookie": cookie}).status_code == 200
     advance_clock(call, 61)
+    assert request_as_visitor(call, one, password="one").status_code == 200
     assert request_as_visitor(call, other, password="other").status_code == 200
 
 

@@ -4,6 +4,7 @@ import asyncio
 import sys
 import threading
 from collections.abc import Callable
+from uuid import UUID
 
 import msgspec
 import pytest
@@ -15,6 +16,7 @@ from aeorsync.api.state.caller_limits import (
     MAX_WALKING_CALLERS,
     MAX_WALKS_PER_CALLER,
     MIN_INLINE_ROWS,
+    LinkPasswords,
     MemoryBudget,
     RateLimit,
     WalkLimit,
@@ -22,6 +24,7 @@ from aeorsync.api.state.caller_limits import (
 )
 from aeorsync.core.auth.access import EVERYTHING, Access
 from aeorsync.errors import OverloadedError, RateLimitedError
+from aeorsync.runtime import passwords
 from aeorsync.runtime.blocking import raise_if_cancelled
 
 
@@ -133,6 +136,27 @@ def test_rate_limit_window_slides_per_name_and_ignores_refused_attempts() -> Non
     with pytest.raises(RateLimitedError):
         attempts.count_attempt("a", 14.9)
     attempts.count_attempt("a", 15.0)
+
+
+async def test_guesses_beyond_the_limit_of_a_link_reveal_nothing_about_its_password(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(passwords, "verify_password", lambda password, stored: password == stored)
+    checker = LinkPasswords()
+
+    async def guess(password: str, address: str, now: float) -> bool | str:
+        try:
+            return await checker.check(UUID(int=1), "right", password, address, now)
+        except RateLimitedError as error:
+            return error.message
+
+    assert [await guess("right", "visitor", 0) for _ in range(100)] == [True] * 100
+    assert [await guess("wrong", f"address {n}", 0) for n in range(29)] == [False] * 29
+    # More than the limit of an address, so that counting only the wrong ones would show.
+    wrong = [await guess("wrong", "first", 30) for _ in range(12)]
+    right = [await guess("right", "second", 30) for _ in range(12)]
+    assert right == wrong == ["too many attempts; try again in 31 seconds"] * 12
+    assert await guess("right", "first", 60) is True
 
 
 def test_rate_limiter_evicts_the_least_recently_used_name() -> None:
