@@ -1,15 +1,17 @@
-"""Process entry point: prepares the standard streams before anything else is loaded."""
+"""Process entry point: prepares the standard streams and limits before anything else is loaded."""
 
 import gc
 import sys
 
 from aeorsync.cli.loading import loading_modules
-from aeorsync.runtime.system import terminal
+from aeorsync.runtime.system import processes, terminal
 
 
 def main() -> int:
     """Run the command of ``sys.argv``; return the exit code, or exit with it."""
     terminal.prepare_process()
+    # A node needs a file for each connection, and a mount for each file that any program opens.
+    processes.raise_open_file_limit()
     # Imported here: most of the time that a command takes goes into loading it.
     with loading_modules():
         from aeorsync.cli.run import run  # noqa: PLC0415

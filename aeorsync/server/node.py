@@ -112,7 +112,6 @@ def run(
         StartupError: The node could not start; it leaves nothing unfinished behind.
     """
     DataFolder(settings.data).check_usable()
-    processes.raise_open_file_limit()  # each connection and pack needs an open file
     limit_malloc_arenas()
     retain_freed_memory()
     try:

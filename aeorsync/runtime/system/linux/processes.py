@@ -56,6 +56,8 @@ __all__ = [
 ]
 
 _BOOT_ID: Final = "/proc/sys/kernel/random/boot_id"
+_MAX_OPEN_FILES: Final = 1 << 20
+"""Child processes inherit the limit, and some close every possible descriptor one by one."""
 # From <malloc.h> of glibc; other C libraries refuse options that they do not know.
 _M_ARENA_MAX: Final = -8
 _M_MMAP_THRESHOLD: Final = -3
@@ -64,8 +66,8 @@ _M_TRIM_THRESHOLD: Final = -1
 
 def raise_open_file_limit() -> None:
     with suppress(OSError, ValueError):
-        maximum = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-        resource.setrlimit(resource.RLIMIT_NOFILE, (maximum, maximum))
+        soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, _MAX_OPEN_FILES)), hard))
 
 
 def limit_malloc_arenas(count: int) -> bool:
