@@ -52,16 +52,22 @@ from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import Content, Fingerprint, SyncedState
 from aeorsync.folder.model.steps import DeleteLocal, Download
 from aeorsync.runtime.clock import WallClock
-from aeorsync.runtime.system import files
+from aeorsync.runtime.system import files, processes
 from aeorsync.wire.framing import Chunk
 
 MAX_INDIVIDUAL_FSYNCS: Final = 4
 """The most entries to fsync individually. For more, the whole file system is synced."""
-MAX_OPEN_DIRECTORIES: Final = 200
-"""Folders that are held open at a time."""
+_MAX_OPEN_DIRECTORIES: Final = 200
+_OPEN_FILE_SHARES: Final = 16
+"""A batch may use one of so many shares of the open file limit: several batches run at once."""
 _MAX_UNSYNCED_FILES: Final = 32
 """Files that stay open until they are fsynced together."""
 _FSYNC_THREADS: Final = 8
+
+
+def max_open_directories() -> int:
+    """Return how many directories one batch may hold open. A move needs two."""
+    return max(2, min(_MAX_OPEN_DIRECTORIES, processes.open_file_limit() // _OPEN_FILE_SHARES))
 
 
 def are_individual_fsyncs_faster(count: int) -> bool:
@@ -99,6 +105,7 @@ class OpenDirectories:
         self._root = root
         self._directories: dict[str, Directory] = {}
         self._syncs_filesystem = syncs_filesystem
+        self._capacity = max_open_directories()
 
     def open_parent(self, path: str, *, create: bool = True) -> Directory:
         """Return the parent directory of a path, creating it if it does not exist.
@@ -113,17 +120,21 @@ class OpenDirectories:
         parent = path.rpartition("/")[0]
         found = self._directories.get(parent)
         if found is None:
-            if len(self._directories) >= MAX_OPEN_DIRECTORIES:
-                self._syncs_filesystem = True
-                if not self._root.has_reliable_sync:
-                    self.sync()
-                self.close()
+            self.make_room(1)
             with translate_disk_errors(parent):
                 found = Directory(
                     self._root.settings, self._open_or_create(parent, create=create), parent
                 )
             self._directories[parent] = found
         return found
+
+    def make_room(self, count: int) -> None:
+        """Ensure that opening ``count`` more directories closes none that is in use."""
+        if len(self._directories) + count > self._capacity:
+            self._syncs_filesystem = True
+            if not self._root.has_reliable_sync:
+                self.sync()
+            self.close()
 
     def sync(self) -> None:
         """Make the changed directories durable, or the file system if there are many."""
@@ -280,6 +291,7 @@ class LocalWriter:
             source, download, chunks = step
             # The file keeps its permissions, so it also keeps their synced state.
             download = download._replace(synced=self._context.ledger.synced_state(source.path))
+            folders.make_room(2)
             old, new = (
                 folders.open_parent(source.path, create=False),
                 folders.open_parent(download.path),

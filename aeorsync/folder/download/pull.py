@@ -36,11 +36,11 @@ from aeorsync.folder.disk import names
 from aeorsync.folder.disk.root import DiskError
 from aeorsync.folder.download.large_files import PER_FILE_ERRORS, LargeDownload, OldVersionError
 from aeorsync.folder.download.local_writer import (
-    MAX_OPEN_DIRECTORIES,
     DownloadBatch,
     LocalMove,
     LocalWriter,
     StateUpdates,
+    max_open_directories,
 )
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Deleted, Downloaded, Moved, Phase, ProblemReason, Side
@@ -206,7 +206,7 @@ class _Pull:
         """
         batch: list[Download] = []
         folders: set[str] = set()
-        size = 0
+        size, max_folders = 0, max_open_directories()
         for step in downloads:
             max_bytes = self._context.request_sizer.request_bytes
             # A running transfer continues, even if the file would now fit into a batch.
@@ -214,7 +214,7 @@ class _Pull:
                 self._large_downloads.append(step)
                 continue
             folders.add(local.parent(step.path))
-            is_full = size + step.remote.size > max_bytes or len(folders) > MAX_OPEN_DIRECTORIES
+            is_full = size + step.remote.size > max_bytes or len(folders) > max_folders
             if batch and (is_full or len(batch) >= MAX_BATCH_FILES):
                 yield batch
                 batch, size, folders = [], 0, {local.parent(step.path)}
