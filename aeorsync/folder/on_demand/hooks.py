@@ -3,14 +3,18 @@
 from collections.abc import Collection, Container, Mapping
 
 from aeorsync.folder.context import PassContext
+from aeorsync.folder.model import local
 from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.observe.unseen import VersionStatus
-from aeorsync.folder.on_demand import chunk_ids, lost, missing, steps
+from aeorsync.folder.on_demand import chunk_ids, download_space, lost, missing, steps
+from aeorsync.folder.on_demand.directory_times import touch_directories
 from aeorsync.folder.on_demand.listing import OnlineListing
 from aeorsync.folder.on_demand.state import MountBridge
 from aeorsync.runtime import blocking
+
+_SAVE_RECHECK_S = 5.0
 
 
 class PassHooks:
@@ -45,10 +49,28 @@ class PassHooks:
         """See `lost.correct_status`."""
         return await blocking.run(lost.correct_status, context, status, unreported_edits)
 
+    def postpone_saves(self, context: PassContext, changed: Container[str]) -> set[str]:
+        """Return the changed files that are still being saved, and schedule them again."""
+        paths = {path for path in self._on_demand.paths_being_saved() if path in changed}
+        context.remaining.growing_directories.update(dict.fromkeys(paths, _SAVE_RECHECK_S))
+        return paths
+
     async def apply_online_steps(self, context: PassContext, plan: Plan) -> None:
-        """See `steps.apply_online_steps`."""
+        """See `steps.apply_online_steps`, `directory_times` and `download_space`."""
+        bridge = self._on_demand
+        bridge.last_pass = context
+        planned = {step.path for step in plan.downloads}
+        planned.update(step.path for step in plan.local_deletes)
         for event in await blocking.run(steps.apply_online_steps, context, self._on_demand, plan):
             context.report(event)
+        bridge.changed_directories.update(map(local.parent, planned & context.stats.synced_paths))
+        if bridge.changed_directories:
+            await blocking.run(touch_directories, context.root, bridge.changed_directories)
+            bridge.changed_directories = set()
+        if plan.downloads and (make_room := bridge.make_room) is not None:
+            new = await blocking.run(download_space.find_new_downloads, context, plan)
+            available = make_room(sum(step.remote.size for step in new))
+            download_space.drop_downloads_beyond(context, plan, new, available)
 
     async def finish_pass(self, context: PassContext, *, is_full: bool) -> None:
         """Create the directories of new files, and record that a pass has executed its plan."""

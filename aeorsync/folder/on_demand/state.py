@@ -35,6 +35,10 @@ class MountBridge:
         private: The server of the open folder, if it is private.
         report_changes: Tells the client about local changes. A closed client finds them later.
         paths_open_for_writing: Returns the files that must not be replaced now. Thread-safe.
+        paths_being_saved: Returns the files that must not be uploaded yet. Thread-safe.
+        make_room: Evicts cached blocks for a number of bytes, and returns how many now fit.
+        changed_directories: Directories whose online-only files have changed, but not their times.
+        last_pass: The context of the last pass that began to execute its plan.
     """
 
     def __init__(self) -> None:
@@ -46,6 +50,10 @@ class MountBridge:
         self.private: PrivateServer | None = None
         self.report_changes: Callable[[list[PathEvent]], None] = ignore_changes
         self.paths_open_for_writing: Callable[[], AbstractSet[str]] = frozenset
+        self.paths_being_saved: Callable[[], AbstractSet[str]] = frozenset
+        self.make_room: Callable[[int], int] | None = None
+        self.changed_directories: set[str] = set()
+        self.last_pass: PassContext | None = None
 
     def set_open_folder(self, new_context: Callable[[], PassContext] | None) -> None:
         """Say how to get a context of the open folder, or with None that it is closed."""
