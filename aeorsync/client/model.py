@@ -308,6 +308,8 @@ class RestoreResult(msgspec.Struct, frozen=True, kw_only=True):
             versions for less than an hour. Nodes up to 0.1.1907 do not report them.
         blocked: The paths in ``unknown`` that are left unchanged because they are now directories
             with contents that must remain.
+        disconnected_peers: After a dry run, the names of the nodes whose latest changes the server
+            may lack. Nodes before 0.3 do not report them.
     """
 
     changed: int
@@ -325,6 +327,7 @@ class RestoreResult(msgspec.Struct, frozen=True, kw_only=True):
     earliest: int | None = None
     unversioned: list[str] = []
     blocked: list[str] = []
+    disconnected_peers: list[str] = []
 
     @property
     def is_complete(self) -> bool:
