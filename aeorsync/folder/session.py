@@ -351,6 +351,8 @@ class FolderSync:
     ) -> None:
         """Run one pass and schedule its remaining work for later passes."""
         run = _SyncRun(self._clock.monotonic(), triggers.urgent_changes)
+        # A refusal that was already reported is retried by the next full pass, not by every pass.
+        run.stats.retried = set(self._open_pair.problem_paths)
         report(PassStarted(scan_scope.reason, scan_scope.paths is None))
         remaining = await self._run_pass(scan_scope, report, run)
         # Schedule first, so that the end of the pass is not reported as "no work left".

@@ -104,7 +104,11 @@ class SyncPass:
     def _report_changing_paths(self) -> None:
         """Report paths that keep changing."""
         retry_paths, tries = self._context.remaining.retry_paths, self._pair.tries
-        for path in self._context.stats.synced_paths - retry_paths:
+        stats = self._context.stats
+        refused = {
+            path for path, one in stats.problems.items() if one.why is ProblemReason.REFUSED
+        }
+        for path in (stats.synced_paths - retry_paths) | refused:
             tries.pop(path, None)
         for path in retry_paths:
             tries[path] = tries.get(path, 0) + 1

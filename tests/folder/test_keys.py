@@ -1,9 +1,12 @@
 """Syncing with restricted API keys, and with nodes that refuse writes."""
 
+from unittest.mock import patch
+
 import pytest
 
 from aeorsync.errors import QuorumError
-from aeorsync.folder.model.events import ProblemReason
+from aeorsync.folder.model.events import PassEnded, Problem, ProblemReason
+from aeorsync.folder.watch import triggers
 from tests.folder.scenarios import (
     PULL,
     Person,
@@ -12,7 +15,10 @@ from tests.folder.scenarios import (
     create_conflict,
     paths_and_reasons,
     sync,
+    wait_for_content,
+    watching_all,
 )
+from tests.support.loops import until
 
 ALL, READING, NOTHING = "crudlify", "-r--l---", "--------"
 
@@ -87,6 +93,36 @@ def test_a_read_only_key_downloads_everything_and_reports_each_local_file(
         ("large", ProblemReason.REFUSED),
         ("small", ProblemReason.REFUSED),
     ]
+
+
+@pytest.mark.parametrize("has_changed_remotely", [False, True])
+async def test_a_watching_client_reports_a_refusal_as_such_and_its_advice_works(
+    a: Person, b: Person, *, has_changed_remotely: bool
+) -> None:
+    use_restricted_key(b, READING)
+    a.write("plan", "first")
+    await a.sync_async()
+
+    def passes_with_problem() -> int:
+        return sum(isinstance(one, PassEnded) and bool(one.outcome.problems) for one in b.events)
+
+    with patch.object(triggers, "MAX_CHANGING_RETRY_S", 0.01):
+        async with watching_all(b):
+            for number in range(8):
+                seen = passes_with_problem()
+                b.write("plan", f"edit {number}")
+                await until(lambda seen=seen: passes_with_problem() > seen)
+            if has_changed_remotely:
+                seen = passes_with_problem()
+                a.write("plan", "second")
+                await a.sync_async()
+                await until(lambda: passes_with_problem() > seen)
+            problems = {one for one in b.events if isinstance(one, Problem)}
+            assert paths_and_reasons(problems) == [("plan", ProblemReason.REFUSED)]
+            assert "move it out of the folder" in problems.pop().message
+            (b.path / "plan").rename(b.path.parent / "my plan")
+            await wait_for_content(b, "plan", "second" if has_changed_remotely else "first")
+            await until(lambda: not b.folder.status().problems)
 
 
 def test_an_edited_conflict_copy_is_reported_and_kept_with_a_read_only_key(

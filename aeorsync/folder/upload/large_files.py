@@ -362,8 +362,10 @@ class LargeUploadTracker:
         return done
 
 
-def report_rejected(context: PassContext, path: str, error: AeorError) -> None:
-    """Report a file that the server does not accept."""
+def report_rejected(
+    context: PassContext, path: str, error: AeorError, *, is_deletion: bool = False
+) -> None:
+    """Report a change that the server does not accept."""
     # Without write permission the server answers as if the path did not exist.
     is_hidden = isinstance(error, NotFoundError | DeniedError) and not isinstance(
         error, ReadOnlyError
@@ -371,6 +373,11 @@ def report_rejected(context: PassContext, path: str, error: AeorError) -> None:
     reason = "this key may not write there" if is_hidden else error.remote_message or error.message
     reason = reason.removesuffix("; nothing was changed")
     text = f"the server refused it: {reason}; the local file is unchanged"
+    if is_hidden and not is_deletion:
+        text += (
+            ", and gets no updates. Ask for write access, or move it out of the folder to get the"
+            " server's version"
+        )
     context.report_problem(
         path,
         ProblemReason.NAME if isinstance(error, PathTooLongError) else ProblemReason.REFUSED,

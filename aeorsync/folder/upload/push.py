@@ -566,7 +566,7 @@ class _Push:
             # The obstacle may be gone in the next pass, such as versions in conflict in a folder.
             stats.retried.add(path)
             self._retry_later(batch, path)
-        report_rejected(self._context, path, error)
+        report_rejected(self._context, path, error, is_deletion=delete is not None)
 
     def _retry_later(self, batch: CommitBatch, path: str) -> None:
         """Retry a path in the next pass, together with the path it was moved from."""
