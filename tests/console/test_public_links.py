@@ -121,7 +121,8 @@ def test_creator_of_an_upload_link_is_told_who_can_read_the_uploads(
     page.get_by_role("checkbox", name="Select inbox").check()
     page.get_by_role("button", name="Share", exact=True).click()
     dialog = page.get_by_role("dialog", name="Share “inbox”")
-    dialog.get_by_role("radio", name="Upload files").check()
+    purpose = dialog.get_by_role("group", name="What visitors can do")
+    purpose.get_by_role("radio", name="Upload files").check()
     audit_accessibility(page, "share-upload")
     press(dialog, "Create and copy link")
     expect_text(page, "Anyone with the download link to")
@@ -149,6 +150,16 @@ def test_link_is_created_copied_and_revoked(page: Page, client: httpx.Client) ->
     press(ready, "Revoke For the grandparents")
     press(page.get_by_role("dialog", name="Revoke “For the grandparents”?"), "Revoke")
     expect(ready.get_by_text("For the grandparents")).to_have_count(0)
+
+
+def test_link_that_was_viewed_is_listed_as_used(
+    page: Page, client: httpx.Client, folder: str, share: Callable[..., str]
+) -> None:
+    put(client, f"{folder}/passport.txt", b"a")
+    url = share(f"{folder}/passport.txt", title="Passport")
+    client.get(f"{url}?preview=1").raise_for_status()
+    navigate(page, "access")
+    expect(page.get_by_role("row", name="Passport")).to_contain_text("no downloads, last used")
 
 
 def test_rejected_file_is_reported_as_not_uploaded(

@@ -38,7 +38,9 @@ def test_public_link_works_on_every_node(tmp_path: Path, node: NodeProcess, run:
         assert shown == [("/old", made["url"], "open"), ("/inbox", inbox, "open")]
         more = {"downloads", "handed_in", "last_used_at", "state"}
         assert items[0].keys() - made.keys() == more
-        assert b"/old" in run("share", "--list").stdout
+        listed = run("share", "--list").stdout
+        assert b"/old" in listed
+        assert b"LAST USED" in listed
 
         run("keys", "revoke", "docs")
         wait_until(lambda: b"ENDED" in curl(file))

@@ -109,7 +109,16 @@ class SharedReply(msgspec.Struct, frozen=True, kw_only=True):
 
 async def list_contents(visit: LinkVisit) -> Json[SharedReply]:
     """Return the JSON listing of the visited path."""
-    return await walk_response(visit.call, partial(_build_listing, visit))
+    response = await walk_response(visit.call, partial(_build_listing, visit))
+    _note_view(visit)
+    return response
+
+
+def _note_view(visit: LinkVisit) -> None:
+    """Update the time of the link's last use, if the visitor has seen names or contents."""
+    node = visit.call.node
+    if not visit.link.hand_in and visit.call.request.method != "HEAD":
+        node.limits.link_usage.note_view(visit.key, node.wall.now_ms(), node.wall.monotonic())
 
 
 def _build_listing(visit: LinkVisit) -> SharedReply:
@@ -286,6 +295,8 @@ async def send_contents(visit: LinkVisit) -> Response:
     is_counted = visit.link.downloads is not None or not _is_resumed_download(response)
     if response.status_code in {200, 206} and is_counted and not (is_head or is_preview):
         response = await _as_counted_download(visit, response)
+    else:
+        _note_view(visit)
     response.raw_headers[:] = [one for one in response.raw_headers if one[0] in _ALLOWED_HEADERS]
     return _as_attachment(visit, name, response)
 

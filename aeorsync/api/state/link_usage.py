@@ -3,6 +3,8 @@
 A use is written immediately, but at most once per second for each link, so that repeated downloads
 cannot keep the disks of all nodes busy. Buffered uses are written a second later, and when the
 node stops. A crash loses that second. Links with a download limit are never buffered.
+
+A view changes only the time of the last use. It is always buffered, and noted once a minute.
 """
 
 import asyncio
@@ -20,6 +22,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.public_links import LinkUsage
 
 _FLUSH_INTERVAL_S: Final = 1.0
+_VIEW_INTERVAL_S: Final = 60.0
 _log = get_logger(__name__)
 
 UsageWriter = Callable[[KeyRecord, LinkUsage], "Future[None]"]
@@ -33,6 +36,7 @@ class LinkUsageBuffer:
         """Start with an empty buffer."""
         self._buffered: dict[UUID, tuple[KeyRecord, LinkUsage]] = {}
         self._written: dict[UUID, float] = {}
+        self._viewed: dict[UUID, float] = {}
         self._has_buffered = asyncio.Event()
         self._is_failing = False
         self.unfinished_downloads = UnfinishedDownloads()
@@ -57,6 +61,16 @@ class LinkUsageBuffer:
         _, before = self._buffered.pop(key.key_id, (key, LinkUsage()))
         await self._write(key, before + use, write)
         return True
+
+    def note_view(self, key: KeyRecord, now_ms: int, now: float) -> None:
+        """Note that a visitor viewed a link's contents. ``now`` is in monotonic seconds."""
+        if key.key_id in self._viewed and now - self._viewed[key.key_id] < _VIEW_INTERVAL_S:
+            return
+        self._viewed = {
+            key_id: at for key_id, at in self._viewed.items() if now - at < _VIEW_INTERVAL_S
+        }
+        self._viewed[key.key_id] = now
+        self._buffer(key, LinkUsage(last_used_at=now_ms))
 
     async def flush_periodically(self, write: UsageWriter) -> None:
         """Write buffered uses a second after they occur, until cancelled."""

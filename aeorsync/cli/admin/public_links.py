@@ -21,6 +21,7 @@ from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import hint_if_not_synced_yet
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
+from aeorsync.cli.output.tables import format_time_ago
 from aeorsync.cli.output.text import aligned_lines, format_count, local_datetime, print_lines
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import require_unencrypted_path
@@ -211,12 +212,14 @@ def _render_link_list(reply: JsonResponse) -> list[RenderableType]:
         used = (
             format_count(one["handed_in"], "file")
             if one["hand_in"]
-            else format_count(one["downloads"], "time")
+            else format_count(one["downloads"], "download")
         )
         path = f"into {one['path']}" if one["hand_in"] else str(one["path"])
         link = str(one["url"] or f"key {one['key_id']}")
-        rows.append((str(one["title"]), path, Text(until, "" if is_open else "red"), used, link))
-    return [*aligned_lines(("TITLE", "PATH", "EXPIRES", "USED", "LINK"), rows)]
+        expires = Text(until, "" if is_open else "red")
+        last_used = format_time_ago(one["last_used_at"]) if one["last_used_at"] else "-"
+        rows.append((str(one["title"]), path, expires, used, last_used, link))
+    return [*aligned_lines(("TITLE", "PATH", "EXPIRES", "USED", "LAST USED", "LINK"), rows)]
 
 
 def _format_day(ms: int) -> str:

@@ -158,7 +158,7 @@ class PublicLinks:
         if it has reached its upload limit.
         """
         link, uses = record.public_link, self._uses.edit(draft)
-        if link is not None:
+        if link is not None and (use.downloads or use.handed_in):  # a view uses up nothing
             check_link_limits(link, sum(uses.all(f"{record.key_id}-"), use))
         name = f"{record.key_id}-{node_id}"
         uses.put(name, (uses.get(name) or LinkUsage()) + use)

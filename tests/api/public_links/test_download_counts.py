@@ -42,6 +42,43 @@ def test_only_downloads_count(call: NodeClient, share: CreateLink) -> None:
     assert newest_link(call)["downloads"] == 2
 
 
+@pytest.mark.parametrize(("query", "kind"), [("", JSON), ("?preview=1", BROWSER_HEADERS)])
+def test_viewing_is_a_use_but_a_messengers_preview_is_not(
+    call: NodeClient, share: CreateLink, query: str, kind: dict[str, str]
+) -> None:
+    put(call, "/a")
+    url = share("/a")["url"]
+    request_as_visitor(call, url, BROWSER_HEADERS)
+    request_as_visitor(call, url + query, kind, method="HEAD")
+    assert newest_link(call)["last_used_at"] is None
+    request_as_visitor(call, url + query, kind)
+    first = newest_link(call)["last_used_at"]
+    assert first is not None
+    # A page of thumbnails must not cause a commit on every node each second.
+    advance_clock(call, 5)
+    request_as_visitor(call, url + query, kind)
+    assert newest_link(call)["last_used_at"] == first
+    advance_clock(call, 60)
+    request_as_visitor(call, url + query, kind)
+    assert newest_link(call)["last_used_at"] >= first + 65_000
+
+
+def test_view_is_stored_after_other_nodes_exceeded_the_download_limit(
+    call: NodeClient, share: CreateLink, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    put(call, "/a")
+    url, node = share("/a", downloads=1)["url"], call.here.node
+    links = node.accounts.public_links
+    key = links.find(url.rpartition("/")[2])
+    assert key is not None
+    request_as_visitor(call, url, JSON)
+    with monkeypatch.context() as patch:
+        patch.setattr("aeorsync.storage.records.public_links.check_link_limits", mock.Mock())
+        links.commit_usage(key, 99, LinkUsage(downloads=2)).result(30)
+    call.run(node.limits.link_usage.flush(node.record_link_use))
+    assert links.total_usage(key.key_id).last_used_at > 0
+
+
 def test_a_folder_that_cannot_be_sent_uses_up_no_download(
     call: NodeClient, share: CreateLink, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -55,7 +55,7 @@ export async function openShareDialog({ path, name, entry_type: kind }) {
         h(
           "fieldset",
           { class: "purpose" },
-          h("legend", { class: "unseen" }, t`Key name`),
+          h("legend", { class: "unseen" }, t`What visitors can do`),
           purposeOption("look", t`View and download`, t`Everything in this folder, including files added later`, selectPurpose(false), true),
           purposeOption("hand-in", t`Upload files`, t`The link does not reveal the folder's contents`, selectPurpose(true)),
         ),
@@ -162,7 +162,7 @@ export function describeLinkUsage(key, link) {
     link.hand_in ? t`accepts uploads up to ${formatSize(link.space)}` : "",
     link.has_password && t`password`,
     t`expires ${formatDay(key.expires_at)}`,
-    times || t`not used yet`,
+    times || (link.hand_in ? t`no uploads` : t`no downloads`),
     link.last_used_at && t`last used ${formatRelativeTime(link.last_used_at)}`,
     link.state === "resting" && t`suspended because the path no longer exists`,
   ]
