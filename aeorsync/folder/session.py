@@ -53,6 +53,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, Server
 from aeorsync.folder.pair import ScanScope, SyncPair
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
+from aeorsync.folder.saves.bases import SaveBases
 from aeorsync.folder.sync_pass import SyncPass
 from aeorsync.folder.transfers import TransferManager
 from aeorsync.folder.watch.progress import ProgressMeter
@@ -212,7 +213,7 @@ class FolderSync:
         for module in _MODULES_FOR_CHANGES:
             import_module(module)
         pair = self._open_pair
-        pair.is_watching = True
+        pair.is_watching = pair.save_bases.is_watching = True
         triggers = PassTriggers(
             pair.transfers.wakeup, has_mandatory_locks=pair.root.volume.has_mandatory_locks
         )
@@ -269,7 +270,7 @@ class FolderSync:
             if next_scope is None and remaining.needs_full_pass and not self.options.dry_run:
                 run.stats.problems.setdefault("", _UNFINISHED_PROBLEM)
                 report(_UNFINISHED_PROBLEM)
-            growing |= remaining.growing_directories
+            growing |= remaining.timed_waits
             if next_scope is None and growing:
                 await asyncio.sleep(max(growing.values()))
                 next_scope, passes = replace(scan_scope, paths=frozenset(growing), remote=True), 0
@@ -342,6 +343,8 @@ class FolderSync:
                         raise
                     seconds = retry.record_failure(error, is_listening=True)
                     triggers.pass_failed(scan_scope)
+                    with suppress(AeorError):  # the ledger may be the reason for the failure
+                        await blocking.run(self._open_pair.save_bases.update, None)
                     meter.record_failure()
                     await retry.wait(seconds, partial(_wait_for_remote_change, triggers))
                 scan_scope = await self._wait_for_trigger(triggers)
@@ -432,6 +435,7 @@ class FolderSync:
         seconds = self._clock.monotonic() - min(run.began, stats.transfers_began)
         outcome = stats.to_outcome(seconds, len(pair.ledger.journal.conflicts), is_dry=is_dry)
         if not is_dry:
+            pair.save_bases.update(run.paths)
             self._store_pending_count(outcome)
             self._store_problems(outcome, run)
         return outcome
@@ -539,6 +543,7 @@ class FolderSync:
             self.options,
             clock,
             transfers,
+            save_bases=SaveBases(root, ledger, clock, self._on_demand and self._on_demand.reads),
             private=self._private,
             private_folders=self._private_folders,
             mount=mount,
@@ -547,6 +552,8 @@ class FolderSync:
     def _close(self) -> None:
         with self._resources:
             if self._pair is not None:
+                if not self.options.dry_run:
+                    self._pair.save_bases.close()
                 self._increment_generation()
         self._pair = None
 

@@ -72,6 +72,7 @@ class SyncPass:
             stats,
             urgent_changes,
             pair.tries,
+            save_bases=pair.save_bases,
         )
         self._ledger = pair.ledger
         self._options = pair.options
