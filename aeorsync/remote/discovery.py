@@ -4,21 +4,24 @@ A node announces `SERVICE_TYPE`, with the start of its CA's fingerprint in the T
 (`server.announcer`). Anyone on the network can send such an answer, so the results are only
 candidates for a TLS handshake. Clients query, and never announce anything.
 
-The query is sent from the default interface, and asks for unicast answers. Listing the interfaces
-would need ``AF_NETLINK``, which installed sync services may not use.
+Two queries are sent on each interface. One asks for multicast answers, because a firewall such as
+ufw admits only those. The other asks for unicast answers, which need neither the mDNS port nor a
+network that delivers multicast in both directions.
 """
 
 import asyncio
 import logging
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import Iterable, Sequence
+from contextlib import AsyncExitStack, suppress
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
 from aeorsync.core.addresses import replace_host
 from aeorsync.errors import BadRequestError
+from aeorsync.runtime.system import network
 
 if TYPE_CHECKING:
+    from zeroconf import Zeroconf
     from zeroconf.asyncio import AsyncZeroconf
 
 SERVICE_TYPE: Final = "_aeorsync._tcp.local."
@@ -42,34 +45,57 @@ async def discover_nodes(fingerprint: str, timeout_s: float = 2.0) -> list[str]:
     `config.switches.is_discovery_enabled`.
     """
     # Imported late because it is slow to load, and most commands never need it.
-    from zeroconf import Error, InterfaceChoice, IPVersion  # noqa: PLC0415
+    from zeroconf import Error, IPVersion  # noqa: PLC0415
     from zeroconf.asyncio import AsyncZeroconf  # noqa: PLC0415
 
-    try:
-        async with AsyncZeroconf(
-            InterfaceChoice.Default, unicast=True, ip_version=IPVersion.V4Only
-        ) as zeroconf:
-            return await _collect_urls(zeroconf, fingerprint, timeout_s)
-    except (OSError, Error) as error:
-        log.debug("the local network cannot be searched for nodes: %s", error)
+    if not (interfaces := _list_query_addresses()):
         return []
+    async with AsyncExitStack() as stack:
+        queriers = []
+        for unicast in (True,) if network.listening_opens_prompt() else (True, False):
+            try:
+                querier = AsyncZeroconf(interfaces, unicast=unicast, ip_version=IPVersion.V4Only)
+                queriers.append(await stack.enter_async_context(querier))
+            except (OSError, Error) as error:
+                log.debug("the local network cannot be searched for nodes: %s", error)
+        return await _collect_urls(queriers, fingerprint, timeout_s) if queriers else []
+
+
+def _list_query_addresses() -> list[str]:
+    """Return one IPv4 address of each interface that may lead to a local network."""
+    import ifaddr  # noqa: PLC0415
+
+    try:
+        adapters = ifaddr.get_adapters()
+    except OSError:  # this needs AF_NETLINK, which the unit of the sync service forbids
+        return [str(address) for address in network.find_routed_addresses()]
+    addresses = []
+    for adapter in adapters:
+        status = network.interface_status(adapter.name, adapter.index)
+        hosts = [entry.ip for entry in adapter.ips if isinstance(entry.ip, str)]
+        if status.is_running and not status.is_tunnel:
+            addresses += [host for host in hosts if not ip_address(host).is_loopback][:1]
+    return addresses
 
 
 async def _collect_urls(
-    zeroconf: "AsyncZeroconf", fingerprint: str, timeout_s: float
+    queriers: Sequence["AsyncZeroconf"], fingerprint: str, timeout_s: float
 ) -> list[str]:
     """Browse for services, and resolve them concurrently so that a silent one delays nothing."""
-    from zeroconf import BadTypeInNameException  # noqa: PLC0415
+    from zeroconf import BadTypeInNameException, DNSQuestionType  # noqa: PLC0415
     from zeroconf.asyncio import AsyncServiceBrowser, AsyncServiceInfo  # noqa: PLC0415
 
     urls: dict[str, None] = {}
     lookups: dict[str, asyncio.Task[None]] = {}
     has_result = asyncio.Event()
 
-    async def resolve(name: str) -> None:
+    def question_type(zeroconf: "Zeroconf") -> DNSQuestionType:
+        return DNSQuestionType.QU if zeroconf.unicast else DNSQuestionType.QM
+
+    async def resolve(zeroconf: "Zeroconf", name: str) -> None:
         try:
             info = AsyncServiceInfo(SERVICE_TYPE, name)
-            if await info.async_request(zeroconf.zeroconf, timeout_s * 1000):
+            if await info.async_request(zeroconf, timeout_s * 1000, question_type(zeroconf)):
                 announced = info.properties.get(FINGERPRINT_PROPERTY)
                 found = parse_answer(fingerprint, announced, info.parsed_addresses(), info.port)
                 urls.update(dict.fromkeys(found))
@@ -78,18 +104,27 @@ async def _collect_urls(
         if urls:
             has_result.set()
 
-    def on_service(name: str, **_: object) -> None:
+    def on_service(zeroconf: "Zeroconf", name: str, **_: object) -> None:
         if name not in lookups and len(lookups) < _MAX_SERVICES:
-            lookups[name] = asyncio.create_task(resolve(name))
+            lookups[name] = asyncio.create_task(resolve(zeroconf, name))
 
-    browser = AsyncServiceBrowser(zeroconf.zeroconf, SERVICE_TYPE, handlers=[on_service])
+    browsers = [
+        AsyncServiceBrowser(
+            querier.zeroconf,
+            SERVICE_TYPE,
+            [on_service],
+            question_type=question_type(querier.zeroconf),
+        )
+        for querier in queriers
+    ]
     try:
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 await has_result.wait()
                 await asyncio.sleep(_LATE_ANSWERS_S)
     finally:
-        await browser.async_cancel()
+        for browser in browsers:
+            await browser.async_cancel()
         for lookup in lookups.values():
             lookup.cancel()
         await asyncio.gather(*lookups.values(), return_exceptions=True)

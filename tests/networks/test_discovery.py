@@ -1,16 +1,21 @@
 """A node publishes and announces its interface addresses, and clients discover it."""
 
 import asyncio
+import errno
 import json
 import logging
 import socket
+from collections.abc import Callable
 from typing import Any
+from unittest.mock import Mock
 
+import ifaddr
 import pytest
 from zeroconf import IPVersion, ServiceInfo
 from zeroconf.asyncio import AsyncZeroconf
 
 from aeorsync.remote.discovery import MAX_RESULTS, SERVICE_TYPE, discover_nodes
+from tests.support.networks import programs
 from tests.support.networks.internet import Internet
 from tests.support.networks.machine import Machine
 
@@ -108,10 +113,13 @@ def test_discovery_without_a_network_finds_nothing(internet: Internet) -> None:
     assert discover(laptop, FINGERPRINT, 0.5) == []
 
 
-def discover_among(internet: Internet, services: list[dict[str, Any]]) -> list[str]:
+def discover_among(
+    internet: Internet, services: list[dict[str, Any]], laptop_setup: str = "true"
+) -> list[str]:
     """Return what a laptop discovers while another machine announces these services."""
     other = internet.add_machine("other", "home", FIRST)
     laptop = internet.add_machine("laptop", "home", LAPTOP)
+    laptop.run(laptop_setup)
 
     async def announce_and_discover() -> list[str]:
         with other.entered():
@@ -130,6 +138,41 @@ def discover_among(internet: Internet, services: list[dict[str, Any]]) -> list[s
 
 def service(host: str, port: int = 6830, ca: str = FINGERPRINT[:16]) -> dict[str, Any]:
     return {"addresses": [socket.inet_aton(host)], "port": port, "properties": {"ca": ca}}
+
+
+def firewall(*rules: str) -> str:
+    """Return the command for a firewall that admits only replies, and what these rules accept."""
+    accepted = "; ".join(f"{rule} accept" for rule in ("ct state established,related", *rules))
+    chain = f"chain input {{ type filter hook input priority 0; policy drop; {accepted}; }}"
+    return f"echo 'table inet wall {{ {chain}; }}' | {programs.require('nft')} -f -"
+
+
+@pytest.mark.parametrize("is_service", [False, True])
+@pytest.mark.parametrize(
+    "setup",
+    [
+        lambda: firewall("ip daddr 224.0.0.251 udp dport 5353"),
+        lambda: firewall(f"ip daddr {LAPTOP} udp sport 5353"),
+        lambda: "ip route del default",
+        lambda: (
+            "ip link add other up type veth peer name peer && ip link set peer up && "
+            "ip address add 10.8.0.2/24 dev other && ip route replace default via 10.8.0.1"
+        ),
+    ],
+    ids=["ufw", "only unicast replies", "no default route", "default route elsewhere"],
+)
+def test_a_node_is_discovered_despite_the_firewall_and_routes_of_a_laptop(
+    internet: Internet,
+    setup: Callable[[], str],
+    monkeypatch: pytest.MonkeyPatch,
+    *,
+    is_service: bool,
+) -> None:
+    if is_service:  # its unit forbids the netlink socket that lists the interfaces
+        monkeypatch.setattr(
+            ifaddr, "get_adapters", Mock(side_effect=OSError(errno.EAFNOSUPPORT, ""))
+        )
+    assert discover_among(internet, [service(FIRST)], setup()) == [f"https://{FIRST}:6830"]
 
 
 def test_discovery_returns_at_most_eight_results(internet: Internet) -> None:

@@ -125,3 +125,12 @@ class Network(Protocol):
 
     def find_default_gateway(self) -> "IPv4Address | None":
         """Return the default IPv4 gateway, if any, without sending a packet. Blocking."""
+
+    def find_routed_addresses(self) -> "list[IPv4Address]":
+        """Return this machine's IPv4 addresses, for a process that may not list its interfaces.
+
+        Tunnels are left out. The list is empty on systems that have no such restriction. Blocking.
+        """
+
+    def listening_opens_prompt(self) -> bool:
+        """Whether the default firewall asks the user when a program binds a fixed port."""

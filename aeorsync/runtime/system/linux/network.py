@@ -19,6 +19,7 @@ from aeorsync.runtime.system.posix.network import (
     connect,
     duplicate_for_thread,
     ignore_closed_ports,
+    listening_opens_prompt,
     prepare_listener,
     send_file,
     serve,
@@ -32,8 +33,10 @@ __all__ = [
     "delivery_status",
     "duplicate_for_thread",
     "find_default_gateway",
+    "find_routed_addresses",
     "ignore_closed_ports",
     "interface_status",
+    "listening_opens_prompt",
     "prepare_listener",
     "send_file",
     "serve",
@@ -50,6 +53,8 @@ _TCP_INFO: Final[int | None] = getattr(socket, "TCP_INFO", None)
 _SIOCOUTQ: Final = termios.TIOCOUTQ
 _SIOCGIFFLAGS: Final = 0x8913
 _IFREQ: Final = struct.Struct("16sH22x")
+_SIOCGIFADDR: Final = 0x8915
+_IFREQ_ADDRESS: Final = struct.Struct("20x4s16x")
 _IFF_POINTOPOINT: Final = 0x10
 _IFF_RUNNING: Final = 0x40
 # Unlike /proc/net, this path also exists in a systemd unit with ProcSubset=pid.
@@ -108,6 +113,21 @@ def interface_status(name: str, index: int | None) -> InterfaceStatus:  # noqa: 
             flags = _IFREQ.unpack(reply)[1]
             return InterfaceStatus(bool(flags & _IFF_RUNNING), bool(flags & _IFF_POINTOPOINT))
     return InterfaceStatus()
+
+
+def find_routed_addresses() -> list[IPv4Address]:
+    try:
+        routes = _ROUTES.read_text("utf-8", errors="replace").splitlines()[1:]
+    except OSError:
+        return []
+    addresses = []
+    for name in dict.fromkeys(route.split()[0] for route in routes):
+        status = interface_status(name, None)
+        if status.is_running and not status.is_tunnel:
+            with suppress(OSError), socket.socket(type=socket.SOCK_DGRAM) as probe:
+                reply = fcntl.ioctl(probe, _SIOCGIFADDR, _IFREQ.pack(name.encode(), 0))
+                addresses.append(IPv4Address(_IFREQ_ADDRESS.unpack(reply)[0]))
+    return addresses
 
 
 def find_default_gateway() -> IPv4Address | None:

@@ -138,3 +138,11 @@ def gateway_in_bsd_route(output: str) -> IPv4Address | None:
     """Return the gateway in the output of ``route -n get default``."""
     match = re.search(r"^ *gateway: ([0-9.]+)$", output, re.MULTILINE)
     return None if match is None else IPv4Address(match[1])
+
+
+def find_routed_addresses() -> list[IPv4Address]:
+    return []
+
+
+def listening_opens_prompt() -> bool:
+    return False

@@ -16,7 +16,7 @@ from collections.abc import AsyncGenerator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, suppress
 from ctypes import wintypes
-from ipaddress import ip_address
+from ipaddress import IPv4Address, ip_address
 from typing import Any, Final
 
 from aeorsync.runtime.system.interface.network import (
@@ -38,8 +38,10 @@ __all__ = [
     "delivery_status",
     "duplicate_for_thread",
     "find_default_gateway",
+    "find_routed_addresses",
     "ignore_closed_ports",
     "interface_status",
+    "listening_opens_prompt",
     "prepare_listener",
     "send_file",
     "serve",
@@ -224,3 +226,11 @@ def duplicate_for_thread(descriptor: int) -> socket.socket | None:  # noqa: ARG0
 
 def send_file(sock: socket.socket, head: bytes, file: int, at: int, size: int) -> int:  # noqa: ARG001
     return 0
+
+
+def find_routed_addresses() -> list[IPv4Address]:
+    return []
+
+
+def listening_opens_prompt() -> bool:
+    return True
