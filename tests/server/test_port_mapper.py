@@ -258,8 +258,9 @@ async def test_the_url_outlasts_a_silent_router_until_the_lease_expires() -> Non
         assert home.published is None
 
 
-async def test_upnp_error_725_leads_to_a_permanent_lease() -> None:
-    async with home_with("upnp", only_permanent_leases=True) as home:
+@pytest.mark.parametrize("error", [725, 402])
+async def test_a_refused_upnp_lease_leads_to_a_permanent_one(error: int) -> None:
+    async with home_with("upnp", only_permanent_leases=True, lease_error=error) as home:
         assert (await home.turn_on()).url == URL
         assert home.router.table[6830].lifetime_s == 0
         home.now_s += 7200

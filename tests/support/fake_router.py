@@ -56,6 +56,7 @@ class FakeRouter:
     refuses: bool = False
     max_lifetime_s: int = 86400
     only_permanent_leases: bool = False
+    lease_error: int = 725
     renewal_conflicts: bool = False
     deletes_only_for_owner: bool = False
     # Raw HTTP responses by path, instead of the usual ones.
@@ -178,7 +179,7 @@ class FakeRouter:
 
     def _add_upnp_entry(self, external: int, entry: Entry) -> dict[str, object] | int:
         if self.only_permanent_leases and entry.lifetime_s:
-            return 725
+            return self.lease_error
         old = self.table.get(external)
         if old and (
             self.renewal_conflicts or (old.client, old.port) != (entry.client, entry.port)

@@ -27,7 +27,8 @@ if TYPE_CHECKING:
 _ACTION_FAILED: Final = 501
 _NO_SUCH_ENTRY: Final = 714
 _CONFLICT: Final = 718
-_ONLY_PERMANENT_LEASES: Final = 725
+_LEASE_REFUSALS: Final = (725, 402)
+"""Only permanent leases are supported. Some routers report that as "invalid arguments"."""
 _MAX_OTHER_PORTS: Final = 7
 _ORDINARY_PORTS: Final = range(1024, 65536 - _MAX_OTHER_PORTS)
 
@@ -131,7 +132,7 @@ async def _add_entry(
     try:
         await add(NewLeaseDuration=LEASE_S)
     except UpnpFaultError as error:
-        if error.fault != _ONLY_PERMANENT_LEASES:
+        if error.fault not in _LEASE_REFUSALS:
             raise
         await add(NewLeaseDuration=0)
         return None
