@@ -7,7 +7,8 @@ segment's number. Segments are the unit of eviction, which keeps the index in me
     32 slots     a checksum of the block's key and data, followed by the data
 
 The files alone decide what is cached; the index only accounts for space. Nothing is synced,
-because a block that fails its checksum is fetched again. No disk error reaches the caller.
+because a block that fails its checksum is fetched again. No disk error reaches the caller. The
+cache leaves two reserves of the disk free (`space`).
 """
 
 import asyncio
@@ -25,8 +26,8 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.runtime.durable import write_all_at
 from aeorsync.runtime.log import get_logger
-from aeorsync.runtime.system import files
-from aeorsync.wire.limits import KIB
+from aeorsync.runtime.system import files, volumes
+from aeorsync.wire.limits import KIB, MIB
 
 BLOCK_SIZE: Final = 128 * KIB
 _SEGMENT_BLOCKS: Final = 32
@@ -37,6 +38,8 @@ _PAGE_SIZE: Final = 4 * KIB
 _SECTOR_SIZE: Final = 512
 _USE_RESOLUTION_NS: Final = 60 * 10**9
 """A segment's last use is saved as its modification time, at most once in this period."""
+_MIN_RESERVE: Final = 32 * MIB
+_MAX_RESERVE: Final = 256 * MIB
 
 log = get_logger(__name__)
 
@@ -54,6 +57,11 @@ def block_count(size: int) -> int:
 def block_length(size: int, number: int) -> int:
     """Return the length of one block of a file."""
     return min(BLOCK_SIZE, size - number * BLOCK_SIZE)
+
+
+def disk_reserve(disk_size: int) -> int:
+    """Return how many bytes of a disk a mount leaves to its ledger and to other programs."""
+    return min(max(disk_size // 100, _MIN_RESERVE), _MAX_RESERVE, disk_size // 8)
 
 
 class BlockCache:
@@ -101,6 +109,13 @@ class BlockCache:
         """Remove the least recently used blocks, if there are any."""
         if self._segments:
             self._remove(next(iter(self._segments)))
+
+    def evict_bytes(self, size: int) -> bool:
+        """Remove the least recently used blocks of ``size`` bytes; return whether it had them."""
+        target = self._size - size
+        while self._segments and self._size > target:
+            self.evict_oldest()
+        return self._size <= target
 
     def discard(self, content: bytes, size: int) -> None:
         """Remove all blocks of a file."""
@@ -152,7 +167,7 @@ class BlockCache:
 
     def put(self, content: bytes, number: int, data: bytes) -> None:
         """Store a block, unless the limit or the disk does not allow it."""
-        if len(data) >= self._allowed:
+        if len(data) >= self._allowed or not self._make_room(len(data)):
             return
         name, slot = _segment_name(content, number), number % _SEGMENT_BLOCKS
         try:
@@ -165,6 +180,15 @@ class BlockCache:
         else:
             self._is_failing = False
             self._trim()
+
+    def _make_room(self, size: int) -> bool:
+        try:
+            space = volumes.space(self._directory)
+        except OSError:
+            return True  # the first write creates the directory
+        return not space.total or self.evict_bytes(
+            2 * disk_reserve(space.total) + size - space.free
+        )
 
     def _write(self, name: str, slot: int, checksum: bytes, data: bytes) -> None:
         path = self._prefix + name

@@ -1,4 +1,4 @@
-"""Keeps the cached blocks and the unpinned local files within the cache size.
+"""Keeps the cached blocks and the unpinned local files within the cache size and the disk.
 
 The least recently used go first. A file is evicted only if the server has its exact content and no
 program has it open. Eviction runs between passes, and only after one has reached the server.
@@ -6,8 +6,8 @@ program has it open. Eviction runs between passes, and only after one has reache
 
 import asyncio
 import os
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager, suppress
 from typing import Final
 
 from aeorsync.folder.ledger.ledger import Ledger
@@ -22,6 +22,7 @@ from aeorsync.folder.on_demand.state import (
 from aeorsync.mount.cache import BlockCache
 from aeorsync.mount.nodes import NodeTable
 from aeorsync.mount.overlay import Overlay
+from aeorsync.mount.space import DiskSpace
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.system import files
@@ -29,49 +30,62 @@ from aeorsync.runtime.system.interface.changes import FileChange
 
 _MIN_INTERVAL_S: Final = 1.0
 _INTERVAL_TO_WORK_RATIO: Final = 20
-_BLOCKED_RETRY_S: Final = 10.0
+_BLOCKED_RETRY_S: Final = 4.0
+_URGENT_INTERVAL_S: Final = 0.5
+_POLL_S: Final = 0.25
 _log = get_logger(__name__)
 
 
 class Evictor:
-    """Evicts blocks and files. Belongs to one event loop.
-
-    Attributes:
-        file_bytes: The size of the synced local files that need not be local.
-    """
+    """Evicts blocks and files. Belongs to one event loop."""
 
     def __init__(
         self,
         overlay: Overlay,
         nodes: NodeTable,
         cache: BlockCache,
+        space: DiskSpace,
         on_demand: MountBridge,
         last_opened_ns: dict[str, int],
     ) -> None:
         self._overlay = overlay
         self._nodes = nodes
         self._cache = cache
+        self._space = space
         self._on_demand = on_demand
         self._last_opened_ns = last_opened_ns
-        self.file_bytes = 0
 
     async def run(self, limit: int) -> None:
-        """Evict after each pass, until cancelled."""
-        loop = asyncio.get_running_loop()
+        """Evict after each pass and whenever there is too much on the disk, until cancelled."""
+        clock, space = asyncio.get_running_loop().time, self._space
+        pass_ended = self._on_demand.pass_ended
+        await pass_ended.wait()
         while True:
-            await self._on_demand.pass_ended.wait()
-            self._on_demand.pass_ended.clear()
-            began = loop.time()
+            pass_ended.clear()
+            began = clock()
             candidates = await self._find_candidates()
-            work_s = loop.time() - began
+            work_s = clock() - began
             try:
                 await self._evict(candidates, limit)
             except OSError as error:
                 _log.warning("a file could not be evicted", reason=str(error))
-            self._cache.reserve(self.file_bytes)
-            await asyncio.sleep(max(_MIN_INTERVAL_S, _INTERVAL_TO_WORK_RATIO * work_s))
-            if self.file_bytes and self.file_bytes + self._cache.size > limit:
-                loop.call_later(_BLOCKED_RETRY_S, self._on_demand.pass_ended.set)
+            self._cache.reserve(space.file_bytes)
+            ended = clock()
+            while not self._is_due(clock() - ended, work_s, limit):  # noqa: ASYNC110  # no event tells of a full disk
+                await asyncio.sleep(_POLL_S)
+
+    def _is_due(self, idle_s: float, work_s: float, limit: int) -> bool:
+        if self._space.has_waiting_writers:
+            return idle_s >= max(_URGENT_INTERVAL_S, 2 * work_s)
+        if idle_s < max(_MIN_INTERVAL_S, _INTERVAL_TO_WORK_RATIO * work_s):
+            return False
+        return self._on_demand.pass_ended.is_set() or (
+            idle_s >= _BLOCKED_RETRY_S and self._space.file_bytes > 0 and self._excess(limit) > 0
+        )
+
+    def _excess(self, limit: int) -> int:
+        space = self._space
+        return max(space.file_bytes + self._cache.size - limit, space.bytes_to_evict())
 
     async def _find_candidates(self) -> list[tuple[int, str, int]]:
         """Return the last use, path and size of each unpinned local file, oldest first."""
@@ -84,26 +98,52 @@ class Evictor:
         candidates = await blocking.run(read)
         for path in opened.keys() - {path for _, path, _ in candidates}:
             self._last_opened_ns.pop(path, None)
-        self.file_bytes = sum(size for _, _, size in candidates)
+        self._space.file_bytes = sum(size for _, _, size in candidates)
         return candidates
 
     async def _evict(self, candidates: list[tuple[int, str, int]], limit: int) -> None:
-        cache = self._cache
-        if self.file_bytes + cache.size <= limit:
+        cache, space = self._cache, self._space
+        if not candidates or self._excess(limit) <= 0:
             return
-        async with self._on_demand.pass_lock:
+        async with self._between_passes():
+            # Counted down, because some disks report freed space only after a while.
+            excess = self._excess(limit)
             for used_ns, path, size in candidates:
-                while self.file_bytes + cache.size > limit and (
+                while excess > 0 and (
                     (oldest := cache.oldest_use_ns) is not None and oldest <= used_ns
                 ):
+                    size_before = cache.size
                     cache.evict_oldest()
+                    excess -= size_before - cache.size
                     await asyncio.sleep(0)
-                if self.file_bytes + cache.size <= limit:
+                if excess <= 0:
                     return
+                space.make_room_for_ledger(is_deletion=False)
                 with suppress(PermissionError):  # a read-only directory must not block the rest
                     async with self._overlay.changing():
-                        self.file_bytes -= size * self._evict_file(path)
+                        is_evicted = self._evict_file(path)
+                    if is_evicted:
+                        excess -= size
+                        space.record_evicted(path, size)
                 await asyncio.sleep(0)
+
+    @asynccontextmanager
+    async def _between_passes(self) -> AsyncIterator[None]:
+        """Hold the pass lock. While writers wait, a long pass ends after its current commit."""
+
+        async def shorten_pass() -> None:
+            while True:
+                await asyncio.sleep(_URGENT_INTERVAL_S)
+                if self._space.has_waiting_writers and (context := self._on_demand.last_pass):
+                    context.urgent_changes.register_changes(None)
+
+        shortening = asyncio.create_task(shorten_pass())
+        try:
+            async with self._on_demand.pass_lock:
+                shortening.cancel()
+                yield
+        finally:
+            shortening.cancel()
 
     def _evict_file(self, path: str) -> bool:
         """Make a file online-only if nothing can be lost, and return whether it did."""

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.folder.disk.directory import FileDescriptor
 from aeorsync.folder.model import local
@@ -22,8 +23,10 @@ from aeorsync.mount.content import ContentReader
 from aeorsync.mount.indexers import is_indexer
 from aeorsync.mount.local_copies import LocalCopier
 from aeorsync.mount.namespace import Namespace, make_directory
-from aeorsync.mount.nodes import Node, NodeTable, OpenHandle, attributes_of, identity_of
-from aeorsync.mount.overlay import Entry, Overlay, os_error
+from aeorsync.mount.nodes import DIRECTORY, Node, NodeTable, OpenHandle, attributes_of, identity_of
+from aeorsync.mount.overlay import Entry, Overlay, backing_mode, os_error
+from aeorsync.mount.saves import Saves
+from aeorsync.mount.space import DiskSpace
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.durable import write_all_at
@@ -41,6 +44,7 @@ from aeorsync.runtime.system.interface.fuse import (
 
 _NAMES_PER_LOOKUP: Final = 32
 _DOT_NAMES: Final = (".", "..")
+_SECTOR_SIZE: Final = 512
 
 
 class _OpenDirectory(msgspec.Struct):
@@ -63,12 +67,16 @@ class MountedFolder:
         nodes: NodeTable,
         content: ContentReader,
         copier: LocalCopier,
+        space: DiskSpace,
+        saves: Saves,
         on_demand: MountBridge,
     ) -> None:
         self._overlay = overlay
         self._nodes = nodes
         self._content = content
         self._copier = copier
+        self._space = space
+        self._saves = saves
         self._on_demand = on_demand
         self._namespace = Namespace(overlay, nodes, copier, on_demand)
         self._directories: dict[int, _OpenDirectory] = {}
@@ -102,6 +110,9 @@ class MountedFolder:
         found = self._nodes[node]
         if changes == AttributeChanges():
             return self.get_attributes(node)
+        if changes.mode is not None:
+            mode = backing_mode(changes.mode, is_directory=found.identity == DIRECTORY)
+            changes = replace(changes, mode=mode)
         if found.is_online and changes.size is not None:
             await self._copier.make_local(found, is_emptied=changes.size == 0)
         elif found.is_online:
@@ -117,6 +128,8 @@ class MountedFolder:
         if usable and (descriptor := usable[0].descriptor) is not None:
             if changes.size is not None:
                 os.ftruncate(descriptor, changes.size)
+            if changes.size == 0:
+                self._saves.begin(node)
             if changes.mode is not None:
                 files.set_mode(descriptor, changes.mode)
             if changes.mtime_ns is not None:
@@ -148,9 +161,11 @@ class MountedFolder:
         return self._namespace.create(self._nodes[parent], name, make)
 
     def unlink(self, parent: int, name: str) -> Awaitable[None]:
+        self._space.make_room_for_ledger(is_deletion=True)
         return self._namespace.remove(self._nodes[parent], name, is_directory=False)
 
     def remove_directory(self, parent: int, name: str) -> Awaitable[None]:
+        self._space.make_room_for_ledger(is_deletion=True)
         return self._namespace.remove(self._nodes[parent], name, is_directory=True)
 
     def rename(
@@ -160,8 +175,8 @@ class MountedFolder:
         return self._namespace.rename(source, name, target, new_name, may_replace=may_replace)
 
     def disk_usage(self) -> DiskUsage:
-        space = self._overlay.space()
-        return DiskUsage(space.total, space.free)
+        total = self._overlay.space().total
+        return DiskUsage(total, min(total, self._space.available()))
 
     # Files
 
@@ -172,7 +187,7 @@ class MountedFolder:
 
         def make(folder: int) -> None:
             created.append(files.create(name, folder, private=True))
-            files.set_mode(created[0], stat.S_IMODE(mode))
+            files.set_mode(created[0], backing_mode(mode, is_directory=False))
 
         # After ESTALE, the kernel looks the name up again and opens the file that has appeared.
         taken = errno.EEXIST if flags.is_exclusive else errno.ESTALE
@@ -183,6 +198,7 @@ class MountedFolder:
                 os.close(descriptor)
             raise
         node = self._nodes[entry.node]
+        self._saves.begin(node)
         self._report(FileChange.WRITING, node)
         handle = OpenHandle(node, is_writable=True, descriptor=created[0])
         return entry, OpenFile(self._nodes.add_handle(handle))
@@ -195,7 +211,12 @@ class MountedFolder:
             synced = self._copier.online_state(found)
             if not self._copier.is_cached(found.path, synced):
                 raise os_error(errno.EACCES)
-        return self._add_handle(found, is_writable=False)
+        opened = self._add_handle(found, is_writable=False)
+        # Recorded now, because the kernel may serve the reads from its cache.
+        is_watched = self._on_demand.reads.is_watched(found.path)
+        if not (is_watched and is_indexer(fuse.program_name(pid))):
+            self._record_read(self._nodes.handles[opened.handle])
+        return opened
 
     async def _open_for_writing(self, node: Node, *, is_truncated: bool) -> OpenFile:
         if is_truncated:
@@ -211,6 +232,7 @@ class MountedFolder:
             except OSError:
                 self.release(opened.handle)
                 raise
+            self._saves.begin(node)
             self._report(FileChange.WRITING, node)
         return opened
 
@@ -232,6 +254,8 @@ class MountedFolder:
 
     def read(self, handle: int, offset: int, size: int) -> Result[bytes | memoryview]:
         opened = self._nodes.handles[handle]
+        if not opened.has_read and opened.is_writable:
+            self._record_read(opened)
         if opened.descriptor is not None:
             return files.read_at(opened.descriptor, size, offset)
         if opened.reader is None:
@@ -240,12 +264,23 @@ class MountedFolder:
 
     def write(self, handle: int, offset: int, data: memoryview) -> Result[int]:
         opened = self._nodes.handles[handle]
-        if opened.descriptor is None:
-            return self._fetch_and_write(opened, offset, bytes(data))
-        return self._write_local(opened, offset, data)
+        if self._can_write_now(opened, offset, len(data)):
+            return self._write_local(opened, offset, data)
+        return self._wait_and_write(opened, offset, bytes(data))
 
-    async def _fetch_and_write(self, handle: OpenHandle, offset: int, data: bytes) -> int:
+    def _can_write_now(self, handle: OpenHandle, offset: int, size: int) -> bool:
+        if handle.descriptor is None:
+            return False
+        if self._space.has_room(size, offset + size):
+            return True
+        file = files.fstat(handle.descriptor)  # overwriting needs no space, except in a hole
+        return offset + size <= file.st_size <= getattr(file, "st_blocks", 0) * _SECTOR_SIZE
+
+    async def _wait_and_write(self, handle: OpenHandle, offset: int, data: bytes) -> int:
         await self._copier.make_local(handle.node)
+        if not self._can_write_now(handle, offset, len(data)):
+            with self._saves.waiting(handle.node):
+                await self._space.wait_for_room(len(data), offset + len(data))
         return self._write_local(handle, offset, data)
 
     def _write_local(self, handle: OpenHandle, offset: int, data: bytes | memoryview) -> int:
@@ -253,11 +288,15 @@ class MountedFolder:
             raise os_error(errno.EBADF)
         # The kernel takes a short write of mapped pages for a complete one.
         written = write_all_at(handle.descriptor, [data], offset)
+        handle.written_bytes += written
+        self._saves.record_write(handle.node)
         self._report(FileChange.WRITING, handle.node)
         return written
 
     def sync(self, node: int) -> Awaitable[None]:
         found = self._nodes[node]
+        if self._saves.end(found):
+            self._report(FileChange.WRITING, found)
         descriptors = (one.descriptor for one in self._nodes.handles_of(found))
         own = next((os.dup(one) for one in descriptors if one is not None), None)
         return blocking.run_shielded(self._overlay.sync, found.find_path(), own)
@@ -269,6 +308,9 @@ class MountedFolder:
         if opened.descriptor is not None:
             os.close(opened.descriptor)
         if opened.is_writable:  # even without a write, a remote change may have waited for this
+            if not any(other.is_writable for other in self._nodes.handles_of(opened.node)):
+                self._saves.end(opened.node)
+            self._space.record_closed(opened.written_bytes)
             self._report(FileChange.SAVED, opened.node)
 
     def close(self) -> None:
@@ -313,6 +355,19 @@ class MountedFolder:
         if entry is None or identity_of(entry) != node.identity:
             raise os_error(errno.ESTALE)
         return entry
+
+    def _record_read(self, handle: OpenHandle) -> None:
+        """Record which version a program reads, because its next save is based on that."""
+        handle.has_read = True
+        if handle.descriptor is not None:
+            metadata = files.fstat(handle.descriptor)
+            version = metadata.st_mtime_ns, metadata.st_size
+        elif handle.online is not None:
+            version = handle.online.mtime_ns, handle.online.fingerprint.size
+        else:
+            return
+        if (path := handle.node.find_path()) is not None:
+            self._on_demand.reads.record_read(path, *version, self._clock.now_ns())
 
     def _report(self, change: FileChange, node: Node) -> None:
         if path := node.find_path():

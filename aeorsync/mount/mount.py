@@ -15,6 +15,8 @@ from aeorsync.mount.cache import BlockCache
 from aeorsync.mount.content import RemoteFile
 from aeorsync.mount.eviction import Evictor
 from aeorsync.mount.fetching import Connect
+from aeorsync.mount.pins import copy_pinned_from_cache
+from aeorsync.mount.space import DiskSpace
 
 _LEDGER_CHECK_S: Final = 1.0
 
@@ -42,12 +44,12 @@ class Mount:
         self._cache_size = cache_size
         self._scope = RemoteScope.from_path(remote_path)
         self._connect = connect
-        self._evictor: Evictor | None = None
+        self._space: DiskSpace | None = None
 
     @property
     def cache_bytes(self) -> int:
         """The size of the cached blocks, and of the local files that may be evicted."""
-        return self._cache.size + (self._evictor.file_bytes if self._evictor else 0)
+        return self._cache.size + (self._space.file_bytes if self._space else 0)
 
     async def serve(self, directory: Path, on_mounted: Callable[[], None]) -> None:
         """Serve until the directory is unmounted. Cancellation unmounts it.
@@ -62,12 +64,19 @@ class Mount:
             self._backing, self._ledger, self._cache, self._connect, self._locate, self.on_demand
         ) as parts:
             last_opened = parts.file_system.last_opened_ns
-            self._evictor = Evictor(
-                parts.overlay, parts.nodes, parts.cache, self.on_demand, last_opened
+            self._space, ledger = parts.space, parts.overlay.ledger
+            evictor = Evictor(
+                parts.overlay, parts.nodes, parts.cache, parts.space, self.on_demand, last_opened
             )
-            evict = partial(self._evictor.run, self._cache_size)
-            check = partial(_require_ledger_forever, parts.overlay.ledger)
-            await serving.serve(parts, directory, on_mounted, evict, check)
+            await serving.serve(
+                parts,
+                directory,
+                on_mounted,
+                partial(evictor.run, self._cache_size),
+                parts.space.maintain,
+                partial(copy_pinned_from_cache, ledger.online, parts.copier, self.on_demand),
+                partial(_require_ledger_forever, ledger),
+            )
 
     def _locate(self, path: str, synced: SyncedState) -> RemoteFile:
         absolute = self._scope.absolute(path)

@@ -1,7 +1,8 @@
 """Creates, removes and renames the entries of a mount.
 
 Local changes go to the backing folder, and the folder client uploads them. Only online-only files
-are renamed on the server directly, because the alternative would be to download them.
+are renamed on the server directly, because the alternative would be to download them. Offline,
+cached ones are made local instead.
 """
 
 import asyncio
@@ -14,10 +15,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from aeorsync.core import modes
+from aeorsync.core import modes, temporary_names
 from aeorsync.core.versions import clamp_mtime
 from aeorsync.errors import AeorError, DeniedError, NotFoundError, ReadOnlyError, StaleError
-from aeorsync.folder.disk import names
+from aeorsync.folder.disk import names, temp_names
 from aeorsync.folder.disk.directory import FileDescriptor
 from aeorsync.folder.model import local
 from aeorsync.folder.on_demand.rewrites import (
@@ -37,7 +38,8 @@ from aeorsync.folder.on_demand.state import (
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.mount.local_copies import LocalCopier
 from aeorsync.mount.nodes import Node, NodeTable
-from aeorsync.mount.overlay import Entry, Overlay, os_error
+from aeorsync.mount.overlay import Entry, Overlay, backing_mode, is_reserved, os_error
+from aeorsync.mount.pins import PinMover, is_server_reachable
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.system import files
@@ -59,6 +61,7 @@ class Namespace:
     ) -> None:
         self._overlay = overlay
         self._online = overlay.ledger.online
+        self._pins = PinMover(self._online)
         self._nodes = nodes
         self._copier = copier
         self._on_demand = on_demand
@@ -77,6 +80,7 @@ class Namespace:
             with self._overlay.directory(folder) as directory:
                 make(directory)
                 found = files.stat(name, directory)
+            self._pins.record_creation(path)
         self._report(path)
         return self._nodes.add_lookup(parent, folder, name, found)
 
@@ -91,7 +95,10 @@ class Namespace:
             if isinstance(entry, os.stat_result):
                 with self._overlay.directory(parent.path) as directory:
                     (files.remove_directory if is_directory else files.remove)(name, directory)
+            else:
+                self._overlay.touch_directory(parent.path)
             self._online.add_unlinked([path])
+            self._pins.record_removal(path)
             self._nodes.detach(parent, name)
         self._report(path)
 
@@ -134,6 +141,9 @@ class Namespace:
             node = self._nodes.child(parent, name)
             if online == [path] and node and await self._should_fetch(node, new_path):
                 await self._copier.make_local(node)
+            elif await self._is_cached_and_offline(online):
+                for file in online:
+                    await self._copier.make_path_local(file)
             elif await self._is_ignored([new_path + one[len(path) :] for one in online]):
                 raise os_error(errno.EXDEV)  # programs then copy the files
             else:
@@ -164,6 +174,10 @@ class Namespace:
             or await self._is_ignored([new_path])
         )
 
+    async def _is_cached_and_offline(self, paths: Sequence[str]) -> bool:
+        is_cached = all(map(self._copier.is_path_cached, paths))
+        return is_cached and not await is_server_reachable(self._on_demand)
+
     def _is_cheap_to_fetch(self, node: Node) -> bool:
         synced = self._copier.online_state(node)
         is_small = synced.fingerprint.size <= _MAX_COPIED_BYTES
@@ -186,7 +200,9 @@ class Namespace:
             ):
                 files.replace(local.name(path), local.name(new_path), source, target)
         self._online.add_unlinked(moved)
-        self._online.move_pins(path, new_path)
+        self._pins.record_rename(path, new_path)
+        for folder in {local.parent(path), local.parent(new_path)}:
+            self._overlay.touch_directory(folder)
         self._on_demand.report_changes(
             [(FileChange.CHANGED, path), (FileChange.RENAMED_INTO_PLACE, new_path)]
         )
@@ -238,7 +254,11 @@ class Namespace:
 
     async def set_online_attributes(self, node: Node, changes: AttributeChanges) -> None:
         """Set the time and mode of an online-only file, or make the file local instead."""
-        if node.find_path() is None or self._is_cheap_to_fetch(node):
+        if (
+            node.find_path() is None
+            or self._is_cheap_to_fetch(node)
+            or await self._is_cached_and_offline([node.path])
+        ):
             return await self._copier.make_local(node)
 
         async def rewrite() -> None:
@@ -319,11 +339,17 @@ def make_directory(name: str, mode: int, parent: int) -> None:
     """Create a directory with exactly this mode, whatever the umask of this process."""
     files.make_directory(name, parent, private=True)
     with FileDescriptor(files.open_subdirectory(name, parent)) as handle:
-        files.set_mode(handle, mode)
+        files.set_mode(handle, backing_mode(mode, is_directory=True))
 
 
 def _require_valid(path: str) -> str:
     """Return a path, after checking that a server can store it."""
+    name = local.name(path)
+    if temp_names.is_temp(name) and not is_reserved(name):
+        return path
+    if path == name and temporary_names.is_desktop_trash(name):
+        # File managers then offer to delete the file, and the server's trash keeps it.
+        raise os_error(errno.EPERM)
     if names.path_error(path) is not None:
         raise os_error(errno.EINVAL if names.is_utf8(path) else errno.EILSEQ)
     return path

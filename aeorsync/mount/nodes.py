@@ -74,6 +74,8 @@ class OpenHandle(msgspec.Struct, eq=False):
     descriptor: int | None = None
     online: SyncedState | None = None
     reader: FileReader | None = None
+    written_bytes: int = 0
+    has_read: bool = False
 
 
 def identity_of(entry: Entry) -> int:

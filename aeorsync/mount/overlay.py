@@ -21,6 +21,8 @@ from aeorsync.folder.ledger.database import LedgerWriteError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.online import FileRow
 from aeorsync.folder.model import local
+from aeorsync.runtime import private_marker
+from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.system import files, volumes
 from aeorsync.runtime.system.interface.volumes import Space
 
@@ -41,6 +43,16 @@ def online_mode(*, executable: bool, closed: int) -> int:
     return modes.restrict_mode(modes.EXECUTABLE_MODE if executable else modes.DEFAULT_MODE, closed)
 
 
+def backing_mode(mode: int, *, is_directory: bool) -> int:
+    """Return the permission bits to store. The owner can always read, or no upload could."""
+    return stat.S_IMODE(mode) | stat.S_IRUSR | (stat.S_IXUSR if is_directory else 0)
+
+
+def is_reserved(name: str) -> bool:
+    """Whether a name is hidden from programs. The markers of private folders are not."""
+    return temp_names.is_temp(name) and name not in {private_marker.FILE, private_marker.EXEMPTION}
+
+
 class Overlay:
     """The backing folder and its own connection to the ledger. Belongs to one event loop.
 
@@ -50,6 +62,7 @@ class Overlay:
 
     def __init__(self, backing: Path, ledger: Path) -> None:
         self.ledger = Ledger(ledger)
+        self._backing = backing
         self._root = files.open_directory(backing)
         self.gate = asyncio.Lock()
 
@@ -79,8 +92,12 @@ class Overlay:
         if not path:
             return files.fstat(self._root)
         folder, _, name = path.rpartition("/")
-        if temp_names.is_temp(name) or not names.is_utf8(name):
+        if is_reserved(name) or not names.is_utf8(name):
             return None
+        if path == private_marker.FILE and self.ledger.is_private:
+            private_marker.mark(
+                self._backing
+            )  # a mount has no attribute that outlasts its deletion
         with suppress(FileNotFoundError), self.directory(folder) as handle:
             return files.stat(name, handle)
         rows = self.ledger.online.files_in(folder, name, name)
@@ -121,7 +138,7 @@ class Overlay:
     def _local_names(self, folder: str) -> list[str]:
         with self.directory(folder) as handle:
             found = [entry.name for entry in files.list_entries(handle)]
-        return [name for name in found if not temp_names.is_temp(name) and names.is_utf8(name)]
+        return [name for name in found if not is_reserved(name) and names.is_utf8(name)]
 
     # Changing
 
@@ -144,6 +161,11 @@ class Overlay:
             except LedgerWriteError as error:
                 is_full = getattr(error.__cause__, "sqlite_errorcode", 0) == sqlite3.SQLITE_FULL
                 raise os_error(errno.ENOSPC if is_full else errno.EIO) from error
+
+    def touch_directory(self, folder: str) -> None:
+        """Update a directory's time, after a change that the backing folder may not have seen."""
+        with suppress(OSError), self.directory(folder) as handle:
+            files.set_times(handle, SystemClock().now_ns())
 
     def discard_downloads(self, folder: str) -> None:
         """Delete a directory's incomplete downloads, which are hidden but prevent its removal."""

@@ -22,7 +22,7 @@ from aeorsync.mount.cache import BlockCache
 from aeorsync.mount.content import RemoteFile
 from aeorsync.mount.overlay import Overlay
 from aeorsync.mount.past import PastEntry, list_past
-from aeorsync.runtime import blocking
+from aeorsync.runtime import blocking, private_marker
 from aeorsync.runtime.system import files
 
 OnProblem = Callable[[str, str], None]
@@ -48,6 +48,8 @@ async def serve_past(  # noqa: PLR0913 - the options of one command
     scope, sources = RemoteScope.from_path(remote_path), dict[str, str]()
     overlay = await blocking.run(_create_overlay, backing, ledger)
     try:
+        if client.is_private:
+            await blocking.run(private_marker.mark, backing)
         listing = list_past(client, remote_path, at=at, snapshot=snapshot, on_problem=on_problem)
         async for entries in listing:
             sources.update((one.path, one.source) for one in entries if one.source)

@@ -17,6 +17,8 @@ from aeorsync.mount.file_system import MountedFolder
 from aeorsync.mount.local_copies import LocalCopier, Locator
 from aeorsync.mount.nodes import NodeTable
 from aeorsync.mount.overlay import Overlay
+from aeorsync.mount.saves import Saves
+from aeorsync.mount.space import DiskSpace
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import cancel_and_wait
 from aeorsync.runtime.system import files, fuse
@@ -28,6 +30,9 @@ class MountParts(msgspec.Struct, frozen=True):
     overlay: Overlay
     nodes: NodeTable
     cache: BlockCache
+    space: DiskSpace
+    copier: LocalCopier
+    saves: Saves
     file_system: MountedFolder
 
 
@@ -49,11 +54,17 @@ async def assemble(
         content = ContentReader(connect, cache)
         stack.push_async_callback(content.close)
         staging = backing.with_name(f"{backing.name}.incoming")
-        copier = LocalCopier(overlay, nodes, content, locate, staging)
-        file_system = MountedFolder(overlay, nodes, content, copier, on_demand)
+        space = DiskSpace(overlay, cache, on_demand, backing.with_name(f"{backing.name}.ballast"))
+        copier = LocalCopier(overlay, nodes, content, space, locate, staging)
+        stack.push_async_callback(copier.close)
+        saves = Saves(overlay, backing)
+        file_system = MountedFolder(overlay, nodes, content, copier, space, saves, on_demand)
         stack.callback(file_system.close)
         on_demand.paths_open_for_writing = nodes.paths_open_for_writing
-        yield MountParts(overlay, nodes, cache, file_system)
+        on_demand.paths_being_saved = saves.paths
+        on_demand.make_room = space.make_room_for_pinned
+        stack.callback(setattr, on_demand, "make_room", None)
+        yield MountParts(overlay, nodes, cache, space, copier, saves, file_system)
 
 
 async def serve(
@@ -73,10 +84,18 @@ async def serve(
         for task in done:
             task.result()
     finally:
+        # After an unmount by the user no file is open, although the last closes may be unreported.
+        may_interrupt_saves = not tasks[0].done()
         try:
-            await mounted.unmount()
+            if may_interrupt_saves:
+                await parts.saves.wait_until_ended()
         finally:
-            await cancel_and_wait(tasks)
+            try:
+                await mounted.unmount()
+            finally:
+                await cancel_and_wait(tasks)
+        if may_interrupt_saves:
+            await parts.saves.set_aside_unfinished()
 
 
 async def _load_cache(cache: BlockCache) -> None:

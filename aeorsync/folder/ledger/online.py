@@ -112,17 +112,22 @@ class OnlineFiles:
     def unpin(self, path: str) -> bool:
         """Remove the pins at and below a path, and return whether there were any."""
         with self._file.transaction():
-            rows = [(one,) for one in self.pins() if local.is_inside(one, path)]
-            self._file.write("DELETE FROM pins WHERE path = ?", rows)
             self._request_full_pass()
+            return self.remove_pins(path)
+
+    def remove_pins(self, path: str) -> bool:
+        """Do the same as `unpin`, without requesting a pass."""
+        rows = [(pin,) for pin in self.pins() if local.is_inside(pin, path)]
+        self._file.write("DELETE FROM pins WHERE path = ?", rows)
         return bool(rows)
 
-    def move_pins(self, path: str, new_path: str) -> None:
-        """Make the pins inside a renamed entry follow it."""
+    def copy_pins(self, path: str, new_path: str) -> bool:
+        """Repeat the pins at and below a path at another one; return whether there were any."""
         rows = [
-            (new_path + one[len(path) :], one) for one in self.pins() if local.is_inside(one, path)
+            (new_path + pin[len(path) :],) for pin in self.pins() if local.is_inside(pin, path)
         ]
-        self._file.write("UPDATE OR REPLACE pins SET path = ? WHERE path = ?", rows)
+        self._file.write("INSERT OR IGNORE INTO pins VALUES (?)", rows)
+        return bool(rows)
 
     # Deletions
 

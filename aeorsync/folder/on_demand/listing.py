@@ -46,6 +46,7 @@ class OnlineListing:
         ]
         if not self._rule_problems:
             self._ledger.forget(ignored)
+            self._on_demand.changed_directories.update(map(local.parent, ignored))
 
     def store_new(self, new: Mapping[str, RemoteState], *, is_listing: bool) -> set[str]:
         """Record the files that need no decision as online-only, and return their paths."""
@@ -70,7 +71,9 @@ class OnlineListing:
         }
         ledger.record_synced(stored.items())
         self._on_demand.filled_directories.update(map(local.parent, stored))
-        if ledger.journal.is_listed:  # the deletion guard recognizes a rename by these records
+        if ledger.journal.is_listed:
+            self._on_demand.changed_directories.update(map(local.parent, stored))
+            # The deletion guard recognizes a rename by these records.
             ledger.recent.record_additions(Side.LOCAL, stored, self._context.began_ns // 1_000_000)
         return set(stored)
 

@@ -82,8 +82,9 @@ def _forget_batch(system: FileSystem, request: Request) -> None:
 
 def _set_attributes(system: FileSystem, request: Request) -> Result[Attributes]:
     fields, size, seconds, ns, mode, user, group = messages.SETATTR.unpack_from(request.body)
+    # Groups are not stored. As on other disks, programs may choose any that the user is in.
     if (fields & messages.SET_USER and user != messages.USER) or (
-        fields & messages.SET_GROUP and group != messages.GROUP
+        fields & messages.SET_GROUP and group not in {messages.GROUP, *os.getgroups()}
     ):
         _refuse(errno.EPERM)
     changes = AttributeChanges(
