@@ -12,6 +12,7 @@ from typing import Final
 import msgspec
 from msgspec import UNSET, UnsetType
 
+from aeorsync.api.cluster.peers import peer_states
 from aeorsync.api.past_versions import (
     content_unavailable_error,
     fetch_missing_contents,
@@ -24,6 +25,7 @@ from aeorsync.api.web.endpoint import Call, Json, json_response
 from aeorsync.core import hlc
 from aeorsync.core.auth.access import EVERYTHING, Op
 from aeorsync.core.paths import TreePath, is_inside, to_key
+from aeorsync.core.replication.peer_state import ConnectionState
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import BadRequestError
@@ -101,6 +103,8 @@ class MomentReply(msgspec.Struct, frozen=True):
             versions for less than an hour. Versions replaced there cannot be restored.
         blocked: The paths in ``unknown`` that were files and are now directories with entries that
             must remain, such as files hidden from the key. Absent if there are none.
+        disconnected_peers: For a dry run, the names of the peers that are unreachable or paused.
+            Changes that only they have are not compared. Absent if there are none.
     """
 
     restored: bool
@@ -117,6 +121,7 @@ class MomentReply(msgspec.Struct, frozen=True):
     earliest: int | UnsetType = UNSET
     unversioned: list[str] | UnsetType = UNSET
     blocked: list[str] | UnsetType = UNSET
+    disconnected_peers: list[str] | UnsetType = UNSET
 
 
 def precondition_check(call: Call) -> Callable[[Draft], object]:
@@ -226,6 +231,7 @@ async def restore_subtree_at_time(
     unrestorable = [one for one in found if not one.is_known or one.has_missing_content(absent)]
     unknown = [msgspec.structs.replace(one, is_known=False) for one in (*unrestorable, *blocked)]
     if is_dry_run:
+        disconnected = await _disconnected_peers(call) or UNSET
 
         def preview() -> MomentReply:
             changes = [] if is_all_missing else possible
@@ -241,7 +247,9 @@ async def restore_subtree_at_time(
             reply = build_reply(listed, rest, None, limit or _MAX_LISTED)
             extra = {"content_checked": is_checked or UNSET, "earliest": earliest or UNSET}
             unversioned = _short_retention_paths(call, path) or UNSET
-            return msgspec.structs.replace(reply, **extra, unversioned=unversioned)
+            return msgspec.structs.replace(
+                reply, **extra, unversioned=unversioned, disconnected_peers=disconnected
+            )
 
         return json_response(await call.run_queued(preview))
     if is_all_missing:
@@ -260,6 +268,15 @@ async def restore_subtree_at_time(
 
     ready = await call.run_queued(partial(node.repository.run_detached, operation, call.intent))
     return await call.commit(lambda by: node.repository.commit(ready, by, alone=True), reply)
+
+
+async def _disconnected_peers(call: Call) -> list[str]:
+    """Return the names of the peers from which no changes arrive now."""
+    return [
+        peer.name or f"node {peer.node_id}"
+        for peer in await peer_states(call.node)
+        if not peer.enabled or peer.state != ConnectionState.ACTIVE.value
+    ]
 
 
 def _short_retention_paths(call: Call, path: TreePath) -> list[str]:

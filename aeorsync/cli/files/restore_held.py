@@ -8,13 +8,14 @@ After an interruption the remaining deletions are still held, so the command can
 """
 
 from contextlib import suppress
+from typing import Final
 
 from rich.text import Text
 
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.restore_report import RestoreFailures, display_path
 from aeorsync.cli.files.restore_target import RestoreTarget
-from aeorsync.cli.files.undelete import NO_CONTENT_REASON, PATH_TAKEN_REASON, outermost_paths
+from aeorsync.cli.files.undelete import outermost_paths, refusal_reason
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import format_count, print_json, print_lines
 from aeorsync.cli.private.checks import PrivateCheck
@@ -24,9 +25,11 @@ from aeorsync.client.model import DIRECTORY
 from aeorsync.client.private.store import map_concurrently
 from aeorsync.config.settings import Exit
 from aeorsync.core.paths import TreePath, ancestors
-from aeorsync.errors import ConflictError, NotFoundError
+from aeorsync.errors import ConflictError, DeniedError, NotFoundError
 from aeorsync.folder.model.events import PlannedAction, Side
 from aeorsync.folder.plan.holds import SIDE_PHRASES
+
+_REFUSALS: Final = (ConflictError, DeniedError, NotFoundError)
 
 
 def restore_held(where: ServerPath, side_name: str, *, as_json: bool) -> None:
@@ -74,16 +77,14 @@ async def _undelete(
     """Undelete those of the files that are deleted on the server, and add to ``failures``."""
 
     async def undelete_directory(path: str) -> None:
-        with suppress(ConflictError, NotFoundError):  # its files are tried one by one
+        with suppress(*_REFUSALS):  # its files are tried one by one
             await client.undelete(path, recursive=True)
 
     async def undelete_file(path: str) -> None:
         try:
             await client.undelete(path)
-        except NotFoundError:
-            failures[path] = NO_CONTENT_REASON
-        except ConflictError:
-            failures[path] = PATH_TAKEN_REASON
+        except _REFUSALS as error:
+            failures[path] = refusal_reason(error)
 
     trash = await client.trash(root, None)
     above = _directories_above(wanted & {one.path for one in trash})

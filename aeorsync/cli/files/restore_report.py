@@ -28,6 +28,7 @@ _CHANGE_LABELS: Final = {"older": "reverted", "back": "recovered", "gone": "dele
 """The label for each kind of change that a restore makes."""
 _MAX_CHANGES_SHOWN: Final = 10
 NO_VERSION_REASON: Final = "no version from then is kept, or no reachable node has its content"
+NOT_PERMITTED_REASON: Final = "this key may not write there; ask someone who may to restore them"
 _ONLY_COPY_ADVICE: Final = (
     "This disk has other versions of some of them, which the next sync may replace.",
     "If these are the good ones, copy them to a place outside the folder now.",
@@ -35,6 +36,11 @@ _ONLY_COPY_ADVICE: Final = (
 _UPLOAD_ONLY_ADVICE: Final = (
     "This folder only uploads, so a restore does not change this disk.",
     "To replace the local files with the restored ones (newer extra files are kept):",
+)
+LEFT_OUT_REASON: Final = "it is deselected or ignored, so it is not synced on this computer"
+_LEFT_OUT_ADVICE: Final = (
+    "The server may not have what is on this disk, so first copy anything you need.",
+    "To overwrite it with the server's state:",
 )
 _REPLACE_ADVICE: Final = (
     "To get the server's state of such a path, move it out of the folder or",
@@ -51,24 +57,34 @@ class RestoreFailures:
         on_disk: Reasons, by local path.
         private: Private folders that were skipped.
         advice: Steps that the user can take.
+        not_compared: What the result does not cover. These are warnings, not failures.
     """
 
     on_server: dict[str, str] = field(default_factory=dict)
     on_disk: dict[str, str] = field(default_factory=dict)
     private: Sequence[str] = ()
     advice: list[str] = field(default_factory=list)
+    not_compared: list[str] = field(default_factory=list)
 
     def __bool__(self) -> bool:
         return bool(self.on_server or self.on_disk or self.private)
 
     def add_from_disk(self, folder: "LocalFolder", different: Mapping[str, str]) -> None:
         """Add the paths at which the disk differs from the server."""
-        if any(path in self.on_server and folder.exists_locally(path) for path in different):
+        lost = {path for path, reason in self.on_server.items() if reason != NOT_PERMITTED_REASON}
+        if any(map(folder.exists_locally, lost & different.keys())):
             self.advice += _ONLY_COPY_ADVICE
         own = {path: reason for path, reason in different.items() if path not in self.on_server}
         self.on_disk |= {str(folder.local_path(path)): reason for path, reason in own.items()}
         if own:
-            self.advice += _disk_advice(folder)
+            self.advice += _disk_advice(folder, is_left_out=LEFT_OUT_REASON in own.values())
+        if deselected := folder.deselected:
+            names = ", ".join(map(str, deselected[:_MAX_CHANGES_SHOWN]))
+            more = max(0, len(deselected) - _MAX_CHANGES_SHOWN)
+            self.not_compared.append(
+                "deselected paths on this disk are neither compared nor restored: "
+                f"{names}{f' and {more:,} more' * bool(more)}"
+            )
 
     def lines(self, verb: str = "not restored") -> Iterator[Text]:
         """Yield every path, grouped by reason."""
@@ -87,6 +103,8 @@ class RestoreFailures:
         if self.private:
             yield Text("  Restore each private folder by its own path.")
         yield from (Text(escape_unprintable(line)) for line in self.advice)
+        for line in self.not_compared:
+            yield Text(f"warning: {escape_unprintable(line)}", "yellow")
 
     def as_json(self) -> dict[str, object]:
         """Return the fields that ``--json`` prints about it."""
@@ -95,7 +113,7 @@ class RestoreFailures:
             for side, reasons in (("remote", self.on_server), ("local", self.on_disk))
             for path, reason in sorted(reasons.items())
         ]
-        return {"complete": not self, "not_restored": rows}
+        return {"complete": not self, "not_restored": rows, "not_compared": self.not_compared}
 
     def raise_if_any(self, where: ServerPath) -> None:
         """Raise `CommandError` if anything was not restored; it has been listed."""
@@ -112,14 +130,12 @@ def display_path(where: ServerPath) -> str:
     return escape_unprintable(where.path if where.local is None else os.fspath(where.local))
 
 
-def _disk_advice(folder: "LocalFolder") -> list[str]:
-    options = folder.folder
-    if options.direction.value == "push":
-        command = command_lines.join(
-            ["aeorsync", "get", folder.url, "-o", str(folder.path), "--force"]
-        )
-        return [*_UPLOAD_ONLY_ADVICE, f"    {command}"]
-    return [*_REPLACE_ADVICE]
+def _disk_advice(folder: "LocalFolder", *, is_left_out: bool) -> list[str]:
+    if not is_left_out and folder.folder.direction.value != "push":
+        return [*_REPLACE_ADVICE]
+    words = ["aeorsync", "get", folder.url, "-o", str(folder.path), "--force"]
+    advice = _LEFT_OUT_ADVICE if is_left_out else _UPLOAD_ONLY_ADVICE
+    return [*advice, f"    {command_lines.join(words)}"]
 
 
 def preview_lines(where: ServerPath, moment: int, plan: "RestoreResult") -> Iterable[Text]:

@@ -14,6 +14,7 @@ from rich.text import Text
 from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.restore_report import (
+    LEFT_OUT_REASON,
     NO_VERSION_REASON,
     RestoreFailures,
     display_path,
@@ -141,7 +142,12 @@ def _collect_failures(plan: RestoreResult) -> RestoreFailures:
     reasons = dict.fromkeys(plan.unknown, NO_VERSION_REASON) | dict.fromkeys(
         plan.blocked, _BLOCKED_REASON
     )
-    return RestoreFailures(reasons, private=plan.private)
+    not_compared = [
+        f"the server is not connected to {name}. Changes that only {name} has are not undone; "
+        "run this command again after the nodes have synced"
+        for name in plan.disconnected_peers
+    ]
+    return RestoreFailures(reasons, private=plan.private, not_compared=not_compared)
 
 
 def _with_local_changes(
@@ -176,6 +182,8 @@ def _with_local_changes(
             unrestorable[path] = "this folder is upload-only"
         elif one.change == "gone" and not options.delete_local and folder.exists_locally(path):
             unrestorable[path] = "this folder does not delete local files"
+    if target.initial_comparison.is_left_out:
+        unrestorable[target.where.path] = LEFT_OUT_REASON
     failures.add_from_disk(
         folder,
         unrestorable | dict.fromkeys(local_changes.keys() & plan.unknown, NO_VERSION_REASON),
@@ -190,9 +198,7 @@ def _preview_lines(
     if plan.changed:
         yield from preview_lines(target.where, moment, plan)
     elif not expected:
-        yield Text(
-            f"{display_path(target.where)} already matches its state as of {format_moment(moment)}"
-        )
+        yield _format_unchanged(target.where, moment, expected)
     if plan.changed and plan.unversioned:
         folders = join_printable(plan.unversioned)
         text = f"Old versions are not kept in {folders}: changes there are final."
@@ -229,13 +235,20 @@ def _format_summary(
     if failures:
         return Text(f"{name} is not fully restored to {at}: {changed}")
     if not (done.changed or target.local_change_count):
-        return Text(f"{name} already matches its state as of {at}")
+        return _format_unchanged(where, moment, failures)
     if [one.path for one in done.changes] == [where.path] and done.changes[0].written_at:
         return Text(
             f"{name} is restored to the version written "
             f"{format_moment(done.changes[0].written_at)}"
         )
     return Text(f"{name} is restored to {at}: {changed}")
+
+
+def _format_unchanged(where: ServerPath, moment: int, failures: RestoreFailures) -> Text:
+    name, at = display_path(where), format_moment(moment)
+    if failures.not_compared:
+        return Text(f"Nothing to restore to {at} in {name}, but not everything could be compared")
+    return Text(f"{name} already matches its state as of {at}")
 
 
 def _undo_lines(where: ServerPath, done: RestoreResult) -> list[Text]:

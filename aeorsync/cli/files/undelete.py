@@ -16,7 +16,12 @@ from rich.text import Text
 
 from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath, is_folder
-from aeorsync.cli.files.restore_report import RestoreFailures, display_path, suggestion_lines
+from aeorsync.cli.files.restore_report import (
+    NOT_PERMITTED_REASON,
+    RestoreFailures,
+    display_path,
+    suggestion_lines,
+)
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import aligned_lines, format_count, print_json, print_lines
@@ -29,7 +34,7 @@ from aeorsync.client.model import TrashEntry, UndeleteResult
 from aeorsync.client.trash_selection import deleted_together
 from aeorsync.core.deletion_series import MAX_GAP_MS
 from aeorsync.core.paths import TreePath, ancestors
-from aeorsync.errors import ConflictError, NotFoundError
+from aeorsync.errors import AeorError, ConflictError, DeniedError, NotFoundError, ReadOnlyError
 from aeorsync.runtime.clock import format_exact_time
 from aeorsync.runtime.redact import escape_unprintable
 
@@ -188,7 +193,9 @@ async def _undelete_emptied_directory(
     for one in outermost_paths(deleted):
         try:
             result = await client.undelete(one, recursive=True)
-        except NotFoundError:
+        except NotFoundError as refusal:
+            if refusal_reason(refusal) == NOT_PERMITTED_REASON:
+                raise DeniedError(f"this key may not restore {one}") from refusal
             missing.append(one)
             continue
         changed += result.changed
@@ -207,6 +214,17 @@ def _latest_deletions(trash: Sequence[TrashEntry], pause_ms: int) -> list[TrashE
         if not one.moved_to:
             last.append(one)
     return last
+
+
+def refusal_reason(error: AeorError) -> str:
+    """Return why the server refuses to restore an entry that it lists as deleted."""
+    if isinstance(error, ConflictError):
+        return PATH_TAKEN_REASON
+    if isinstance(error, ReadOnlyError):
+        return error.message
+    # Without permission, the server responds as if nothing had been deleted.
+    is_missing = "no longer on any reachable node" in error.message
+    return NO_CONTENT_REASON if is_missing else NOT_PERMITTED_REASON
 
 
 def outermost_paths(deleted: Sequence[TrashEntry]) -> list[str]:

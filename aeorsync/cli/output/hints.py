@@ -79,6 +79,14 @@ def access_revoked_hint(node: TargetNode) -> str:
     )
 
 
+def folder_revoked_hint(node: TargetNode, path: str) -> str:
+    """Return advice for a key that is valid, but has no access to a synced folder."""
+    return (
+        f"This computer's access to {path} was revoked or has expired. Your files are kept. To "
+        f"reconnect, ask for a new code, or log in with another key: {_login_command(node)}"
+    )
+
+
 def _login_command(node: TargetNode) -> str:
     """Return the command that replaces a login, in the profile that has its key."""
     names = Profiles.for_current_user().names_for_key(node.url, node.key, node.cluster_ca)

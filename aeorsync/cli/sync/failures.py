@@ -32,7 +32,7 @@ from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.session import Status
 from aeorsync.folder.watch.retry import describe_error
 from aeorsync.runtime import command_lines
-from aeorsync.runtime.command_lines import forget_command
+from aeorsync.runtime.command_lines import start_over_command
 
 # The first match counts, because some of these classes are subclasses of others.
 _EXIT_CODES_BY_ERROR: Final[tuple[tuple[type[AeorError], Exit], ...]] = (
@@ -67,6 +67,8 @@ _EXIT_CODES_WORST_FIRST: Final = (
     Exit.OK,
 )
 _PERMANENT_CODES: Final = frozenset({Exit.FAILED, Exit.USAGE, Exit.CONFIG, Exit.INTERRUPTED})
+_NO_PERMISSIONS_RESPONSE: Final = "Permission denied"
+"""How a node refuses a valid key that has no folder left."""
 _FORGET_AND_RESYNC_ADVICE: Final = (
     "If that is expected, run `{forget}`. Then sync it again with --private; both sides are "
     "merged, and nothing is lost"
@@ -97,13 +99,15 @@ def explain_failure(error: Exception, folder: SyncFolder, node: TargetNode | Non
     if node is not None:
         if isinstance(error, UnauthorizedError) and uses_stored_key(node):
             return hints.access_revoked_hint(node)
+        if isinstance(error, DeniedError) and error.remote_message == _NO_PERMISSIONS_RESPONSE:
+            return hints.folder_revoked_hint(node, folder.remote.path)
         if isinstance(error, UnauthorizedError | DeniedError):
             return hints.explain_key_refusal(node, error, reason)
         if isinstance(error, UntrustedError) and error.is_unknown_ca:
             return hints.unknown_ca_hint(node)
         reason += hints.other_address_hint(node, error)
     if isinstance(error, FolderMismatchError) and not isinstance(error, PrivateFolderError):
-        forget = forget_command(folder.local)
+        forget = start_over_command(folder.local)
         return f"{reason}. {_FORGET_AND_RESYNC_ADVICE.format(forget=forget)}"
     return reason
 

@@ -18,6 +18,7 @@ from urllib.parse import quote
 from msgspec.structs import replace
 
 from aeorsync.cli.file_client import ServerPath, run_with_client
+from aeorsync.cli.files.restore_report import LEFT_OUT_REASON
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import make_console
 from aeorsync.cli.sync.overlaps import refuse_other_users_overlaps, refuse_overlaps
@@ -31,7 +32,7 @@ from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import parse
 from aeorsync.core.reconcile import Direction
 from aeorsync.errors import BusyError, FolderMismatchError
-from aeorsync.folder.disk.root import RootGoneError
+from aeorsync.folder.disk.root import RootGoneError, SafeRoot
 from aeorsync.folder.ledger import pause
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import FolderLock
@@ -43,6 +44,7 @@ from aeorsync.folder.ledger.registry import (
     StoredOptions,
 )
 from aeorsync.folder.local_checks import exclusions
+from aeorsync.folder.local_checks.new_patterns import make_left_out_test
 from aeorsync.folder.local_checks.private_folders import PrivateFolders
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import (
@@ -55,10 +57,12 @@ from aeorsync.folder.model.events import (
     Problem,
     ProblemReason,
     Side,
+    Waiting,
 )
 from aeorsync.folder.model.options import RestorePass, RestoreStep
-from aeorsync.folder.model.remote import RemoteScope
+from aeorsync.folder.model.remote import RemoteScope, decode, is_folder
 from aeorsync.folder.plan import holds
+from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.folder.session import FolderSync
 from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import forget_command
@@ -92,14 +96,16 @@ class DiskComparison:
         problems: What a sync could not do, or may not because of its options.
         new: The planned paths that the server does not have.
         copies: The conflict copies in the folder, each with the path of its file.
-        is_all_equal: Whether nothing is planned in the rest of the folder either.
+        planned_elsewhere: The number of paths that a sync would change in the rest of the folder.
+        is_left_out: Whether the restored path itself is deselected or ignored.
     """
 
     planned: dict[str, Planned] = field(default_factory=dict)
     problems: dict[str, Problem] = field(default_factory=dict)
     new: set[str] = field(default_factory=set)
     copies: dict[str, str] = field(default_factory=dict)
-    is_all_equal: bool = True
+    planned_elsewhere: int = 0
+    is_left_out: bool = False
 
 
 def find_local_folder(where: ServerPath) -> "LocalFolder | None":
@@ -125,6 +131,8 @@ class LocalFolder:
         path: The restored path on this disk.
         url: The restored path on the server, as a URL.
         folder: The whole folder, with the options of its last sync.
+        deselected: The outermost deselected paths in the restored path that both sides have,
+            as of the last comparison.
     """
 
     def __init__(self, where: ServerPath, record: FolderRecord, stored: StatusRecord) -> None:
@@ -135,6 +143,7 @@ class LocalFolder:
         self._restored_path = self._relative_path(where.path)
         self._problems: dict[str, Problem] = {}
         self._outcome = Outcome()
+        self.deselected: list[Path] = []
         self.path = self.local_path(where.path)
         self.url = stored.url + quote(where.path)
         options = stored.options or StoredOptions()
@@ -194,7 +203,7 @@ class LocalFolder:
                 if local.is_inside(event.path, self._restored_path):
                     found.planned[self._scope.absolute(event.path)] = event
                 else:
-                    found.is_all_equal = False
+                    found.planned_elsewhere += 1
 
         def complete(copy: Path, outcome: Outcome) -> None:
             absolute = self._scope.absolute
@@ -209,6 +218,8 @@ class LocalFolder:
                     for at, one in ledger.conflict_copies().items()
                 }
                 found.problems = self._relevant_problems(ledger, outcome.problems)
+                found.is_left_out = self._is_left_out(ledger)
+                self.deselected = [] if found.is_left_out else self._find_deselected(ledger)
 
         async def dry_run(client: BaseClient) -> None:
             with TemporaryDirectory(prefix="aeorsync-plan-") as scratch:
@@ -279,9 +290,46 @@ class LocalFolder:
             for path, one in found.planned.items()
             if not (path in kept and one.act is PlannedAction.DELETE_LOCAL)
         }
-        if found.is_all_equal and not planned:
-            run_with_client(self._node, self._update_status)
+        waiting = found.planned_elsewhere + len(planned)
+        if not waiting or self._shows_ended_hold():
+            run_with_client(self._node, lambda client: self._update_status(client, waiting))
+        if found.is_left_out:
+            problems[self._scope.absolute(self._restored_path)] = LEFT_OUT_REASON
         return planned | problems
+
+    def _is_left_out(self, ledger: Ledger) -> bool:
+        """Whether syncing skips the restored path."""
+        path = self._restored_path
+        if not path:
+            return False
+        is_directory = self.path.is_dir() or is_folder(decode(ledger.pending_at(path) or b""))
+        rules = Ignore.parse(self.folder.include, self.folder.exclude)
+        with SafeRoot(self.folder.local, ledger.journal.tag or "") as root:
+            return PathFilter(root, rules).ignores(path, is_folder=is_directory)
+
+    def _find_deselected(self, ledger: Ledger) -> list[Path]:
+        if not (self.folder.include or self.folder.exclude):
+            return []
+        is_left_out = make_left_out_test(Ignore.parse(self.folder.include, self.folder.exclude))
+        # The server's state of a path that is left out stays pending.
+        paths = {
+            path
+            for path, row in ledger.pending()
+            if row
+            and local.is_inside(path, self._restored_path)
+            and is_left_out(path, is_folder(decode(row)))
+        }
+        outermost = (self._scope.absolute(one) for one in paths if local.parent(one) not in paths)
+        return sorted(map(self.local_path, filter(self.exists_locally, outermost)))
+
+    def _shows_ended_hold(self) -> bool:
+        """Whether the status file reports held deletions, although none are left."""
+        stored = self._record.read() or self._stored
+        is_shown = stored.exit_code == Exit.MASS_DELETION or any(
+            one.why == ProblemReason.HELD.value for one in stored.problems
+        )
+        with Ledger(self._record.ledger, read_only=True) as ledger:
+            return is_shown and not ledger.journal.held
 
     async def _wait_until_closed(self) -> None:
         for _ in range(round(CLOSE_TIMEOUT_S / _POLL_S)):
@@ -306,11 +354,13 @@ class LocalFolder:
         self._problems |= {self._scope.absolute(one.path): one for one in outcome.problems}
         return outcome
 
-    async def _update_status(self, client: BaseClient) -> None:
-        """Record the last pass for ``sync status``, since it has left nothing undone."""
+    async def _update_status(self, client: BaseClient, waiting: int) -> None:
+        """Record the last pass for ``sync status``, and the number of paths left to sync."""
         writer = StatusWriter(self._record, self.folder, is_real=True)
         sync = self._make_folder_sync(client, RestoreStep.APPLY, self._record.ledger)
         async with writer.write_in_background(sync.status):
+            if waiting:
+                writer.handle_event(Waiting(waiting))
             writer.handle_event(PassEnded(self._outcome))
 
     def _make_folder_sync(

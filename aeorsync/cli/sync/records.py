@@ -11,6 +11,7 @@ from pathlib import Path
 from aeorsync.cli.sync.overlaps import remove_sync_marker
 from aeorsync.config.folder_list import user_pauses
 from aeorsync.config.folders import parse_local, parse_remote
+from aeorsync.config.mounts import refuse_mount
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import RawValue
 from aeorsync.config.xdg import app_directory
@@ -165,6 +166,7 @@ def _find_synced_folder(text: str | None, verb: str) -> tuple[FolderRecord, Stat
         ]
     else:
         local = str(registry.recorded_spelling(parse_local(RawValue(text, "FOLDER"))))
+        refuse_mount(Path(local), verb)
         found = [one for one in known if one[1].local == local]
     if not found:
         raise StartupError(f"{redact(text)} is not a synced folder; {advice}", Exit.USAGE)

@@ -334,6 +334,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
             content_checked=reply.content_checked and preview is not None,
             earliest=earliest,
             unversioned=[path] if reply.unversioned else [],
+            disconnected_peers=reply.disconnected_peers,
         )
 
     async def _past_versions(self, change: PointInTimeChange) -> list[_PastVersion]:

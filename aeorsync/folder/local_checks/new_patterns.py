@@ -33,33 +33,39 @@ def make_ignore_test(top: Ignore) -> Callable[[str, bool], bool]:
     return ignores
 
 
-def forget_left_out(ledger: Ledger, include: Sequence[str], exclude: Sequence[str]) -> None:
-    """Durably drop all that would make a path that is left out look deleted later."""
-    rules = Ignore.parse(include, exclude)
+def make_left_out_test(rules: Ignore) -> Callable[[str, bool], bool]:
+    """Return a test of whether ``include`` or ``exclude`` leaves out a file or directory."""
     by_patterns = make_ignore_test(rules)
     # An ignore file may include again what is ignored by default.
     by_default = make_ignore_test(Ignore.parse())
+    return lambda path, is_folder: by_patterns(path, is_folder) and not by_default(path, is_folder)
 
-    def is_left_out(path: str, *, is_folder: bool) -> bool:
-        return by_patterns(path, is_folder) and not by_default(path, is_folder)
+
+def forget_left_out(ledger: Ledger, include: Sequence[str], exclude: Sequence[str]) -> None:
+    """Durably drop all that would make a path that is left out look deleted later."""
+    rules = Ignore.parse(include, exclude)
+    is_left_out = make_left_out_test(rules)
+
+    def is_file_left_out(path: str) -> bool:
+        return is_left_out(path, False)  # noqa: FBT003
 
     journal = ledger.journal
     with ledger.transaction():
         paths = [
             path
             for path, synced in ledger.synced_below()
-            if is_left_out(path, is_folder=synced.kind is Kind.DIRECTORY)
+            if is_left_out(path, synced.kind is Kind.DIRECTORY)
         ]
         # Recovering these commits would record their paths as synced again.
         commits = [
             op
             for op, sent in journal.unconfirmed_commits.all().items()
-            if any(is_left_out(one.path, is_folder=False) for one in sent)
+            if any(is_file_left_out(one.path) for one in sent)
         ]
         copies = [
             at
             for at, copy in ledger.conflict_copies().items()
-            if is_left_out(at, is_folder=False) and is_left_out(copy.path, is_folder=False)
+            if is_file_left_out(at) and is_file_left_out(copy.path)
         ]
         if not (paths or commits or copies):
             return

@@ -22,8 +22,9 @@ from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.runtime.clock import format_exact_time
 from tests.cli.conftest import Call
+from tests.nodes.test_device_grants import accept
 from tests.support.fast_kdf import quick_stretch
-from tests.support.nodes import NodeProcess
+from tests.support.nodes import NodeProcess, pair, pause
 
 __all__ = ["quick_stretch"]
 
@@ -529,3 +530,101 @@ def test_restore_leaves_local_changes_alone_where_the_server_keeps_no_versions(
     ada.delete("tax")
     ada.run("restore", ".", "--at", good)
     assert ada.files() == FILES
+
+
+@also_private
+@pytest.mark.parametrize("path", ["photos/2025/f2.txt", "photos"])
+@pytest.mark.parametrize("how", ["deselected", "ignored"])
+def test_restore_of_a_path_that_is_not_synced_fails_and_prints_the_command_that_downloads(
+    laptop: Make, path: str, how: str
+) -> None:
+    ada = laptop(files=FILES)
+    if how == "ignored":
+        ada.write({".aeorsyncignore": "/photos/\n"})
+    else:
+        ada.options += ["--exclude", "/photos/"]
+    ada.sync()
+    good, wanted = checkpoint_time(), ada.files()
+    ada.write({"photos/2025/f2.txt": "damaged"})
+    preview = ada.run("restore", path, "--at", good, "--dry-run").out
+    done = ada.run("restore", path, "--at", good, code=Exit.FAILED).out
+    for text in (preview, done):
+        assert "not synced on this computer" in text
+        assert "already matches" not in text
+    assert ada.files()["photos/2025/f2.txt"] == "damaged"
+    ada.run_suggested_command(done)
+    assert ada.files() == wanted
+
+
+def test_restore_names_the_deselected_folders_on_this_disk_that_it_has_not_compared(
+    laptop: Make,
+) -> None:
+    ada = laptop(files=FILES)
+    ada.sync("--exclude", "/photos/", "--exclude", "/tax/")
+    good = checkpoint_time()
+    ada.delete("tax")
+    ada.write({"photos/2025/f2.txt": "damaged"})
+    out = ada.run("restore", ".", "--at", good).out
+    assert "already matches" not in out
+    assert out.endswith(f"neither compared nor restored: {ada.folder / 'photos'}\n")
+
+
+def test_restore_on_a_lagging_node_names_the_peer_whose_changes_it_has_not_compared(
+    aeorsync: Call, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with pair(tmp_path) as (lagging, other):
+        lagging.put("/docs/a.txt", b"good")
+        good = checkpoint_time()
+        rules = [{"/docs/**": "crudlify"}, {"/docs": "crudlify"}]
+        monkeypatch.setenv("AEORSYNC_KEY", lagging.post("/auth/keys", rules=rules)["key"])
+        words = "restore", f"{lagging.url}/docs/a.txt", "--at", good
+        assert "already matches" in aeorsync(*words).out
+        pause(lagging, other, is_paused=True)
+        other.put("/docs/a.txt", b"damaged")
+        name = other.get("/sync/status")["name"]
+        for flags in ((), ("--dry-run",), ("--json",)):
+            out = aeorsync(*words, *flags).out
+            assert f"not connected to {name}" in out
+            assert "already matches" not in out
+
+
+def test_restore_of_held_files_ends_the_hold_in_the_status_while_other_changes_wait(
+    laptop: Make,
+) -> None:
+    ada = laptop(files=FILES)
+    ada.delete(*FILES)
+    ada.sync(code=Exit.MASS_DELETION)
+    ada.write({"new.txt": "new"})
+    ada.run("restore", ".", "--held", "remote")
+    status = ada.run("sync", "status", code=None).out
+    assert "not in sync yet: 1 path" in status
+    assert "deleted" not in status
+
+
+@also_private
+def test_restore_of_held_files_with_a_read_only_key_says_that_it_lacks_permission(
+    laptop: Make, node: NodeProcess, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ada, bob = laptop(files=FILES), laptop("--max-delete", "3")
+    ada.delete(*FILES)
+    ada.sync("--max-delete", "100%")
+    monkeypatch.setenv("AEORSYNC_KEY", node.post("/auth/keys", rules=[{"/**": "-r--l---"}])["key"])
+    bob.sync(code=Exit.MASS_DELETION)
+    out = bob.run("restore", ".", "--held", "local", code=Exit.FAILED).out
+    assert out.startswith("15 paths not restored: this key may not write there")
+    assert "other versions" not in out
+    assert bob.files() == FILES
+
+
+def test_a_revoked_folder_says_so_and_that_its_files_are_kept(
+    laptop: Make, node: NodeProcess, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ada = laptop(files=FILES)
+    path = ada.url.removeprefix(node.url)
+    device = accept(node, path)
+    monkeypatch.setenv("AEORSYNC_KEY", device.key)
+    ada.sync()
+    node.request_json("DELETE", f"/devices/{device.key_id}", params={"folder": path})
+    done = ada.sync(code=Exit.NODE_REFUSED)
+    said = " ".join((done.out + done.err).split())
+    assert f"access to {path} was revoked or has expired. Your files are kept" in said
