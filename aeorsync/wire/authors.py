@@ -5,12 +5,15 @@ from aeorsync.wire.conflicts import Author
 
 
 def device_name(author: Author | None, node_name: str | None) -> str:
-    """Return the key's label, or else its user, or else the node that accepted the version.
+    """Return the key's label, or else its user. The result is empty if nothing is known.
 
     An invited device has a key that is labeled with its name. The root key identifies no device,
-    but it is mostly used on the node's own machine. The result is empty if nothing is known.
+    so the node that accepted the version is added, as in "root via nas".
     """
     if author is not None and author.is_link:
         return "a visitor"
     names = () if author is None else (author.label, author.username)
-    return next((name for name in names if name and name != ROOT_NAME), node_name or "")
+    if device := next((name for name in names if name and name != ROOT_NAME), None):
+        return device
+    writer = ROOT_NAME if ROOT_NAME in names else "someone"
+    return f"{writer} via {node_name}" if node_name else ""

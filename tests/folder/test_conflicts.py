@@ -448,3 +448,13 @@ def test_a_download_moved_away_immediately_deletes_no_replaced_version(
     monkeypatch.setattr(Directory, "_replace_entry", put_and_move)
     sync(a, b, a, b)
     assert set(a.all_contents) == set(b.all_contents) == {"of a", "of b, which is newer"}
+
+
+def test_a_conflict_copy_names_its_writer_and_does_not_take_the_node_for_it(
+    a: Person, b: Person, c: Person
+) -> None:
+    b.token = b.root_request("POST", "/auth/keys", json={"label": "laptop"}).json()["key"]
+    create_conflict(a, b, c)
+    origins = {c.read(name): name.partition("(conflict from ")[2].split()[:2] for name in c.copies}
+    assert origins["by a"] == ["root", "via"]
+    assert origins["by b"][0] == "laptop"
