@@ -32,6 +32,9 @@ _TRASH: Final = re.compile(
     r"(?:\A|/)(?:\.trash(?:es|-[0-9]+)?|\$recycle\.bin|[#@]recycle|\.local/share/trash)/",
     re.IGNORECASE,
 )
+_DESKTOP_TRASH: Final = re.compile(
+    r"(?:\A|/)(?:\.Trash(?:es|-[0-9]+)?|(?i:\$recycle\.bin)|\.local/share/Trash)(?:/|\Z)"
+)
 
 
 def is_temporary(path: str) -> bool:
@@ -61,3 +64,12 @@ def is_move_to_temporary(source: str, target: str) -> bool:
 def is_in_trash(path: str) -> bool:
     """Whether a path is inside the trash directory of a file manager."""
     return _TRASH.search(path) is not None
+
+
+def is_desktop_trash(path: str) -> bool:
+    """Whether a path is, or is in, the trash directory of Linux, macOS or Windows.
+
+    These are never uploaded: they collect files from folders with different access rules.
+    Obsidian's ``.trash`` is part of a vault, and does not count.
+    """
+    return _DESKTOP_TRASH.search(path) is not None

@@ -382,3 +382,19 @@ def test_upload_can_be_retried_after_its_worker_failed_to_load(
     choose_uploads(folder_page, "Files", local_file)
     press(folder_page, "Retry a.txt")
     expect(uploaded_heading(folder_page, 1)).to_be_visible()
+
+
+@pytest.mark.parametrize("is_dropped", [False, True], ids=["selected", "dropped"])
+def test_desktop_trash_in_a_folder_is_not_uploaded(
+    folder_page: Page, client: httpx.Client, folder: str, tmp_path: Path, *, is_dropped: bool
+) -> None:
+    for name in (".Trash-1000", ".Trashes", "$RECYCLE.BIN", ".local/share/Trash", ".trash"):
+        (tmp_path / "stick" / name).mkdir(parents=True)
+        (tmp_path / "stick" / name / "a").write_text("a")
+    if is_dropped:
+        drop(folder_page, tmp_path / "stick")
+    else:
+        choose_uploads(folder_page, "Upload folder", tmp_path / "stick")
+    expect(folder_page.get_by_text("Trash folders are not uploaded.").first).to_be_visible()
+    expect(uploaded_heading(folder_page, 1)).to_be_visible()
+    assert set(file_sizes(client, folder)) == {"stick/.trash/a"}

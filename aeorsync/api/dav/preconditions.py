@@ -3,6 +3,7 @@
 the If header is not satisfied                      412
 the key lacks permission                            403, or 404 if the path is hidden
 the marker file or store of a private folder        403
+a new entry in the trash directory of a desktop     403
 locked, and the request has no token for the lock   423
 
 The ``If`` header is satisfied if all conditions of one of its lists are (RFC 4918, 10.4). In any
@@ -20,6 +21,7 @@ from aeorsync.api.dav.resources import parse_address, parse_dav_path, require_an
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import TreePath, is_inside, to_key
+from aeorsync.core.temporary_names import is_desktop_trash
 from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError, ConflictError, DeniedError, PreconditionError
 from aeorsync.runtime import blocking
@@ -175,6 +177,11 @@ class WritePreconditions:
         With ``is_deep``, the path is created or removed with all its contents.
         """
         self.require_permission(path, *ops)
+        if Op.CREATE in ops and is_desktop_trash(path):
+            raise DeniedError(
+                "the trash directories of desktops are not stored. Nothing was changed. Delete the"
+                " file instead; the server's own trash keeps it"
+            )
         is_new = is_deep or not self.exists(path)
         self.locks.require_unlocked(path, self.lock_tokens, is_new=is_new, is_deep=is_deep)
 

@@ -48,6 +48,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import ConflictError, NotFoundError, PreconditionError
 from aeorsync.folder.upload.push import push
 from aeorsync.runtime import blocking
+from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.runtime.system import files
 
 __all__ = ["WriteOptions", "put"]
@@ -225,6 +226,10 @@ class _Uploader:
                 batch = BatchTransfer(client, root, contents.scope, self._report, self._progress)
                 await batch.execute_plan(push, contents.plan)
         self._report.problems += contents.problems.items()
+        self._report.notes += (
+            escape_unprintable(f"{trash} is a trash directory, so it was skipped")
+            for trash in sorted(contents.trash_directories)
+        )
 
     async def _skip_private_folders(self, client: BaseClient, contents: SourceFolder) -> None:
         """Skip uploads into a nested private folder or over its marker file."""

@@ -5,9 +5,11 @@ from collections.abc import Collection, Container, Iterator, Sequence
 from contextlib import ExitStack
 from functools import cached_property
 from pathlib import Path
+from typing import Final
 
 from aeorsync.cli.private.local import make_private_folder_predicate
 from aeorsync.client.calls.writes import WriteOptions
+from aeorsync.core.temporary_names import is_desktop_trash
 from aeorsync.core.versions import Kind
 from aeorsync.folder.disk import names, temp_names
 from aeorsync.folder.model.local import Fingerprint, join
@@ -19,6 +21,8 @@ _EXISTS_REASON = "it exists on the server; it was not overwritten"
 _PRIVATE_REASON = "it is a local private folder, so it was skipped; upload it separately"
 _LINK_REASON = "it is a symlink or junction, so it was skipped; name it to upload its target"
 _PLACEHOLDER_REASON = "it is a cloud placeholder, so it was skipped; name it to upload it"
+_MAC_FOLDER_ICON: Final = "Icon\r"
+"""An empty file whose name no server accepts."""
 
 
 class SourceFolder:
@@ -28,6 +32,7 @@ class SourceFolder:
         uploads: The uploads found, each folder before its contents.
         existing_paths: Paths that the server has, and that must not be replaced.
         problems: Why other files are skipped, by their paths on the server.
+        trash_directories: The local trash directories that were left out.
     """
 
     def __init__(
@@ -45,6 +50,7 @@ class SourceFolder:
         self.scope = RemoteScope.from_path(path)
         self.existing_paths: Container[str] = frozenset()
         self.problems: dict[str, str] = {}
+        self.trash_directories: set[Path] = set()
         self._options = options
         self._only_names = only_names
         self._is_private = make_private_folder_predicate()
@@ -91,7 +97,7 @@ class SourceFolder:
                 found = only_names or [
                     entry.name
                     for entry in files.list_entries(directory, with_system_links=True)
-                    if not temp_names.is_temp(entry.name)
+                    if not temp_names.is_temp(entry.name) and entry.name != _MAC_FOLDER_ICON
                 ]
             except OSError as error:
                 self._record_problem(path, f"it cannot be read locally: {error.strerror}")
@@ -102,6 +108,8 @@ class SourceFolder:
                     continue
                 if upload.fingerprint.kind is not Kind.DIRECTORY:
                     yield upload
+                elif _is_trash_directory(location.absolute() / name):
+                    self.trash_directories.add(location / name)
                 elif only_names is None and self._is_private(location / name):
                     self._record_problem(upload.path, _PRIVATE_REASON)
                 else:
@@ -158,3 +166,8 @@ class SourceFolder:
 
     def _record_problem(self, path: str, reason: str) -> None:
         self.problems[self.scope.absolute(path)] = reason
+
+
+def _is_trash_directory(path: Path) -> bool:
+    """Whether a directory is a desktop's trash itself. The user may name something inside one."""
+    return is_desktop_trash(path.as_posix()) and not is_desktop_trash(path.parent.as_posix())

@@ -183,7 +183,7 @@ def _has_system_content(name: str, head: bytes) -> bool:
     if name.lower() == "desktop.ini":
         text = head.replace(b"\0", b"").lower()  # it may be UTF-16
         return any(section in text for section in _EXPLORER_SECTIONS)
-    return name == ".DS_Store"
+    return name == ".DS_Store" or (name == "Icon\r" and not head)
 
 
 def _has_resource_fork(head: bytes) -> bool:

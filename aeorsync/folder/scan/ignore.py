@@ -3,6 +3,7 @@
     source                          applies to                  precedence
     ------                          ----------                  ----------
     temporary names (`temp_names`)  the whole folder            always ignored
+    desktop trash directories       the whole folder            always ignored
     ``--exclude``                   the whole folder            before any ignore file
     ``.aeorsyncignore`` in a        that directory and below    deeper files first
     directory (an *ignore file*)
@@ -37,6 +38,7 @@ from typing import Final, Self
 import msgspec
 
 from aeorsync.core.hashing import content_hash
+from aeorsync.core.temporary_names import is_desktop_trash
 from aeorsync.core.text import decode_text
 from aeorsync.errors import BadRequestError
 from aeorsync.folder.disk import temp_names
@@ -62,6 +64,7 @@ _complete_contents: Final[dict[tuple[str, str, str], bytes]] = {}
 _RULES_VERSION: Final = b"4"
 """Change this whenever the scan starts to interpret the same patterns differently."""
 _CACHE_SIZE: Final = 4096
+_TRASH_PREFIXES: Final = (".local/", ".local/share/")
 
 
 class ExclusionTree(msgspec.Struct, frozen=True):
@@ -145,6 +148,7 @@ class Ignore(msgspec.Struct, frozen=True):
             conflict copies. Empty if it was unreadable. Shared like ``files``.
         is_private: Tests whether an open directory is a private folder, which is never entered.
         has_windows_entries: Whether `program_files.is_windows_entry` applies to this disk.
+        trash_prefix: The end of the directory's path, if it may lead to ``.local/share/Trash``.
     """
 
     salt: bytes
@@ -161,6 +165,7 @@ class Ignore(msgspec.Struct, frozen=True):
     texts: dict[str, list[str]] = msgspec.field(default_factory=dict)
     is_private: Callable[[int], bool] = private_marker.is_marked
     has_windows_entries: bool = False
+    trash_prefix: str = ""
 
     @classmethod
     def parse(
@@ -200,11 +205,14 @@ class Ignore(msgspec.Struct, frozen=True):
     def for_subdirectory(self, name: str, folder: Directory | None) -> "Ignore":
         """Return the rules of a subdirectory. ``folder`` is None if it does not exist locally."""
         is_in_git = self.is_in_git or name == program_files.GIT
-        if not self.has_custom_rules and is_in_git is self.is_in_git:
+        trash_prefix = _find_trash_prefix(f"/{self.trash_prefix}{name}/")
+        is_alike = is_in_git is self.is_in_git and trash_prefix == self.trash_prefix
+        if is_alike and not self.has_custom_rules:
             return self if folder is None else self.with_ignore_file(folder)
         inner = msgspec.structs.replace(
             self,
             is_in_git=is_in_git,
+            trash_prefix=trash_prefix,
             excluded=tuple(level.for_subdirectory(name) for level in self.excluded),
             included=self.included and self.included.for_subdirectory(name),
             levels=tuple(level.for_subdirectory(name) for level in self.levels),
@@ -220,6 +228,8 @@ class Ignore(msgspec.Struct, frozen=True):
         match. See `is_traversed_only`.
         """
         if temp_names.is_temp(name) or self.exclusions.children.get(name, _NO_EXCLUSIONS) is None:
+            return True
+        if is_folder and is_desktop_trash(self.trash_prefix + name):
             return True
         if not self.salt:
             return self._is_ignored_by_default(name, is_folder=is_folder)
@@ -268,6 +278,8 @@ class Ignore(msgspec.Struct, frozen=True):
         """Return the rules with those of the folder's own ignore file."""
         if folder.settings.volume.has_mandatory_locks and not self.has_windows_entries:
             return msgspec.structs.replace(self, has_windows_entries=True).with_ignore_file(folder)
+        if not (folder.path or self.trash_prefix) and (prefix := _root_trash_prefix(folder)):
+            return msgspec.structs.replace(self, trash_prefix=prefix).with_ignore_file(folder)
         only, excluded = None, self.excluded
         try:
             data = _read_ignore_file(folder, IGNORE_FILE_NAME)
@@ -396,6 +408,20 @@ class PathFilter:
         except DiskError:
             # The directory is unreadable, which the scan reports. Its remote changes stay pending.
             return None
+
+
+def _find_trash_prefix(path: str) -> str:
+    """Return the `Ignore.trash_prefix` for a path that begins and ends with a slash."""
+    if "/.local/" not in path:
+        return ""
+    return next((prefix for prefix in _TRASH_PREFIXES if path.endswith(f"/{prefix}")), "")
+
+
+def _root_trash_prefix(top: Directory) -> str:
+    try:
+        return _find_trash_prefix(f"{files.real_path(top.handle)}/")
+    except OSError:
+        return ""
 
 
 def _make_pattern_level(texts: Sequence[str]) -> _PatternLevel | None:

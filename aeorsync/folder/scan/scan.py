@@ -348,8 +348,6 @@ class Scan:
 
     def _not_ignored(self, frame: _DirectoryFrame, folders: list[str]) -> list[str]:
         """Return the directories that are not ignored."""
-        if not (frame.rules.has_custom_rules or frame.rules.has_windows_entries):
-            return folders
         return [name for name in folders if not frame.rules.ignores(name, is_folder=True)]
 
     def _flush_to_ledger(self, minimum: int = 1) -> None:

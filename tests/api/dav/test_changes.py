@@ -315,3 +315,19 @@ def test_a_move_keeps_what_it_replaces_in_a_snapshot_if_wanted(call: NodeClient,
     dav("MOVE", "/a", destination="/b")
     [kept] = call.json("GET", "/versions/snapshots")["items"]
     assert call.read(f"/b?snapshot={kept['name']}") == b"/b"
+
+
+@pytest.mark.parametrize("trash", ["/.Trash-1000", "/d/.Trashes", "/$RECYCLE.BIN"])
+def test_a_desktop_trash_takes_no_files_and_can_be_emptied(
+    call: NodeClient, dav: Dav, trash: str
+) -> None:
+    put(call, "/d/pay", b"salaries")
+    assert dav("MKCOL", trash).status_code == 403
+    put(call, f"{trash}/old", b"of an older client")
+    assert dav("PUT", f"{trash}/pay", b"salaries").status_code == 403
+    assert dav("LOCK", f"{trash}/pay", LOCK_BODY).status_code == 403
+    for method in ("MOVE", "COPY"):
+        assert dav(method, "/d/pay", destination=f"{trash}/pay").status_code == 403
+    assert (call.read("/d/pay"), call.status("GET", f"/files{trash}/pay")) == (b"salaries", 404)
+    assert dav("MOVE", f"{trash}/old", destination="/d/old").status_code == 201
+    assert dav("DELETE", trash).status_code == 204

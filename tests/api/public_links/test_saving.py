@@ -28,14 +28,14 @@ def move(call: NodeClient, route: str, path: str, to: str, token: str | None = N
 def test_a_link_is_suspended_while_its_file_is_in_a_trash_directory(
     call: NodeClient, share: CreateLink, route: str
 ) -> None:
-    put(call, "/.Trash-0/files/other")
+    put(call, "/.trash/files/other")
     put(call, "/d/pay", b"salaries")
     urls = [share(path)["url"] for path in ("/d", "/d/pay")]
-    move(call, route, "/d", "/.Trash-0/files/d")
+    move(call, route, "/d", "/.trash/files/d")
     assert [request_as_visitor(call, url).status_code for url in urls] == [404, 404]
-    move(call, route, "/.Trash-0/files/d", "/d")
+    move(call, route, "/.trash/files/d", "/d")
     assert [request_as_visitor(call, url).status_code for url in urls] == [200, 200]
-    move(call, route, "/d/pay", "/.Trash-0/files/pay")
+    move(call, route, "/d/pay", "/.trash/files/pay")
     put(call, "/d/pay", b"another")
     assert request_as_visitor(call, urls[1]).status_code == 404
 

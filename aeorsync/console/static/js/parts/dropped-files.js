@@ -1,5 +1,10 @@
 /** Reads files and folders dropped on the page. */
 import { joinPath } from "./formatting.js";
+import { showNotice } from "./notices.js";
+import { t } from "./translation.js";
+
+/** The trash directories of Linux, macOS and Windows, as in `core.temporary_names`. */
+const DESKTOP_TRASH = /(^|\/)(\.Trash(es|-\d+)?|\$(RECYCLE\.BIN|Recycle\.Bin)|\.local\/share\/Trash)\//;
 
 /**
  * @typedef {{file: File, path: string}} LocalFile
@@ -7,7 +12,17 @@ import { joinPath } from "./formatting.js";
  * @property {LocalFile[]} files
  * @property {string[]} folders empty folders only
  * @property {string[]} unreadable paths that the browser is not allowed to read
+ * @property {boolean} [hasTrash] whether a trash directory was left out
  */
+
+const reportSkippedTrash = () => showNotice(t`Trash folders are not uploaded.`);
+
+/** Returns the files of a selected folder that are not in a trash directory. @param {File[]} files */
+export function withoutTrash(files) {
+  const kept = files.filter((file) => !DESKTOP_TRASH.test(file.webkitRelativePath));
+  if (kept.length < files.length) reportSkippedTrash();
+  return kept;
+}
 
 /**
  * @param {DragEvent} event
@@ -25,6 +40,7 @@ export async function readDroppedItems(event, folder, onProgress) {
     if (entry) await collectEntry(entry, folder, found, onProgress);
     else if (file) found.files.push({ file, path: joinPath(folder, file.name) });
   }
+  if (found.hasTrash) reportSkippedTrash();
   return found;
 }
 
@@ -36,7 +52,8 @@ export async function readDroppedItems(event, folder, onProgress) {
 async function collectEntry(entry, folder, found, onProgress) {
   const path = joinPath(folder, entry.name);
   try {
-    await readEntry(entry, path, found, onProgress);
+    if (entry.isDirectory && DESKTOP_TRASH.test(`${entry.fullPath}/`)) found.hasTrash = true;
+    else await readEntry(entry, path, found, onProgress);
   } catch {
     found.unreadable.push(path);
   }

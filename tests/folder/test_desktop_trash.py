@@ -1,0 +1,77 @@
+"""The trash directories and folder icons of desktops are never synced."""
+
+import re
+
+import pytest
+
+from aeorsync.core import temporary_names
+from tests.folder.scenarios import Person, create_and_sync, sync
+
+TRASH = [
+    ".Trash-1000",
+    ".Trash",
+    ".Trashes",
+    "$RECYCLE.BIN",
+    "disk/$Recycle.Bin",
+    ".local/share/Trash",
+    "home/ada/.local/share/Trash",
+]
+OTHERS = [
+    ".trash/a",
+    "Trash/a",
+    "share/Trash/a",
+    ".local/x/share/Trash/a",
+    ".Trash-can/a",
+    "d/.Trash",
+]
+
+
+@pytest.mark.parametrize("rules", ["", "!*\n"], ids=["no rules", "everything included"])
+def test_a_file_that_is_moved_to_the_trash_is_deleted_and_not_uploaded(
+    a: Person, b: Person, rules: str
+) -> None:
+    if rules:
+        a.write(".aeorsyncignore", rules)
+    create_and_sync(a, b, "hr/salaries", *OTHERS)
+    a.create_files(*(f"{trash}/files/old" for trash in TRASH))
+    a.move("hr/salaries", ".Trash-1000/files/salaries")
+    assert not a.sync().problems
+    b.sync()
+    assert sorted(b.texts.keys() - {".aeorsyncignore"}) == sorted(OTHERS)
+    assert all(a.node.read(f"{a.remote}/{trash}/files/old") is None for trash in TRASH)
+    assert a.node.read(f"{a.remote}/.Trash-1000/files/salaries") is None
+
+
+@pytest.mark.parametrize("inner", [".local", ".local/share"])
+def test_the_home_trash_is_skipped_if_the_synced_folder_is_above_it(a: Person, inner: str) -> None:
+    a.create_files(".local/share/Trash/files/a", ".local/share/kept")
+    a.path /= inner
+    a.sync()
+    below = "/share" * (inner == ".local")
+    assert a.node.read(f"{a.remote}{below}/kept") is not None
+    assert a.node.read(f"{a.remote}{below}/Trash/files/a") is None
+
+
+def test_a_trash_directory_that_an_older_client_uploaded_stays_on_both_sides(
+    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    paths = [".Trash-0/files/a", ".local/share/Trash/files/a"]
+    with monkeypatch.context() as older:
+        older.setattr(temporary_names, "_DESKTOP_TRASH", re.compile("(?!)"))
+        create_and_sync(a, b, *paths)
+    a.delete(".Trash-0/files", ".local/share/Trash")
+    a.write(".Trash-0/new", "new")
+    sync(a, b)
+    assert [a.node.read(f"{a.remote}/{path}") for path in paths] == [x.encode() for x in paths]
+    assert (list(a.texts), sorted(b.texts)) == ([".Trash-0/new"], paths)
+
+
+def test_the_icon_of_a_mac_folder_is_no_problem_and_goes_with_its_folder(
+    a: Person, b: Person
+) -> None:
+    create_and_sync(a, b, "album/photo", "other")
+    b.write("album/Icon\r", "")
+    assert not b.sync().problems
+    a.delete("album")
+    sync(a, b)
+    assert not (b.path / "album").exists()
