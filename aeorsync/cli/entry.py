@@ -19,7 +19,12 @@ def main() -> int:
 
     service_environment.load()
     try:
-        return run(sys.argv[1:])
+        words = sys.argv[1:]
+        if words[:1] in (["start"], ["sync"]) and terminal.is_all_output_discarded():
+            from aeorsync.cli.devices.service_process import run_unattended  # noqa: PLC0415
+
+            return run_unattended(words, run)
+        return run(words)
     finally:
         # Otherwise the interpreter searches all loaded modules for garbage before it exits, which
         # takes a tenth of a second.

@@ -2,7 +2,8 @@
 
     a whole directory   classify_folder    data folder of a node, ledger of a synced folder,
                                            address cache
-    a single file       classify_file      signing key, root key, login, search index
+    a single file       classify_file      signing key, root key, login, search index,
+                                           log of a service
     any small file      classify_content   the same content under another name
     a log               has_printed_root_key
 
@@ -44,7 +45,14 @@ ADDRESS_CACHE_LOCK: Final = "aeorsync-addresses.lock"
 EXAMINED_NAMES: Final = _DATA_FOLDER_NAMES | _LEDGER | {ADDRESS_CACHE_LOCK}
 """The names in a directory that `classify_folder` examines."""
 _KEYS: Final = frozenset({"signing.key", "root.key", "join.json", "profiles.json", "service.env"})
-TRIGGER_NAMES: Final = (EXAMINED_NAMES | _KEYS | {"search.sqlite3", _STATUS_FILE}) - {
+_SERVICE_LOGS: Final = frozenset(
+    f"aeorsync-{name}.log{suffix}" for name in ("sync", "node") for suffix in ("", ".1")
+)
+SERVICE_LOG_HEADER: Final = b"# Log of an aeorsync service.\n"
+"""The first line of a log. It names private files, and each upload of it would add a line."""
+TRIGGER_NAMES: Final = (
+    EXAMINED_NAMES | _KEYS | _SERVICE_LOGS | {"search.sqlite3", _STATUS_FILE}
+) - {
     "packs",
     "lock",
 }
@@ -105,6 +113,8 @@ def classify_file(name: str, head: HeadReader) -> InternalFileKind | None:
         return InternalFileKind.IDENTITY
     if name in _KEYS:
         return classify_content(head(name))
+    if name in _SERVICE_LOGS:
+        return InternalFileKind.CACHE if head(name).startswith(SERVICE_LOG_HEADER) else None
     if name == "search.sqlite3":  # contains the text of all files of a node
         return InternalFileKind.CACHE if head(name).startswith(SQLITE_HEADER) else None
     return None

@@ -25,6 +25,8 @@ EXEMPTIONS = {
     **dict.fromkeys(IMPLEMENTATIONS, PLATFORM_BANS),
     # These read the system's own variables, which are no settings of aeorsync.
     "runtime/system/macos/native/feature.py": ENVIRONMENT,
+    "runtime/system/macos/desktop.py": ENVIRONMENT,
+    "runtime/system/macos/services.py": ENVIRONMENT,
     "runtime/system/posix/service_commands.py": ENVIRONMENT,
     "runtime/system/posix/wsl.py": ENVIRONMENT,
     "runtime/system/windows/services.py": ENVIRONMENT,

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from aeorsync.runtime import service_log
 from aeorsync.runtime.system.interface.services import ServiceDefinition
 from aeorsync.runtime.system.windows import services, supervisor
 
@@ -57,13 +58,13 @@ def test_a_damaged_definition_is_reported_in_the_log(tmp_path) -> None:
 
 @pytest.mark.parametrize("is_viewed", [False, True])
 def test_the_log_is_bounded_even_while_a_viewer_has_it_open(tmp_path, monkeypatch, is_viewed):
-    monkeypatch.setattr(supervisor, "_MAX_LOG_BYTES", 200)
+    monkeypatch.setattr(service_log, "_MAX_LOG_BYTES", 200)
     monkeypatch.setattr(supervisor.time, "sleep", lambda _: None)
     path = tmp_path / "a.log"
     path.touch()
     with (path if is_viewed else Path(__file__)).open():
         for number in range(20):
-            supervisor.BoundedLog(path).write(b"line %d" % number)
+            service_log.BoundedLog(path).write(b"line %d" % number)
     assert path.read_bytes().endswith(b" line 19\n")
     sizes = [file.stat().st_size for file in tmp_path.iterdir()]
     assert (len(sizes), max(sizes) <= 200) == (1 if is_viewed else 2, True)

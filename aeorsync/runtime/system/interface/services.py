@@ -102,6 +102,10 @@ class ServiceManager(ABC):
     def update_restart_rules(self, service: ServiceDefinition) -> None:  # noqa: B027
         """Update a definition that an older version wrote, without restarting the service."""
 
+    def restarts_this_process(self, service: ServiceDefinition) -> bool:  # noqa: ARG002
+        """Whether the manager runs this process, and would restart it after a final exit code."""
+        return False
+
     def has_failed(self, service: ServiceDefinition) -> bool:  # noqa: ARG002
         """Whether the manager is known to have given up on a service."""
         return False

@@ -35,3 +35,6 @@ class Terminal(Protocol):
 
     def is_stdout_discarded(self) -> bool:
         """Whether standard output goes to the null device."""
+
+    def is_all_output_discarded(self) -> bool:
+        """Whether both standard output and standard error go to the null device."""

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 from xml.parsers.expat import ExpatError
 
+from aeorsync.runtime.service_log import ManagerWithLogFile
 from aeorsync.runtime.system.interface.services import (
     ManagerKind,
     ServiceDefinition,
@@ -33,7 +34,7 @@ def managers() -> tuple[ServiceManager, ...]:
     return Launchd(), Cron()
 
 
-class Launchd(ServiceManager):
+class Launchd(ManagerWithLogFile):
     """The launchd domain of the user's graphical session."""
 
     kind = ManagerKind.LAUNCHD
@@ -102,6 +103,10 @@ class Launchd(ServiceManager):
 
     def describe_limits(self, service: ServiceDefinition) -> str:  # noqa: ARG002
         return "Runs while you are logged in."
+
+    def restarts_this_process(self, service: ServiceDefinition) -> bool:
+        # launchd distinguishes only zero from other exit codes. It sets this to the agent's label.
+        return os.environ.get("XPC_SERVICE_NAME") == service.name
 
     def permission_advice(self, reason: str | None) -> str:
         # A command in Terminal has Terminal's permissions. An agent needs its own.

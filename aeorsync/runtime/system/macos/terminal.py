@@ -5,6 +5,7 @@ import select
 from aeorsync.runtime.system.posix.terminal import (
     can_prompt,
     discard_stdout,
+    is_all_output_discarded,
     is_stdout_discarded,
     may_block,
     prepare_process,
@@ -13,6 +14,7 @@ from aeorsync.runtime.system.posix.terminal import (
 __all__ = [
     "can_prompt",
     "discard_stdout",
+    "is_all_output_discarded",
     "is_stdout_discarded",
     "may_block",
     "prepare_process",

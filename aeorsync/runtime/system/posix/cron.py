@@ -13,11 +13,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from aeorsync.runtime.service_log import ManagerWithLogFile
 from aeorsync.runtime.system.interface.services import (
     ManagerKind,
     ServiceDefinition,
     ServiceError,
-    ServiceManager,
 )
 from aeorsync.runtime.system.posix import processes, service_commands, wsl
 
@@ -29,7 +29,7 @@ _STOP_POLLS: Final = 600
 _STOP_POLL_S: Final = 0.1
 
 
-class Cron(ServiceManager):
+class Cron(ManagerWithLogFile):
     """The user's crontab."""
 
     kind = ManagerKind.CRON

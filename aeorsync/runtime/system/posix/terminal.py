@@ -77,3 +77,7 @@ def discard_stdout() -> None:
 
 def is_stdout_discarded() -> bool:
     return os.path.samestat(os.fstat(1), os.stat(os.devnull))  # noqa: PTH116
+
+
+def is_all_output_discarded() -> bool:
+    return is_stdout_discarded() and os.path.sameopenfile(1, 2)

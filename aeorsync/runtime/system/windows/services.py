@@ -8,10 +8,10 @@ import time
 import winreg
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from datetime import datetime
 from pathlib import Path
 from typing import Final
 
+from aeorsync.runtime.service_log import ManagerWithLogFile
 from aeorsync.runtime.system.interface.processes import Signal
 from aeorsync.runtime.system.interface.services import (
     ManagerKind,
@@ -35,15 +35,13 @@ _PROFILE_VARIABLES: Final = ("LOCALAPPDATA", "USERPROFILE")
 _POLL_S: Final = 0.1
 _START_POLLS: Final = 600
 _STOP_POLLS: Final = int((supervisor.STOP_TIMEOUT_S + 10) / _POLL_S)
-_TAIL_BYTES: Final = 8192
-_TAIL_LINES: Final = 8
 
 
 def managers() -> tuple[ServiceManager, ...]:
     return (Autostart(),)
 
 
-class Autostart(ServiceManager):
+class Autostart(ManagerWithLogFile):
     """The programs that Explorer starts when the user logs in."""
 
     kind = ManagerKind.AUTOSTART
@@ -122,20 +120,6 @@ class Autostart(ServiceManager):
 
     def has_failed(self, service: ServiceDefinition) -> bool:
         return self.is_running(service) is False
-
-    def log_location(self, service: ServiceDefinition) -> str:
-        return str(_definition_file(service).with_suffix(".log"))
-
-    def read_log_tail(self, service: ServiceDefinition, since_ms: int) -> str:
-        lines = []
-        with suppress(OSError), files.open_reader(self.log_location(service)) as log:
-            log.seek(max(0, log.seek(0, os.SEEK_END) - _TAIL_BYTES))
-            for line in log.read().decode(errors="replace").splitlines():
-                with suppress(ValueError):  # the first line may be incomplete
-                    day, clock, text = line.split(" ", 2)
-                    if datetime.fromisoformat(f"{day} {clock}").timestamp() * 1000 >= since_ms:
-                        lines.append(text)
-        return "\n".join(lines[-_TAIL_LINES:])
 
 
 def _register(service: ServiceDefinition) -> None:

@@ -5,7 +5,7 @@ files are in the ``services`` directory of the state directory, which only the u
 
     NAME.json    the definition; its path is the supervisor's only argument
     NAME.lock    locked while the supervisor runs; contains its process ID
-    NAME.log     the output; moved to NAME.log.1 when it is full
+    NAME.log     the output; see `runtime.service_log`
 """
 
 import ctypes
@@ -15,13 +15,13 @@ import subprocess
 import sys
 import threading
 import time
-from contextlib import suppress
 from ctypes import wintypes
 from pathlib import Path
-from typing import IO, Final, NamedTuple, Self
+from typing import Final, NamedTuple, Self
 
 from aeorsync.runtime import durable
-from aeorsync.runtime.clock import SystemClock, format_exact_time
+from aeorsync.runtime.clock import SystemClock
+from aeorsync.runtime.service_log import BoundedLog
 from aeorsync.runtime.system.interface.processes import Signal
 from aeorsync.runtime.system.windows import files, locks, native, processes, security
 
@@ -29,8 +29,6 @@ assert sys.platform == "win32"  # noqa: S101 - for the type checker
 
 STOP_TIMEOUT_S: Final = 60
 """How long a service may take to finish its writes before it is killed."""
-_MAX_LOG_BYTES: Final = 1 << 20
-_MAX_LINE_BYTES: Final = 1 << 14
 _RESTART_PAUSES_S: Final = (1, 2, 5, 10, 30, 60)
 _HEALTHY_RUN_S: Final = 60
 """After a run of this length, the pauses begin again with the shortest."""
@@ -75,37 +73,6 @@ class StoredDefinition(NamedTuple):
         durable.make_folders(file.parent.parent, mode=0o700)
         durable.make_folders(file.parent, mode=0o700)
         durable.write_atomically(file, json.dumps(self._asdict(), indent=2).encode())
-
-
-class BoundedLog:
-    """A log file of limited size. A failed write loses only that text, and never raises."""
-
-    def __init__(self, path: Path) -> None:
-        self._path = path
-        self._lock = threading.Lock()
-
-    def write(self, line: bytes) -> None:
-        """Append a line, preceded by the time."""
-        text = f"{format_exact_time(SystemClock().now_ms())} ".encode() + line.rstrip() + b"\n"
-        with self._lock, suppress(OSError):
-            with suppress(FileNotFoundError):
-                if files.stat(self._path).st_size + len(text) > _MAX_LOG_BYTES:
-                    self._rotate()
-            with os.fdopen(files.open_to_append(self._path, private=True), "wb") as file:
-                file.write(text)
-
-    def copy_from(self, stream: IO[bytes]) -> None:
-        """Append the lines of a stream until it ends."""
-        with stream:
-            while line := stream.readline(_MAX_LINE_BYTES):
-                self.write(line)
-
-    def _rotate(self) -> None:
-        try:
-            files.replace(self._path, f"{self._path}.1")
-        except OSError:  # a viewer has one of the files open
-            with os.fdopen(files.open_to_update(self._path), "wb") as file:
-                file.truncate(0)
 
 
 def login_environment() -> dict[str, str]:

@@ -142,3 +142,7 @@ def discard_stdout() -> None:
 
 def is_stdout_discarded() -> bool:
     return os.isatty(1) and _console_mode(1) is None
+
+
+def is_all_output_discarded() -> bool:
+    return is_stdout_discarded() and os.isatty(2) and _console_mode(2) is None
