@@ -8,6 +8,8 @@ With ``~/docs`` synced to ``/team/docs``, and ``~/docs`` as the working director
     a.txt                       /team/docs/a.txt, unless only the server's root has this name
     /home/ada/docs/a.txt        /team/docs/a.txt, unless the server has /home/ada/docs
 
+A running mount counts as a synced folder.
+
 The exceptions keep scripts working that mean a path on the server. For the same reason, only the
 first form is local if ``--url`` is given, and in ``aeorsync shell``. A script is told whenever the
 second form is taken as local. `cli.path_syntax` lists all spellings of the first form.

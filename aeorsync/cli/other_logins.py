@@ -3,6 +3,7 @@
 A computer has one key for each folder if it was invited without TLS or by an older version.
 """
 
+from aeorsync.config.mounts import mount_records
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profiles
 from aeorsync.config.target import TargetNode
 from aeorsync.config.xdg import app_directory
@@ -15,9 +16,10 @@ def other_login_hint(node: TargetNode, path: TreePath) -> str | None:
     keys = {one.name: one.key for one in Profiles.for_current_user().all()}
     if len(keys) <= 1:
         return None
+    home = app_directory("XDG_STATE_HOME")
     folders = {
         status.profile or DEFAULT_PROFILE: status.path
-        for _, status in FolderRegistry(app_directory("XDG_STATE_HOME")).all()
+        for _, status in (*FolderRegistry(home).all(), *mount_records(home))
         if status.has_address(node.url) and is_inside(path, parse(status.path))
     }
     names = sorted(folders.keys() & keys.keys())

@@ -1,6 +1,6 @@
 """Resolves path arguments, which may be server paths or paths in a synced folder.
 
-`cli.local_paths` is loaded only on a machine that has synced folders.
+`cli.local_paths` is loaded only on a machine that has synced folders or mounts.
 """
 
 import os
@@ -39,7 +39,8 @@ def resolve_path(text: str, server: ServerOptions) -> ServerPath:
 
 def _has_synced_folders() -> bool:
     try:
-        return os.path.isdir(app_directory("XDG_STATE_HOME") / "folders")  # noqa: PTH112  # does not raise
+        home = app_directory("XDG_STATE_HOME")
+        return any(os.path.isdir(home / name) for name in ("folders", "mounts"))  # noqa: PTH112  # does not raise
     except StartupError:  # a service has no home directory
         return False
 

@@ -144,15 +144,16 @@ def start(  # noqa: PLR0913  # one flag per setting; a test compares them with t
 
 def _warn_if_in_synced_folder(data: Path) -> Iterator[str]:
     """Yield a warning if the data folder is inside one of this user's synced folders."""
+    from aeorsync.config.mounts import folders_and_mounts  # noqa: PLC0415
     from aeorsync.config.xdg import app_directory  # noqa: PLC0415
-    from aeorsync.folder.ledger.registry import FolderRegistry  # noqa: PLC0415
 
     with suppress(StartupError, OSError):  # a service has no home
-        known = FolderRegistry(app_directory("XDG_STATE_HOME"))
+        known = folders_and_mounts(app_directory("XDG_STATE_HOME"), data.absolute())
+        folders = sorted((status.local for _, status in known), reverse=True)  # innermost first
         for location in dict.fromkeys((data.absolute(), data.resolve())):
-            for _, note in known.containing(location)[:1]:
+            for folder in filter(location.is_relative_to, folders):
                 yield (
-                    f"the data folder {location} is inside the synced folder {note.local}. It is "
+                    f"the data folder {location} is inside the synced folder {folder}. It is "
                     "excluded from syncing, but older clients upload it, including this "
                     "node's keys. Use -D to choose a location outside the synced folder"
                 )

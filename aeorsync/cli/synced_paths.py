@@ -1,4 +1,4 @@
-"""Finds the synced folder that contains a local path, without contacting a server."""
+"""Finds the synced folder or mount that contains a local path, without contacting a server."""
 
 import os
 from contextlib import suppress
@@ -7,15 +7,16 @@ from pathlib import Path
 
 from aeorsync.cli.private.local import enclosing_private_folder
 from aeorsync.client.calls.destinations import Destination, other_spelling_at
+from aeorsync.config.mounts import folders_and_mounts
 from aeorsync.config.values import RawValue, parse_path
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.copy_names import looks_like_copy, looks_like_copy_of
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
+from aeorsync.folder.ledger.registry import FolderRecord, StatusRecord
 
 
 @dataclass(frozen=True, slots=True)
 class SyncedPath:
-    """A path of this machine in a synced folder. It does not have to exist."""
+    """A path of this machine in a synced folder or a mount. It does not have to exist."""
 
     record: FolderRecord
     status: StatusRecord
@@ -59,7 +60,7 @@ def _match_synced_folders(local: Path) -> list[SyncedPath]:
     is_private = enclosing_private_folder(local.parent if is_link else local) is not None
     found = [
         SyncedPath(record, status, _listed_spelling(Path(status.local), inside))
-        for record, status in FolderRegistry(app_directory("XDG_STATE_HOME")).all()
+        for record, status in folders_and_mounts(app_directory("XDG_STATE_HOME"), local)
         if status.is_private or not is_private
         if (inside := _relative_to_folder(local, Path(status.local))) is not None
     ]

@@ -1,4 +1,4 @@
-"""Lists this user's synced folders with their settings and status. Blocking.
+"""Lists this user's synced folders and mounts with their settings and status. Blocking.
 
 Nothing here scans a folder or contacts a server, so it may be polled.
 """
@@ -7,10 +7,12 @@ from contextlib import suppress
 from pathlib import Path
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.config import folders
 from aeorsync.config.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.config.folders import SyncFolder
+from aeorsync.config.mounts import MountState, mount_states
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import AeorError, StartupError
 from aeorsync.folder.ledger.ledger import Ledger
@@ -38,7 +40,7 @@ class HeldDeletions(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ListedFolder(msgspec.Struct, frozen=True, kw_only=True):
-    """A synced folder.
+    """A synced folder, or a mount (`FolderRecord.is_mount`).
 
     Attributes:
         settings: Its table in ``aeorsync.toml``; None if it is only synced from the command line.
@@ -65,7 +67,7 @@ def user_pauses() -> Pauses:
 
 
 def list_folders(config: Path | None = None) -> FolderList:
-    """Return the folders of ``aeorsync.toml``, followed by all others that were ever synced."""
+    """Return the folders of ``aeorsync.toml``, all others ever synced, and the running mounts."""
     registry = FolderRegistry(app_directory("XDG_STATE_HOME"))
     try:
         configured = folders.load_if_exists(config or folders.find_config_file(None))
@@ -84,7 +86,17 @@ def list_folders(config: Path | None = None) -> FolderList:
     for record, _ in registry.all():
         if record.folder not in known and (other := read_status(record)):
             listed.append(_list_folder(None, record, other))
+    mounts = mount_states(app_directory("XDG_STATE_HOME"))
+    listed += filter(None, (list_mount(mount) for mount in mounts if mount.is_running))
     return FolderList(tuple(listed), problem)
+
+
+def list_mount(mount: MountState) -> ListedFolder | None:
+    """Return a mount as the folder at its mount point; None before it has a status."""
+    if (status := read_status(mount.record)) is None:
+        return None
+    backing = _list_folder(None, mount.record, status)
+    return replace(backing, local=mount.directory, status=mount.hide_backing(status))
 
 
 def _list_folder(

@@ -24,8 +24,12 @@ from urllib.parse import quote
 
 import msgspec
 from blake3 import blake3
+from msgspec.structs import replace
 
-from aeorsync.errors import BusyError
+from aeorsync.config.folder_status import FolderStatus
+from aeorsync.config.values import Exit
+from aeorsync.config.xdg import app_directory
+from aeorsync.errors import BusyError, StartupError
 from aeorsync.folder.ledger.lock import is_locked, lock_path, try_lock_briefly
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
 from aeorsync.runtime import command_lines, durable
@@ -46,6 +50,7 @@ class MountSettings(msgspec.Struct, frozen=True, kw_only=True):
         options: The command-line options of the last mount, without a key.
         mounted_at: When it was last mounted, in milliseconds since the Unix epoch.
         cache_bytes: The size of the cache, as last reported by the mount.
+        is_detached: Whether ``forget --keep-files`` has left its files to the next server.
     """
 
     directory: str
@@ -55,6 +60,18 @@ class MountSettings(msgspec.Struct, frozen=True, kw_only=True):
     options: tuple[str, ...] = ()
     mounted_at: int = 0
     cache_bytes: int = 0
+    is_detached: bool = False
+
+
+class MountRecord(FolderRecord):
+    """The record of a backing folder."""
+
+    is_mount = True
+
+    @property
+    def state_directory(self) -> Path:
+        """The state directory of aeorsync that the record is in."""
+        return self.folder.parents[3]
 
 
 class MountState:
@@ -67,7 +84,7 @@ class MountState:
         self.directory = Path(settings.directory)
         self.backing = folder / "files"
         self.cache = folder / "cache"
-        self.record = FolderRecord(folder / "record")
+        self.record = MountRecord(folder / "record")
         url = settings.url + quote(settings.path)
         login = () if settings.profile is None else ("--profile", settings.profile)
         command = command_lines.command_line(
@@ -97,6 +114,17 @@ class MountState:
     def is_running(self) -> bool:
         """Whether a process mounts it now."""
         return is_locked(self.folder / _LOCK_FILE)
+
+    def hide_backing(self, status: FolderStatus) -> FolderStatus:
+        """Return a status with the mount point in place of the backing folder."""
+        hide, stored = self.names.hide_backing, status.status_record
+        shown = replace(
+            stored,
+            local=str(self.directory),
+            reason=hide(stored.reason),
+            problems=[replace(one, message=hide(one.message)) for one in stored.problems],
+        )
+        return replace(status, status_record=shown)
 
     def remove(self) -> None:
         """Delete the state, with any changes that were not uploaded."""
@@ -180,6 +208,37 @@ def mount_states(home: Path) -> list[MountState]:
 def mount_records(home: Path) -> list[tuple[FolderRecord, StatusRecord]]:
     """Return the records of all backing folders."""
     return [found for state in mount_states(home) for found in MountRegistry(state).all()]
+
+
+def folders_and_mounts(home: Path, path: Path) -> list[tuple[FolderRecord, StatusRecord]]:
+    """Return all synced folders, and the mounts that count as synced folders for a path."""
+    return [*FolderRegistry(home).all(), *mounts_around(home, path)]
+
+
+def mounts_around(home: Path, path: Path) -> list[tuple[FolderRecord, StatusRecord]]:
+    """Return the running mounts that contain a path, each with its mount point as the folder.
+
+    Other mounts are left out, because any access to a suspended one would hang.
+    """
+    found: list[tuple[FolderRecord, StatusRecord]] = []
+    if states := mount_states(home):
+        locations = Path(os.path.realpath(path)), Path(os.path.realpath(path.parent))
+        for state in states:
+            is_around = any(location.is_relative_to(state.directory) for location in locations)
+            if is_around and state.is_running and (status := state.record.read()):
+                command_lines.register_mount(state.names, state.directory)
+                found.append((state.record, replace(status, local=str(state.directory))))
+    return found
+
+
+def refuse_mount(path: Path, *words: str) -> None:
+    """Refuse a path in a mount, and advise the subcommand of ``mount`` for it."""
+    known = folders_and_mounts(app_directory("XDG_STATE_HOME"), path)
+    around = {Path(status.local): record for record, status in known}
+    innermost = next((around[top] for top in (path, *path.parents) if top in around), None)
+    if innermost is not None and innermost.is_mount:
+        command = command_lines.command_line("mount", *words, path)
+        raise StartupError(f"{path} belongs to a mount. Run `{command}`", Exit.USAGE)
 
 
 def remove_tree(directory: Path) -> None:

@@ -44,9 +44,9 @@ class MountNames(NamedTuple):
 _MOUNTS: Final[dict[Path, MountNames]] = {}
 
 
-def register_mount(names: MountNames) -> None:
-    """Make all further advice about a backing folder refer to its mount."""
-    _MOUNTS[names.backing] = names
+def register_mount(names: MountNames, folder: Path | None = None) -> None:
+    """Make all further advice about a folder, by default the backing folder, refer to a mount."""
+    _MOUNTS[folder or names.backing] = names
 
 
 def find_mount(folder: str | Path) -> MountNames | None:
@@ -83,6 +83,11 @@ def command_line(*words: str | Path) -> str:
 def forget_command(folder: str | Path) -> str:
     """Return the command that deletes the sync records of a local folder."""
     return folder_command("forget", folder)
+
+
+def start_over_command(folder: str | Path) -> str:
+    """Return the command after which the next sync merges a folder's files with the server's."""
+    return folder_command("forget", folder, *(["--keep-files"] if find_mount(folder) else []))
 
 
 def folder_command(verb: str, folder: str | Path, *options: str) -> str:

@@ -11,6 +11,7 @@ import pytest
 
 from aeorsync import Client
 from aeorsync.errors import NotFoundError
+from aeorsync.runtime import private_marker
 from tests.support.mounted import MountProcess
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.relay import Relay
@@ -85,6 +86,7 @@ def files_in(top: Path) -> dict[str, bytes | None]:
         Path(folder, name).relative_to(top).as_posix(): read_or_none(Path(folder, name))
         for folder, _, names in os.walk(top)
         for name in names
+        if name != private_marker.FILE
     }
 
 
@@ -95,4 +97,4 @@ def error_of(action: Callable[[], object]) -> int:
 
 
 def names_in(folder: Path) -> list[str]:
-    return sorted(path.name for path in folder.iterdir())
+    return sorted(path.name for path in folder.iterdir() if path.name != private_marker.FILE)

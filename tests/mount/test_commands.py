@@ -195,13 +195,15 @@ def test_a_sync_around_a_mount_uploads_neither_the_mount_nor_its_state(
     mount.await_in_sync()
 
 
-def test_sync_commands_do_not_see_or_pause_a_mount(
+def test_sync_commands_do_not_list_or_forget_a_mount(
     node: NodeProcess, root: str, mount: MountProcess
 ) -> None:
     assert json.loads(mount.run("sync", "status", "--json").stdout) == {"folders": []}
     for folder in (mount.path, mount.state.backing):
         mount.run("sync", "forget", folder, code=Exit.USAGE)
-    mount.run("sync", "pause", code=None)
+    for verb in ("status", "release", "forget"):
+        refusal = mount.run("sync", verb, mount.path, code=Exit.USAGE).stderr
+        assert advised(" ".join(refusal.split()), "mount") == ["mount", verb, str(mount.path)]
     (mount.path / "new.txt").write_text("new")
     mount.await_in_sync()
     assert node.read(f"{root}/new.txt") == b"new"

@@ -51,7 +51,8 @@ def test_a_server_restored_to_before_a_rename_keeps_its_only_copy(place, tmp_pat
     copy_data(place.node, place.node.data, tmp_path / "backup")
     top = place.start({})
     (top / "old").rename(top / "new")
-    await_marker(place, "later")
+    place.put("later", b"never read")
+    wait_until((top / "later").exists)
     assert place.mount.stop() == 0
     copy_data(place.node, tmp_path / "backup", place.node.data)
     place.mount.start()

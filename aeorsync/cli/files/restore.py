@@ -4,6 +4,7 @@ This module has the arguments and the help. `restore_to_time`, `restore_version`
 and `undelete` do the work. They are loaded on demand: they load HTTP and the folder client.
 """
 
+from contextlib import ExitStack
 from dataclasses import replace
 from typing import Annotated, Final, Literal
 
@@ -58,9 +59,10 @@ def restore(
 ) -> None:
     """Restore deleted files, or return a file or folder to an earlier state.
 
-    A path in a synced folder is restored both on the server and locally, after local changes are
-    uploaded. With --at, files added to a folder since then are deleted. Replaced and deleted files
-    can be restored again. Anything that cannot be restored is listed, and the exit code is 1.
+    A path in a synced folder or a mount is restored both on the server and locally, after local
+    changes are uploaded. With --at, files added to a folder since then are deleted. Replaced and
+    deleted files can be restored again. Anything that cannot be restored is listed, and the exit
+    code is 1.
     """
     where = resolve_path(path, caller)
     if snapshot is not None and version is not None:
@@ -75,19 +77,25 @@ def restore(
     if version is None:
         # For a deleted private folder, a node would otherwise restore only the marker file.
         where = replace(where, is_folder=True)
-    if held is not None:
-        from aeorsync.cli.files.restore_held import restore_held  # noqa: PLC0415
+    with ExitStack() as stack:
+        if where.local is not None:
+            from aeorsync.cli.mount.following import in_step_with_mount  # noqa: PLC0415
 
-        restore_held(where, held, as_json=caller.as_json)
-    elif moment is not None:
-        from aeorsync.cli.files.restore_to_time import restore_to_time  # noqa: PLC0415
+            following = in_step_with_mount(where, is_dry=dry_run, is_held=held is not None)
+            where = stack.enter_context(following)
+        if held is not None:
+            from aeorsync.cli.files.restore_held import restore_held  # noqa: PLC0415
 
-        restore_to_time(where, moment, is_dry=dry_run, is_agreed=yes, as_json=caller.as_json)
-    elif snapshot is not None or version is not None:
-        from aeorsync.cli.files.restore_version import restore_version  # noqa: PLC0415
+            restore_held(where, held, as_json=caller.as_json)
+        elif moment is not None:
+            from aeorsync.cli.files.restore_to_time import restore_to_time  # noqa: PLC0415
 
-        restore_version(where, snapshot=snapshot, version=version, as_json=caller.as_json)
-    else:
-        from aeorsync.cli.files.undelete import preview_undelete, undelete  # noqa: PLC0415
+            restore_to_time(where, moment, is_dry=dry_run, is_agreed=yes, as_json=caller.as_json)
+        elif snapshot is not None or version is not None:
+            from aeorsync.cli.files.restore_version import restore_version  # noqa: PLC0415
 
-        (preview_undelete if dry_run else undelete)(where, as_json=caller.as_json)
+            restore_version(where, snapshot=snapshot, version=version, as_json=caller.as_json)
+        else:
+            from aeorsync.cli.files.undelete import preview_undelete, undelete  # noqa: PLC0415
+
+            (preview_undelete if dry_run else undelete)(where, as_json=caller.as_json)

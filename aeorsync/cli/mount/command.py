@@ -105,6 +105,10 @@ def mount(  # noqa: PLR0913  # one parameter a flag
         bool,
         typer.Option("--discard-unsent", help="With forget: delete changes not yet uploaded."),
     ] = False,
+    keep_files: Annotated[
+        bool,
+        typer.Option("--keep-files", help="With forget: keep local files for the next mount."),
+    ] = False,
     profile: ProfileOption = None,
     key: KeyOption = None,
     as_json: Annotated[
@@ -132,7 +136,8 @@ def mount(  # noqa: PLR0913  # one parameter a flag
     --max-delete. To bring back the files that were deleted in the mount instead, run aeorsync
     mount restore DIR.
 
-    aeorsync mount forget DIR removes the cache, pins and records of an unmounted directory.
+    aeorsync mount forget DIR removes the cache, pins and records of an unmounted directory. With
+    --keep-files, the next mount merges the files on this disk with those on the server.
     """
     flags: dict[str, object] = {
         "--cache-size": cache_size,
@@ -149,6 +154,7 @@ def mount(  # noqa: PLR0913  # one parameter a flag
         "--delete-remote": delete_remote,
         "--withheld": withheld,
         "--discard-unsent": discard_unsent,
+        "--keep-files": keep_files,
     }
     if source in _SUBCOMMANDS:
         reject_incompatible_flags(f"aeorsync mount {source}", flags)
@@ -201,7 +207,7 @@ def _run_subcommand(
         "release": ["--withheld"]
         if flags["--withheld"]
         else ["--delete-local", "--delete-remote"],
-        "forget": ["--discard-unsent"],
+        "forget": ["--keep-files" if flags["--keep-files"] else "--discard-unsent"],
     }.get(name, [])
     others = {flag: value for flag, value in flags.items() if flag not in allowed}
     reject_incompatible_flags(f"aeorsync mount {name}", others)
@@ -218,7 +224,10 @@ def _run_subcommand(
         case "pin" | "unpin":
             return (pins.pin if name == "pin" else pins.unpin)(paths, as_json=as_json)
         case "forget":
-            return records.forget(paths[0], may_discard=flags["--discard-unsent"], as_json=as_json)
+            may_discard, keeps_files = flags["--discard-unsent"], flags["--keep-files"]
+            return records.forget(
+                paths[0], may_discard=may_discard, keeps_files=keeps_files, as_json=as_json
+            )
         case "restore":
             return records.restore(paths[0], as_json=as_json)
         case _ if flags["--withheld"]:

@@ -14,7 +14,7 @@ from aeorsync.config.values import Exit
 from aeorsync.errors import StartupError
 from aeorsync.folder.model import events
 from aeorsync.mount.past_mount import serve_past
-from aeorsync.runtime import durable
+from aeorsync.runtime import blocking, durable, private_marker
 from aeorsync.runtime.system.interface.fuse import MountError
 
 
@@ -38,6 +38,8 @@ def mount_past(
         if request.private and not client.is_private:
             text = f"{remote.path} is not a private folder. Nothing was mounted"
             raise StartupError(text, Exit.USAGE)
+        if client.is_private:  # its cache holds plaintext
+            await blocking.run(private_marker.mark, point.scratch)
         serving = serve_past(
             request.directory,
             point.scratch,

@@ -146,6 +146,9 @@ def _find_obstacle(
         return "the mount has ended", Exit.PROBLEMS
     if stored.state in {FolderState.OFFLINE, FolderState.STOPPED}:
         return stored.reason, status.exit_code
+    if stored.state is FolderState.PAUSED:
+        resume = command_line("sync", "resume", target.state.directory)
+        return f"the mount is paused. To resume, run `{resume}`", Exit.PAUSED
     harmless = {ProblemReason.CHANGING.value}
     if holds.unreleased_holds(ledger):  # held deletions do not stop downloads
         harmless.add(ProblemReason.HELD.value)

@@ -2,22 +2,33 @@
 
 import json
 from collections.abc import Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
+from functools import partial
+
+from msgspec.structs import replace
 
 from aeorsync.cli.mount.mount_point import find_mount, mounts_containing, parse_real_path
-from aeorsync.cli.mount.unsent import count_unsent_changes, describe_unsent, find_unsynced_files
+from aeorsync.cli.mount.unsent import (
+    describe_unsent,
+    find_unsent_changes,
+    find_unsynced_files,
+    list_some,
+)
 from aeorsync.cli.output.text import format_count
 from aeorsync.cli.sync.records import release_in_record
 from aeorsync.cli.sync.release_withheld import release_withheld_in
+from aeorsync.config.folder_list import user_pauses
 from aeorsync.config.mounts import MountPoint, MountState, remove_tree
 from aeorsync.config.values import Exit
 from aeorsync.config.xdg import app_directory
-from aeorsync.errors import BusyError, StartupError
+from aeorsync.errors import AeorError, BusyError, CorruptError, StartupError
+from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import StatusRecord
-from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Side
+from aeorsync.folder.on_demand.lost import recover_from_cache
 from aeorsync.folder.plan import holds
+from aeorsync.mount.cached_files import read_cached_file
 from aeorsync.runtime import command_lines
 from aeorsync.runtime.clock import format_exact_time
 from aeorsync.runtime.redact import redact
@@ -74,7 +85,7 @@ def restore(text: str, *, as_json: bool) -> int:
     return Exit.OK
 
 
-def forget(text: str, *, may_discard: bool, as_json: bool) -> int:
+def forget(text: str, *, may_discard: bool, keeps_files: bool, as_json: bool) -> int:
     """Delete the state of all that was mounted at a directory, and return the exit code."""
     directory = parse_real_path(text, "DIR")
     point = MountPoint.at(app_directory("XDG_STATE_HOME"), directory)
@@ -86,12 +97,18 @@ def forget(text: str, *, may_discard: bool, as_json: bool) -> int:
             unmount = command_lines.join(["fusermount3", "-u", str(directory)])
             reason = f"{directory} is mounted. Nothing was forgotten. First run `{unmount}`"
             raise StartupError(reason, Exit.DATA_LOCKED) from error
-        for state in () if may_discard else states:
+        kept = states[0] if keeps_files and states else None  # the mount that was used last
+        removed = [state for state in states if state is not kept]
+        for state in () if may_discard else removed:
             _require_all_uploaded(state)
         fuse.clear_stale_mount(directory)
         remove_tree(point.scratch)
-        for state in states:
+        if kept is not None:
+            _forget_all_but_files(kept)
+        for state in removed:
             state.remove()
+        with suppress(BusyError, OSError):
+            user_pauses().forget(directory)
     if as_json:
         objects = [
             {"local": str(directory), "url": state.settings.url, "path": state.settings.path}
@@ -102,16 +119,42 @@ def forget(text: str, *, may_discard: bool, as_json: bool) -> int:
     for state in states:
         print(redact(f"forgot {directory} <-> {state.settings.url}{state.settings.path}"))  # noqa: T201
     print("Its cache and pins were removed. The files on the server are unchanged.")  # noqa: T201
+    if kept is not None:
+        print(  # noqa: T201
+            "The files that were completely on this disk are kept, including withheld ones.\n"
+            f"To merge them with the server's files, run `{redact(kept.names.command)}`"
+        )
     return Exit.OK
 
 
+def _forget_all_but_files(state: MountState) -> None:
+    """Leave only the backing folder, after adding the fully cached files to it."""
+    if state.record.ledger.exists():
+        try:
+            with (
+                suppress(CorruptError),  # without its names, the cache is useless
+                Ledger(state.record.ledger) as ledger,
+                SafeRoot(state.backing, ledger.journal.tag or "0" * 8) as root,
+            ):
+                for path in ledger.online.paths_below(""):
+                    recover_from_cache(root, ledger, path, partial(read_cached_file, state.cache))
+        except AeorError as error:
+            reason = f"{state.names.hide_backing(error.message)}. Nothing was forgotten"
+            raise StartupError(reason, Exit.DATA_UNUSABLE) from error
+    state.save(replace(state.settings, cache_bytes=0, is_detached=True))
+    for directory in (state.record.folder, state.cache):
+        remove_tree(directory)
+
+
 def _require_all_uploaded(state: MountState) -> None:
-    if count := count_unsent_changes(state):
-        reason = describe_unsent(state, count)
+    if paths := find_unsent_changes(state):
+        reason = describe_unsent(state, paths)
+        if state.record.ledger.exists():
+            start_over = command_lines.start_over_command(state.backing)
+            reason += f" If the server was replaced, first run `{start_over}`."
     elif paths := find_unsynced_files(state):
-        more = f" and {len(paths) - 1:,} more" if paths[1:] else ""
         reason = (
-            f"Some ignored files exist only on this disk: {local.printable(paths[0])}{more}."
+            f"Some ignored files exist only on this disk: {list_some(paths)}."
             f" To copy them elsewhere, first run `{state.names.command}`."
         )
     else:

@@ -24,7 +24,7 @@ from aeorsync.cli.mount.mount_point import MountRequest, require_outside_private
 from aeorsync.cli.mount.reading import ReadConnection
 from aeorsync.cli.mount.screen import MountScreen
 from aeorsync.cli.mount.signals import StopSignals
-from aeorsync.cli.mount.unsent import count_unsent_changes, describe_unsent
+from aeorsync.cli.mount.unsent import describe_unsent, find_unsent_changes
 from aeorsync.cli.sync.folder_group import run_until_first_done
 from aeorsync.cli.sync.runner import FolderRunner, SyncOptions, find_node, make_screen
 from aeorsync.cli.sync.screen import Screen
@@ -32,23 +32,27 @@ from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.mounts import MountPoint, MountRegistry, MountSettings, MountState
 from aeorsync.config.values import Exit
-from aeorsync.errors import CorruptError, StartupError
+from aeorsync.errors import AeorError, CorruptError, StartupError
+from aeorsync.folder.disk import identity
+from aeorsync.folder.disk.directory import FileDescriptor
 from aeorsync.folder.ledger.database import LedgerLostError
+from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.private_key import read_key
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.on_demand.status import is_listed
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.session import FolderSync
+from aeorsync.mount.cached_files import read_cached_file
 from aeorsync.mount.mount import Mount
 from aeorsync.remote.bandwidth import BandwidthLimit
-from aeorsync.runtime import blocking
+from aeorsync.runtime import blocking, private_marker
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.resources import (
     limit_malloc_arenas,
     reduce_gc_frequency,
     retain_freed_memory,
 )
-from aeorsync.runtime.system import processes
+from aeorsync.runtime.system import files, processes
 
 if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer
@@ -61,6 +65,7 @@ def run_mount(request: MountRequest, point: MountPoint) -> int:
     """Mount a path until it is unmounted or the process is stopped; return the exit code."""
     state = _select_state(request, point)
     state.create()
+    _adopt_backing_folder(state)
     screen = make_screen(as_json=request.as_json, quiet=request.quiet, folder_count=1)
     try:
         with state.mark_running(), screen:
@@ -99,9 +104,31 @@ def _select_state(request: MountRequest, point: MountPoint) -> MountState:
         server = run_with_client(node, lambda client: client.blob_config())
         names = {server.cluster, *server.formerly} - {""}
         found = [state for state, status in earlier if status.cluster in names]
+    detached = [
+        state
+        for state in point.states()
+        if state.settings.is_detached and not state.record.ledger.exists()
+        if state.settings.path == remote.path
+    ]
+    if detached:
+        return MountState(detached[0].folder, replace(settings, is_detached=True))
     if not found:
         return point.new_state(settings)
     return MountState(found[0].folder, settings)
+
+
+def _adopt_backing_folder(state: MountState) -> None:
+    """Accept a backing folder that was copied with its ledger, as to a new disk.
+
+    Unlike a synced folder, it cannot be an unmounted disk, and a missing file is no deletion.
+    """
+    if state.record.ledger.exists():
+        with (
+            suppress(AeorError),  # the sync reports it
+            Ledger(state.record.ledger) as ledger,
+            FileDescriptor(files.open_directory(state.backing)) as backing,
+        ):
+            identity.store_id(ledger, identity.RootId.from_descriptor(backing))
 
 
 class _BackingRunner(FolderRunner):
@@ -130,6 +157,11 @@ class _BackingRunner(FolderRunner):
         return FolderSync(
             root, client, path, options, ledger, private=private, on_demand=on_demand
         )
+
+    async def _raise_if_paused(self) -> None:
+        # Without its first listing, there is no mount that the user could resume.
+        if await blocking.run(is_listed, self._record.ledger):
+            await super()._raise_if_paused()
 
     def _claim_folder(self) -> None:
         pass
@@ -165,6 +197,7 @@ class _MountSession:
             request.cache_size,
             self._reads.connect,
         )
+        self._mount.on_demand.read_cached = partial(read_cached_file, state.cache)
         self._is_mounted = asyncio.Event()
         self._sync_code: int | None = None  # of the last sync, if it ended by itself
 
@@ -180,6 +213,8 @@ class _MountSession:
                 return self._end(self._sync_code or Exit.PROBLEMS, reason)
         if await blocking.run(read_key, self._state.record.folder) is None:
             await blocking.run(require_outside_private_folders, self._state.directory)
+        else:  # the cache and the ledger hold plaintext too
+            await blocking.run(private_marker.mark, self._state.folder)
         try:
             await run_until_first_done(
                 self._mount.serve(self._state.directory, self._on_mounted),
@@ -231,12 +266,12 @@ class _MountSession:
             await asyncio.sleep(_CACHE_REPORT_INTERVAL_S)
 
     async def _upload_remaining_changes(self) -> int:
-        count = await blocking.run(count_unsent_changes, self._state)
-        if count:
+        unsent = await blocking.run(find_unsent_changes, self._state)
+        if unsent:
             await run_until_first_done(self._sync(watch=False), asyncio.sleep(_FINAL_UPLOAD_S))
-            count = await blocking.run(count_unsent_changes, self._state)
-        if count:
-            advice, failure = describe_unsent(self._state, count), self._sync_screen.failure
+            unsent = await blocking.run(find_unsent_changes, self._state)
+        if unsent:
+            advice, failure = describe_unsent(self._state, unsent), self._sync_screen.failure
             has_failed = failure and self._sync_code is not None
             reason = f"{failure.rstrip('.')}. {advice}" if has_failed else advice
             return self._end(Exit.PROBLEMS, reason)

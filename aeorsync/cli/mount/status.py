@@ -9,7 +9,7 @@ from rich.filesize import decimal
 from rich.text import Text
 
 from aeorsync.cli.mount.mount_point import mounts_containing, parse_real_path
-from aeorsync.cli.mount.unsent import count_unsent_changes, describe_unsent
+from aeorsync.cli.mount.unsent import describe_unsent, find_unsent_changes
 from aeorsync.cli.sync.status import (
     held_to_dicts,
     print_status,
@@ -49,7 +49,7 @@ def show_status(text: str | None, *, as_json: bool) -> int:
     else:
         console = status_console()
         for state, status in shown:
-            print_status(console, _hide_backing(state, status), state.record, state.names)
+            print_status(console, state.hide_backing(status), state.record, state.names)
             for line in _storage_lines(state):
                 console.print(Text(f"  {line}"))
         if not shown:
@@ -70,8 +70,8 @@ def read_mount_status(state: MountState) -> FolderStatus:
         # The status file is current only while the backing folder is watched.
         is_between_syncs = status.client in {ClientState.NONE, ClientState.RUNNING}
         return FolderStatus(waiting, ClientState.STARTING) if is_between_syncs else status
-    count = count_unsent_changes(state)
-    advice = describe_unsent(state, count) if count else ""
+    unsent = find_unsent_changes(state)
+    count, advice = len(unsent), describe_unsent(state, unsent) if unsent else ""
     if stored.started_at:
         reason = "The mount's process ended without unmounting."
         stopped = replace(waiting, state=FolderState.STOPPED, reason=reason, waiting=count)
@@ -86,20 +86,9 @@ def read_mount_status(state: MountState) -> FolderStatus:
     return FolderStatus(stored, ClientState.NONE)
 
 
-def _hide_backing(state: MountState, status: FolderStatus) -> FolderStatus:
-    hide, stored = state.names.hide_backing, status.status_record
-    shown = replace(
-        stored,
-        local=str(state.directory),
-        reason=hide(stored.reason),
-        problems=[replace(one, message=hide(one.message)) for one in stored.problems],
-    )
-    return replace(status, status_record=shown)
-
-
 def _mount_to_dict(state: MountState, status: FolderStatus) -> dict[str, Any]:
     return {
-        **status_to_dict(_hide_backing(state, status), state.record),
+        **status_to_dict(state.hide_backing(status), state.record),
         # Its commands are derived from the backing folder.
         "held": held_to_dicts(status, state.record),
         "pinned": _read_pins(state),

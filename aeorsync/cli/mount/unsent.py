@@ -1,26 +1,31 @@
-"""Counts and describes the changes of a mount that exist only on this disk."""
+"""Finds and describes the changes of a mount that exist only on this disk."""
 
 import os
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import Final
 
 from aeorsync.config.mounts import MountState
 from aeorsync.errors import AeorError
 from aeorsync.folder.disk.names import is_utf8
 from aeorsync.folder.disk.temp_names import is_temp
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.on_demand.status import count_unsent
+from aeorsync.folder.model import local
+from aeorsync.folder.on_demand.status import find_unsent
+
+_MAX_PATHS_SHOWN: Final = 10
 
 
-def count_unsent_changes(state: MountState) -> int:
-    """Return the number of changes that were not uploaded. No sync may be running. Blocking.
+def find_unsent_changes(state: MountState) -> list[str]:
+    """Return the paths whose changes were not uploaded. No sync may be running. Blocking.
 
     Without a readable ledger, every file in the backing folder may be such a change.
     """
     if state.record.ledger.exists():
         with suppress(AeorError):
-            return count_unsent(state.backing, state.record.ledger)
-    return len(_backing_files(state))
+            return find_unsent(state.backing, state.record.ledger)
+    return _backing_files(state)
 
 
 def find_unsynced_files(state: MountState) -> list[str]:
@@ -46,11 +51,19 @@ def _backing_files(state: MountState) -> list[str]:
     )
 
 
-def describe_unsent(state: MountState, count: int) -> str:
+def list_some(paths: Sequence[str]) -> str:
+    """Return the first few paths for a message, and the number of the others."""
+    more = len(paths) - _MAX_PATHS_SHOWN
+    shown = ", ".join(map(local.printable, paths[:_MAX_PATHS_SHOWN]))
+    return f"{shown} and {more:,} more" if more > 0 else shown
+
+
+def describe_unsent(state: MountState, paths: Sequence[str]) -> str:
     """Return the advice for an unmounted directory with unsent changes."""
-    if count == 1:
-        summary = "1 change is not uploaded yet. It is kept on this disk. To upload it"
+    if len(paths) == 1:
+        summary = f"1 change is not uploaded yet: {list_some(paths)}. It is kept on this disk."
+        summary += " To upload it"
     else:
-        summary = f"{count:,} changes are not uploaded yet. They are kept on this disk. To upload"
-        summary += " them"
+        summary = f"{len(paths):,} changes are not uploaded yet: {list_some(paths)}. They are"
+        summary += " kept on this disk. To upload them"
     return f"{summary}, run `{state.names.command}`."

@@ -26,6 +26,7 @@ from aeorsync.cli.sync.private import print_recovery_passphrase, store_key
 from aeorsync.client.base import BaseClient
 from aeorsync.client.private.conversion import STAGING_SUFFIX, Conversion, PurgeRequests
 from aeorsync.client.private.roots import PrivateRootFinder
+from aeorsync.config.mounts import folders_and_mounts
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.private.keys import FolderKey
@@ -107,7 +108,11 @@ def _find_or_create_record(
     def is_same_server(note: StatusRecord) -> bool:
         return note.has_address(where.node.url) or (bool(cluster) and note.cluster == cluster)
 
-    synced = [(record, note) for record, note in registry.all() if record.ledger.exists()]
+    known = folders_and_mounts(app_directory("XDG_STATE_HOME"), local)
+    for mount in (note.local for record, note in known if record.is_mount):
+        text = f"{mount} is a mount; nothing was changed. Name a folder outside it"
+        raise CommandError(escape_unprintable(text), Exit.USAGE)
+    synced = [(record, note) for record, note in known if record.ledger.exists()]
     own = [(record, note) for record, note in synced if note.local == str(local)]
     for record, note in own:
         if note.path == where.path and is_same_server(note):

@@ -8,10 +8,10 @@ from rich.text import Text
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import print_json, print_lines
+from aeorsync.config.mounts import folders_and_mounts
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.folder.disk import identity
-from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.folder.local_checks.private_folders import PrivateFolders
 from aeorsync.runtime import private_marker
 from aeorsync.runtime.command_lines import forget_command
@@ -47,7 +47,7 @@ def unmark(folder: Path, *, assume_yes: bool, as_json: bool) -> None:
 
 def _require_not_synced(folder: Path) -> None:
     """Refuse a folder that has an encrypted sync, which would mark it again."""
-    for record, note in FolderRegistry(app_directory("XDG_STATE_HOME")).all():
+    for record, note in folders_and_mounts(app_directory("XDG_STATE_HOME"), folder):
         if not note.is_private:
             continue
         is_same_path = os.path.realpath(note.local) == os.path.realpath(folder)

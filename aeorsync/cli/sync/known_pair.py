@@ -21,7 +21,7 @@ from aeorsync.folder.disk.root import RootGoneError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRecord, StatusRecord
 from aeorsync.folder.observe.changes import OtherClusterError
-from aeorsync.runtime.command_lines import forget_command
+from aeorsync.runtime.command_lines import start_over_command
 from aeorsync.runtime.system import files
 
 
@@ -91,7 +91,7 @@ class KnownFolderAndCluster:
             return
         advice = f"run `{sync_command(self._folder)}`."
         if not self.has_lost_ledger:
-            advice = f"first run `{forget_command(self._folder.local)}`. Then {advice}"
+            advice = f"first run `{start_over_command(self._folder.local)}`. Then {advice}"
         raise OtherClusterError(
             f"{self._folder.remote.url} is not the cluster that this folder was synced with."
             f" Nothing was changed. To sync with the new one, {advice}"

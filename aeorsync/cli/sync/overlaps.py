@@ -8,11 +8,11 @@ copies what the other folder has just copied. These cases are allowed:
     the outer folder ignores the inner one    includes a disk with its own synced folder
     the inner folder is private               the outer one skips it
 
-A user's own synced folders are found in the registry. Other users' folders are found by a
-*marker*, an extended attribute on the folder. A client checks the markers of all parent folders
-before it starts and after each pass, so the order of starts does not matter. File systems without
-extended attributes have no markers. A marker contains only hashes of the cluster and the remote
-path.
+A user's own synced folders and mounts are found in their records. Other users' folders are found
+by a *marker*, an extended attribute on the folder. A client checks the markers of all parent
+folders before it starts and after each pass, so the order of starts does not matter. File systems
+without extended attributes have no markers. A marker contains only hashes of the cluster and the
+remote path.
 """
 
 import os
@@ -24,6 +24,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.config.folders import SyncFolder
+from aeorsync.config.mounts import mounts_around
 from aeorsync.config.values import Exit
 from aeorsync.core.hashing import content_hash
 from aeorsync.errors import DECODE_ERRORS, AeorError, BadRequestError, StartupError
@@ -45,9 +46,12 @@ def refuse_overlaps(
 ) -> None:
     """Refuse a folder that overlaps with one that is or was synced. Blocking."""
     here = volumes.physical_location(stored.local)
-    for record, other in registry.all() if here else ():
+    mounts = mounts_around(own_record.state_directory, folder.local)
+    for record, other in (*registry.all(), *mounts) if here else ():
         if record.folder == own_record.folder or not _remote_paths_overlap(stored, other):
             continue
+        if record.is_mount:  # a mount does not check for overlaps itself
+            raise StartupError(_nested_folders_message(stored, other), Exit.CONFIG)
         there = volumes.physical_location(other.local)
         if here is None or there is None or here[0] != there[0]:
             continue

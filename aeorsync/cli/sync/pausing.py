@@ -1,9 +1,11 @@
 """``aeorsync sync pause`` and ``aeorsync sync resume`` (`folder.ledger.user_pauses`).
 
-``pause`` waits until no process has the folders open, and fails if one keeps syncing.
+``pause`` waits until no process has the folders open, and fails if one keeps syncing. Both
+commands apply to mounts too.
 """
 
 import json
+import os
 import textwrap
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -12,9 +14,10 @@ from typing import Final
 import msgspec
 
 from aeorsync.cli.sync.messages import describe_pause
-from aeorsync.config.folder_list import ListedFolder, list_folders, user_pauses
+from aeorsync.config.folder_list import ListedFolder, list_folders, list_mount, user_pauses
 from aeorsync.config.folder_status import IGNORES_PAUSE, ClientState
 from aeorsync.config.folders import parse_local
+from aeorsync.config.mounts import mount_states
 from aeorsync.config.values import Exit, RawValue, parse_duration
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import BusyError, StartupError
@@ -100,14 +103,15 @@ def _parse_length(text: str) -> int:
 
 def _find_folder(text: str | None, *, allow_none: bool = False) -> Path | None:
     """Return the innermost synced folder that contains a path; None stands for all folders."""
-    known = [one.local for one in list_folders().folders]
     if text is None:
-        if not (known or allow_none):
+        if not (allow_none or _listed(None)):
             raise StartupError("no folder is synced; nothing was paused", Exit.USAGE)
         return None
     registry = FolderRegistry(app_directory("XDG_STATE_HOME"))
     path = registry.recorded_spelling(parse_local(RawValue(text, "FOLDER")))
-    found = next((one for one in (path, *path.parents) if one in known), None)
+    known = {one.local for one in (*list_folders().folders, *_list_unmounted())}
+    real = Path(os.path.realpath(path))  # a mount point is recorded without symlinks
+    found = next((top for top in (path, *path.parents, real, *real.parents) if top in known), None)
     if found is None:
         reason = f"{redact(str(path))} is not in a synced folder; aeorsync sync status lists them"
         raise StartupError(reason, Exit.USAGE)
@@ -125,7 +129,16 @@ def _store(change: Callable[[], None]) -> None:
 
 
 def _listed(local: Path | None) -> Sequence[ListedFolder]:
-    return [one for one in list_folders().folders if local in {None, one.local}]
+    """Return all folders and running mounts, or those at a path, including unmounted ones."""
+    listed = list_folders().folders
+    if local is None:
+        return listed
+    return [one for one in (*listed, *_list_unmounted()) if one.local == local]
+
+
+def _list_unmounted() -> list[ListedFolder]:
+    states = mount_states(app_directory("XDG_STATE_HOME"))
+    return [found for state in states if not state.is_running and (found := list_mount(state))]
 
 
 def _wait_until_closed(local: Path | None) -> dict[Path, str]:

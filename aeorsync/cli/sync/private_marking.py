@@ -5,6 +5,8 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from aeorsync.config.mounts import mounts_around
+from aeorsync.config.xdg import app_directory
 from aeorsync.errors import AeorError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRegistry
@@ -29,7 +31,7 @@ def _plaintext_upload_warnings(local: Path, registry: FolderRegistry) -> Iterato
     if private_marker.is_marked(local):
         return
     real = Path(os.path.realpath(local))
-    for record, stored in registry.all():
+    for record, stored in (*registry.all(), *mounts_around(app_directory("XDG_STATE_HOME"), real)):
         outer = os.path.realpath(stored.local)
         if stored.is_private or not real.is_relative_to(outer) or not record.ledger.exists():
             continue

@@ -17,6 +17,7 @@ from aeorsync.cli.sync.messages import describe_pause, prefix_with_path
 from aeorsync.config.folder_list import read_held_deletions
 from aeorsync.config.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.config.folders import parse_local
+from aeorsync.config.mounts import refuse_mount
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import RawValue
 from aeorsync.config.xdg import app_directory
@@ -77,6 +78,7 @@ def show_status(local: str | None, *, as_json: bool) -> int:
     found = registry.all()
     if local is not None:
         path = registry.recorded_spelling(parse_local(RawValue(local, "LOCAL")))
+        refuse_mount(path, "status")
         found = registry.containing(path)
         if not found:
             text = f"{path} is not in a synced folder; aeorsync sync status lists them"

@@ -1,5 +1,6 @@
 """The JSON routes of the start page, below ``/desktop/``. All of them require a token."""
 
+import shlex
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Annotated, Final
@@ -142,6 +143,9 @@ async def _restore_held(request: Request, _connections: Connections) -> object:
 
     _require_held(folder)
     hold = await blocking.run(read_hold)
+    if folder.record.is_mount:
+        command = next(held.restore for held in folder.held if held.side is hold.side)
+        return await run_command([*shlex.split(command)[1:], "--json"])
     path = str(folder.local / hold.directory)
     return await run_command(["restore", "--json", "--held", hold.side.value, "--", path])
 

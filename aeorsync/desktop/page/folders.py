@@ -15,7 +15,7 @@ from aeorsync.runtime import private_marker
 
 def folder_id(folder: ListedFolder) -> str:
     """Return an ID that does not change with the server's address or with the first sync."""
-    if folder.settings is None:
+    if folder.settings is None and not folder.record.is_mount:
         return folder.record.folder.name
     return blake3(os.fsencode(folder.local)).hexdigest(8)
 
@@ -42,6 +42,8 @@ def is_private(folder: ListedFolder, relative: str = "") -> bool:
     """Whether a path in a folder is private, so that its name must not be sent to a server."""
     if folder.status.status_record.is_private or (folder.settings and folder.settings.private):
         return True
+    if folder.record.is_mount and not relative:  # any access to a suspended mount would hang
+        return False
     known = PrivateFolders(app_directory("XDG_STATE_HOME"))
     return (
         private_marker.find_private_folder(folder.local / relative, known.is_private) is not None
@@ -65,9 +67,13 @@ def locate(path: Path) -> tuple[ListedFolder, str] | None:
         found = [
             (folder, "/".join(spelling.relative_to(root).parts))
             for folder in folders
-            for root in (folder.local, Path(os.path.realpath(folder.local)))
+            for root in (folder.local, _real_root(folder))
             if spelling.is_relative_to(root)
         ]
         if found:
             return min(found, key=lambda one: len(one[1]))
     return None
+
+
+def _real_root(folder: ListedFolder) -> Path:
+    return folder.local if folder.record.is_mount else Path(os.path.realpath(folder.local))

@@ -27,6 +27,7 @@ _TEMP_NAME_PATTERN: Final = lazy_regex(
     re.escape(PREFIX) + r"(?P<tag>[0-9a-f]{8})-(?:s|d|c|x(?P<inode>[0-9a-f]+))-[0-9a-f]{16}\Z"
 )
 _DELETED_OPEN_FILE_PATTERN: Final = lazy_regex(r"\.(?:nfs[0-9a-f]{24}|fuse_hidden[0-9a-f]{16})\Z")
+_PARTIAL_DOWNLOAD_PATTERN: Final = lazy_regex(re.escape(PREFIX) + r"[0-9a-f]{24}\Z")
 _ROLE_OFFSET: Final = len(PREFIX) + 9
 
 
@@ -52,6 +53,11 @@ def is_temp(name: str) -> bool:
     return name.startswith(".") and (
         name[: len(PREFIX)].lower() == PREFIX or _DELETED_OPEN_FILE_PATTERN.match(name) is not None
     )
+
+
+def is_partial_download(name: str) -> bool:
+    """Whether a name is that of a file that ``get`` or the library is downloading."""
+    return _PARTIAL_DOWNLOAD_PATTERN.match(name) is not None
 
 
 def parse(name: str) -> TempName | None:

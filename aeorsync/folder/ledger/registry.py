@@ -27,7 +27,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from enum import Enum
 from pathlib import Path
-from typing import Final
+from typing import ClassVar, Final
 
 import blake3
 import msgspec
@@ -176,6 +176,8 @@ class StatusRecord(msgspec.Struct, frozen=True, kw_only=True):
 
 class FolderRecord:
     """The state directory of one synced folder."""
+
+    is_mount: ClassVar[bool] = False
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder

@@ -21,6 +21,7 @@ from aeorsync.folder.ledger.lock import try_lock_briefly
 from aeorsync.folder.ledger.registry import is_same_folder
 from aeorsync.runtime import durable
 from aeorsync.runtime.clock import SystemClock, WallClock
+from aeorsync.runtime.command_lines import visible_path
 from aeorsync.runtime.system import files, locks
 
 METERED_PAUSE_S: Final = 90
@@ -77,8 +78,8 @@ class Pauses:
         self._clock = clock or SystemClock()
 
     def find(self, local: Path) -> Pause | None:
-        """Return the pause of a folder; of several, the user's that lasts longest."""
-        stored = self._read()
+        """Return the pause of a folder or mount; of several, the user's that lasts longest."""
+        stored, local = self._read(), visible_path(local)
         found = [pause for name, pause in stored.folders.items() if _names(name, local)]
         if stored.everything and not any(_names(name, local) for name in stored.resumed):
             found.append(stored.everything)

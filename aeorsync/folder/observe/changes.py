@@ -53,7 +53,7 @@ from aeorsync.folder.model.steps import SentChange
 from aeorsync.folder.observe import interrupted
 from aeorsync.folder.observe.former_etags import FormerETags
 from aeorsync.runtime import blocking
-from aeorsync.runtime.command_lines import forget_command
+from aeorsync.runtime.command_lines import start_over_command
 from aeorsync.wire.sync import ClientVersion, DiffReply
 
 _SAMPLE_SIZE: Final = 200
@@ -226,7 +226,7 @@ class RemoteChangeReader:
         is_renamed = known not in {None, cluster}
         if is_renamed:
             if known not in (await self._context.server.blob_config()).formerly:
-                forget = forget_command(self._context.root.path)
+                forget = start_over_command(self._context.root.path)
                 raise OtherClusterError(_OTHER_CLUSTER_MESSAGE.format(forget))
             await blocking.run(self._store_renamed_cluster, cluster)
             self._report.has_new_etags = True

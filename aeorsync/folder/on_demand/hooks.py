@@ -47,7 +47,18 @@ class PassHooks:
         self, context: PassContext, status: VersionStatus, unreported_edits: Collection[str]
     ) -> VersionStatus:
         """See `lost.correct_status`."""
-        return await blocking.run(lost.correct_status, context, status, unreported_edits)
+        return await blocking.run(
+            lost.correct_status, context, status, unreported_edits, self._on_demand.read_cached
+        )
+
+    def paths_open_for_writing(self) -> Container[str]:
+        """Return the files that programs have opened for writing through the mount."""
+        return self._on_demand.paths_open_for_writing()
+
+    @property
+    def is_out_of_space(self) -> bool:
+        """Whether new directories must be uploaded now, although they are still growing."""
+        return self._on_demand.is_out_of_space
 
     def postpone_saves(self, context: PassContext, changed: Container[str]) -> set[str]:
         """Return the changed files that are still being saved, and schedule them again."""

@@ -2,7 +2,7 @@
 
 import asyncio
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from collections.abc import Set as AbstractSet
 from typing import TYPE_CHECKING, Final
 
@@ -13,6 +13,7 @@ from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.local import Fingerprint, SyncedState
 from aeorsync.folder.model.permissions import Permissions
 from aeorsync.folder.model.remote import RemoteState
+from aeorsync.folder.saves.reads import MountReads
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.runtime.system.interface.changes import PathEvent
 
@@ -24,6 +25,9 @@ _GIT_REFERENCES: Final = re.compile(r"\.git/(?:modules/.+/)?(?:HEAD\Z|packed-ref
 _OPENING_TIMEOUT_S: Final = 8.0
 """The folder opens shortly after the mount has started, and again after a change of nodes."""
 
+CacheReader = Callable[[bytes, int], Iterable[memoryview]]
+"""Returns the blocks of the file with a content hash and a size, or fewer if some are missing."""
+
 
 class MountBridge:
     """Connects a mount with the folder client, which is closed during pauses and some failures.
@@ -32,10 +36,13 @@ class MountBridge:
         pass_lock: Held during each pass. Others hold it to run between passes.
         pass_ended: Set when a pass has completed.
         filled_directories: Directories that have new online-only files, and may not exist yet.
+        reads: The versions that programs have read.
         private: The server of the open folder, if it is private.
+        read_cached: Reads a file from the block cache. Thread-safe.
         report_changes: Tells the client about local changes. A closed client finds them later.
         paths_open_for_writing: Returns the files that must not be replaced now. Thread-safe.
         paths_being_saved: Returns the files that must not be uploaded yet. Thread-safe.
+        is_out_of_space: Whether programs are waiting for uploads to free the disk.
         make_room: Evicts cached blocks for a number of bytes, and returns how many now fit.
         changed_directories: Directories whose online-only files have changed, but not their times.
         last_pass: The context of the last pass that began to execute its plan.
@@ -45,12 +52,15 @@ class MountBridge:
         self.pass_lock = asyncio.Lock()
         self.pass_ended = asyncio.Event()
         self.filled_directories: set[str] = set()
+        self.reads = MountReads()
         self._new_context: Callable[[], PassContext] | None = None
         self._opened = asyncio.Event()
         self.private: PrivateServer | None = None
+        self.read_cached: CacheReader = lambda _content, _size: ()
         self.report_changes: Callable[[list[PathEvent]], None] = ignore_changes
         self.paths_open_for_writing: Callable[[], AbstractSet[str]] = frozenset
         self.paths_being_saved: Callable[[], AbstractSet[str]] = frozenset
+        self.is_out_of_space = False
         self.make_room: Callable[[int], int] | None = None
         self.changed_directories: set[str] = set()
         self.last_pass: PassContext | None = None

@@ -18,12 +18,17 @@ def is_listed(ledger: Path) -> bool:
 
 
 def count_unsent(backing: Path, ledger: Path) -> int:
-    """Return how many local changes the server lacks. The folder client must be closed."""
+    """Return the number of paths from `find_unsent`."""
+    return len(find_unsent(backing, ledger))
+
+
+def find_unsent(backing: Path, ledger: Path) -> list[str]:
+    """Return the paths whose local changes the server lacks. The folder client must be closed."""
     if not (ledger.exists() and backing.exists()):
-        return 0
+        return []
     with Ledger(ledger) as opened, SafeRoot(backing, opened.journal.tag or "") as root:
         if not opened.is_mount:
-            return 0
+            return []
         scan = Scan(root, opened, Ignore.parse(), SystemClock(), lambda _: None)
         changed = {one.path for one in scan.all_changes() if one.fingerprint is not None}
         copies = opened.conflict_copies()
@@ -34,4 +39,4 @@ def count_unsent(backing: Path, ledger: Path) -> int:
             and (path in copies or opened.synced_state(path))
             and not opened.pending_inside(path)  # the server keeps a directory with ignored files
         }
-        return len(changed | removed | scan.unread)
+        return sorted(changed | removed | scan.unread)

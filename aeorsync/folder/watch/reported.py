@@ -4,8 +4,11 @@ import asyncio
 from typing import Self
 
 from aeorsync.folder.disk.root import SafeRoot
+from aeorsync.folder.model import local
 from aeorsync.folder.on_demand.state import MountBridge, ignore_changes
 from aeorsync.folder.watch.watch import FolderWatcher, WatchTiming
+from aeorsync.runtime import private_marker
+from aeorsync.runtime.system.interface.changes import FileChange, PathEvent
 
 
 class ReportedChanges(FolderWatcher):
@@ -18,8 +21,13 @@ class ReportedChanges(FolderWatcher):
     async def __aenter__(self) -> Self:
         self._loop = asyncio.get_running_loop()
         self._last_full_scan = self._loop.time()
-        self._on_demand.report_changes = self._process_events
+        self._on_demand.report_changes = self._process_reported
         return self
 
     async def __aexit__(self, *_: object) -> None:
         self._on_demand.report_changes = ignore_changes
+
+    def _process_reported(self, events: list[PathEvent]) -> None:
+        if any(local.name(path) == private_marker.FILE for _, path in events):
+            events = [*events, (FileChange.EVERYTHING, "")]  # an exclusion begins or ends
+        self._process_events(events)
