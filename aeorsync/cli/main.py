@@ -83,6 +83,19 @@ _COMMAND_MODULES: Final = {
     },
 }
 """The module of each command, in the order of the help."""
+_MEANT_COMMANDS: Final = {
+    "pause": "aeorsync sync pause",
+    "resume": "aeorsync sync resume",
+    "release": "aeorsync sync release",
+    "forget": "aeorsync sync forget",
+    "stop": "aeorsync service stop",
+    "restart": "aeorsync service start",
+    "pin": "aeorsync mount pin",
+    "unpin": "aeorsync mount unpin",
+    "resolve": "aeorsync conflicts resolve",
+    "revoke": "aeorsync devices revoke",
+}
+"""Subcommands that people type without their command. A similar spelling would mislead them."""
 
 
 class _LazyCommand(Command):
@@ -126,6 +139,12 @@ class _RootGroup(Group):
             for name, module in modules.items():
                 self.add_command(_LazyCommand(name, module, rich_help_panel=panel))
         self.add_command(_LazyCommand("snapshot", "admin.snapshots", hidden=True))
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:  # noqa: ANN401
+        """Find the command that the first argument names."""
+        if args[0] in _MEANT_COMMANDS and not ctx.resilient_parsing:
+            ctx.fail(f"No such command {args[0]!r}. Did you mean {_MEANT_COMMANDS[args[0]]!r}?")
+        return super().resolve_command(ctx, args)
 
     def list_commands(self, ctx: Any) -> list[str]:  # noqa: ANN401
         """Return the names; the caller shows them with their summaries."""

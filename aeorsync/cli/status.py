@@ -3,16 +3,18 @@
 from collections.abc import Sequence
 from typing import Final
 
+import typer
 from rich.console import RenderableType
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands
-from aeorsync.cli.node_requests import JsonResponse, send_request
+from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.tables import peers_table
-from aeorsync.cli.output.text import format_time
+from aeorsync.cli.output.text import format_time, print_lines
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
-from aeorsync.config.settings import TargetNode
+from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.errors import DeniedError
 from aeorsync.runtime.redact import escape_unprintable
 
 commands = Commands()
@@ -22,8 +24,16 @@ _PROBLEM_FIELDS: Final = ("shut_out", "held_back", "lost_packs", "full_disk", "o
 
 @commands.command("status")
 def status(*, caller: RequestOptions) -> None:
-    """Show the status of a running node: peers, sync problems and conflicts."""
-    reply = caller.request("GET", "/sync/status")
+    """Show the status of a running node: peers, sync problems and conflicts.
+
+    This requires a root key. On a computer that was invited, it shows the synced folders instead.
+    """
+    try:
+        reply = caller.request("GET", "/sync/status")
+    except CommandError as error:
+        if not isinstance(error.__cause__, DeniedError):
+            raise
+        raise typer.Exit(_show_folders_instead(caller)) from None
     conflicts = send_request(caller.node.at_named_node(), "GET", "/sync/conflicts")
     extra_fields = {
         "url": caller.node.url,
@@ -31,6 +41,21 @@ def status(*, caller: RequestOptions) -> None:
         "more_conflicts": conflicts["more"],
     }
     caller.show({**reply, **extra_fields}, lambda it: _render_status(it, caller.node))
+
+
+def _show_folders_instead(caller: RequestOptions) -> int:
+    """Print the status of the synced folders, unless the caller asked about a particular node."""
+    from aeorsync.cli.sync.status import show_status  # noqa: PLC0415  # loads the registry
+    from aeorsync.config.folder_list import list_folders  # noqa: PLC0415
+
+    if caller.as_json or caller.url or caller.key or caller.profile or not list_folders().folders:
+        raise CommandError(
+            f"only a root key may see the status of {caller.node.url}. For the folders of this "
+            "computer, run: aeorsync sync status",
+            Exit.NODE_REFUSED,
+        )
+    print_lines(Text(f"{caller.node.url} responds. Only a root key may see its status.", "dim"))
+    return show_status(None, as_json=False)
 
 
 def _render_status(reply: JsonResponse, node: TargetNode) -> list[RenderableType]:

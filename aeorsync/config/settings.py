@@ -170,12 +170,20 @@ class Settings(msgspec.Struct, frozen=True):
         return f"Settings({', '.join(f'{name}={getattr(self, name)!r}' for name in names)})"
 
 
-def load(flags: Mapping[str, str | None], environment: Mapping[str, str] = os.environ) -> Settings:
+def load(
+    flags: Mapping[str, str | None],
+    environment: Mapping[str, str] = os.environ,
+    *,
+    default_data: Path | None = None,
+) -> Settings:
     """Return the settings from the flags, the environment and the TOML file.
 
     ``flags`` has the text given for each setting, by its name; None or absent if not given.
+    ``default_data`` replaces the default data folder.
     """
     given = {setting.name: RawValue(setting.default, "default") for setting in SETTINGS}
+    if default_data is not None:
+        given["data"] = RawValue(str(default_data), "default")
     explicit = _from_environment(environment) | _from_flags(flags)
     config = explicit.get("config", given["config"])
     if config.text:

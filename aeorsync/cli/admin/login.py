@@ -50,6 +50,8 @@ if TYPE_CHECKING:
 EPILOG: Final = """\
 Examples:
 
+aeorsync login nas.local
+
 aeorsync login https://files.example:6830
 
 aeorsync login http://localhost:6830 --profile work < key.txt
@@ -74,7 +76,10 @@ commands = Commands()
 @commands.command("login", epilog=EPILOG)
 def login(
     url: Annotated[
-        str | None, typer.Argument(metavar="[URL]", help=f"The server. (default {DEFAULT_URL})")
+        str | None,
+        typer.Argument(
+            metavar="[URL]", help=f"The server. A host name implies HTTPS. (default {DEFAULT_URL})"
+        ),
     ] = None,
     *,
     key: Annotated[
@@ -123,7 +128,8 @@ def login(
             Text("--fingerprint is ignored because --cluster-ca is given", "yellow"), err=True
         )
     given = values.RawValue(DEFAULT_URL if url is None else url, "URL")
-    if "://" in given.text or not given.text:  # with an invitation code, a host name is enough
+    is_url = "://" in given.text or not given.text
+    if is_url:
         values.parse_url(given)
     secret = (_read_secret() if key is None else key).strip()
     # Imported here: HTTP takes a while to load, and usage errors do not need it.
@@ -136,7 +142,10 @@ def login(
 
         node = redeem_code(given.text, parse_code(secret)).node
     else:
-        node = _target_from_api_key(values.parse_url(given), secret, cluster_ca, fingerprint)
+        from aeorsync.cli.admin.trust import find_https_url  # noqa: PLC0415
+
+        address = values.parse_url(given) if is_url else find_https_url(given.text)
+        node = _target_from_api_key(address, secret, cluster_ca, fingerprint)
     version = _verify_login(node)
     if profile is None:
         _preserve_replaced_profile(name, node)

@@ -23,6 +23,9 @@ aeorsync gc -D nodeA.aeorsync --dry-run
 aeorsync gc -D nodeA.aeorsync --deleted
 
 A running node collects garbage automatically, and on POST /system/gc.
+
+If the default data folder does not exist, gc, verify and export use that of
+the node that aeorsync invite set up.
 """
 VERIFY_EPILOG: Final = """\
 Examples:

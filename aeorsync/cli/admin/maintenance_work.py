@@ -3,10 +3,11 @@
 This module loads slowly, so it is separate to keep ``--help`` fast.
 """
 
+import os
 import re
 import shutil
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import asdict
 from pathlib import Path
 from typing import Final
@@ -20,6 +21,7 @@ from rich.text import Text
 
 from aeorsync.cli.output.text import aligned_lines, format_count, print_json, print_lines
 from aeorsync.config.settings import Exit, load
+from aeorsync.config.xdg import app_directory
 from aeorsync.errors import BadRequestError, CorruptError, NotFoundError, StartupError
 from aeorsync.runtime import log
 from aeorsync.runtime.clock import SystemClock
@@ -121,6 +123,14 @@ def _open_repository(data: str | None, *, importing: bool = False) -> Iterator[R
     log.set_up("pretty")  # else warnings of the store would go to standard output
     settings = load({"data": data})
     folder = DataFolder(settings.data)
+    if not (importing or settings.shared or os.path.lexists(folder.path)) and (
+        own := _find_service_data()
+    ):
+        folder = DataFolder(load({"data": data}, default_data=own).data)
+        if folder.path != settings.data:
+            print_lines(
+                Text(f"Using the data folder {escape_unprintable(str(own))}", "dim"), err=True
+            )
     if settings.shared is not None and folder.is_new:
         raise folder.shared_store_error()
     if importing:
@@ -143,15 +153,24 @@ def _open_repository(data: str | None, *, importing: bool = False) -> Iterator[R
         raise StartupError(error.message, Exit.BAD_ARCHIVE if importing else code) from error
 
 
+def _find_service_data() -> Path | None:
+    """Return the data folder of the node that ``aeorsync invite`` has set up, if there is one."""
+    with suppress(StartupError, OSError):  # a system user may have no home directory
+        if not DataFolder(path := app_directory("XDG_DATA_HOME")).is_new:
+            return path
+    return None
+
+
 def _open_unlocked_repository(folder: DataFolder) -> Repository:
     try:
         return open_repository(folder, new_node_id())
     except StartupError as error:
         if error.exit_code != Exit.DATA_LOCKED:
             raise
+        how = ": aeorsync service stop node" if folder.path == _find_service_data() else ""
         text = (
-            f"a node or another command is using {folder.path}; stop it first (to collect "
-            "garbage on a running node: POST /system/gc)"
+            f"a node or another command is using {folder.path}; stop it first{how}. To collect "
+            "garbage on a running node: POST /system/gc"
         )
         raise StartupError(text, Exit.DATA_LOCKED) from error
 

@@ -17,6 +17,7 @@ import msgspec
 
 from aeorsync.cli.node_requests import CommandError, to_command_error
 from aeorsync.cli.output.confirm import confirm
+from aeorsync.cli.output.hints import is_connection_failure
 from aeorsync.config import values
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, TargetNode
@@ -40,12 +41,50 @@ from aeorsync.remote.ca_bootstrap import (
 )
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.invitations import redeem_invitation
+from aeorsync.remote.trust import trust_any_certificate
+from aeorsync.runtime import command_lines
 from aeorsync.wire.invitations import MAX_DEVICE_KEYS, InvitationGrant, Invitee
 
 UNENCRYPTED_WARNING: Final = (
     "The connection to {} is not encrypted: anyone who can monitor the network can read the "
     "key and the files."
 )
+_PROBE_TIMEOUT_S: Final = 10.0
+
+
+def find_https_url(host: str) -> str:
+    """Return the HTTPS URL of a host that responds there.
+
+    An API key is sent over HTTP only on request, since anyone in between can make HTTPS fail.
+    """
+    secure, plain = (_expand_host(host, scheme) for scheme in ("https", "http"))
+    error = asyncio.run(_find_connection_error(secure))
+    if error is None:
+        return secure
+    if asyncio.run(_find_connection_error(plain)) is not None:
+        raise _unreachable_error(secure, error) from error
+    raise CommandError(
+        f"{host} does not offer HTTPS, so the key was not sent. To send it unencrypted: "
+        f"{command_lines.join(('aeorsync', 'login', plain))}",
+        Exit.NODE_UNREACHABLE,
+    )
+
+
+def _expand_host(address: str, scheme: str) -> str:
+    return values.parse_url(values.RawValue(expand_address(address, scheme), "ADDRESS"))
+
+
+async def _find_connection_error(url: str) -> UnavailableError | None:
+    """Return why a server does not respond, or None if it does. Sends no key."""
+    connection = Connection(url, trust=trust_any_certificate())
+    try:
+        await connection.look("/system/health", deadline_s=_PROBE_TIMEOUT_S)
+    except AeorError as error:
+        if isinstance(error, UnavailableError) and is_connection_failure(error):
+            return error
+    finally:
+        await connection.close()
+    return None
 
 
 def establish_trusted_ca(address: str, flag: str | None) -> Path | None:
@@ -128,10 +167,7 @@ def redeem_code(address: str, code: InvitationCode) -> RedeemedCode:
     ``address`` is a URL or a host. For a host, HTTPS is tried first.
     """
     schemes = ("https", "http") if "://" not in address else ("",)
-    urls = [
-        values.parse_url(values.RawValue(expand_address(address, one), "ADDRESS"))
-        for one in schemes
-    ]
+    urls = [_expand_host(address, scheme) for scheme in schemes]
     return asyncio.run(_redeem_at_first_url(urls, code))
 
 

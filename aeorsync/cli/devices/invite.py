@@ -2,6 +2,7 @@
 
 import asyncio
 import io
+import re
 import sys
 from contextlib import aclosing
 from datetime import UTC, datetime
@@ -53,6 +54,7 @@ A local folder that is not synced yet is synced first (~/notes as /notes).
 """
 _POLL_INTERVAL_S: Final = 1.0
 _URL_SCHEMES: Final = ("http://", "https://")
+_USER_ID_PATTERN: Final = r"[0-9a-fA-F-]{36}"
 
 commands = Commands()
 
@@ -67,7 +69,10 @@ def invite(
     read: Annotated[bool, typer.Option("--read", help="Grant read-only access.")] = False,
     user: Annotated[
         str | None,
-        typer.Option(metavar="USER", help="Name or id of the user to invite. (default: you)"),
+        typer.Option(
+            metavar="USER",
+            help="Name or id of the user to invite. A new name adds a user. (default: you)",
+        ),
     ] = None,
     node: Annotated[
         bool, typer.Option("--node", help="Invite a node instead. It receives all files and keys.")
@@ -122,9 +127,7 @@ def invite(
             )
         target = target.at_named_node()  # only the node that issues a code knows it
         if user is not None:
-            from aeorsync.cli.admin.users import find_user_id  # noqa: PLC0415
-
-            body["user_id"] = find_user_id(target, user)
+            body["user_id"] = _find_or_add_user(target, user)
         invitation = _create_invitation(target, body)
         if caller.as_json:
             print_json(invitation)
@@ -133,6 +136,20 @@ def invite(
         sys.stdout.flush()  # in a pipe, as under ssh, the code would come when it has ended
         _wait_for_redemption(target, invitation, may_write=not read)
         sys.stdout.flush()  # a foreground node keeps the command running
+
+
+def _find_or_add_user(target: TargetNode, name: str) -> str:
+    """Return the id of a user. A new user has no key but the one that the invitation grants."""
+    from aeorsync.cli.admin.users import find_user_id  # noqa: PLC0415
+
+    try:
+        return find_user_id(target, name)
+    except CommandError as error:
+        if error.exit_code != Exit.NOT_FOUND or re.fullmatch(_USER_ID_PATTERN, name):
+            raise
+    user = send_request(target, "POST", "/system/users", {"username": name})
+    print_lines(Text(f"Added the user {escape_unprintable(name)}."), err=True)
+    return str(user["user_id"])
 
 
 def _create_invitation(target: TargetNode, body: dict[str, Any]) -> JsonResponse:

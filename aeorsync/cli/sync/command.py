@@ -12,6 +12,7 @@
 This module defines the arguments and the help. `cli.sync.runner` implements the command.
 """
 
+import os
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Final
@@ -26,6 +27,7 @@ from aeorsync.cli.node_requests import KeyOption, ProfileOption
 from aeorsync.config import folders as table
 from aeorsync.config.folders import SyncFolder, SyncSettings
 from aeorsync.config.values import Exit, RawValue, parse_consistency
+from aeorsync.core.suggestions import closest_name
 from aeorsync.errors import StartupError
 from aeorsync.folder.model.events import Side
 
@@ -205,6 +207,8 @@ def sync(  # noqa: PLR0913  # one parameter a flag
             text = f"aeorsync sync {local} takes no folder options; nothing was done"
             raise StartupError(f"{text}. To sync a folder of that name: ./{local}", Exit.USAGE)
         is_subcommand = False
+    if not (is_subcommand or all_):
+        _reject_misspelt_subcommand(local, remote)
     if is_subcommand:
         others = {"--watch": watch, "--dry-run": dry_run, "--quiet": quiet}
         reject_incompatible_flags(
@@ -265,6 +269,15 @@ def _names_subcommand(local: str | None, remote: str | None) -> bool:
     if local in {_PAUSE, _RESUME}:
         return "://" not in (remote or "")
     return local in {_STATUS, _FORGET, _RELEASE}
+
+
+def _reject_misspelt_subcommand(local: str | None, remote: str | None) -> None:
+    """Suggest a subcommand for a word that is neither a folder nor followed by a URL."""
+    if local is None or "://" in (remote or "") or os.path.isdir(local):  # noqa: PTH112  # does not raise
+        return
+    if meant := closest_name(local, (_STATUS, _PAUSE, _RESUME, _RELEASE, _FORGET)):
+        text = f"there is no subcommand or folder {local!r}"
+        raise StartupError(f"{text}. Did you mean `aeorsync sync {meant}`?", Exit.USAGE)
 
 
 class FolderFlags(msgspec.Struct, frozen=True, kw_only=True):
