@@ -94,6 +94,30 @@ def test_user_changes_to_a_systemd_unit_are_kept(
     assert (new in capsys.readouterr().err) is stays
 
 
+@pytest.mark.parametrize(
+    ("directory", "word"),
+    [
+        ("o'neil", '"/o\'neil/aeorsync"'),
+        ('a"b', r'"/a\"b/aeorsync"'),
+        ("a\\b", r'"/a\\b/aeorsync"'),
+        ("a$b", "/a$$b/aeorsync"),
+    ],
+)
+def test_a_program_path_that_systemd_refuses_is_passed_as_an_argument(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, directory: str, word: str
+) -> None:
+    monkeypatch.setattr(service_commands, "command_succeeds", lambda *_: True)
+    definition = sync_service()._replace(variables=(), config_directory=tmp_path / "aeorsync")
+    for program, line in (
+        (f"/{directory}/aeorsync", f"/usr/bin/env {word}"),
+        ("/new/aeorsync", "/new/aeorsync"),  # the first line is not taken for the user's own
+    ):
+        monkeypatch.setattr(service_commands, "program_command", lambda path=program: [path])
+        service.install(definition)
+        unit = (tmp_path / "systemd/user/aeorsync-sync.service").read_text()
+        assert f"\nExecStart={line} sync --all --watch\n" in unit
+
+
 @pytest.mark.parametrize("added", [[], ["--max-delete", "5"]])
 def test_user_changes_to_a_launch_agent_are_kept(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, added: list[str]

@@ -35,7 +35,7 @@ class Systemd(ServiceManager):
         if not service_commands.command_succeeds(*_SYSTEMCTL, "daemon-reload"):
             return False
         file = _unit_file(service)
-        command = service_commands.unit_command_line(service_commands.service_command(service))
+        command = _exec_line(service_commands.service_command(service))
         if not _write_unit(file, command) and start:
             warn(service_commands.describe_edited_file(file, command))
         self.update_restart_rules(service)
@@ -92,6 +92,12 @@ class Systemd(ServiceManager):
             "journalctl", "--user", "-q", "-u", service.name, since, "-n", "8", "-o", "cat"
         )
         return "" if done is None else done.stdout
+
+
+def _exec_line(command: list[str]) -> str:
+    """Return the value of ``ExecStart``. Some characters are allowed only in arguments."""
+    prefix = ["/usr/bin/env"] if re.search(r"""["'\\$\x00-\x1f]""", command[0]) else []
+    return service_commands.unit_command_line([*prefix, *command])
 
 
 def _query(service: ServiceDefinition, verb: str) -> str:

@@ -14,10 +14,10 @@ from aeorsync.runtime.system.interface.services import ServiceDefinition, Servic
 _COMMAND_TIMEOUT_S: Final = 60
 _WORD_PATTERN: Final = r"""(?:"(?:[^"\\]|\\.)*"|\S+)"""
 _ENV_PREFIX_PATTERN: Final = (
-    rf'/usr/bin/env (?:(?="?(?:AEORSYNC_(?:CONFIG|ENV_FILE)|XDG_\w+_HOME)=){_WORD_PATTERN} )+'
+    rf'/usr/bin/env (?:(?="?(?:AEORSYNC_(?:CONFIG|ENV_FILE)|XDG_\w+_HOME)=){_WORD_PATTERN} )*'
 )
 _PROGRAM_PATTERN: Final = re.compile(
-    rf'^(?:{_ENV_PREFIX_PATTERN})?(?:{_WORD_PATTERN} -m |\S*/|"[^"]*/)aeorsync"? '
+    rf'^(?:{_ENV_PREFIX_PATTERN})?(?:{_WORD_PATTERN} -m |\S*/|"(?:[^"\\]|\\.)*/)aeorsync"? '
 )
 _ADDRESS_FLAGS_PATTERN: Final = re.compile(r" --tls auto| --port \d+")
 
@@ -74,7 +74,7 @@ def _quote_for_systemd(word: str) -> str:
     plain = word.replace("%", "%%").replace("$", "$$")
     if re.fullmatch(r"[\w@%+=:,./$-]+", plain):
         return plain
-    return '"' + plain.replace("\\", "\\\\").replace('"', '\\"') + '"'
+    return '"' + plain.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n") + '"'
 
 
 def command_succeeds(*words: str) -> bool:
