@@ -60,8 +60,8 @@ def require_installed() -> None:
     """Raise `DesktopError` unless the extra is installed."""
     if not is_installed():
         raise DesktopError(
-            "the desktop app is not installed. Repeat the command that installed aeorsync with "
-            "the extra aeorsync[desktop]; see docs/desktop.md. Syncing works without it"
+            "the desktop app is not installed. To add the extra aeorsync[desktop], follow the "
+            "steps in docs/desktop.md. Syncing works without it"
         )
 
 

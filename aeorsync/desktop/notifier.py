@@ -55,12 +55,21 @@ class Notifier:
         # Xfce's daemon reports clicks only on buttons.
         if on_click and Capability.ON_CLICKED not in await self._notifier.get_capabilities():
             buttons = [*buttons, Button("Open", on_click)]
+        if await _may_interpret_markup(self._notifier):
+            text = desktop.escape_notification(text)
         delivered = asyncio.Event()  # the library logs a failure instead of raising it
         await self._notifier.send(
             title,
-            desktop.escape_notification(text),
+            text,
             buttons=buttons,
             on_clicked=on_click,
             on_dispatched=delivered.set,
         )
         return delivered.is_set()
+
+
+async def _may_interpret_markup(notifier: DesktopNotifier) -> bool:
+    """Whether a body must be escaped. A D-Bus daemon without markup would show the escapes."""
+    await notifier.get_capabilities()  # connects, but omits this capability from its result
+    daemon = getattr(getattr(notifier, "_backend", None), "interface", None)
+    return daemon is None or "body-markup" in await daemon.call_get_capabilities()

@@ -1,19 +1,24 @@
 """Summarizes all synced folders for the tray icon and its menu.
 
-The summary contains no names, because panels interpret markup in tooltips and menu items.
+Panels interpret markup in tooltips and menu items. So the lines contain no names, and a folder's
+label has lookalikes in place of the special characters.
 """
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from enum import Enum, auto
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from aeorsync.config.folder_list import FolderList, ListedFolder
 from aeorsync.config.folder_status import ClientState
 from aeorsync.folder.ledger.registry import FolderState
 from aeorsync.folder.ledger.user_pauses import Pause, PauseReason
+from aeorsync.runtime.redact import escape_unprintable
 
 _DAY_MS: Final = 86_400_000
+_FULLWIDTH_FORMS: Final = {ord(special): ord(special) + 0xFEE0 for special in "&<>_"}
 
 
 class Badge(Enum):
@@ -33,6 +38,7 @@ class Summary(NamedTuple):
     Attributes:
         lines: Everything that applies, most urgent first. The badge belongs to the first line.
         is_metered: Whether a folder is paused because the network is metered.
+        folders: The label and the path of each folder.
     """
 
     badge: Badge
@@ -40,6 +46,7 @@ class Summary(NamedTuple):
     can_pause: bool = False
     can_resume: bool = False
     is_metered: bool = False
+    folders: tuple[tuple[str, Path], ...] = ()
 
 
 def active_folders(listing: FolderList) -> list[ListedFolder]:
@@ -65,7 +72,16 @@ def summarize(listing: FolderList, now_ms: int) -> Summary:
         can_pause=bool(reasons - {PauseReason.USER}),
         can_resume=PauseReason.USER in reasons,
         is_metered=PauseReason.METERED in reasons,
+        folders=tuple(_label_folders([folder.local for folder in folders])),
     )
+
+
+def _label_folders(paths: Sequence[Path]) -> Iterator[tuple[str, Path]]:
+    """Label each folder with its name, or with its path if the name is ambiguous."""
+    counts = Counter(path.name for path in paths)
+    for path in dict.fromkeys(paths):
+        label = path.name if path.name and counts[path.name] == 1 else str(path)
+        yield escape_unprintable(label).translate(_FULLWIDTH_FORMS), path
 
 
 def format_count(number: int, noun: str) -> str:

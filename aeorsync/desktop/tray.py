@@ -1,10 +1,11 @@
 """Shows the tray icon and its menu, and detects metered networks. Only this module imports Qt."""
 
 from collections.abc import Callable
+from pathlib import Path
 from typing import Final, NoReturn
 
-from PySide6.QtCore import QLineF, QPointF, Qt, QTimer, QtMsgType, qInstallMessageHandler
-from PySide6.QtGui import QAction, QColor, QIcon, QPainter, QPen, QPixmap
+from PySide6.QtCore import QLineF, QPointF, Qt, QTimer, QtMsgType, QUrl, qInstallMessageHandler
+from PySide6.QtGui import QAction, QColor, QDesktopServices, QIcon, QPainter, QPen, QPixmap
 from PySide6.QtNetwork import QNetworkInformation
 from PySide6.QtSvg import QSvgRenderer
 from PySide6.QtWidgets import QApplication, QMenu, QSystemTrayIcon
@@ -13,6 +14,7 @@ from aeorsync.desktop.entries import ICON
 from aeorsync.desktop.monitor import Command, Monitor
 from aeorsync.desktop.summary import Badge, Summary
 from aeorsync.runtime import log
+from aeorsync.runtime.system import desktop
 
 _TICK_MS: Final = 1000
 _EAGER_TICKS: Final = 120
@@ -53,6 +55,7 @@ class Tray:
             _log.debug("message from Qt", text=text)
 
         qInstallMessageHandler(on_message)
+        desktop.run_without_windows()
         self._application = QApplication(["aeorsync"])
         self._application.setQuitOnLastWindowClosed(False)
         self._monitor = monitor
@@ -63,6 +66,8 @@ class Tray:
         self._separator = self._menu.addSeparator()
         self._actions = {command: self._add_action(command) for command in _LABELS}
         self._menu.insertSeparator(self._actions[Command.QUIT])
+        self._folders = QMenu("Open folder", self._menu)
+        self._menu.insertMenu(self._actions[Command.SYNC_ANYWAY], self._folders)
         self._ticks = 0
         self._has_seen_panel = False
         self._watch_network()
@@ -82,6 +87,10 @@ class Tray:
         action = self._menu.addAction(_LABELS[command])
         action.triggered.connect(lambda: self._submit(command))
         return action
+
+    def _add_folder(self, label: str, path: Path) -> None:
+        url = QUrl.fromLocalFile(path)
+        self._folders.addAction(label).triggered.connect(lambda: QDesktopServices.openUrl(url))
 
     def _submit(self, command: Command) -> None:
         self._monitor.submit(command)
@@ -131,6 +140,11 @@ class Tray:
             text = next(texts, "")
             action.setText(text)
             action.setVisible(bool(text))
+        if shown is None or shown.folders != summary.folders:
+            self._folders.clear()
+            for label, path in summary.folders:
+                self._add_folder(label, path)
+            self._folders.menuAction().setVisible(bool(summary.folders))
         self._actions[Command.SYNC_ANYWAY].setVisible(summary.is_metered)
         self._actions[Command.RESUME].setVisible(summary.can_resume)
         self._actions[Command.PAUSE].setVisible(summary.can_pause)

@@ -83,6 +83,13 @@ def test_a_conflict_is_notified_once_as_text_and_a_click_opens_the_page_without_
     assert [title for title, _ in session.notifications()[1:]] == ["Deletions are on hold"]
 
 
+def test_a_notification_daemon_without_markup_gets_plain_text(session: DesktopSession) -> None:
+    session.start_notifications(has_markup=False)
+    session.run("desktop", "open", "Q&A.txt", code=Exit.USAGE)
+    wait_until(session.notifications)
+    assert session.notifications()[0][1].startswith("Q&A.txt is not")
+
+
 def test_the_tray_waits_for_the_panel_and_pauses_resumes_opens_and_quits(
     session: DesktopSession, node: NodeProcess
 ) -> None:
@@ -98,8 +105,10 @@ def test_the_tray_waits_for_the_panel_and_pauses_resumes_opens_and_quits(
     assert node.read("/tray/b.md") is None
     session.choose("Resume")
     wait_until(lambda: node.read("/tray/b.md") == b"b")
+    session.choose("notes")
+    wait_until(lambda: session.opened_links() == [notes.as_uri()])
     session.click_icon()
-    wait_until(session.opened_links)
+    wait_until(lambda: len(session.opened_links()) > 1)
     session.choose("Quit (syncing continues)")
     assert app.wait(60) == 0
     (notes / "c.md").write_text("c")

@@ -132,3 +132,17 @@ def test_a_connection_is_the_users_own_only_while_one_of_their_sockets_holds_it(
     (tmp_path / "tcp").write_text("\n".join(" ".join([*one[:7], other, *one[8:]]) for one in rows))
     monkeypatch.setattr(linux, "_SOCKET_TABLES", [tmp_path / "tcp"])
     assert not linux.is_own_connection(*ports)
+
+
+def test_the_app_stays_out_of_the_dock_on_macos(monkeypatch: pytest.MonkeyPatch) -> None:
+    variable, calls = "QT_MAC_DISABLE_FOREGROUND_APPLICATION_TRANSFORM", []
+    monkeypatch.setenv(variable, "")
+
+    def transform(process: list[int], kind: int) -> int:
+        calls.append((list(process), kind))
+        return 0
+
+    monkeypatch.setattr(macos, "bind", lambda *_, **__: transform)
+    macos.run_without_windows()
+    assert os.environ[variable]
+    assert calls == [([0, 2], 4)]  # kCurrentProcess, kProcessTransformToUIElementApplication

@@ -114,3 +114,17 @@ def test_the_expiry_of_a_limited_key_is_read_from_the_server_but_not_during_a_pa
         expiries = KeyExpiries()
         wait_until(lambda: expiries.update([paused, watched], DAY_MS))
         assert expiries.update([paused, watched], DAY_MS) == {watched.local: key["expires_at"]}
+
+
+def test_the_menu_labels_of_folders_are_distinct_and_free_of_markup(notes: Path) -> None:
+    paths = [notes / "a/work", notes / "b/work", notes / "<b>Q&A"]
+    tables = (
+        f'[[sync]]\nlocal = "{path}"\nremote = "http://127.0.0.1:1/{number}"\n'
+        for number, path in enumerate(paths)
+    )
+    (notes.parent / "XDG_CONFIG_HOME/aeorsync/aeorsync.toml").write_text("".join(tables))
+    monitor = Monitor(lambda _: True)
+    monitor.poll()
+    labels = dict(monitor.summary.folders)
+    assert list(labels.values()) == paths
+    assert not set("".join(labels)) & set("<>&_")

@@ -39,7 +39,7 @@ _BUS_CONFIG: Final = """\
 """
 _DUNST_CONFIG: Final = """\
 [global]
-markup = full
+markup = {markup}
 format = "<b>%s</b>\\n%b"
 font = Sans 10
 width = 420
@@ -101,12 +101,14 @@ class DesktopSession:
         self.home.mkdir(parents=True)
         browser = self._write("browser", f'#!/bin/sh\necho "$1" >> "{directory}/links"\n')
         browser.chmod(0o755)
+        self._write("bin/xdg-open", browser.read_text()).chmod(0o755)
         inherited = ("PATH", "PYTHON", "LANG", "LC_", "LD_")
         self.environment = {
             **{name: text for name, text in os.environ.items() if name.startswith(inherited)},
             **NO_MULTICAST,
             "HOME": str(self.home),
             "BROWSER": str(browser),
+            "PATH": f"{directory / 'bin'}:{os.environ['PATH']}",
             "NO_AT_BRIDGE": "1",
         }
         self._processes = ExitStack()
@@ -179,9 +181,10 @@ class DesktopSession:
         file = self.directory / "links"
         return file.read_text().splitlines() if file.exists() else []
 
-    def start_notifications(self) -> None:
-        """Start the notification daemon, with markup enabled."""
-        self.start_program("dunst", "-print", "-config", self._write("dunstrc", _DUNST_CONFIG))
+    def start_notifications(self, *, has_markup: bool = True) -> None:
+        """Start the notification daemon."""
+        config = _DUNST_CONFIG.format(markup="full" if has_markup else "no")
+        self.start_program("dunst", "-print", "-config", self._write("dunstrc", config))
         self._await_name(_SESSION, "org.freedesktop.Notifications")
 
     def notifications(self) -> list[tuple[str, str]]:
@@ -202,12 +205,13 @@ class DesktopSession:
         self._await_name(_SESSION, _WATCHER)
 
     def menu(self) -> dict[str, int]:
-        """Return the ID of each visible item of the tray menu; nothing while there is no icon."""
+        """Return the ID of each visible item of the tray's menus; nothing without an icon."""
         if not (owner := self._tray_owner()):
             return {}
         _, (_, _, items) = self._call(
-            _SESSION, owner, "/MenuBar", _MENU, "GetLayout", "iias", 0, 1, []
+            _SESSION, owner, "/MenuBar", _MENU, "GetLayout", "iias", 0, 2, []
         )
+        items += [below for item in items for below in item.value[2]]
         return {
             fields["label"].value: number
             for number, fields, _ in (item.value for item in items)

@@ -64,11 +64,14 @@ class Desktop(Protocol):
     def has_login_entry(self, settings: EntrySettings) -> bool:
         """Whether the entry exists that starts ``aeorsync desktop`` at login."""
 
+    def run_without_windows(self) -> None:
+        """Keep this process out of the Dock, and from taking the focus, before Qt starts."""
+
     def qt_advice(self) -> str:
         """Return a sentence, without its period, that says what to do if Qt cannot start."""
 
     def escape_notification(self, text: str) -> str:
-        """Return the body of a notification in the form in which it is shown literally."""
+        """Return the body of a notification in a form that markup shows literally."""
 
     def notification_command(self, title: str, text: str) -> list[str] | None:
         """Return a command that shows a notification; None if desktop-notifier can do that."""

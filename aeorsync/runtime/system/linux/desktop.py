@@ -22,6 +22,7 @@ __all__ = [
     "program_command",
     "qt_advice",
     "remove_entries",
+    "run_without_windows",
 ]
 
 _ENTRY_NAME: Final = "aeorsync.desktop"
@@ -116,6 +117,10 @@ def _format_exec(command: Iterable[str]) -> str:
 
 def _escape_value(text: str) -> str:
     return text.replace("\\", "\\\\").replace("\n", "\\n").replace("\r", "\\r")
+
+
+def run_without_windows() -> None:
+    """Do nothing, because only a window would appear in the task bar."""
 
 
 def qt_advice() -> str:

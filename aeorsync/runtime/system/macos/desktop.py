@@ -1,5 +1,7 @@
 """The desktop on macOS: a launch agent, Finder Quick Actions, and AppleScript notifications."""
 
+import ctypes
+import os
 import plistlib
 import shlex
 import shutil
@@ -8,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.runtime.system.interface.desktop import FILE_ACTIONS, EntrySettings, FileAction
+from aeorsync.runtime.system.macos.native.feature import NativeFeature, bind, require
 from aeorsync.runtime.system.posix.desktop import entry_command, program_command, write_entry
 
 __all__ = [
@@ -19,9 +22,15 @@ __all__ = [
     "program_command",
     "qt_advice",
     "remove_entries",
+    "run_without_windows",
 ]
 
 _LABEL: Final = "aeorsync-desktop"
+_APPLICATION_SERVICES: Final = (
+    "/System/Library/Frameworks/ApplicationServices.framework/ApplicationServices"
+)
+_CURRENT_PROCESS: Final = (0, 2)
+_UI_ELEMENT_APPLICATION: Final = 4
 _NOTIFICATION_SCRIPT: Final = (
     "on run argv",
     "display notification (item 2 of argv) with title (item 1 of argv)",
@@ -101,6 +110,21 @@ def _workflow(settings: EntrySettings, action: FileAction) -> dict[str, object]:
             "workflowTypeIdentifier": "com.apple.Automator.servicesMenu",
         },
     }
+
+
+def run_without_windows() -> None:
+    os.environ["QT_MAC_DISABLE_FOREGROUND_APPLICATION_TRANSFORM"] = "1"
+    # That is not enough for the Python of Homebrew or python.org, which is itself an app.
+    NativeFeature("TransformProcessType", _leave_dock).load()
+
+
+def _leave_dock() -> None:
+    parameters = (ctypes.c_void_p, ctypes.c_uint32)
+    transform = bind(
+        "TransformProcessType", ctypes.c_int32, *parameters, library=_APPLICATION_SERVICES
+    )
+    process = (ctypes.c_uint32 * 2)(*_CURRENT_PROCESS)
+    require(not transform(process, _UI_ELEMENT_APPLICATION), "the system refused it")
 
 
 def qt_advice() -> str:

@@ -61,6 +61,10 @@ def _set_value(path: str, name: str, text: str) -> None:
         winreg.SetValueEx(key, name, 0, winreg.REG_SZ, text)
 
 
+def run_without_windows() -> None:
+    """Do nothing, because only a window would appear in the task bar."""
+
+
 def qt_advice() -> str:
     return "Update Windows, and install aeorsync[desktop] again"
 
