@@ -16,7 +16,8 @@ from aeorsync.folder.model.events import Outcome, Phase, Problem, ProblemReason,
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.permissions import remembered
 from aeorsync.folder.model.remote import RemoteScope, Server, decode, is_folder
-from aeorsync.folder.model.steps import SentChange
+from aeorsync.folder.model.steps import Download, SentChange
+from aeorsync.folder.saves.bases import SaveBases
 from aeorsync.folder.transfers import RequestSizer, TransferManager
 from aeorsync.wire.blobs import CommitReply
 
@@ -57,6 +58,7 @@ class RemainingWork(msgspec.Struct):
         deferred: Paths that were postponed for more urgent changes, in plan order.
         growing_directories: New directories that are still growing, with the seconds to wait for
             each.
+        settling_files: Files that were just closed, with the seconds that their downloads wait.
         has_remote_changes: Whether the server has more to report about the pass's commits.
         needs_full_pass: Whether the next pass must cover the whole folder.
         root_hash: The server state up to which all changes were read. Empty if there is none.
@@ -68,6 +70,12 @@ class RemainingWork(msgspec.Struct):
     needs_full_pass: bool = False
     root_hash: str = ""
     growing_directories: dict[str, float] = msgspec.field(default_factory=dict)
+    settling_files: dict[str, float] = msgspec.field(default_factory=dict)
+
+    @property
+    def timed_waits(self) -> dict[str, float]:
+        """The paths that need another pass after some seconds, even if nothing changes."""
+        return self.growing_directories | self.settling_files
 
 
 class PassStats(msgspec.Struct):
@@ -156,6 +164,7 @@ class PassContext(msgspec.Struct):
         inline_chunks: The verified chunks that arrived with the remote changes, by ID.
         online_downloads: The online-only files that the pass downloads, for example for a pin.
         ended_fresh_start: The former `Journal.fresh_start`, if the pass has ended one.
+        save_bases: Tracks the versions that downloads replace. None outside of a pass.
     """
 
     root: SafeRoot
@@ -173,6 +182,7 @@ class PassContext(msgspec.Struct):
     inline_chunks: Mapping[bytes, bytes] = {}
     online_downloads: set[str] = msgspec.field(default_factory=set)
     ended_fresh_start: int | None = None
+    save_bases: SaveBases | None = None
 
     @property
     def request_sizer(self) -> RequestSizer:
@@ -214,6 +224,13 @@ class PassContext(msgspec.Struct):
         """Report several problems."""
         for problem in problems:
             self.report_problem(problem.path, problem.why, problem.message)
+
+    def prepare_replacement(self, download: Download, location: str) -> bool:
+        """Return whether a download may be installed now. See `SaveBases`. Blocking."""
+        if self.save_bases is None or download.fingerprint is None:
+            return True
+        path, content = download.path, download.remote.content
+        return self.save_bases.prepare_replacement(path, download.synced, content, location)
 
     def mark_if_racy(self, synced: SyncedState) -> SyncedState:
         """Return the synced state, marked racy if the file changed just before the scan.
@@ -318,6 +335,8 @@ class PassContext(msgspec.Struct):
             ]
             self.ledger.journal.tombstones.add(deleted_states, self.began_ns)
             self.ledger.forget(gone)
+            if self.save_bases is not None:
+                self.save_bases.record_replacements(states)
             self.ledger.record_synced(
                 directory_ids.add_directory_ids(self.root, self.ledger, states)
             )

@@ -11,6 +11,8 @@ from aeorsync.folder.local_checks.private_folders import PrivateFolders
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, Server
 from aeorsync.folder.plan.growing_directories import GrowingDirectories
+from aeorsync.folder.plan.open_files import OpenFiles
+from aeorsync.folder.saves.bases import SaveBases
 from aeorsync.folder.transfers import TransferManager
 from aeorsync.runtime.clock import WallClock
 
@@ -50,6 +52,7 @@ class SyncPair(msgspec.Struct):
     """A local folder, its path on a server, and the state that all their passes share.
 
     Attributes:
+        save_bases: Tracks the versions that programs have open.
         private: The same object as ``server`` if the folder is private, otherwise None.
         private_folders: Recognizes this machine's private folders on disk.
         mount: Adjusts the passes if the folder backs a mount.
@@ -66,6 +69,7 @@ class SyncPair(msgspec.Struct):
         problem_paths: Paths that were reported as problems.
         pending_paths: Paths that are not ignored and may still have a pending remote change.
         growing_directories: New directories that are not uploaded until they stop growing.
+        open_files: Files that are not replaced until their programs have closed them.
     """
 
     root: SafeRoot
@@ -75,6 +79,7 @@ class SyncPair(msgspec.Struct):
     options: Options
     clock: WallClock
     transfers: TransferManager
+    save_bases: SaveBases
     private: "PrivateServer | None" = None
     private_folders: PrivateFolders = msgspec.field(default_factory=PrivateFolders)
     mount: "PassHooks | None" = None
@@ -87,6 +92,7 @@ class SyncPair(msgspec.Struct):
     problem_paths: set[str] = msgspec.field(default_factory=set)
     pending_paths: set[str] = msgspec.field(default_factory=set)
     growing_directories: GrowingDirectories = msgspec.field(default_factory=GrowingDirectories)
+    open_files: OpenFiles = msgspec.field(default_factory=OpenFiles)
 
     @property
     def may_upload(self) -> bool:

@@ -116,7 +116,7 @@ def require_content(
             and seen.st_size >= fingerprint.size
             and local.inode(seen) == fingerprint.inode
         )
-        if has_grown and _hash_file(handle, fingerprint.size) == found.hash:
+        if has_grown and hash_file(handle, fingerprint.size) == found.hash:
             return
     raise StaleError(_CHANGED_MESSAGE)
 
@@ -210,10 +210,11 @@ def read_hash_or_target(folder: Directory, name: str, kind: Kind) -> bytes:
     if kind is Kind.SYMLINK:
         return os.fsencode(folder.read_link(name))
     with folder.open(name) as handle:
-        return _hash_file(handle)
+        return hash_file(handle)
 
 
-def _hash_file(handle: int, max_bytes: int | None = None) -> bytes:
+def hash_file(handle: int, max_bytes: int | None = None) -> bytes:
+    """Return the hash of an open file, or of its first ``max_bytes`` bytes."""
     whole = hasher()
     for piece in _read_blocks(handle, max_bytes):
         whole.update(piece)

@@ -349,9 +349,10 @@ class LocalWriter:
     ) -> SyncedState:
         """Rename a complete file into place. The caller syncs the directory."""
         with self.unless_removed(download.path):
-            fingerprint = folder.install_staged(
-                file, local.name(download.path), self._prepare_target(folder, download)
-            )
+            expected = self._prepare_target(folder, download)
+            if not self._context.prepare_replacement(download, local.join(folder.path, file.name)):
+                raise StaleError("a program is reading it")
+            fingerprint = folder.install_staged(file, local.name(download.path), expected)
         return self._installed_state(fingerprint, download, chunks)
 
     @contextmanager

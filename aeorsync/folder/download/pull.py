@@ -361,7 +361,8 @@ class _Pull:
             size += 0 if step.has_same_content else step.remote.size
             if step.path in updates:
                 self._context.stats.downloaded += 1
-                self._context.report(Downloaded(step.path, step.remote.size, step.synced is None))
+                is_new, is_merge = step.synced is None, step.remote.is_merge
+                self._context.report(Downloaded(step.path, step.remote.size, is_new, is_merge))
         if downloads:
             self._progress.add(len(downloads), size)
 

@@ -290,6 +290,26 @@ class Hold(msgspec.Struct, frozen=True, kw_only=True):
     is_restored: bool = False
 
 
+class OpenVersion(msgspec.Struct, frozen=True):
+    """A version that a program may have open, although a download replaced it (`saves.bases`).
+
+    Attributes:
+        base: Its ETag.
+        used_ns: When a program last used it.
+        downloaded: The content hash of the download.
+        unread_until_ns: If reads are not observed, the time before which nobody has reopened it.
+        is_overwritten: Whether a save has replaced the download, which nobody had read.
+    """
+
+    base: str
+    content: bytes
+    size: int
+    used_ns: int
+    downloaded: bytes = b""
+    unread_until_ns: int = 0
+    is_overwritten: bool = False
+
+
 _RELEASED_CODEC: Final[TextCodec[bool]] = TextCodec(
     lambda is_released: "released" if is_released else "", lambda text: text == "released"
 )
@@ -397,4 +417,6 @@ class Journal:
         """Paths that used to be ignored, with the id of the directory they are in (likewise)."""
         self.stale_copies = PathRecords(texts, "stale", json_codec(tuple[str, str]))
         """Stale copies that are not deleted yet, with the server's path and version of each."""
+        self.open_versions = PathRecords(texts, "open", json_codec(OpenVersion))
+        """Replaced versions that a program may still have open (`saves.bases`)."""
         self.tombstones = Tombstones(file, texts)

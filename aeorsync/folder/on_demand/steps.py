@@ -81,7 +81,10 @@ class _OnlineSteps:
             return step
         if not self._is_untouched(path):
             return None
-        if was_online and self._is_same_version(step.synced, state) and self._was_removed(path):
+        is_same = was_online and self._is_same_version(step.synced, state)
+        if (is_same and self._was_removed(path)) or not self._context.prepare_replacement(
+            step, path
+        ):
             self._postponed.add(path)
         elif stays_online:
             self._states[path] = state

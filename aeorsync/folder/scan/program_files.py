@@ -4,6 +4,7 @@ There are five kinds, each recognized by its distinctive names:
 
     lock files                  are ignored (`is_lock_file`), unless an ignore file includes them
         .~lock.NAME#            LibreOffice has NAME open
+        lu1187567sy.tmp         LibreOffice is saving through it
         ~$NAME                  Microsoft Office has NAME open
         .NAME.swp, swo, swn     Vim has NAME open; contains the unsaved changes
         *.lock in `.git`        git is writing there; no branch can have such a name
@@ -13,9 +14,9 @@ There are five kinds, each recognized by its distinctive names:
     system files                are ignored in the same way (`is_system_file`)
         .DS_Store, ._NAME       Finder's view settings; the extended attributes of NAME on macOS
         Thumbs.db, desktop.ini  thumbnails and view settings of Windows
+        Icon, a carriage return the custom icon of a folder on macOS
 
     entries of Windows          are ignored in the same way, but only there (`is_windows_entry`)
-        $RECYCLE.BIN            the trash of a drive
         System Volume Information
         ~NAME.tmp               Office is saving through it, and fails if another program reads it
 
@@ -42,8 +43,8 @@ from aeorsync.core.regexes import lazy_regex
 
 GIT: Final = ".git"
 _VIM_SWAP_SUFFIXES: Final = (".swp", ".swo", ".swn")
-_SYSTEM_FILES: Final = frozenset((".ds_store", "thumbs.db", "desktop.ini"))
-_WINDOWS_FOLDERS: Final = frozenset(("$recycle.bin", "system volume information"))
+_SYSTEM_FILES: Final = frozenset((".ds_store", "thumbs.db", "desktop.ini", "icon\r"))
+_LIBREOFFICE_TEMPORARY: Final = lazy_regex(r"lu[0-9]{2,}[0-9a-z]+\.tmp")
 _GIT_BOOKKEEPING: Final = lazy_regex(
     r"((?:.*/)?\.git/(?:(?:modules|worktrees)/(?:(?!(?:refs|objects)/)[^/]+/)+)?)"
     r"(?:index|[A-Z]+_(?:HEAD|EDITMSG)|logs/(?:HEAD|refs/(?!stash\Z).+)|refs/remotes/.+"
@@ -87,7 +88,7 @@ def is_system_file(name: str) -> bool:
 def is_windows_entry(name: str, *, is_folder: bool) -> bool:
     """Whether an entry belongs to Windows or to Office, if it is on a disk that they lock."""
     if is_folder:
-        return name.lower() in _WINDOWS_FOLDERS
+        return name.lower() == "system volume information"
     return name.startswith("~") and name.lower().endswith(".tmp")
 
 
@@ -95,11 +96,18 @@ def is_lock_file(name: str, *, is_in_git: bool) -> bool:
     """Whether a file only marks that a program has another one open."""
     if name.startswith(".#") or name.endswith(".crdownload"):
         return True
+    if name.startswith("lu") and _LIBREOFFICE_TEMPORARY.fullmatch(name):
+        return True
     if name.startswith("."):
         return name.endswith(_VIM_SWAP_SUFFIXES) or (
             name.startswith(".~lock.") and name.endswith("#")
         )
     return name.startswith("~$") or (is_in_git and name.endswith(".lock"))
+
+
+def libreoffice_lock_name(name: str) -> str:
+    """Return the name of the lock file that LibreOffice writes when it opens or saves a file."""
+    return f".~lock.{name}#"
 
 
 def is_git_bookkeeping(path: str) -> bool:

@@ -188,6 +188,8 @@ class _PlanBuilder:
         growing = pair.growing_directories.postpone(
             context, pair.clock, others, scanned, is_watching=is_watching
         )
+        if pair.mount is not None:
+            growing |= pair.mount.postpone_saves(context, others)
         return withheld_paths, growing
 
     def _add_deleted_copies(
@@ -224,6 +226,11 @@ class _PlanBuilder:
         plan = planner.finish()
         if self._options.restore is not None:
             restoring.restrict_plan(self._context, self._options.restore, plan)
+        pair, context = self._pair, self._context
+        plan.uploads = pair.save_bases.correct_uploads(plan.uploads)
+        if plan.downloads and not self._options.dry_run:
+            open_in_mount = () if pair.mount is None else pair.mount.paths_open_for_writing()
+            pair.open_files.postpone(context, plan, pair.clock.monotonic(), open_in_mount)
         unstorable.remove_unstorable(self._pair.root, self._ledger, plan)
         if not self._options.dry_run and ignore_files_first.prioritize_ignore_files(
             plan, self._ledger

@@ -181,7 +181,7 @@ class PassTriggers:
             self._recheck_times[path] = now + backoff(
                 tries[path], _CHANGING_RETRY_S, MAX_CHANGING_RETRY_S, jitter=1
             )
-        for path, seconds in remaining.growing_directories.items():
+        for path, seconds in remaining.timed_waits.items():
             self._recheck_times[path] = min(now + seconds, self._recheck_times.get(path, math.inf))
         self._deferred.extend(remaining.deferred)
         self._has_remote_changes |= remaining.has_remote_changes

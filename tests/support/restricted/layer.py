@@ -161,6 +161,9 @@ class _RestrictedFiles:
     def is_readable(self, name: str, directory: int) -> bool:
         return self._real.is_readable(self._find(name, directory).path, directory)
 
+    def is_open_elsewhere(self, _descriptor: int) -> bool:
+        return False
+
     def is_open_for_writing(self, descriptor: int) -> bool:
         can_detect = self._system.has(Capability.WRITER_DETECTION)
         return can_detect and self._real.is_open_for_writing(descriptor)
@@ -339,5 +342,8 @@ def restricting(system: System, *trees: Path) -> Iterator[None]:
         replace(volumes, "capabilities", choose("capabilities", capabilities, real_capabilities))
         replace(volumes, "name_error", system.name_error)
         replace(changes, "open_feed", open_feed)
+        replace(
+            changes, "watch_access", choose("watch_access", lambda _: None, changes.watch_access)
+        )
         replace(ignore, "QUIET_S", 0.0)  # tests do not wait for each new ignore file
         yield

@@ -2,7 +2,7 @@
 
 import threading
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Final
 
@@ -32,6 +32,26 @@ class _WholeTree:
 
     def reload_rules(self) -> None:
         pass
+
+
+def check_access_watch_reports_the_first_access(folder: Path) -> None:
+    """A watch tells whether a file was read before it was written, even after its deletion."""
+    for is_read_first in (True, False):
+        path = folder / "watched"
+        path.write_bytes(b"old")
+        with path.open("r+b", buffering=0) as file:
+            if (watch := changes.watch_access(file.fileno())) is None:
+                raise NotSupportedError("this system does not report reads")
+            with closing(watch):
+                if is_read_first:
+                    file.read()
+                file.write(b"longer text")
+                file.seek(0)
+                size = len(file.read())
+                files.remove(path)
+                is_right = watch.was_written_first() != is_read_first
+                require(is_right, "the order of a read and a write was reported wrongly")
+                require(watch.stat().st_size == size, "the deleted file's size is wrong")
 
 
 def check_entries_are_reported(folder: Path) -> None:

@@ -12,6 +12,7 @@ that the top of the tree was renamed.
     macOS      FSEvents                    yes          no
 """
 
+import os
 from collections.abc import Iterable
 from enum import Enum
 from typing import Protocol, TypeAlias
@@ -74,11 +75,30 @@ class ChangeFeed(Protocol):
         """Free the feed's resources. No other call is running, and none follows."""
 
 
+class AccessWatch(Protocol):
+    """Observes one file, even after it was renamed, replaced or deleted. It locks nothing."""
+
+    def stat(self) -> os.stat_result:
+        """Return the file's metadata."""
+
+    def was_written_first(self) -> bool:
+        """Whether the first access since this last returned False was a write. Thread-safe."""
+
+    def close(self) -> None:
+        """Free the watch's resources, and the space of a deleted file."""
+
+
 class Changes(Protocol):
     """The ``changes`` part."""
 
     def open_feed(self, tree: WatchedTree) -> ChangeFeed:
         """Return a feed that watches nothing yet. Raises `OSError` if none is available."""
+
+    def watch_access(self, descriptor: int) -> AccessWatch | None:
+        """Observe a file that has no other watch. The caller may close the descriptor.
+
+        Return None if the system cannot do that. Raises `OSError` if a limit is reached.
+        """
 
     def limit_advice(self, error: OSError | None) -> str | None:
         """Return a sentence on how to get every directory watched; None if the user cannot.

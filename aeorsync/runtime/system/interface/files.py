@@ -23,6 +23,8 @@ StatFields: TypeAlias = tuple[int, int, int, int, int]
 
 MISSING_STAT: Final[StatFields] = (0, 0, 0, 0, 0)
 """The stat fields of an entry that does not exist."""
+UNREAD_OFFSET_NS: Final = 1
+"""See `Files.set_times`."""
 
 
 class FileInUseError(OSError):
@@ -190,6 +192,9 @@ class Files(Protocol):
         it only just before replacing or deleting the file.
         """
 
+    def is_open_elsewhere(self, descriptor: int) -> bool:
+        """Like `is_open_for_writing`, but readers count too. Only Linux can tell."""
+
     def ensure_next_write_updates_times(self, descriptor: int) -> None:
         """Ensure that the next write to a file, even through a mapping, updates its timestamps.
 
@@ -213,7 +218,10 @@ class Files(Protocol):
     # Times, access and attributes
 
     def set_times(self, descriptor: int, mtime_ns: int) -> None:
-        """Set the modification and access times. The volume may round them."""
+        """Set the modification and access times. The volume may round them.
+
+        On Unix, the access time is earlier by `UNREAD_OFFSET_NS`, which marks the file as unread.
+        """
 
     def set_symlink_times(self, name: str, directory: int, mtime_ns: int) -> None:
         """Set the times of a symlink itself; see `Capabilities.has_symlink_times`."""

@@ -12,6 +12,7 @@ from typing import Final
 
 from aeorsync.runtime.system.interface.changes import FileChange, PathEvent, WatchedTree
 from aeorsync.runtime.system.linux import files, inotify
+from aeorsync.runtime.system.linux.access_watch import InotifyAccessWatch
 from aeorsync.runtime.system.linux.inotify import Event, Mask
 
 _MASK: Final = (
@@ -168,6 +169,10 @@ class _InotifyFeed:
 
 def open_feed(tree: WatchedTree) -> _InotifyFeed:
     return _InotifyFeed(tree)
+
+
+def watch_access(descriptor: int) -> InotifyAccessWatch:
+    return InotifyAccessWatch(descriptor)
 
 
 def limit_advice(error: OSError | None) -> str | None:

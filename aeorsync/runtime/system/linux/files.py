@@ -17,6 +17,7 @@ from aeorsync.runtime.system.linux.attributes import (
 )
 from aeorsync.runtime.system.linux.leases import (
     ensure_next_write_updates_times,
+    is_open_elsewhere,
     is_open_for_writing,
 )
 from aeorsync.runtime.system.linux.rename import exchange, rename_no_replace
@@ -72,6 +73,7 @@ __all__ = [
     "get_attribute",
     "hide",
     "is_encrypted_and_locked",
+    "is_open_elsewhere",
     "is_open_for_writing",
     "is_own",
     "is_placeholder",

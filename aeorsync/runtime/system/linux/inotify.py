@@ -17,9 +17,11 @@ _BUFFER: Final = 1 << 16
 class Mask(IntFlag):
     """Kinds of events, and options for watching."""
 
+    ACCESS = 0x1
     MODIFY = 0x2
     ATTRIB = 0x4
     CLOSE_WRITE = 0x8
+    CLOSE_NOWRITE = 0x10
     MOVED_FROM = 0x40
     MOVED_TO = 0x80
     CREATE = 0x100
@@ -32,6 +34,7 @@ class Mask(IntFlag):
     ONLY_FOLDER = 0x1000000
     NO_UNLINKED = 0x4000000
     IS_FOLDER = 0x40000000
+    ONE_SHOT = 0x80000000
 
 
 class Event(NamedTuple):
@@ -58,12 +61,13 @@ def open_queue() -> int:
     return _call("inotify_init1", os.O_NONBLOCK | os.O_CLOEXEC)
 
 
-def watch(queue: int, folder: int, mask: Mask) -> int:
-    """Watch an open folder and return its watch descriptor, which is stable across calls.
+def watch(queue: int, descriptor: int, mask: Mask) -> int:
+    """Watch an open folder or file and return its watch number, which is stable across calls.
 
     Raises `OSError` (ENOSPC) if the user has reached the system's watch limit.
     """
-    return _call("inotify_add_watch", queue, f"/proc/self/fd/{folder}".encode(), int(mask))
+    path = f"/proc/self/fd/{descriptor}".encode()
+    return _call("inotify_add_watch", queue, path, ctypes.c_uint32(mask))
 
 
 def unwatch(queue: int, number: int) -> None:

@@ -32,11 +32,18 @@ def is_open_for_writing(descriptor: int) -> bool:
 
     ``descriptor`` has to be open for reading only.
     """
-    if not _is_read_lease_refused(descriptor):
+    if not _is_lease_refused(descriptor, fcntl.F_RDLCK):
         return False
     return not mounts.leases_depend_on_server(
         mounts.file_system_type(descriptor)
     ) or _has_local_writer(descriptor)
+
+
+def is_open_elsewhere(descriptor: int) -> bool:
+    """Whether a file has another descriptor, even for reading; False when that is unknown."""
+    return _is_lease_refused(descriptor, fcntl.F_WRLCK) and not mounts.leases_depend_on_server(
+        mounts.file_system_type(descriptor)
+    )
 
 
 def ensure_next_write_updates_times(descriptor: int) -> None:
@@ -47,19 +54,20 @@ def ensure_next_write_updates_times(descriptor: int) -> None:
 
     ``descriptor`` must be open read-only.
     """
-    if _is_read_lease_refused(descriptor):
+    if _is_lease_refused(descriptor, fcntl.F_RDLCK):
         with suppress(OSError):
             syncing.sync_file(descriptor)
 
 
-def _is_read_lease_refused(descriptor: int) -> bool:
+def _is_lease_refused(descriptor: int, kind: int) -> bool:
     if not hasattr(fcntl, "F_SETLEASE"):
         return False
     try:
-        # The kernel grants a read lease only while no program has the file open for writing. If
-        # one opens it while we hold the lease, we get a signal, which is ignored by default.
+        # The kernel grants a read lease only while no program has the file open for writing, and
+        # a write lease only while none has it open at all. If one opens it while we hold the
+        # lease, we get a signal, which is ignored by default.
         fcntl.fcntl(descriptor, fcntl.F_SETSIG, signal.SIGURG)
-        fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_RDLCK)
+        fcntl.fcntl(descriptor, fcntl.F_SETLEASE, kind)
     except OSError as error:
         return error.errno in {errno.EAGAIN, errno.EWOULDBLOCK}
     fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_UNLCK)

@@ -98,5 +98,9 @@ def open_feed(tree: WatchedTree) -> FSEventsFeed:
     return FSEventsFeed(tree)
 
 
+def watch_access(descriptor: int) -> None:  # noqa: ARG001
+    return None
+
+
 def limit_advice(error: OSError | None) -> str | None:  # noqa: ARG001
     return None

@@ -142,6 +142,10 @@ def is_encrypted_and_locked(directory: int) -> bool:  # noqa: ARG001
     return False
 
 
+def is_open_elsewhere(descriptor: int) -> bool:  # noqa: ARG001
+    return False
+
+
 def is_open_for_writing(descriptor: int) -> bool:  # noqa: ARG001
     return False
 

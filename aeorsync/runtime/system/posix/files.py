@@ -11,6 +11,7 @@ from typing import BinaryIO, Final
 
 from aeorsync.runtime.system.interface.files import (
     MISSING_STAT,
+    UNREAD_OFFSET_NS,
     DirectoryEntry,
     LocalMetadata,
     StatFields,
@@ -145,7 +146,7 @@ def preallocate_by_writing(descriptor: int, offset: int, size: int) -> None:
 
 
 def set_times(descriptor: int, mtime_ns: int) -> None:
-    os.utime(descriptor, ns=(mtime_ns, mtime_ns))
+    os.utime(descriptor, ns=(mtime_ns - UNREAD_OFFSET_NS, mtime_ns))
 
 
 def set_symlink_times(name: str, directory: int, mtime_ns: int) -> None:

@@ -190,6 +190,10 @@ def open_feed(tree: WatchedTree) -> _DirectoryFeed:
     return _DirectoryFeed(tree)
 
 
+def watch_access(descriptor: int) -> None:  # noqa: ARG001
+    return None
+
+
 def limit_advice(error: OSError | None) -> str | None:  # noqa: ARG001 - Windows has no such limit
     return None
 

@@ -215,6 +215,10 @@ def is_encrypted_and_locked(directory: int) -> bool:  # noqa: ARG001
     return False  # EFS does not encrypt names, and a locked BitLocker volume cannot be opened
 
 
+def is_open_elsewhere(descriptor: int) -> bool:  # noqa: ARG001
+    return False
+
+
 def is_open_for_writing(descriptor: int) -> bool:
     location = Location(handles.from_descriptor(descriptor))
     share = handles.SHARE_ALL & ~handles.SHARE_WRITE

@@ -1,0 +1,1 @@
+"""Determines which version of a file a local save is based on."""

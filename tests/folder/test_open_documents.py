@@ -1,0 +1,261 @@
+"""A save is based on the version that the program had open, so no incoming edit is lost."""
+
+import os
+import time
+from asyncio import to_thread
+from contextlib import asynccontextmanager
+
+import pytest
+
+from aeorsync.folder.model.events import Downloaded, PassEnded, ProblemReason, Uploaded
+from aeorsync.folder.plan import open_files
+from aeorsync.folder.saves import bases
+from aeorsync.folder.saves.reads import MAX_WATCHED_FILES
+from aeorsync.runtime.system import changes
+from aeorsync.runtime.system.checking import closing_descriptor
+from tests.folder.scenarios import has_event, paths_and_reasons, sync, watching_all
+from tests.support.loops import until
+
+DRAFT, THEIRS, OURS = "draft\n", "Bob's afternoon\ndraft\n", "Ada's comma\ndraft\n"
+
+
+def save_in_place(who, text):
+    who.write("doc", text)
+
+
+def save_by_rename(who, text):
+    who.write("doc.swap~", text)
+    who.move("doc.swap~", "doc")
+
+
+def save_and_read_back(who, text):
+    who.write("doc", text)
+    who.read("doc")
+
+
+SAVES = pytest.mark.parametrize("save", [save_in_place, save_by_rename, save_and_read_back])
+
+
+@pytest.fixture(autouse=True)
+def shared_draft(a, b):
+    b.write(".aeorsyncignore", "*~\n")
+    b.write("doc", DRAFT)
+    sync(b, a)
+
+
+async def receive(a, b, text):
+    """Let Bob's edit arrive in Ada's watched folder, without reading it there."""
+    a.events.clear()
+    b.read("doc")
+    b.write("doc", text)
+    await b.sync_async()
+    await until(lambda: has_event(a, Downloaded) and isinstance(a.events[-1], PassEnded))
+
+
+@asynccontextmanager
+async def uploading(a):
+    a.events.clear()
+    yield
+    await until(lambda: has_event(a, Uploaded))
+
+
+def versions(a, b):
+    """Return the versions of the document that both users end up with."""
+    sync(a, b, a)
+    assert a.all_contents == b.all_contents
+    return {text for name, text in b.texts.items() if name.startswith("doc")}
+
+
+@SAVES
+async def test_a_save_of_the_earlier_version_conflicts_with_an_unread_download(a, b, save):
+    async with watching_all(a):
+        a.read("doc")
+        await receive(a, b, THEIRS)
+        async with uploading(a):
+            save(a, OURS)
+    assert await to_thread(versions, a, b) == {THEIRS, OURS}
+
+
+@SAVES
+async def test_a_person_who_reopens_the_download_gets_no_conflict(a, b, save):
+    async with watching_all(a):
+        a.read("doc")
+        await receive(a, b, THEIRS)
+        a.read("doc")
+        async with uploading(a):
+            save(a, OURS)  # she deliberately removes Bob's line
+    assert await to_thread(versions, a, b) == {OURS}
+
+
+async def test_an_editor_that_stays_open_after_its_own_save_is_protected(a, b):
+    async with watching_all(a):
+        async with uploading(a):
+            save_by_rename(a, "first save\n")
+        await b.sync_async()
+        await receive(a, b, THEIRS)
+        async with uploading(a):
+            save_by_rename(a, OURS)
+    assert await to_thread(versions, a, b) == {THEIRS, OURS}
+
+
+async def test_a_merge_after_several_unread_downloads_keeps_all_their_edits(a, b):
+    async with watching_all(a):
+        a.read("doc")
+        await receive(a, b, "draft\nfirst\n")
+        await receive(a, b, "draft\nfirst\nsecond\n")
+        async with uploading(a):
+            save_by_rename(a, OURS)
+    async with a.client() as client:
+        await client.merge(f"{a.remote}/doc")
+    assert await to_thread(versions, a, b) == {"Ada's comma\ndraft\nfirst\nsecond\n"}
+
+
+async def test_a_read_by_a_search_indexer_does_not_count_as_reopening(a, b):
+    async with watching_all(a):
+        a.read("doc")
+        await receive(a, b, THEIRS)
+        with closing_descriptor(os.open(a.path / "doc", os.O_RDONLY | os.O_NOATIME)) as file:
+            assert os.read(file, 100) == THEIRS.encode()
+        async with uploading(a):
+            save_by_rename(a, OURS)
+    assert await to_thread(versions, a, b) == {THEIRS, OURS}
+
+
+async def test_the_protection_survives_a_restart_of_the_client(a, b):
+    async with watching_all(a):
+        a.read("doc")
+        await receive(a, b, THEIRS)
+    async with watching_all(a), uploading(a):
+        save_by_rename(a, OURS)
+    assert await to_thread(versions, a, b) == {THEIRS, OURS}
+
+
+async def test_a_save_just_before_the_client_stops_is_still_recognized(a, b):
+    async with watching_all(a) as (task,):
+        a.read("doc")
+        await receive(a, b, THEIRS)
+        task.cancel()
+        save_by_rename(a, OURS)
+    assert await to_thread(versions, a, b) == {THEIRS, OURS}
+
+
+async def test_a_bulk_download_does_not_displace_the_most_recently_used_file(a, b):
+    others = [f"other/{number}" for number in range(3 * MAX_WATCHED_FILES)]
+    a.create_files(*others)
+    await to_thread(sync, a, b)
+    descriptors = len(os.listdir("/proc/self/fd"))  # noqa: PTH208
+    async with watching_all(a):
+        a.read("doc")
+        await receive(a, b, THEIRS)
+        for path in others:
+            b.write(path, "changed")
+        await b.sync_async()
+        await until(lambda: all((a.path / path).stat().st_size == 7 for path in others))
+        async with uploading(a):
+            save_by_rename(a, OURS)
+    assert await to_thread(versions, a, b) == {THEIRS, OURS}
+    assert len(os.listdir("/proc/self/fd")) < descriptors + 20  # noqa: PTH208
+
+
+async def test_overwriting_a_file_that_no_program_has_used_is_no_conflict(a, b):
+    async with watching_all(a):
+        await receive(a, b, THEIRS)
+        async with uploading(a):
+            save_by_rename(a, OURS)
+    assert await to_thread(versions, a, b) == {OURS}
+
+
+async def test_appending_to_an_unread_download_is_no_conflict(a, b):
+    async with watching_all(a):
+        a.read("doc")
+        await receive(a, b, THEIRS)
+        async with uploading(a):
+            with (a.path / "doc").open("a") as log:
+                log.write("more\n")
+    assert await to_thread(versions, a, b) == {THEIRS + "more\n"}
+
+
+async def test_a_stale_save_does_not_silently_undo_the_removal_of_the_last_line(a, b):
+    async with watching_all(a):
+        await receive(a, b, "one\ntwo\n")
+        a.read("doc")
+        await receive(a, b, "one\n")
+        async with uploading(a):
+            save_in_place(a, "one\ntwo\nthree\n")
+    assert await to_thread(versions, a, b) == {"one\n", "one\ntwo\nthree\n"}
+
+
+@pytest.mark.parametrize(("reopen_s", "expected"), [(600, {THEIRS, OURS}), (0, {OURS})])
+async def test_without_access_watches_only_a_save_that_is_too_early_conflicts(
+    a, b, monkeypatch, reopen_s, expected
+):
+    monkeypatch.setattr(changes, "watch_access", lambda _: None)
+    monkeypatch.setattr(bases, "_MIN_REOPEN_NS", (reopen_s - 1) * 10**9)
+    async with watching_all(a):
+        a.read("doc")
+        await receive(a, b, THEIRS)
+        async with uploading(a):
+            save_by_rename(a, OURS)
+    assert await to_thread(versions, a, b) == expected
+
+
+@pytest.mark.parametrize(("reopens", "expected"), [(False, {THEIRS, OURS}), (True, {OURS})])
+def test_single_runs_recognize_a_stale_save_in_place(a, b, reopens, expected):
+    a.read("doc")
+    b.write("doc", THEIRS)
+    sync(b, a)
+    if reopens:
+        a.read("doc")
+    save_in_place(a, OURS)
+    assert versions(a, b) == expected
+
+
+async def test_a_download_waits_while_a_program_closes_its_document_to_save_it(a, b, monkeypatch):
+    monkeypatch.setattr(open_files, "SETTLE_S", 600.0)
+    async with watching_all(a):
+        with (a.path / "doc").open("r+b"):
+            b.write("doc", THEIRS)
+            await b.sync_async()
+            await until(lambda: a.folder.status().waiting == 1)
+        async with uploading(a):  # this pass follows the one that noticed the close
+            a.write("other", "text")
+        assert a.read("doc") == DRAFT
+        async with uploading(a):
+            save_by_rename(a, OURS)
+    assert await to_thread(versions, a, b) == {THEIRS, OURS}
+
+
+async def test_a_download_arrives_once_the_document_stays_closed(a, b, monkeypatch):
+    monkeypatch.setattr(open_files, "SETTLE_S", 0.2)
+    async with watching_all(a):
+        with (a.path / "doc").open("r+b"):
+            b.write("doc", THEIRS)
+            await b.sync_async()
+            await until(lambda: a.folder.status().waiting == 1)
+        await until(lambda: a.read("doc") == THEIRS)
+
+
+async def test_a_download_waits_for_a_reader_but_not_forever(a, b, monkeypatch):
+    monkeypatch.setattr(bases, "MAX_READER_WAIT_S", 600.0)
+    async with watching_all(a):
+        with (a.path / "doc").open() as reader:
+            assert reader.read() == DRAFT
+            b.write("doc", THEIRS)
+            await b.sync_async()
+            await until(lambda: a.folder.status().waiting == 1)
+            assert a.read("doc") == DRAFT
+            monkeypatch.setattr(bases, "MAX_READER_WAIT_S", 0.0)
+            await until(lambda: a.read("doc") == THEIRS)
+
+
+def test_a_new_libreoffice_lock_file_delays_a_download_and_an_old_one_does_not(a, b):
+    a.write(".~lock.doc#", "Ada")
+    a.write("lu1187567sy.tmp", "half of a save")
+    b.write("doc", THEIRS)
+    b.sync()
+    assert paths_and_reasons(a.sync().problems) == [("doc", ProblemReason.CHANGING)]
+    assert a.read("doc") == DRAFT
+    os.utime(a.path / ".~lock.doc#", (time.time() - 60,) * 2)
+    sync(a, b)
+    assert a.read("doc") == THEIRS
+    assert set(b.names) == {".aeorsyncignore", "doc"}

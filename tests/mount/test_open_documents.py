@@ -1,0 +1,54 @@
+"""A save in a mount is based on the version that the program had open."""
+
+import pytest
+
+from aeorsync.errors import NotFoundError
+from tests.mount.places import place_on
+from tests.support.nodes import NodeProcess, wait_until
+
+DRAFT, THEIRS, OURS = b"draft\n", b"Bob's afternoon\ndraft\n", b"Ada's comma\ndraft\n"
+
+
+@pytest.fixture(scope="module", params=[False, True], ids=["plain", "private"])
+def place(request, tmp_path_factory):
+    base = tmp_path_factory.mktemp("documents")
+    with NodeProcess(base / "node") as node, place_on(node, base, is_private=request.param) as at:
+        at.start({})
+        yield at
+
+
+def receive(place, name, data):
+    """Store a version on the server, and wait for it in the mount without reading it."""
+    place.put(name, data)
+    path = place.mount.path / name
+    wait_until(lambda: path.exists() and path.stat().st_size == len(data))
+
+
+def versions_after_save(place, name):
+    path = place.mount.path / name
+    path.with_suffix(".tmp").write_bytes(OURS)
+    path.with_suffix(".tmp").replace(path)
+    wait_until(lambda: place.read(name) == OURS)
+    try:
+        conflict = place.server.conflict(f"{place.root}/{name}")
+    except NotFoundError:
+        return {OURS}
+    return {place.server.read(conflict.path, version=one.id) for one in conflict.versions}
+
+
+@pytest.mark.parametrize("is_local", [False, True], ids=["online", "local"])
+@pytest.mark.parametrize(("reopens", "expected"), [(False, {THEIRS, OURS}), (True, {OURS})])
+def test_a_save_conflicts_with_a_remote_edit_unless_it_was_read(
+    place, is_local, reopens, expected
+):
+    name = f"document-{is_local}-{reopens}"
+    if is_local:
+        (place.mount.path / name).write_bytes(DRAFT)
+        wait_until(lambda: place.read(name) == DRAFT)
+    else:
+        receive(place, name, DRAFT)
+    assert (place.mount.path / name).read_bytes() == DRAFT
+    receive(place, name, THEIRS)
+    if reopens:
+        assert (place.mount.path / name).read_bytes() == THEIRS
+    assert versions_after_save(place, name) == expected
