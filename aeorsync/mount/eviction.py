@@ -75,7 +75,7 @@ class Evictor:
                 await asyncio.sleep(_POLL_S)
 
     def _is_due(self, idle_s: float, work_s: float, limit: int) -> bool:
-        if self._space.has_waiting_writers:
+        if self._on_demand.is_out_of_space:
             return idle_s >= max(_URGENT_INTERVAL_S, 2 * work_s)
         if idle_s < max(_MIN_INTERVAL_S, _INTERVAL_TO_WORK_RATIO * work_s):
             return False
@@ -134,7 +134,7 @@ class Evictor:
         async def shorten_pass() -> None:
             while True:
                 await asyncio.sleep(_URGENT_INTERVAL_S)
-                if self._space.has_waiting_writers and (context := self._on_demand.last_pass):
+                if self._on_demand.is_out_of_space and (context := self._on_demand.last_pass):
                     context.urgent_changes.register_changes(None)
 
         shortening = asyncio.create_task(shorten_pass())

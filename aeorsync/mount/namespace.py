@@ -38,7 +38,7 @@ from aeorsync.folder.on_demand.state import (
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.mount.local_copies import LocalCopier
 from aeorsync.mount.nodes import Node, NodeTable
-from aeorsync.mount.overlay import Entry, Overlay, backing_mode, is_reserved, os_error
+from aeorsync.mount.overlay import Entry, Overlay, backing_mode, os_error
 from aeorsync.mount.pins import PinMover, is_server_reachable
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
@@ -74,7 +74,7 @@ class Namespace:
         """Call ``make`` with a directory's descriptor, unless the name is invalid or ``taken``."""
         async with self._overlay.changing():
             folder = parent.path
-            path = _require_valid(local.join(folder, name))
+            path = _require_valid(self._overlay, local.join(folder, name))
             if self._overlay.find(path) is not None:
                 raise os_error(taken)
             with self._overlay.directory(folder) as directory:
@@ -114,7 +114,7 @@ class Namespace:
             path, new_path = local.join(parent.path, name), local.join(new_parent.path, new_name)
             entry, replaced = (
                 self._require_entry(path),
-                self._overlay.find(_require_valid(new_path)),
+                self._overlay.find(_require_valid(self._overlay, new_path)),
             )
             if replaced is not None:
                 if not may_replace:
@@ -342,10 +342,10 @@ def make_directory(name: str, mode: int, parent: int) -> None:
         files.set_mode(handle, backing_mode(mode, is_directory=True))
 
 
-def _require_valid(path: str) -> str:
+def _require_valid(overlay: Overlay, path: str) -> str:
     """Return a path, after checking that a server can store it."""
     name = local.name(path)
-    if temp_names.is_temp(name) and not is_reserved(name):
+    if temp_names.is_temp(name) and not overlay.is_reserved(name):
         return path
     if path == name and temporary_names.is_desktop_trash(name):
         # File managers then offer to delete the file, and the server's trash keeps it.

@@ -48,11 +48,6 @@ def backing_mode(mode: int, *, is_directory: bool) -> int:
     return stat.S_IMODE(mode) | stat.S_IRUSR | (stat.S_IXUSR if is_directory else 0)
 
 
-def is_reserved(name: str) -> bool:
-    """Whether a name is hidden from programs. The markers of private folders are not."""
-    return temp_names.is_temp(name) and name not in {private_marker.FILE, private_marker.EXEMPTION}
-
-
 class Overlay:
     """The backing folder and its own connection to the ledger. Belongs to one event loop.
 
@@ -87,12 +82,23 @@ class Overlay:
             handle = below
         return FileDescriptor(handle)
 
+    def is_reserved(self, name: str) -> bool:
+        """Whether a name is hidden from programs, because the folder client uses it.
+
+        Private markers are not, and neither are the temporary files of ``get`` and other syncs.
+        """
+        if not temp_names.is_temp(name) or name in {private_marker.FILE, private_marker.EXEMPTION}:
+            return False
+        if (temp := temp_names.parse(name)) is not None:
+            return temp.tag == self.ledger.journal.tag
+        return not temp_names.is_partial_download(name)
+
     def find(self, path: str) -> Entry | None:
         """Return the entry at a path."""
         if not path:
             return files.fstat(self._root)
         folder, _, name = path.rpartition("/")
-        if is_reserved(name) or not names.is_utf8(name):
+        if self.is_reserved(name) or not names.is_utf8(name):
             return None
         if path == private_marker.FILE and self.ledger.is_private:
             private_marker.mark(
@@ -138,7 +144,7 @@ class Overlay:
     def _local_names(self, folder: str) -> list[str]:
         with self.directory(folder) as handle:
             found = [entry.name for entry in files.list_entries(handle)]
-        return [name for name in found if not is_reserved(name) and names.is_utf8(name)]
+        return [name for name in found if not self.is_reserved(name) and names.is_utf8(name)]
 
     # Changing
 

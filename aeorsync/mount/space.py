@@ -90,11 +90,6 @@ class DiskSpace:
         self._pinned_bytes = 0
         self.file_bytes = 0
 
-    @property
-    def has_waiting_writers(self) -> bool:
-        """Whether a call waits for room."""
-        return bool(self._waiting_sizes)
-
     def available(self) -> int:
         """Return how much can be written without waiting for an upload."""
         free = self._overlay.space().free
@@ -124,13 +119,17 @@ class DiskSpace:
 
     async def wait_for_room(self, size: int, file_size: int) -> None:
         """Wait until `has_room`. Raise ``ENOSPC`` if uploads do not make room."""
+        if self.has_room(size, file_size):
+            return
         self._waiting_sizes.append(size)
+        self._on_demand.is_out_of_space = True
         try:
             while not self.has_room(size, file_size):
                 self._require_progress()
                 await asyncio.sleep(_POLL_S)
         finally:
             self._waiting_sizes.remove(size)
+            self._on_demand.is_out_of_space = bool(self._waiting_sizes)
 
     @contextmanager
     def downloading(self, descriptor: int, size: int) -> Iterator[None]:

@@ -10,7 +10,8 @@ ignore file that covers it. A directory is *new* if nothing in it was ever synce
 A renamed directory, or one with synced entries that were moved into it, is no copy and does not
 wait: the server learns of a move only if both of its halves arrive together.
 
-A single run waits only for a directory that changes during the run.
+A single run waits only for a directory that changes during the run. A mount does not wait
+while its disk is full, because only uploads can free it.
 """
 
 from collections import defaultdict
