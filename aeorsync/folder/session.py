@@ -543,7 +543,9 @@ class FolderSync:
             self.options,
             clock,
             transfers,
-            save_bases=SaveBases(root, ledger, clock, self._on_demand and self._on_demand.reads),
+            save_bases=SaveBases(
+                root, ledger, clock, None if self._on_demand is None else self._on_demand.reads
+            ),
             private=self._private,
             private_folders=self._private_folders,
             mount=mount,
