@@ -189,7 +189,8 @@ class _PlanBuilder:
             context, pair.clock, others, scanned, is_watching=is_watching
         )
         if pair.mount is not None:
-            growing |= pair.mount.postpone_saves(context, others)
+            saves = pair.mount.postpone_saves(context, others)
+            growing = saves if pair.mount.is_out_of_space else growing | saves
         return withheld_paths, growing
 
     def _add_deleted_copies(
