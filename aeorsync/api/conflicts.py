@@ -18,7 +18,7 @@ from urllib.parse import quote
 import msgspec
 
 from aeorsync.api.device_names import device_of
-from aeorsync.api.merges import prepare_merge
+from aeorsync.api.merges import check_merge, prepare_merge
 from aeorsync.api.past_versions import require_contents, retained_versions, with_discarded_versions
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import PAGING_PARAMETERS, Paging
@@ -96,6 +96,9 @@ _PICK_KEYWORDS = frozenset({"winner", "loser"})
 _IF_MATCH = Parameter(
     "If-Match", {"type": "string"}, "Proceed only if the conflict still has this ETag.", "header"
 )
+_CHECK_MERGE = Parameter(
+    "check_merge", {"type": "boolean"}, "Also report whether the versions can be merged."
+)
 T = TypeVar("T")
 _SubmittedDecisions: TypeAlias = "list[tuple[TreePath, Future[BulkResolveResult] | AeorError]]"
 """Paths with their submitted commits, or the errors that prevented them."""
@@ -117,13 +120,21 @@ async def list_conflicts(call: Call) -> Json[ConflictsReply]:
     )
 
 
-@routes.add("GET", "/sync/conflicts/{path:path}", access=Access.USER, errors=(NotFoundError,))
+@routes.add(
+    "GET",
+    "/sync/conflicts/{path:path}",
+    access=Access.USER,
+    errors=(NotFoundError,),
+    parameters=(_CHECK_MERGE,),
+)
 async def show_conflict(call: Call) -> Json[ConflictDetails]:
     """Get one conflict."""
     permissions.require(call, call.path, Op.READ, no_conflict_error(call.path).message)
-    return json_response(
-        await blocking.run(_get_conflict, call.node, call.path, call.caller.access)
-    )
+    checks_merge = Query.from_call(call).flag(_CHECK_MERGE.name)
+    conflict = await blocking.run(_get_conflict, call.node, call.path, call.caller.access)
+    if checks_merge:
+        conflict = msgspec.structs.replace(conflict, merge=await check_merge(call, call.path))
+    return json_response(conflict)
 
 
 def _list_conflicts(node: Node, access: rules.Access, paging: Paging) -> ConflictsReply:
@@ -283,8 +294,7 @@ def pick_decision(
     access = call.caller.access
 
     def pick_one(draft: Draft) -> tuple[Version, list[ConflictCopy]]:
-        if not access.may(path, Op.UPDATE):
-            raise no_conflict_error(path)
+        _require_update(call, path, no_conflict_error(path))
         _require_manual_policy(call, draft, path)
         if name is not None:
             return keep_both(
@@ -315,12 +325,15 @@ def discard_decision(call: Call, path: TreePath, version_id: str) -> Decision:
 
 async def merge_decision(call: Call, path: TreePath, *, by_policy: bool) -> Decision:
     """Return the decision that merges the versions. The caller must be allowed to read them."""
-    for op in (Op.READ, Op.UPDATE):
-        permissions.require(call, path, op, no_conflict_error(path).message)
+    permissions.require(call, path, Op.READ, no_conflict_error(path).message)
+    _require_update(call, path, no_conflict_error(path))
     merge = await prepare_merge(call.node, path, by_policy=by_policy, call=call)
 
     def decide(draft: Draft) -> DecisionResult:
-        return DecisionResult(*with_discarded_versions(draft, path, merge, call.caller.access))
+        version, sides = with_discarded_versions(draft, path, merge, call.caller.access)
+        return DecisionResult(
+            version, [msgspec.structs.replace(one, merged=True) for one in sides]
+        )
 
     return decide
 
@@ -332,7 +345,7 @@ async def undo_decision(call: Call, path: TreePath, version_id: str) -> Decision
     """
     node, access = call.node, call.caller.access
     unknown = NotFoundError(f"{path} has no conflict that version {version_id:.40} resolved")
-    permissions.require(call, path, Op.UPDATE, unknown.message)
+    _require_update(call, path, unknown)
 
     def find() -> ResolvedConflict | None:
         with node.repository.view() as view:
@@ -360,6 +373,20 @@ async def undo_decision(call: Call, path: TreePath, version_id: str) -> Decision
         )
 
     return decide
+
+
+def _require_update(call: Call, path: TreePath, missing: NotFoundError) -> None:
+    """Reject a caller that may not update a path; with ``missing`` unless it may read the path."""
+    access = call.caller.access
+    if access.may(path, Op.UPDATE):
+        return
+    if not access.may(path, Op.READ):
+        raise missing
+    # Key rules always refuse with the status 404.
+    raise NotFoundError(
+        f"this API key may read {path} but not change it; nothing was changed. "
+        "Ask someone with write access to resolve the conflict"
+    )
 
 
 def _require_manual_policy(call: Call, draft: Draft, path: TreePath) -> None:
@@ -486,7 +513,7 @@ async def _commit_decision(
     call: Call, decision: Decision, reply: Callable[[DecisionResult], T]
 ) -> Json[T]:
     path = call.path
-    permissions.require(call, path, Op.UPDATE, no_conflict_error(path).message)
+    _require_update(call, path, no_conflict_error(path))
     tags = etag_headers.write_conditions(call.node, path, call.headers()).if_match
 
     def operation(draft: Draft) -> DecisionResult:

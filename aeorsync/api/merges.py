@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Final
+from typing import Final, TypeVar
 from uuid import UUID
 
 from msgspec.structs import replace
@@ -15,18 +15,21 @@ from aeorsync.core.dots import NO_AUTHOR
 from aeorsync.core.paths import TreePath
 from aeorsync.core.text_merge import Refusal
 from aeorsync.core.versions import Version
+from aeorsync.errors import NotFoundError, NotMergeableError
 from aeorsync.runtime import blocking
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import PathState
 from aeorsync.storage.text_merges import (
     MergePlan,
     commit_merge,
     compute_merge,
+    merged_text,
     plan_merge,
     refusal_error,
 )
+from aeorsync.wire.conflicts import MergeCheck
 from aeorsync.wire.limits import MIB
 
+T = TypeVar("T")
 _MEMORY_PER_BYTE: Final = 64
 _MAX_MEMORY: Final = 64 * MIB
 """The memory of a merge grows with its lines, whose number `text_merge.MAX_STEPS` limits."""
@@ -41,16 +44,35 @@ async def prepare_merge(
     The work is charged to the caller of ``call``. Raises `NotFoundError` if there is no conflict,
     and `NotMergeableError` if it is not merged.
     """
+    plan = await _plan_and_fetch(node, path, by_policy=by_policy, call=call)
+    state = await _compute(partial(compute_merge, node.repository, plan), plan, call)
+    return partial(
+        commit_merge, plan=plan, state=replace(state, author=NO_AUTHOR) if by_policy else state
+    )
+
+
+async def check_merge(call: Call, path: TreePath) -> MergeCheck:
+    """Return whether a request to merge a conflict would succeed, without changing anything."""
+    try:
+        plan = await _plan_and_fetch(call.node, path, by_policy=False, call=call)
+        await _compute(partial(merged_text, call.node.repository, plan), plan, call)
+    except NotMergeableError as error:
+        return MergeCheck(possible=False, reason=str(error.details["reason"]))
+    except NotFoundError:  # the only conflict is between a file and a folder
+        return MergeCheck(possible=False, reason=Refusal.NOT_FILES.value)
+    return MergeCheck(possible=True)
+
+
+async def _plan_and_fetch(
+    node: Node, path: TreePath, *, by_policy: bool, call: Call | None
+) -> MergePlan:
     run: Callable[[Callable[[], MergePlan]], Awaitable[MergePlan]] = (
         blocking.run if call is None else call.run_queued
     )
     plan = await run(partial(_plan, node, path, by_policy=by_policy))
     if await fetch_missing_contents(node, lambda: plan.contents):
         raise refusal_error(path, Refusal.UNAVAILABLE)
-    state = await _compute(node, plan, call)
-    return partial(
-        commit_merge, plan=plan, state=replace(state, author=NO_AUTHOR) if by_policy else state
-    )
+    return plan
 
 
 def _plan(node: Node, path: TreePath, *, by_policy: bool) -> MergePlan:
@@ -70,8 +92,7 @@ def _is_author_write_only(node: Node, path: TreePath, version: Version) -> bool:
     return access is not None and not access.may(path, Op.READ)
 
 
-async def _compute(node: Node, plan: MergePlan, call: Call | None) -> PathState:
-    work = partial(compute_merge, node.repository, plan)
+async def _compute(work: Callable[[], T], plan: MergePlan, call: Call | None) -> T:
     if call is None:
         return await blocking.run(work)
     memory = min(_MAX_MEMORY, _MEMORY_PER_BYTE * sum(one.size for one in plan.contents))

@@ -67,6 +67,7 @@ def _version_from_row(row: HistoryRow) -> Version:
         author=row.author,
         snapshot=None if row.snapshot == "HEAD" else row.snapshot,
         conflict=row.conflict,
+        is_merge=row.is_merge,
     )
 
 
@@ -82,6 +83,7 @@ def _version_from_retained(one: RetainedVersion) -> Version:
         content_hash=one.content_hash,
         author=one.author,
         content_missing=one.content_missing is True,
+        merged=one.merged is True,
     )
 
 

@@ -353,6 +353,9 @@ class Version(msgspec.Struct, frozen=True, kw_only=True):
         conflict: Whether the path has an unresolved conflict.
         path: The path to read the version from, if the file has since been moved.
         content_missing: Whether this node lacks the content. Another node may still have it.
+        merged: Whether the version was ``given up`` for a merge that contains its edits.
+        is_merge: Whether the version is the merge of a conflict. Known only for the current
+            version and those in snapshots.
     """
 
     id: str
@@ -367,6 +370,8 @@ class Version(msgspec.Struct, frozen=True, kw_only=True):
     conflict: bool = False
     path: str | None = None
     content_missing: bool = False
+    merged: bool = False
+    is_merge: bool = False
 
 
 class HistoryRow(msgspec.Struct, frozen=True, kw_only=True):
@@ -386,6 +391,7 @@ class HistoryRow(msgspec.Struct, frozen=True, kw_only=True):
     node_id: int = 0
     node_name: str | None = None
     author: Author | None = None
+    is_merge: bool = False
 
 
 class History(msgspec.Struct, frozen=True):

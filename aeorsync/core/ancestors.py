@@ -9,7 +9,8 @@ that applies gives the ancestor:
 2. A side was edited directly from the common versions: the content that it was edited from.
 3. A side contains a merge of the newest tip with other common versions: that merge. This happens
    when two nodes merged the same conflict.
-4. The newest retained tip, if no tip is missing or a version that is not common replaced it.
+4. The newest retained tip, if no tip is missing or a version that is not common directly replaced
+   it. After a node was restored from a backup, a missing tip may lie between the two.
 
 Rules 3 and 4 fail if the sides also diverged from a tip that is concurrent with the result.
 Retained versions have lost their vectors, so this module works with their dots, stamps and bases.
@@ -18,8 +19,9 @@ therefore records where each of its sides branched off (`Lineage.branch_points`)
 """
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import combinations, takewhile
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -60,6 +62,8 @@ class Lineage:
     tombstones: Mapping[Dot, Sequence[Version]]
     merged_from: Mapping[Dot, Dot]  # for each merge, the ancestor that it used
     branched_from: Mapping[Dot, Sequence[Dot]]  # the recorded `branch_points` of merged sides
+    # Versions whose successor was edited from a later version that its node did not have.
+    indirectly_replaced: Collection[Dot] = ()
 
     def merge_order(self, sides: Sequence[Version]) -> MergeOrder | None:
         """Return an order in which each side has an ancestor in common with those before it.
@@ -88,6 +92,30 @@ class Lineage:
                 return None
             found.append(ancestor)
         return found
+
+    def are_new_files(self, sides: Sequence[Version]) -> bool:
+        """Whether the sides were created independently, and the largest may replace the others.
+
+        A side that has shrunk may have lost the very lines that the largest one seems to add.
+        """
+        for one, other in combinations(sides, 2):
+            common = _common(one.context, other.context)
+            tips = [self.versions[dot] for dot in common if dot in self.versions]
+            if common and not (tips and max(tips, key=_stamp).deleted):
+                return False
+        *smaller, _ = sorted(sides, key=lambda side: side.content.size)
+        return not self.is_restored(sides) and all(map(self._has_only_grown, smaller))
+
+    def _has_only_grown(self, side: Version) -> bool:
+        seen = (one for one in self.versions.values() if covers(side.vector, one.dot))
+        earlier = sorted(seen, key=_stamp, reverse=True)
+        sizes = [one.content.size for one in takewhile(lambda one: not one.deleted, earlier)]
+        return bool(earlier or not side.vector) and max(sizes, default=0) <= side.content.size
+
+    def merged_sides(self) -> set[Dot]:
+        """Return the versions that a merge has replaced."""
+        merges = {*self.merged_from, *(dot for dot, one in self.versions.items() if one.is_merge)}
+        return {side for merge in merges for side in self.resolved.get(merge, ())}
 
     def branch_points(self, sides: Sequence[Version]) -> list[tuple[Version, Version]]:
         """Return each side with the newest version that it shares with another side.
@@ -177,6 +205,8 @@ class Lineage:
 
         A base is no proof of that, because a file can return to an earlier content.
         """
+        if tip.dot in self.indirectly_replaced:
+            return False
         return any(tip.dot in self.resolved.get(one.dot, ()) for one in later) or any(
             tombstone.incarnation == tip.incarnation
             or tombstone.incarnation not in dict(common)

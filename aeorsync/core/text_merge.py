@@ -1,28 +1,24 @@
 """Merges concurrent edits of a text file line by line, or refuses.
 
-Each side is compared with the common ancestor (`core.line_diff`), and all hunks are applied:
-
-    two hunks                                                  result
-    ---------                                                  ------
-    have an unchanged line between them                        both are applied
-    are identical                                              applied once
-    are adjacent, and one keeps its number of lines            both are applied
-    are adjacent, and both remove lines                        both are applied
-    anything else, such as two insertions at the same place    refused
+Each side is compared with the common ancestor (`core.line_diff`). Notes are merged boldly
+(`core.merging.notes`), and all other files cautiously (`core.merging.cautious`). The result must
+not break the file's format (`core.merging.formats`).
 
 The result does not depend on the order of the sides or on the machine. It consists only of lines
-that a side contains, each with its own line ending, so it never has conflict markers.
+that a side contains, so it never has conflict markers.
 """
 
 import codecs
-import json
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from enum import StrEnum
-from itertools import pairwise
+from functools import partial
 from typing import Final
 
-from aeorsync.core.line_diff import Budget, BudgetExceededError, Hunk, changed_hunks
+from aeorsync.core.line_diff import Budget, BudgetExceededError
+from aeorsync.core.merging import blocks, formats
+from aeorsync.core.merging.cautious import merge_cautiously
+from aeorsync.core.merging.notes import is_note_name, merge_new_notes, merge_notes
 
 MAX_MERGE_SIZE: Final = 1 << 20
 """Maximum size in bytes of each version, of the ancestor and of the result."""
@@ -32,7 +28,6 @@ MAX_STEPS: Final = 2_000_000
 _UTF16: Final = {codecs.BOM_UTF16_LE: "utf-16-le", codecs.BOM_UTF16_BE: "utf-16-be"}
 _CONTROL_BYTE: Final = re.compile(rb"[\x00-\x06\x0e-\x1a\x1c-\x1f]")
 _LINE: Final = re.compile(rb"[^\n]*\n|[^\n]+")
-_JSON_START: Final = re.compile(rb"[ \t\r\n]*[\[{]")
 
 
 class Refusal(StrEnum):
@@ -44,6 +39,7 @@ class Refusal(StrEnum):
     TOO_LARGE = "too_large"
     TOO_COMPLEX = "too_complex"
     INVALID_JSON = "invalid_json"
+    INVALID_FORMAT = "invalid_format"
     NO_ANCESTOR = "no_ancestor"
     NOT_FILES = "not_files"
     PRIVATE = "private"
@@ -59,12 +55,13 @@ class Refusal(StrEnum):
 
 
 _EXPLANATIONS: Final = {
-    Refusal.OVERLAP: "the edits overlap",
+    Refusal.OVERLAP: "the edits overlap or touch",
     Refusal.BINARY: "it is not a text file",
-    Refusal.ENCODING: "the versions have different text encodings",
+    Refusal.ENCODING: "the versions have different or unsupported text encodings",
     Refusal.TOO_LARGE: "it is larger than 1 MiB",
     Refusal.TOO_COMPLEX: "the versions have too many lines or differences",
     Refusal.INVALID_JSON: "the result would not be valid JSON",
+    Refusal.INVALID_FORMAT: "the result would have invalid syntax, a repeated key or uneven rows",
     Refusal.NO_ANCESTOR: "no common earlier version is available",
     Refusal.NOT_FILES: "one version is a deletion, a folder or a symlink",
     Refusal.PRIVATE: "nodes cannot read the files in a private folder",
@@ -75,22 +72,33 @@ _EXPLANATIONS: Final = {
 }
 
 
+def is_note(path: str) -> bool:
+    """Whether the name of a file says that it contains prose."""
+    return is_note_name(path.rpartition("/")[2].lower())
+
+
 def merge_texts(
-    ancestor: bytes, sides: Sequence[bytes], budget: Budget | None = None
+    ancestor: bytes | None, sides: Sequence[bytes], budget: Budget | None = None, *, path: str = ""
 ) -> bytes | Refusal:
     """Return the text that has the edits of all sides, or the reason why there is none.
 
-    Several merges can share one ``budget``. The default is `MAX_STEPS`.
+    ``ancestor`` is None if the sides were created independently. The name in ``path`` selects the
+    rules. Several merges can share one ``budget``. The default is `MAX_STEPS`.
     """
-    texts = [ancestor, *sorted(set(sides))]
+    if ancestor is None and not is_note(path):
+        return Refusal.NO_ANCESTOR
+    texts = [*([] if ancestor is None else [ancestor]), *sorted(set(sides))]
     if any(len(text) > MAX_MERGE_SIZE for text in texts):
         return Refusal.TOO_LARGE
     marks = {text[:2] for text in texts}
+    merge = partial(
+        _merge_bytes, path=path, budget=budget or Budget(MAX_STEPS), are_new=ancestor is None
+    )
     try:
         if marks.isdisjoint(_UTF16):
-            merged = _merge_bytes(texts, budget or Budget(MAX_STEPS))
-        elif len(marks) == 1:
-            merged = _merge_utf16(texts, _UTF16[marks.pop()], budget or Budget(MAX_STEPS))
+            merged = merge(texts)
+        elif len(marks) == 1 and is_note(path):  # Git takes UTF-16 for binary data
+            merged = _merge_utf16(texts, _UTF16[marks.pop()], merge)
         else:
             return Refusal.ENCODING
     except BudgetExceededError:
@@ -99,32 +107,55 @@ def merge_texts(
     return Refusal.TOO_LARGE if is_too_large else merged
 
 
-def _merge_utf16(texts: list[bytes], encoding: str, budget: Budget) -> bytes | Refusal:
+def _merge_utf16(
+    texts: list[bytes], encoding: str, merge: Callable[[list[bytes]], bytes | Refusal]
+) -> bytes | Refusal:
     try:
         converted = [text.decode(encoding).encode() for text in texts]
     except UnicodeDecodeError:
         return Refusal.BINARY
-    merged = _merge_bytes(converted, budget)
+    merged = merge(converted)
     return merged if isinstance(merged, Refusal) else merged.decode().encode(encoding)
 
 
-def _merge_bytes(texts: list[bytes], budget: Budget) -> bytes | Refusal:
-    """Merge texts in an encoding that extends ASCII. The first text is the ancestor."""
+def _merge_bytes(
+    texts: list[bytes], path: str, budget: Budget, *, are_new: bool
+) -> bytes | Refusal:
+    """Merge texts in an encoding that extends ASCII. Unless all are new, the ancestor is first."""
     # A PDF may consist of ASCII, but it contains byte offsets.
     if any(_CONTROL_BYTE.search(text) or text.startswith(b"%PDF-") for text in texts):
         return Refusal.BINARY
     if len({_is_utf8(text) for text in texts if not text.isascii()}) > 1:
         return Refusal.ENCODING
-    # The byte-order mark is not part of the first line, because a line may be inserted above it.
-    had_mark, *have_mark = (text.startswith(codecs.BOM_UTF8) for text in texts)
-    has_mark = all(have_mark) if had_mark else any(have_mark)
-    ancestor, *sides = (text.removeprefix(codecs.BOM_UTF8) for text in texts)
-    merged = _merge_lines(ancestor, sides, budget)
+    budget.spend(sum(text.count(b"\n") for text in texts))
+    if are_new:
+        merged = _merge_as_note(texts, budget, are_new=True)
+        return Refusal.NO_ANCESTOR if merged is None else merged
+    ancestor, *sides = texts
+    extension, is_prose = path.rpartition(".")[2].lower(), is_note(path)
+    if is_prose and extension == "txt" and blocks.is_delimited_table(ancestor):
+        extension, is_prose = "csv", False
+    if is_prose:
+        merged = _merge_as_note(texts, budget, are_new=False)
+    else:
+        lines = merge_cautiously(_LINE.findall(ancestor), [*map(_LINE.findall, sides)], budget)
+        merged = None if lines is None else b"".join(lines)
     if merged is None:
         return Refusal.OVERLAP
-    if merged not in sides and _breaks_json(merged, sides):
+    if merged in sides:
+        return merged
+    return _format_refusal(merged, sides, extension, budget, is_prose=is_prose) or merged
+
+
+def _format_refusal(
+    merged: bytes, sides: list[bytes], extension: str, budget: Budget, *, is_prose: bool
+) -> Refusal | None:
+    encoding = "utf-8-sig" if _is_utf8(merged) else "latin-1"
+    result, *originals = (text.decode(encoding, "replace") for text in (merged, *sides))
+    if formats.is_broken(result, originals, formats.JSON_CHECKS, budget):
         return Refusal.INVALID_JSON
-    return codecs.BOM_UTF8 * has_mark + merged
+    checks = formats.checks_for(extension, originals, budget) + [blocks.note_flaws] * is_prose
+    return Refusal.INVALID_FORMAT if formats.is_broken(result, originals, checks, budget) else None
 
 
 def _is_utf8(text: bytes) -> bool:
@@ -135,59 +166,33 @@ def _is_utf8(text: bytes) -> bool:
     return True
 
 
-def _merge_lines(ancestor: bytes, sides: list[bytes], budget: Budget) -> bytes | None:
-    """Apply the hunks of all sides to the ancestor. Return None if two of them collide."""
-    budget.spend(sum(text.count(b"\n") for text in (ancestor, *sides)))
-    old = _LINE.findall(ancestor)
-    hunks = sorted({h for side in sides for h in changed_hunks(old, _LINE.findall(side), budget)})
-    if not all(_are_independent(first, second) for first, second in pairwise(hunks)):
+def _merge_as_note(texts: list[bytes], budget: Budget, *, are_new: bool) -> bytes | None:
+    """Merge the lines separately from the byte-order mark, line endings and final newline.
+
+    Editors change these without being asked, and appending to a note can add a newline.
+    """
+
+    def merge_flag(flags: list[bool]) -> bool:
+        return all(flags) if flags[0] and not are_new else any(flags)
+
+    has_mark = merge_flag([text.startswith(codecs.BOM_UTF8) for text in texts])
+    texts = [text.removeprefix(codecs.BOM_UTF8) for text in texts]
+    is_unterminated = [text[-1:] not in {b"", b"\n"} for text in texts]
+    ending = b"\n"
+    is_mixed = any(0 < text.count(b"\r\n") < text.count(b"\n") for text in texts)
+    if not is_mixed:
+        # A text of one line has no say, unless it is the ancestor.
+        voters = [texts[0], *(text for text in texts[1:] if b"\n" in text)]
+        ending = b"\r\n" if merge_flag([b"\r\n" in text for text in voters]) else b"\n"
+        texts = [text.replace(b"\r\n", b"\n") for text in texts]
+    notes = [
+        _LINE.findall(text + b"\n" * flag)
+        for text, flag in zip(texts, is_unterminated, strict=True)
+    ]
+    lines = merge_new_notes(notes) if are_new else merge_notes(notes[0], notes[1:], budget)
+    if lines is None:
         return None
-    lines: list[bytes] = []
-    at = 0
-    for hunk in hunks:
-        lines += (*old[at : hunk.start], *hunk.lines)
-        at = hunk.stop
-    return b"".join((*lines, *old[at:]))
-
-
-def _are_independent(first: Hunk, second: Hunk) -> bool:
-    """Whether two different hunks can both be applied, in this order."""
-    if first.stop != second.start:
-        return first.stop < second.start
-    if first.growth and second.growth and max(first.growth, second.growth) > 0:
-        return False  # the place of the added lines is uncertain
-    if not first.lines or not second.lines:
-        return True
-    above, below = first.lines[-1], second.lines[0]
-    return (
-        above.endswith(b"\n")
-        and (not below.endswith(b"\n") or above.endswith(b"\r\n") == below.endswith(b"\r\n"))
-        # Both sides may have added the same line, which must not appear twice.
-        and {line.strip() for line in first.lines}.isdisjoint(map(bytes.strip, second.lines))
-    )
-
-
-def _breaks_json(merged: bytes, sides: list[bytes]) -> bool:
-    """Whether a side is a JSON object or array, and the result is invalid or repeats a key."""
-    repeats = [count for side in sides if (count := _repeated_json_keys(side)) is not None]
-    if not repeats:
-        return False
-    count = _repeated_json_keys(merged)
-    return count is None or count > max(repeats)
-
-
-def _repeated_json_keys(text: bytes) -> int | None:
-    """Return how many keys repeat in their objects, or None if the text is not JSON."""
-    if not _JSON_START.match(text):
-        return None
-    repeats = 0
-
-    def count(members: list[tuple[str, object]]) -> None:
-        nonlocal repeats
-        repeats += len(members) - len(dict(members))
-
-    try:
-        json.loads(text.decode(errors="replace"), object_pairs_hook=count, parse_int=str)
-    except (ValueError, RecursionError):
-        return None
-    return repeats
+    merged = b"".join(lines)
+    if merge_flag(is_unterminated):
+        merged = merged[: -2 if is_mixed and merged.endswith(b"\r\n") else -1]
+    return codecs.BOM_UTF8 * has_mark + merged.replace(b"\n", ending)

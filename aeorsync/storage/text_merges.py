@@ -16,7 +16,7 @@ from aeorsync.core.ancestors import Lineage
 from aeorsync.core.line_diff import Budget
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, to_key
-from aeorsync.core.text_merge import MAX_MERGE_SIZE, MAX_STEPS, Refusal, merge_texts
+from aeorsync.core.text_merge import MAX_MERGE_SIZE, MAX_STEPS, Refusal, is_note, merge_texts
 from aeorsync.core.versions import MERGED_BASE, Content, Dot, Entry, Kind, Version, clamp_mtime
 from aeorsync.errors import NotMergeableError, StaleError
 from aeorsync.storage.changes.resolve import no_conflict_error
@@ -27,6 +27,7 @@ from aeorsync.storage.commit.resolved_conflicts import (
     branch_point_record,
     list_branch_points,
     list_discarded_versions,
+    list_indirectly_replaced,
     list_merge_ancestors,
     list_resolutions,
     merge_ancestor_record,
@@ -47,7 +48,7 @@ class MergePlan:
     path: TreePath
     entry: Entry
     sides: list[Version]  # in the order of `Lineage.merge_order`
-    ancestors: list[Version]  # one for each side but the first
+    ancestors: list[Version]  # one for each side but the first; none if all sides are new files
     branch_points: list[tuple[Version, Version]]  # see `Lineage.branch_points`
 
     @property
@@ -79,7 +80,8 @@ def read_lineage(view: View, path: TreePath, entry: Entry) -> Lineage:
     for merged_side, earlier in list_branch_points(view, path):
         branched_from.setdefault(merged_side, []).append(earlier)
     merged_from = dict(list_merge_ancestors(view, path))
-    return Lineage(versions, undated, resolved, tombstones, merged_from, branched_from)
+    indirect = set(list_indirectly_replaced(view, path))
+    return Lineage(versions, undated, resolved, tombstones, merged_from, branched_from, indirect)
 
 
 def plan_merge(repository: Repository, path: TreePath, *, by_policy: bool = False) -> MergePlan:
@@ -102,6 +104,8 @@ def plan_merge(repository: Repository, path: TreePath, *, by_policy: bool = Fals
     if by_policy and lineage.is_restored(sides):
         raise refusal_error(path, Refusal.UNDONE)
     order = lineage.merge_order(sides)
+    if order is None and is_note(path) and lineage.are_new_files(sides):
+        return MergePlan(path, entry, sides, [], [])
     if order is None:
         raise refusal_error(path, Refusal.NO_ANCESTOR)
     if any(one.content.size > MAX_MERGE_SIZE for one in order.ancestors):
@@ -119,23 +123,33 @@ def _reason_to_refuse(view: View, path: TreePath, sides: list[Version]) -> Refus
     return Refusal.TOO_COMPLEX if len(sides) > MAX_SIDES else None
 
 
-def compute_merge(repository: Repository, plan: MergePlan) -> PathState:
-    """Merge the texts, store the result, and return the state to write. Blocking.
-
-    Raises `NotMergeableError` if the texts cannot be merged.
-    """
+def merged_text(repository: Repository, plan: MergePlan) -> bytes:
+    """Return the merged text. Blocking. Raises `NotMergeableError` if there is none."""
 
     def read(version: Version) -> bytes:
         return b"".join(repository.read(version.content))
 
-    first, *others = plan.sides
-    text, budget = read(first), Budget(MAX_STEPS)
-    stored_type, executable = first.content_type, first.executable
-    for side, ancestor in zip(others, plan.ancestors, strict=True):
-        merged = merge_texts(read(ancestor), [text, read(side)], budget)
+    def merge(ancestor: bytes | None, sides: list[bytes]) -> bytes:
+        merged = merge_texts(ancestor, sides, budget, path=plan.path)
         if isinstance(merged, Refusal):
             raise refusal_error(plan.path, merged)
-        text = merged
+        return merged
+
+    budget = Budget(MAX_STEPS)
+    if not plan.ancestors:
+        return merge(None, [*map(read, plan.sides)])
+    text = read(plan.sides[0])
+    for side, ancestor in zip(plan.sides[1:], plan.ancestors, strict=True):
+        text = merge(read(ancestor), [text, read(side)])
+    return text
+
+
+def compute_merge(repository: Repository, plan: MergePlan) -> PathState:
+    """Store the `merged_text`, and return the state to write. Blocking."""
+    text = merged_text(repository, plan)
+    first, *others = plan.sides
+    stored_type, executable = first.content_type, first.executable
+    for side, ancestor in zip(others, plan.ancestors, strict=False):
         if executable == ancestor.executable:
             executable = side.executable
         if modes.media_type(stored_type) == ancestor.media_type != side.media_type:

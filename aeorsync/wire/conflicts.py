@@ -110,6 +110,18 @@ class Ancestor(msgspec.Struct, frozen=True):
     href: str | None = None
 
 
+class MergeCheck(msgspec.Struct, frozen=True):
+    """Whether a request to merge a conflict would succeed.
+
+    Attributes:
+        possible: Whether the versions can be merged.
+        reason: Why they cannot, as in the error ``NOT_MERGEABLE``.
+    """
+
+    possible: bool
+    reason: str | None = None
+
+
 @schema_name("Meta")
 class ConflictDetails(msgspec.Struct, frozen=True, kw_only=True):
     """A conflict at one path.
@@ -126,6 +138,7 @@ class ConflictDetails(msgspec.Struct, frozen=True, kw_only=True):
         versions: All versions that can be picked, the winner first.
         etag: The value for If-Match, to resolve the conflict only if it is unchanged.
         base: The common ancestor of the versions; None if unknown.
+        merge: Whether the versions can be merged. Present only with ``check_merge``.
     """
 
     path: str
@@ -137,6 +150,7 @@ class ConflictDetails(msgspec.Struct, frozen=True, kw_only=True):
     versions: list[VersionMeta]
     etag: str
     base: Ancestor | None = None
+    merge: MergeCheck | msgspec.UnsetType = msgspec.UNSET
 
 
 @schema_name("Kept")
@@ -159,6 +173,8 @@ class RetainedVersion(msgspec.Struct, frozen=True, kw_only=True):
         author: The author of the version; None if unknown, or if the version was just discarded.
         content_missing: In a version history, true if this node lacks the content, for example
             after an eviction; otherwise absent. Another node may still have it.
+        merged: True if the version was ``given up`` for a merge that contains its edits; otherwise
+            absent.
     """
 
     version: str
@@ -172,6 +188,7 @@ class RetainedVersion(msgspec.Struct, frozen=True, kw_only=True):
     restore: str = ""
     author: Author | None = None
     content_missing: bool | msgspec.UnsetType = msgspec.UNSET
+    merged: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class ConflictsReply(msgspec.Struct, frozen=True):

@@ -367,7 +367,9 @@ def test_undoing_a_manual_merge_keeps_the_merged_version_in_history(call: NodeCl
 def test_undo_needs_the_same_permission_as_resolving(call: NodeClient) -> None:
     create_conflict(call, "/d/a")
     settled = resolve_conflict(call, "/d/a").json()["version"]
-    denied = resolve_conflict(call, "/d/a", call.here.key(("/d/**", "cr-dl---")), undo=settled)
+    denied = resolve_conflict(call, "/d/a", call.here.key(("/d/**", "c--dl---")), undo=settled)
+    reader = resolve_conflict(call, "/d/a", call.here.key(("/d/**", "cr-dl---")), undo=settled)
+    assert (reader.status_code, conflict_paths(call)) == (404, [])
     missing = resolve_conflict(call, "/d/b", undo=settled)
     assert (denied.status_code, missing.status_code) == (404, 404)
     assert denied.json()["error"] == missing.json()["error"].replace("/d/b", "/d/a")

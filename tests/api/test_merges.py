@@ -4,6 +4,7 @@ from unittest.mock import patch
 
 import pytest
 
+from aeorsync.cli.files.history import history_lines
 from aeorsync.cluster.peers.scope import WriteRights
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import parse
@@ -94,6 +95,42 @@ def test_a_key_that_cannot_read_and_update_cannot_merge(call: NodeClient, flags:
     assert resolve_conflict(call, pick="merge", token=token).status_code == 404
     [item] = resolve_conflict(call, "", token, pick="merge", paths=["/a"]).json()["items"]
     assert (item["code"], conflict_paths(call)) == ("NOT_FOUND", ["/a"])
+
+
+@pytest.mark.parametrize(
+    "body", [{"pick": "merge"}, {"pick": "winner"}, {"keep_both": ""}, {"undo": "1-1"}]
+)
+def test_a_read_only_key_is_told_that_it_may_not_resolve_the_conflict(call: NodeClient, body):
+    diverge(call)
+    reader, blind = key_with(call, "-r--l---"), key_with(call, "c-------")
+    assert "may read /a but not change it" in resolve_conflict(call, token=reader, **body).text
+    assert "may read" not in resolve_conflict(call, token=blind, **body).text
+    assert conflict_paths(call) == ["/a"]
+
+
+@pytest.mark.parametrize(("theirs", "reason"), [(THEIRS, None), (b"a\nB\nc\n", "overlap")])
+def test_a_conflict_reports_on_request_whether_it_can_be_merged(call: NodeClient, theirs, reason):
+    diverge(call, theirs=theirs)
+    before = call.repository.head.root
+    assert "merge" not in get_conflict(call)
+    conflict = call.json("GET", "/sync/conflicts/a?check_merge=true")
+    assert conflict["merge"] == {"possible": reason is None, "reason": reason}
+    assert call.repository.head.root == before
+
+
+@pytest.mark.parametrize(("pick", "merged"), [("merge", {OURS, THEIRS}), ("winner", set())])
+def test_the_history_marks_merged_versions_also_after_a_rename(call: NodeClient, pick, merged):
+    diverge(call)
+    assert resolve_conflict(call, pick=pick).is_success
+    reply = call.json("GET", "/versions/history/a")
+    assert reply["history"][0].get("is_merge", False) is bool(merged)
+    statuses = [line.plain for line in history_lines(reply, 10)]
+    assert sum("merged" in line for line in statuses) == (3 if merged else 0)
+    assert any("given up" in line for line in statuses) is not bool(merged)
+    call.json("PATCH", "/files/a", json={"to": "/b"})
+    kept = call.json("GET", "/versions/history/b")["kept"]
+    hashes = {one["content_hash"] for one in kept if one.get("merged")}
+    assert hashes == {content_hash(text).hex() for text in merged}
 
 
 def test_the_policy_does_not_merge_for_an_author_who_cannot_read(call: NodeClient):

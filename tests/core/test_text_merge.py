@@ -11,8 +11,8 @@ from aeorsync.core.text_merge import MAX_MERGE_SIZE, Refusal, merge_texts
 BOM = codecs.BOM_UTF8
 
 
-def merged(ancestor, *sides):
-    [result] = {merge_texts(ancestor, order) for order in permutations(sides)}
+def merged(ancestor, *sides, path="note.txt"):
+    [result] = {merge_texts(ancestor, order, path=path) for order in permutations(sides)}
     return result
 
 
@@ -44,19 +44,37 @@ def test_edits_to_different_lines_are_merged_in_any_order(ancestor, sides, resul
     [
         ("abc", ["aXc", "aYc"]),
         ("abc", ["aXc", "ac"]),
-        ("abc", ["abcx", "abcy"]),
         ("abc", ["Abc", "abX", "abY"]),
         ("abcd", ["ad", "abxcd"]),
-        ("abc", ["ac", "abxc"]),
-        ("abc", ["aXYc", "abzc"]),
         ("ab", ["aX", "abX"]),
         ("abbbc", ["abbc", "aXbbc"]),
         ("abc", ["bac", "Abc"]),
-        ("", ["a", "b"]),
     ],
 )
-def test_overlapping_and_ambiguous_edits_are_refused(ancestor, sides):
-    assert merged(lines(ancestor), *map(lines, sides)) is Refusal.OVERLAP
+@pytest.mark.parametrize("path", ["note.txt", "main.py"])
+def test_overlapping_and_ambiguous_edits_are_refused(ancestor, sides, path):
+    assert merged(lines(ancestor), *map(lines, sides), path=path) is Refusal.OVERLAP
+
+
+@pytest.mark.parametrize(
+    ("ancestor", "sides", "result"),
+    [
+        ("abc", ["Abc", "aBc"], "ABc"),
+        ("abc", ["bc", "ac"], "c"),
+        ("abc", ["abC", "abcy"], "abCy"),
+        ("abc", ["abcy", "abcx"], "abcxy"),
+        ("abc", ["abcz", "abcx", "abcy"], "abcxyz"),
+        ("abc", ["ac", "abxc"], "axc"),
+        ("abc", ["aXYc", "abzc"], "aXYzc"),
+        ("", ["a", "b"], "ab"),
+    ],
+)
+def test_edits_that_touch_are_merged_only_in_notes(ancestor, sides, result):
+    texts = [*map(lines, (ancestor, *sides))]
+    for path in ("/a/list.txt", "LIST.MD", "list.org"):
+        assert merged(*texts, path=path) == lines(result)
+    for path in ("main.py", "md", "/a.md/Makefile", "CMakeLists.txt", "requirements-dev.txt"):
+        assert merged(*texts, path=path) is Refusal.OVERLAP
 
 
 @pytest.mark.parametrize(
@@ -69,8 +87,10 @@ def test_overlapping_and_ambiguous_edits_are_refused(ancestor, sides):
         (b"a\n", BOM + b"a\n", b"x\na\n", BOM + b"x\na\n"),
         (BOM + b"a\n", b"a\n", BOM + b"a\nx\n", b"a\nx\n"),
         (b"\xe4\nb\nc\n", b"\xf6\nb\nc\n", b"\xe4\nb\nC\n", b"\xf6\nb\nC\n"),
-        (b"a\nb\n", b"a\nB", b"a\nb\nc\n", Refusal.OVERLAP),
-        (b"a\nb\n", b"a\r\nb\r\n", b"a\nb\nc\n", Refusal.OVERLAP),
+        (b"a\nb\n", b"a\nB", b"a\nb\nc\n", b"a\nB\nc"),
+        (b"a\nb\n", b"a\r\nb\r\n", b"a\nb\nc\n", b"a\r\nb\r\nc\r\n"),
+        (b"a", b"a\r\nx", b"a\r\ny", b"a\r\nx\r\ny"),
+        (b"a\r\nb", b"a", b"x\r\na\r\nb", b"x\r\na"),
         (b"a\nb\nc\n", b"\xe4\nb\nc\n", "a\nb\nä\n".encode(), Refusal.ENCODING),
     ],
 )
@@ -86,6 +106,7 @@ def test_utf16_with_a_byte_order_mark_is_merged_by_its_lines(encoding):
     texts = ["a\r\n\u0a0a\r\nc", "A\r\n\u0a0a\r\nc", "a\r\n\u0a0a\r\nC", "A\r\n\u0a0a\r\nC"]
     ancestor, one, other, result = (f"\ufeff{text}".encode(encoding) for text in texts)
     assert merged(ancestor, one, other) == result
+    assert merged(ancestor, one, other, path="settings.reg") is Refusal.ENCODING
     assert merged(ancestor, one, texts[2].encode()) is Refusal.ENCODING
     assert merged(ancestor, one, other + b"x") is Refusal.BINARY
 

@@ -1,4 +1,4 @@
-"""Whenever aeorsync merges a text, git gives the same text, or a checked rule explains why not."""
+"""Outside notes, aeorsync merges only what git merges. In notes, it keeps every edit."""
 
 import shutil
 from collections import Counter
@@ -6,37 +6,59 @@ from pathlib import Path
 
 import pytest
 
-from tests.tools.merge_comparison import Case, Outcome, classify, compare, generate_case
+from tests.tools.merge_comparison import (
+    NOTE,
+    PROGRAM,
+    Case,
+    Outcome,
+    classify,
+    compare,
+    generate_case,
+    keeps_edits,
+)
 
 pytestmark = pytest.mark.skipif(shutil.which("git") is None, reason="needs git")
 
 
-def test_every_merge_agrees_with_git_merge_file_or_is_explained(tmp_path: Path) -> None:
-    outcomes = compare(range(600), tmp_path)
-    unexplained = [seed for seed, one in outcomes.items() if one is Outcome.UNEXPLAINED]
-    assert {seed: generate_case(seed) for seed in unexplained} == {}
+@pytest.mark.parametrize(("path", "ratio"), [(PROGRAM, 6), (NOTE, 10)])
+def test_every_merge_is_that_of_git_or_keeps_the_edits_of_a_note(
+    tmp_path: Path, path: str, ratio: int
+) -> None:
+    outcomes = compare(range(600), path, tmp_path)
+    wrong = [seed for seed, one in outcomes.items() if one is Outcome.WRONG]
+    assert {seed: generate_case(seed) for seed in wrong} == {}
     counts = Counter(outcomes.values())
     # Refusing everything would agree with git, too.
-    assert counts[Outcome.EQUAL] > 10 * counts[Outcome.ONLY_GIT]
+    assert counts[Outcome.EQUAL] > ratio * counts[Outcome.ONLY_GIT]
     assert counts[Outcome.NEITHER] > 50
 
 
+def test_an_edit_among_the_braces_between_two_rewritten_functions_is_refused(tmp_path: Path):
+    bodies = (b"".join(b"f%d_%d\n" % (number, at) for at in range(10)) for number in range(40))
+    base = b"".join(b"{\n%b}\n\n" % body for body in bodies)
+    left = base.replace(b"f3_", b"g3_").replace(b"f4_", b"g4_")
+    right = base.replace(b"f3_9\n}\n", b"f3_9\n}\nnew\n")
+    # Newer versions of git pair the braces.
+    assert classify(Case(base, left, right), PROGRAM, tmp_path) in {
+        Outcome.NEITHER,
+        Outcome.ONLY_GIT,
+    }
+
+
 @pytest.mark.parametrize(
-    ("left", "right", "merged", "expected"),
+    ("left", "right", "merged", "is_right"),
     [
-        ("Abc", "aBc", "ABc", Outcome.ONLY_OURS),
-        ("Abc", "aBc", "Abc", Outcome.UNEXPLAINED),  # an edit is lost
-        ("Abc", "abC", "CbA", Outcome.UNEXPLAINED),  # edits are misplaced
-        ("aXc", "aYc", "aXYc", Outcome.UNEXPLAINED),  # both changed one line
-        ("aXc", "ac", "aXc", Outcome.UNEXPLAINED),  # a line was changed and deleted
-        ("abcX", "abcY", "abcXY", Outcome.UNEXPLAINED),  # two insertions at one place
-        ("aXbc", "aXbc", "aXXbc", Outcome.UNEXPLAINED),  # one insertion is applied twice
+        ("Abc", "aBc", "ABc", True),
+        ("abcX", "abcY", "abcXY", True),
+        ("Abc", "aBc", "Abc", False),  # an edit is lost
+        ("aXYbc", "abC", "aYXbC", False),  # new lines are reordered
+        ("ac", "abcX", "abcX", False),  # a removed line is back
+        ("Abc", "abC", "AC", False),  # an unchanged line is lost
+        ("Abc", "abC", "AbCZ", False),  # a line is invented
     ],
 )
-def test_the_rules_do_not_explain_a_wrong_merge(
-    tmp_path: Path, left: str, right: str, merged: str, expected: Outcome
-) -> None:
+def test_the_check_of_notes_finds_a_wrong_merge(left, right, merged, is_right) -> None:
     *texts, result = (
         "\n".join([*letters, ""]).encode() for letters in ("abc", left, right, merged)
     )
-    assert classify(Case(*texts), result, tmp_path) is expected
+    assert keeps_edits(Case(*texts), result) is is_right

@@ -8,7 +8,9 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.api import conflicts
+from aeorsync.cli.sync.messages import format_event
 from aeorsync.errors import BadRequestError
+from aeorsync.folder.model.events import Event, Report
 from tests.folder.scenarios import Person, PersonFactory, are_equal, sync
 from tests.support.hosts import Host
 
@@ -40,6 +42,30 @@ def test_one_sync_merges_its_edit_and_reports_no_conflict(a: Person, b: Person) 
     assert b.texts == {"note": "ONE\ntwo\nTHREE\n"}
     a.sync()
     assert are_equal(a, b)
+
+
+@pytest.mark.usefixtures("merge_policy")
+def test_sync_says_merged_on_both_devices(a: Person, b: Person) -> None:
+    edit_note(a, b)
+    for person in (b, a):
+        events: list[Event] = []
+
+        async def once(person: Person = person, report: Report = events.append) -> None:
+            async with person.opened() as folder:
+                await folder.run_once(report)
+
+        person.loop.run(once())
+        lines = filter(None, map(format_event, events))
+        assert [line[0][0] for line in lines][-1] == "merged"
+
+
+@pytest.mark.usefixtures("merge_policy")
+def test_a_note_that_two_devices_create_from_a_template_keeps_its_text(a: Person, b: Person):
+    sync(a, b)
+    a.write("today.md", "# Tasks\n- dig\n# Notes\n")
+    b.write("today.md", "# Tasks\n# Notes\n")
+    sync(a, b, a)
+    assert a.texts == b.texts == {"today.md": "# Tasks\n- dig\n# Notes\n"}
 
 
 @pytest.mark.usefixtures("merge_policy")

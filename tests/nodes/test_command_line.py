@@ -198,17 +198,18 @@ def test_both_sides_of_a_conflict_are_kept(run: Run, node: NodeProcess) -> None:
 def test_a_merge_can_be_undone_and_overlapping_edits_stay_in_conflict(
     run: Run, node: NodeProcess
 ) -> None:
-    in_conflict(run, node, "/merge/x")
-    assert b"aeorsync conflicts undo /merge/x" in run("conflicts", "merge", "/merge/x").stdout
-    assert run("cat", "/merge/x").stdout == b"a\nB\nC\n"
-    run("conflicts", "undo", "/merge/x")
-    in_conflict(run, node, "/merge/y")
+    note = "/merge/x.txt"
+    in_conflict(run, node, note)
+    assert b"aeorsync conflicts undo /merge/x.txt" in run("conflicts", "merge", note).stdout
+    assert run("cat", note).stdout == b"a\nB\nC\n"
+    run("conflicts", "undo", note)
+    in_conflict(run, node, "/merge/y.txt")
     node.put("/merge/z", b"a\n")
     base = {"X-AeorSync-Base": node.request("HEAD", "/files/merge/z").headers["etag"]}
     for text in (b"one\n", b"two\n"):
         node.request_json("PUT", "/files/merge/z", content=text, headers=base)
     done = run("conflicts", "merge", "--all", "/merge/*", "--json", code=Exit.FAILED)
-    assert [one["path"] for one in told(done)["resolved"]] == ["/merge/x", "/merge/y"]
+    assert [one["path"] for one in told(done)["resolved"]] == [note, "/merge/y.txt"]
     assert [one["path"] for one in told(done)["errors"]] == ["/merge/z"]
     assert told(run("conflicts", "list", "/merge", "--json"))["count"] == 1
     run("conflicts", "resolve", "/merge/z", "--pick", "winner")

@@ -4,6 +4,7 @@ import random
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -31,7 +32,7 @@ from tests.support.repositories import (
     put,
 )
 
-PATH = parse("/note")
+PATH = parse("/note.txt")
 TEXTS: dict[bytes, bytes] = {}
 """All texts by hash. A real node would fetch an ancestor from its peers."""
 
@@ -138,6 +139,22 @@ def test_a_stale_write_is_merged_after_restarts_and_thinning(tmp_path: Path):
         write(node, "abcdeF", base=ancestor.context)
         merge(node, by_policy=False)
         assert read(node) == "ABcdeF"
+
+
+def test_an_older_ancestor_is_not_used_after_a_node_is_restored_from_a_backup(nodes):
+    restored, lost, other = nodes
+    seen = write(lost, "abcXdef").context
+    write(restored, "Abcdef", base=seen)
+    write(restored, "ABcdef")
+    write(restored, "abcXdeF", base=seen)
+    pull(other, restored)
+    assert refusal(restored) == refusal(other) == "no_ancestor"
+    # Later conflicts have a known ancestor again.
+    seen = write(restored, "abcdef").context
+    write(restored, "Xbcdef", "Abcdef")
+    write(restored, "abcdeF", base=seen)
+    merge(restored)
+    assert read(restored) == "AbcdeF"
 
 
 def test_three_versions_are_merged_each_against_its_own_ancestor(nodes):
@@ -309,6 +326,60 @@ def test_deletions_and_unrelated_files_are_not_merged(nodes):
     assert refusal(b) == "not_files"
     write(c, "abcdeF", base=())
     assert refusal(c) == "no_ancestor"
+
+
+@pytest.mark.parametrize(
+    ("ours", "theirs", "result"),
+    [
+        (["ab", "aXb"], ["ab"], "aXb"),
+        (["a", "ab"], ["abX"], "abX"),
+        (["aXb", "ab"], ["aXb"], None),  # the line was removed, not added
+        (["aXb"], ["aYb"], None),
+    ],
+)
+def test_new_notes_are_merged_if_one_only_adds_lines(nodes, ours, theirs, result):
+    a, b, _ = nodes
+    commit_operation(a, lambda draft: operations.delete(draft, PATH))
+    exchange(a, b)
+    write(a, *ours)
+    write(b, *theirs)
+    exchange(a, b)
+    if result is None:
+        assert refusal(a) == "no_ancestor"
+    else:
+        merge(a), merge(b)
+        exchange(a, b)
+        assert read(a) == read(b) == result
+
+
+def test_merges_by_different_rules_end_as_a_conflict_that_no_node_merges(nodes):
+    a, b, c = nodes
+    diverge(a, b)
+    merge(a)
+    with patch("aeorsync.storage.text_merges.merge_texts", return_value=lines("AbcdeFX")):
+        merge(b)
+    exchange(a, b, c)
+    assert {(read(node), refusal(node)) for node in nodes} == {("AbcdeF AbcdeFX", "no_ancestor")}
+
+
+@pytest.mark.parametrize("seed", range(25))
+def test_random_appends_pulls_and_merges_never_lose_or_repeat_a_line(nodes, seed):
+    rng, appended = random.Random(seed), ""
+    for letter in "GHIJKLMNOPQRSTUVWXYZ":
+        node = rng.choice(nodes)
+        if rng.random() < 0.6:
+            pull(node, rng.choice(nodes))
+            with suppress(NotFoundError, NotMergeableError):
+                merge(node)
+        if " " not in (text := read(node)):
+            write(node, text + letter)
+            appended += letter
+    exchange(*nodes)
+    with suppress(NotFoundError, NotMergeableError):
+        merge(nodes[0])
+    sides = read(nodes[0]).split()
+    assert set("".join(sides)) == {*"abcdef", *appended}
+    assert all(len(set(side)) == len(side) for side in sides), sides
 
 
 @pytest.mark.parametrize("seed", range(25))

@@ -1,30 +1,26 @@
-"""Compares `core.text_merge` with ``git merge-file`` on generated edits.
+"""Checks `core.text_merge` on generated edits.
 
     python -m tests.tools.merge_comparison [CASES [FIRST_SEED]]
 
-Whenever aeorsync merges, git must merge cleanly to the same text, unless one of these rules holds.
-The rules are checked here, without the product's diff:
-
-    byte-order mark   git takes the mark for part of the first line, and agrees once it is removed
-    separate lines    there are shortest diffs of both sides that change no line twice and that
-                      together give the result. Git refuses edits to adjacent lines, and it may
-                      pair repeated lines in another way.
+Outside notes, whenever aeorsync merges, ``git merge-file`` must merge cleanly to the same text.
+Notes are merged more boldly, so `keeps_edits` checks them instead, without the product's diff.
 """
 
-import heapq
 import random
 import subprocess
 import sys
 import tempfile
 from codecs import BOM_UTF8
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from enum import StrEnum
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from aeorsync.core.text_merge import merge_texts
 
+NOTE: Final = "note.md"
+PROGRAM: Final = "main.c"
 _WORDS: Final = "call buy plant water Ada Bob seeds roses Größe 日本 today later the shed".split()  # noqa: SIM905
 
 
@@ -34,10 +30,8 @@ class Outcome(StrEnum):
     EQUAL = "both merged, same text"
     NEITHER = "neither merged"
     ONLY_GIT = "only git merged"
-    ONLY_OURS = "only aeorsync merged: separate lines"
-    DIFFERENT = "both merged, different texts: separate lines"
-    MARK = "same text as git without the byte-order mark"
-    UNEXPLAINED = "unexplained"
+    BOLD = "only aeorsync merged to this text"
+    WRONG = "wrong"
 
 
 class Case(NamedTuple):
@@ -130,106 +124,56 @@ def merge_with_git(case: Case, folder: Path) -> bytes | None:
     return None if done.returncode else done.stdout
 
 
-def _edit_distance(old: list[bytes], new: list[bytes]) -> int:
-    common = [0] * (len(new) + 1)
-    for line in old:
-        above, common = common, [0]
-        for at, other in enumerate(new):
-            common.append(above[at] + 1 if line == other else max(above[at + 1], common[at]))
-    return len(old) + len(new) - 2 * common[-1]
+def keeps_edits(case: Case, merged: bytes) -> bool:
+    """Whether a note has each side's new lines in order, and no removed or invented line."""
+    base, *sides, result = (text.removeprefix(BOM_UTF8).splitlines() for text in (*case, merged))
+    added = [[line for line in side if line and line not in base] for side in sides]
+    common = set(base).intersection(*sides)
+    removed = set(base) - common
+    # A side may have copied a line that the other side removed.
+    copied = {line for side in sides for line in removed if side.count(line) > base.count(line)}
+    unique = {line for line in common if all(one.count(line) == 1 for one in (base, *sides))}
+
+    def is_in_order(lines: list[bytes]) -> bool:
+        remaining = iter(result)
+        return all(line in remaining for line in lines)
+
+    return (
+        set(result) <= {*sides[0], *sides[1]}
+        and set(result) >= {*added[0], *added[1], *unique} - {b""}
+        and is_in_order([line for line in added[0] if line not in added[1]])
+        and is_in_order([line for line in added[1] if line not in added[0]])
+        and (removed - copied).isdisjoint(result)
+    )
 
 
-_BASE, _LEFT, _RIGHT, _MERGED = range(4)
-_STEPS: Final = (
-    # Who made the edit, whether it is a deletion, and the texts that contain its line.
-    ("nobody", False, (_BASE, _LEFT, _RIGHT, _MERGED)),
-    ("left", True, (_BASE, _RIGHT)),
-    ("right", True, (_BASE, _LEFT)),
-    ("both", True, (_BASE,)),
-    ("left", False, (_LEFT, _MERGED)),
-    ("right", False, (_RIGHT, _MERGED)),
-    ("both", False, (_LEFT, _RIGHT, _MERGED)),
-)
-_COSTS: Final = {"nobody": 0, "left": 1, "right": 1, "both": 2}
-
-
-class _Walk(NamedTuple):
-    """A position in all four texts, and the hunk that the walk is in."""
-
-    positions: tuple[int, ...] = (0, 0, 0, 0)
-    editor: str = "nobody"
-    has_deleted: bool = False
-    must_delete: bool = False  # the hunk follows an insertion by the other side
-
-
-def _next_steps(walk: _Walk, texts: list[list[bytes]]) -> Iterator[_Walk]:
-    lines = [text[at : at + 1] for text, at in zip(texts, walk.positions, strict=True)]
-    for editor, deletes, holders in _STEPS:
-        if not all(lines[one] and lines[one] == lines[holders[0]] for one in holders):
-            continue
-        positions = tuple(at + (one in holders) for one, at in enumerate(walk.positions))
-        touches = "nobody" not in {editor, walk.editor}
-        if editor == walk.editor:
-            has_deleted = walk.has_deleted or deletes
-            yield _Walk(positions, editor, has_deleted, walk.must_delete and not deletes)
-        elif not walk.must_delete and not (touches and "both" in {editor, walk.editor}):
-            yield _Walk(positions, editor, deletes, touches and not (walk.has_deleted or deletes))
-
-
-def combines_separate_edits(case: Case, merged: bytes) -> bool:
-    """Whether the rule "separate lines" holds. Two insertions at one place are not separate."""
-    texts = [text.splitlines(keepends=True) for text in (*case, merged)]
-    shortest = sum(_edit_distance(texts[_BASE], texts[side]) for side in (_LEFT, _RIGHT))
-    queue, seen = [(0, _Walk())], set[_Walk]()
-    while queue and queue[0][0] <= shortest:
-        cost, walk = heapq.heappop(queue)
-        if walk.positions == tuple(map(len, texts)) and not walk.must_delete:
-            return True
-        if walk not in seen:
-            seen.add(walk)
-            for step in _next_steps(walk, texts):
-                heapq.heappush(queue, (cost + _COSTS[step.editor], step))
-    return False
-
-
-def classify(case: Case, ours: bytes | None, folder: Path) -> Outcome:
-    """Compare a merge of a case, or None for a refusal, with git's."""
+def classify(case: Case, path: str, folder: Path) -> Outcome:
+    """Compare the merge of a case with git's."""
+    ours = merge_texts(case.base, [case.left, case.right], path=path)
     theirs = merge_with_git(case, folder)
-    if ours is None:
+    if not isinstance(ours, bytes):
         return Outcome.NEITHER if theirs is None else Outcome.ONLY_GIT
     if ours == theirs:
         return Outcome.EQUAL
-    had_mark, left_has, right_has = (text.startswith(BOM_UTF8) for text in case)
-    if ours.startswith(BOM_UTF8) != (right_has if left_has == had_mark else left_has):
-        return Outcome.UNEXPLAINED
-    plain = Case(*(text.removeprefix(BOM_UTF8) for text in case))
-    ours = ours.removeprefix(BOM_UTF8)
-    if plain != case and ours == merge_with_git(plain, folder):
-        return Outcome.MARK
-    if not combines_separate_edits(plain, ours):
-        return Outcome.UNEXPLAINED
-    return Outcome.ONLY_OURS if theirs is None else Outcome.DIFFERENT
+    return Outcome.BOLD if path == NOTE and keeps_edits(case, ours) else Outcome.WRONG
 
 
-def compare(seeds: Iterable[int], folder: Path) -> dict[int, Outcome]:
+def compare(seeds: Iterable[int], path: str, folder: Path) -> dict[int, Outcome]:
     """Return the outcome for each seed."""
-    outcomes = {}
-    for seed in seeds:
-        case = generate_case(seed)
-        merged = merge_texts(case.base, [case.left, case.right])
-        outcomes[seed] = classify(case, merged if isinstance(merged, bytes) else None, folder)
-    return outcomes
+    return {seed: classify(generate_case(seed), path, folder) for seed in seeds}
 
 
 def main(cases: int = 20_000, first_seed: int = 0) -> int:
-    """Print how often each outcome occurred. Fail if a difference is unexplained."""
-    with tempfile.TemporaryDirectory() as folder:
-        outcomes = compare(range(first_seed, first_seed + cases), Path(folder))
-    counts = Counter(outcomes.values())
-    for outcome in Outcome:
-        examples = [seed for seed, found in outcomes.items() if found is outcome][:5]
-        sys.stdout.write(f"{counts[outcome]:8}  {outcome:46}  first seeds: {examples}\n")
-    return int(Outcome.UNEXPLAINED in counts)
+    """Print how often each outcome occurred. Fail if a merge is wrong."""
+    is_wrong = False
+    for path in (PROGRAM, NOTE):
+        with tempfile.TemporaryDirectory() as folder:
+            outcomes = compare(range(first_seed, first_seed + cases), path, Path(folder))
+        for outcome, count in Counter(outcomes.values()).items():
+            examples = [seed for seed, found in outcomes.items() if found is outcome][:5]
+            sys.stdout.write(f"{path:8}{count:8}  {outcome:36}  first seeds: {examples}\n")
+            is_wrong |= outcome is Outcome.WRONG
+    return int(is_wrong)
 
 
 if __name__ == "__main__":

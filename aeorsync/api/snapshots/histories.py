@@ -20,12 +20,13 @@ from aeorsync.api.web.endpoint import (
 )
 from aeorsync.core.auth.access import Op
 from aeorsync.core.merge import visible_versions
-from aeorsync.core.paths import ROOT, TreePath
-from aeorsync.core.versions import Kind
+from aeorsync.core.paths import ROOT, TreePath, to_key
+from aeorsync.core.versions import Dot, Entry, Kind
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime import blocking
 from aeorsync.storage.commit.resolved_conflicts import PastVersion
-from aeorsync.storage.snapshots.history import HistoryStep, history
+from aeorsync.storage.snapshots.history import History, HistoryStep, history
+from aeorsync.storage.text_merges import read_lineage
 from aeorsync.storage.tree.snapshot_records import Snapshot
 from aeorsync.wire.conflicts import Author, RetainedVersion
 
@@ -57,6 +58,7 @@ class HistoryRow(msgspec.Struct, frozen=True):
         node_id: The node that accepted the version. Absent for a deletion.
         node_name: Name of that node. Null if unknown, absent for a deletion.
         author: Who wrote the version. Null if unknown, absent for a deletion.
+        is_merge: True if the version is the merge of a conflict. Otherwise absent.
     """
 
     id: str
@@ -75,6 +77,7 @@ class HistoryRow(msgspec.Struct, frozen=True):
     node_id: int | UnsetType = UNSET
     node_name: str | UnsetType | None = UNSET
     author: Author | UnsetType | None = UNSET
+    is_merge: bool | UnsetType = UNSET
 
 
 class EarlierPath(msgspec.Struct, frozen=True):
@@ -154,7 +157,9 @@ def _history_reply(call: Call, paging: Paging, positions: FeedPositions) -> Hist
     past = (one for one in found.past if not paging.after or _version_sort_key(one) < past_cursor)
     versions, last_past = paging.take_page(past, _version_sort_key)
     rows = [_history_row(call, head, step) for step in page]
-    past_versions = [_describe_retained_version(call, one) for one in versions]
+    has_discarded = any(one.end == "given up" for one in versions)
+    merged = _merged_sides(call, found) if has_discarded else set()
+    past_versions = [_describe_retained_version(call, one, merged) for one in versions]
     unseen = [_snapshot_label(call, one) for one in found.unseen]
     cursor = None
     if last_step or last_past:
@@ -164,13 +169,26 @@ def _history_reply(call: Call, paging: Paging, positions: FeedPositions) -> Hist
     return HistoryReply(path.removeprefix("/"), rows, unseen, past_versions, cursor, *moves)
 
 
-def _describe_retained_version(call: Call, one: PastVersion) -> RetainedVersion:
+def _merged_sides(call: Call, found: History) -> set[Dot]:
+    """Return the versions that merges replaced, also under the file's earlier names."""
+    with call.node.repository.view() as view:
+        return {
+            side
+            for path in {call.path, *(move.source for move in found.moves)}
+            for side in read_lineage(
+                view, path, view.entry(to_key(path)) or Entry(())
+            ).merged_sides()
+        }
+
+
+def _describe_retained_version(call: Call, one: PastVersion, merged: set[Dot]) -> RetainedVersion:
     node, version = call.node, one.version
     is_missing = version.kind == Kind.FILE and bool(missing_chunks(node, version.content))
     return msgspec.structs.replace(
         describe_past_version(call.path, one),
         author=node.files.authors.author_of_version(version),
         content_missing=is_missing or UNSET,
+        merged=(one.end == "given up" and version.dot in merged) or UNSET,
     )
 
 
@@ -218,4 +236,5 @@ def _history_row(call: Call, head: str, step: HistoryStep) -> HistoryRow:
         node_id=version.node,
         node_name=node.member.node_names().get(version.node),
         author=node.files.authors.author_of_version(version),
+        is_merge=version.is_merge or UNSET,
     )

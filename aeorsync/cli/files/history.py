@@ -270,10 +270,11 @@ def history_lines(reply: JsonResponse, limit: int) -> Iterator[Text]:
 
 def _format_version_row(one: "Version", before: "Version | None") -> tuple[str | Text, ...]:
     """Return the cells of a version; ``before`` is the next older one."""
-    status = "current" if one.end is None else one.end
+    status = "merged" if one.merged else one.end or "current"
     status += (
         f" {format_moment(one.ended_at)}" if one.ended_at and one.end != "in conflict" else ""
     )
+    status += ", merged" if one.is_merge and one.end is None else ""
     status += ", in conflict" if one.conflict and one.end is None else ""
     status += ", forged" if one.kind == "forged" else ""
     is_file = one.kind == "file"
@@ -282,7 +283,7 @@ def _format_version_row(one: "Version", before: "Version | None") -> tuple[str |
     author = one.author
     return (
         format_moment(one.written_at),
-        Text(status, _COLOURS.get(one.end, "")),
+        Text(status, "" if one.merged else _COLOURS.get(one.end, "")),
         format_size(one.size) if is_file else "",
         change,
         "" if author is None else author_name(*astuple(author)),

@@ -34,6 +34,8 @@ _WORD_START: Final = re.compile(r"(?<!^)(?=[A-Z])")
 def format_event(event: Event) -> StyledLine | None:  # noqa: PLR0911  # one case an event
     """Return the line for an event; None if the event is not shown."""
     match event:
+        case events.Downloaded(path, size, is_new=False, is_merge=True):
+            return _format_action_line("merged", path, size)
         case events.Uploaded(path, size) | events.Downloaded(path, size):
             return _format_action_line(_event_name(type(event)), path, size)
         case events.Deleted(path, side):

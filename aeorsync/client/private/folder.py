@@ -196,7 +196,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         """Resolve a conflict by merging its versions on this machine and encrypting the result."""
         conflict = await self._require_unchanged_conflict(path, if_match, consistency)
         full_path = conflict.path
-        text, (ancestor, *sides) = await merging.merge_versions(
+        text, ancestor, sides = await merging.merge_versions(
             self.store, conflict, lambda version: self.read(full_path, version=version)
         )
         current = await self._stat_or_none(full_path)
@@ -204,7 +204,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
             raise PreconditionError(f"{full_path} was changed concurrently; try again")
         executable = [bool(one.executable) for one in sides]
         options = WriteOptions(
-            executable=all(executable) if ancestor.executable else any(executable),
+            executable=all(executable) if ancestor and ancestor.executable else any(executable),
             closed=reduce(or_, (parse_closed(one.mode or "644") for one in sides)),
             base=current.etag,
             on_conflict="refuse",

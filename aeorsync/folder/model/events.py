@@ -93,11 +93,16 @@ class Uploaded(msgspec.Struct, frozen=True):
 
 
 class Downloaded(msgspec.Struct, frozen=True):
-    """A file, symlink or folder of the server is in the folder, durably."""
+    """A file, symlink or folder of the server is in the folder, durably.
+
+    Attributes:
+        is_merge: Whether a node made the downloaded version by merging a conflict.
+    """
 
     path: str
     size: int
     is_new: bool
+    is_merge: bool = False
 
 
 class Deleted(msgspec.Struct, frozen=True):

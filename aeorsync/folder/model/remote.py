@@ -164,6 +164,7 @@ class RemoteState(msgspec.Struct, frozen=True, array_like=True, gc=False):
         closed: The restricted mode bits (`core.modes`).
         etag: The ETag of all versions together. Only set in a conflict.
         is_reopened: Whether someone changed the mode to let all users read the file.
+        is_merge: Whether a node made this version by merging a conflict.
     """
 
     kind: int
@@ -178,6 +179,7 @@ class RemoteState(msgspec.Struct, frozen=True, array_like=True, gc=False):
     closed: int = 0
     etag: str = ""
     is_reopened: bool = False
+    is_merge: bool = False
 
     @property
     def state(self) -> State:
@@ -311,6 +313,7 @@ def _file_to_state(file: sync.FileAdded) -> RemoteState:
         parse_closed(file.mode) | modes.restricted_read_bits(file.content_type or ""),
         (file.etag or "") if file.losers else "",
         file.reopened or modes.has_mode_mark(file.content_type or ""),
+        file.merged,
     )
 
 

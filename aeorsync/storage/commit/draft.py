@@ -29,7 +29,11 @@ from aeorsync.core.versions import (
 )
 from aeorsync.errors import BadRequestError, ConflictError
 from aeorsync.storage.commit.path_state import PathState, kind_of, live_versions, state_of
-from aeorsync.storage.commit.resolved_conflicts import Tombstone, resolution_records
+from aeorsync.storage.commit.resolved_conflicts import (
+    Tombstone,
+    resolution_records,
+    skipped_version_records,
+)
 from aeorsync.storage.random_ids import new_incarnation
 from aeorsync.storage.store.base import Change, Commit
 from aeorsync.storage.tree.views import NodeCache, View, is_system_key, is_within, key_range_inside
@@ -338,6 +342,8 @@ class Draft:
         if len(merged.versions) > MAX_OPEN_VERSIONS:
             text = f"{path} has {MAX_OPEN_VERSIONS} unresolved versions; resolve them first"
             raise ConflictError(text)
+        if entry is not None and context != entry.context:
+            self.write_tombstones(skipped_version_records(key, entry, context))
         self._replace(key, entry, merged, via=0)
         return version
 

@@ -16,6 +16,9 @@ name:
                                          names the ancestor that a merge used
     /.aeordb-system/forks/settled/<path>/<id of a merged side>.branch.<id>
                                          names the version from which that side branched off
+    /.aeordb-system/forks/settled/<path>/<id of a replaced version>.skipped.<id>
+                                         names a version that its successor was based on, and that
+                                         this node did not have
 
 These records therefore replicate and expire like any deletion (`cluster.members.tombstones`).
 Garbage collection preserves their chunks, and the live tree does not contain them. They are stored
@@ -43,7 +46,7 @@ from aeorsync.core.merge import (
     visible_versions,
 )
 from aeorsync.core.paths import MAX_PATH, TreePath, from_key, to_key
-from aeorsync.core.versions import Content, Dot, Entry, Kind, Version, decode_entry
+from aeorsync.core.versions import Content, Dot, Entry, Kind, Vector, Version, covers, decode_entry
 from aeorsync.storage.commit.arrivals import ArrivalReader, ArrivalTime, default_arrival
 from aeorsync.storage.commit.path_state import PathState, state_of
 from aeorsync.storage.tree.snapshot_records import DISCARDED, HISTORY_PREFIXES, RESOLVED
@@ -58,6 +61,7 @@ EndReason: TypeAlias = Literal["replaced", "deleted", "given up", "in conflict"]
 _COPY: Final = "copy."
 _ANCESTOR: Final = ".ancestor."
 _BRANCH: Final = ".branch."
+_SKIPPED: Final = ".skipped."
 _FORMER: Final = ".former"
 _NUMBER: Final = "[1-9a-f][0-9a-f]{0,15}"
 _ID: Final = re.compile(rf"{_NUMBER}-{_NUMBER}\Z")
@@ -167,6 +171,25 @@ def branch_point_record(key: bytes, side: Version, earlier: Version) -> Tombston
 def list_branch_points(view: View, path: TreePath) -> Iterator[tuple[Dot, Dot]]:
     """Yield the merged sides of a path, each with a version from which it branched off."""
     return _list_id_pairs(view, path, _BRANCH)
+
+
+def skipped_version_records(key: bytes, before: Entry, context: Vector) -> Iterator[Tombstone]:
+    """Yield the records for a write whose author had seen versions that this node lacks.
+
+    The node may lag, or may have been restored from a backup. Without these records, the versions
+    that the write replaces would pass for the ones that it was edited from (`core.ancestors`).
+    """
+    known = before.context
+    skipped = next((f"{run:x}-{n:x}" for run, n in context if not covers(known, (run, n))), None)
+    for replaced in before.versions:
+        if skipped and not replaced.deleted and covers(context, replaced.dot):
+            name = replaced.id + _SKIPPED + skipped
+            yield _record_key(RESOLVED, key, name), _symlink_tombstone(skipped)
+
+
+def list_indirectly_replaced(view: View, path: TreePath) -> Iterator[Dot]:
+    """Yield the versions of a path that have `skipped_version_records`."""
+    return (replaced for replaced, _ in _list_id_pairs(view, path, _SKIPPED))
 
 
 def _list_id_pairs(view: View, path: TreePath, separator: str) -> Iterator[tuple[Dot, Dot]]:

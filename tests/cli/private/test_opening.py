@@ -289,6 +289,14 @@ def test_purging_a_deleted_private_folder_warns_that_it_can_be_restored(run, roo
     assert f"aeorsync purge {root}.private".encode() in run("purge", root, "-y").stderr
 
 
+def test_new_private_notes_are_merged_if_one_only_adds_lines(run, root, diary):
+    path = f"{root}/today.md"
+    for text in (b"# Today\n- dig\n", b"# Today\n"):
+        diary.put(path, text, base="")
+    run("conflicts", "merge", path)
+    assert (diary.read(path), diary.conflicts()) == (b"# Today\n- dig\n", [])
+
+
 def test_a_private_conflict_is_merged_without_sending_its_text(run, root, diary, wire):
     path = f"{root}/SECRET.txt"
     diary.put(path, b"SECRET a\nb\nc\n")

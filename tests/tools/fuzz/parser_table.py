@@ -576,7 +576,10 @@ def patched(data: bytes) -> bytes:
 
 def merged(data: bytes) -> object:
     ancestor, _, sides = data.partition(b"\0")
-    return text_merge.merge_texts(ancestor, sides.split(b"\0", 1))
+    return [
+        text_merge.merge_texts(ancestor, sides.split(b"\0", 1), path=path)
+        for path in ("a.md", "a.csv", "a.toml", "a.xml", "a.yaml")
+    ]
 
 
 def pointed(data: bytes) -> bytes:
@@ -1242,8 +1245,18 @@ PARSERS: Final[tuple[Parser, ...]] = (
     Parser(
         "text merge",
         merged,
-        [b'{"a":1,\n"b":2,\n"c":3}\0{"a":[0],\n"b":2,\n"c":3}\0{"a":1,\n"b":2,\n"c":{}}'],
-        ("core.text_merge:_repeated_json_keys",),
+        [
+            b"\0".join(text % values for values in ((1, 1), (2, 1), (1, 2)))
+            for text in (
+                b'{"a":%d, // x\n"b":[2],\n"c":%d}',
+                b'a = %d\n[b."c"]\nd = [%d]\n',
+                b"a: &x %d\nb: [*x]\nc: {d: %d}\n",
+                b'<!DOCTYPE a [<!ENTITY e "%d">]>\n<a>\n<key id="%d">&e;</key></a>',
+                b'a;%d\n"b\nc";d\ne;%d\n',
+                b"---\nup: 2026-05-0%d\n---\n```toml\na = %d\n```\n| a |\n|---|\n",
+            )
+        ],
+        ("core.merging.formats:_json_flaws", "core.merging.formats:_toml_flaws"),
     ),
     Parser(
         "pointer",
