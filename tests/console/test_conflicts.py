@@ -40,7 +40,7 @@ def test_non_overlapping_changes_are_merged_with_one_click(
 ) -> None:
     create_conflict(client, f"{folder}/combine.txt")
     open_conflicts(page)
-    expect_text(page, "The changes do not overlap")
+    expect_text(page, "The changes can be merged")
     expect(page.locator("mark", has_text="twice")).to_be_visible()
     audit_accessibility(page, "conflict-combine")
     press(page, "Merge both")
@@ -49,6 +49,54 @@ def test_non_overlapping_changes_are_merged_with_one_click(
     press(page.locator("#notices"), "Undo")
     expect(page.get_by_role("button", name="Merge both")).to_be_visible()
     assert conflict_paths(client) == [f"{folder}/combine.txt"]
+
+
+def test_the_node_merges_a_list_and_the_history_says_merged(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    path = f"{folder}/list.md"
+    create_conflict(client, path, b"- milk\n- tea", b"- milk\n- eggs", base=b"- milk")
+    open_conflicts(page)
+    press(page, "Merge both")
+    expect_no_conflicts(page)
+    assert read(client, path) == b"- milk\n- eggs\n- tea"
+    navigate(page, f"history{path}")
+    versions = page.get_by_role("region", name="Versions")
+    expect(versions.get_by_role("link", name="merged")).to_have_count(3)
+    expect(versions).not_to_contain_text("discarded")
+
+
+def test_a_merge_that_the_node_refuses_is_not_offered_with_one_click(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    base = b"a = 1\nb = 2\n"
+    create_conflict(client, f"{folder}/a.toml", b"k = 1\n" + base, base + b"k = 2\n", base=base)
+    open_conflicts(page)
+    expect_text(page, "a repeated key")
+    expect_text(page, "choose the lines to keep in 2 sections")
+    expect(page.get_by_role("button", name="Merge both")).to_be_disabled()
+
+
+def test_versions_in_different_encodings_cannot_be_merged(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    sides = ("ä".encode("cp1252") + PLAN, PLAN + "ä".encode())
+    create_conflict(client, f"{folder}/mixed.txt", *sides)
+    open_conflicts(page)
+    expect_text(page, "cannot be merged safely")
+    expect(page.get_by_role("button", name="Merge both")).to_have_count(0)
+
+
+def test_lines_can_be_chosen_by_hand_instead_of_the_automatic_merge(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    create_conflict(client, f"{folder}/hand.txt")
+    open_conflicts(page)
+    press(page, "Choose lines")
+    page.get_by_role("group", name="Lines to keep").first.get_by_role("radio").first.check()
+    press(page, "Merge both")
+    expect_no_conflicts(page)
+    assert read(client, f"{folder}/hand.txt") == BOBS_VERSION
 
 
 def test_keeping_one_version_can_be_undone_after_a_reload(

@@ -1,4 +1,4 @@
-"""A merged text keeps its encoding, line endings, final newline and byte order mark."""
+"""A manual merge keeps the encoding, line endings, final newline and byte order mark."""
 
 from itertools import product
 
@@ -8,15 +8,18 @@ from playwright.sync_api import Page
 LINES = ["Größe; Preis", "Lavendel; 2,90", "Salbei; 3,20", "Minze; 1,10"]
 MERGE_SCRIPT = """async ([base, left, right]) => {
   const { bytesToText, textToBytes } = await import("/console/js/conflicts/encodings.js");
-  const { mergeAll } = await import("/console/js/conflicts/merge.js");
+  const { computeHunks, joinChosenLines } = await import("/console/js/conflicts/hunks.js");
   const read = (bytes) => bytesToText(Uint8Array.from(bytes));
-  const merged = mergeAll([left, right].map(read), read(base));
-  return merged && [...textToBytes(merged)];
+  const texts = [left, right, base].map(read);
+  const hunks = computeHunks(...texts);
+  if (hunks.some(({ isSame, editor }) => !isSame && !editor)) return null;
+  const picks = new Map(hunks.map((hunk) => [hunk, hunk.editor]));
+  return [...textToBytes(joinChosenLines(hunks, picks, ...texts))];
 }"""
 
 
 def merge_in_browser(page: Page, base: bytes, left: bytes, right: bytes) -> bytes | None:
-    """Merge two versions as the page does. Return None if the user must choose."""
+    """Choose the side that changed each hunk. Return None if both sides changed one."""
     found = page.evaluate(MERGE_SCRIPT, [list(text) for text in (base, left, right)])
     return None if found is None else bytes(found)
 
@@ -50,13 +53,7 @@ def test_merge_preserves_mixed_line_endings(page: Page) -> None:
     assert merge_in_browser(page, base, b"A\nb\r\nc\nd\n", b"a\nb\r\nc\nD\n") == b"A\nb\r\nc\nD\n"
 
 
-def test_changes_to_adjacent_lines_are_merged(page: Page) -> None:
-    assert merge_in_browser(page, b"a\nb\n", b"A\nb\n", b"a\nB\n") == b"A\nB\n"
-
-
-def test_overlapping_changes_or_ambiguous_encodings_are_not_merged_automatically(
-    page: Page,
-) -> None:
+def test_no_side_is_suggested_for_overlapping_or_adjacent_changes(page: Page) -> None:
     assert merge_in_browser(page, b"a\nb\n", b"x\nb\n", b"y\nb\n") is None
-    old, new = sample_text(0).encode("cp1252"), sample_text(3).encode()
-    assert merge_in_browser(page, sample_text().encode("cp1252"), old, new) is None
+    assert merge_in_browser(page, b"a\nb\n", b"A\nb\n", b"a\nB\n") is None
+    assert merge_in_browser(page, b"a\n", b"a\nx\n", b"a\ny\n") is None

@@ -53,18 +53,21 @@ export async function undoResolution(resolution) {
 function postResolution({ path, etag }, json) {
   locallyResolvedPaths.add(path);
   const url = `/sync/conflicts${encodePath(path)}`;
-  return requestJson("POST", url, { json, headers: { "If-Match": etag } }).catch((error) => throwResolutionError(error, path));
+  return requestJson("POST", url, { json, headers: { "If-Match": etag } }).catch((error) => throwResolutionError(error, path, etag));
 }
 
 /**
- * Explains an error caused by resolving a conflict that has since changed.
+ * Explains an error caused by resolving a conflict that has since changed, or that the key may only read.
  *
- * @param {unknown} error @param {string} path @returns {never}
+ * @param {unknown} error @param {string} path @param {string} etag @returns {Promise<never>}
  */
-function throwResolutionError(error, path) {
+async function throwResolutionError(error, path, etag) {
   locallyResolvedPaths.delete(path);
-  const isOutdated = error instanceof ApiError && (error.status === 404 || error.status === 412);
-  throw isOutdated ? new Error(t`Someone else modified the file first. No changes were made.`) : error;
+  if (!(error instanceof ApiError && (error.status === 404 || error.status === 412))) throw error;
+  // A key's rules refuse with 404 too.
+  const now = error.status === 404 ? await requestJson("GET", `/sync/conflicts${encodePath(path)}`).catch(() => null) : null;
+  if (now?.etag === etag) throw new Error(t`You do not have permission to do this. No changes were made.`);
+  throw new Error(t`Someone else modified the file first. No changes were made.`);
 }
 
 /** @param {Conflict} conflict @param {Version} version */
@@ -93,15 +96,21 @@ export async function keepBothVersions(conflict) {
   recordResolution(t`Kept ${displayName(baseName(conflict.path))} and saved ${formatList(names)} next to it.`, { [conflict.path]: version });
 }
 
+/** Lets the node merge all versions. @param {Conflict} conflict */
+export async function mergeVersions(conflict) {
+  const { version } = await postResolution(conflict, { pick: "merge" });
+  recordResolution(t`Merged the versions of ${displayName(baseName(conflict.path))}.`, { [conflict.path]: version });
+}
+
 /** Saves the merged text as the resolution. @param {Conflict} conflict @param {Uint8Array<ArrayBuffer>} bytes */
 export async function saveMergedText({ path, etag, versions }, bytes) {
   const headers = { "If-Match": etag, "Content-Type": versions[0].content_type || "text/plain" };
   locallyResolvedPaths.add(path);
-  const response = await sendRequest("PUT", fileUrl(path), { body: bytes, headers }).catch((error) => throwResolutionError(error, path));
+  const response = await sendRequest("PUT", fileUrl(path), { body: bytes, headers }).catch((error) => throwResolutionError(error, path, etag));
   const stored = await response.json();
   const now = (await sendRequest("HEAD", fileUrl(path))).headers;
   const isOurs = now.get("ETag") === stored.etag;
-  recordResolution(t`Merged both versions of ${displayName(baseName(path))}.`, isOurs ? { [path]: String(now.get("X-AeorSync-Version")) } : {});
+  recordResolution(t`Merged the versions of ${displayName(baseName(path))}.`, isOurs ? { [path]: String(now.get("X-AeorSync-Version")) } : {});
 }
 
 /** @param {Conflict[]} conflicts @param {(conflict: Conflict) => Version | "both"} choose */

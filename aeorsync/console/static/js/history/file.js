@@ -75,15 +75,15 @@ function historyHeading(path, { current, previousVersions }) {
 }
 
 /** Describes what happened to a version, and who did it. @param {FileVersion} old @returns {Child[]} */
-export function describeVersionStatus({ end, writtenAt, until, author: by, snapshots }) {
+export function describeVersionStatus({ end, isMerged, writtenAt, until, author: by, snapshots }) {
   const kept = snapshots.length > 0 && t`in ${formatList(snapshots.map((name) => `“${name}”`))}`;
   /** @type {Child[][]} */
   const parts = [
-    end === "now" ? [relativeTime(writtenAt)] : [],
+    end === "now" ? [isMerged && t`merged `, relativeTime(writtenAt)] : [],
     end === "deleted" || !by ? [] : [by],
     end === "replaced" ? [t`replaced `, relativeTime(until)] : [],
     end === "deleted" ? [t`deleted `, relativeTime(until), by && t` by ${by}`] : [],
-    end === "given up" ? [t`discarded in a conflict `, relativeTime(until)] : [],
+    end === "given up" ? [isMerged ? t`merged ` : t`discarded in a conflict `, relativeTime(until)] : [],
     end === "in conflict" ? [t`in conflict with the current version`] : [],
     kept ? [kept] : [],
   ];

@@ -14,6 +14,7 @@ import { t } from "../parts/translation.js";
  * @property {number} until when it stopped being the current version, as far as is known, or Infinity for the current version
  * @property {"now" | "replaced" | "deleted" | "given up" | "in conflict" | "unknown"} end how the version ended, which is
  *   "unknown" for a version that exists only in a snapshot
+ * @property {boolean} isMerged whether a merge replaced the version, or the current version is a merge
  * @property {string} author who wrote or deleted the version, or "" if unknown
  * @property {string[]} snapshots names of the snapshots that contain the version
  *
@@ -46,14 +47,16 @@ export async function fetchFileHistory(path, signal) {
 /** @param {HistoryEntry} step @returns {FileVersion} */
 const fromHistoryEntry = ({ version = "", entry_type: type, size = 0, content_hash: hash = "", timestamp, ...entry }) => ({
   ...{ version, kind: type === 8 ? "symlink" : "file", size, hash: hash || version, end: "unknown", until: timestamp },
+  isMerged: entry.is_merge === true,
   writtenAt: entry.updated_at ?? timestamp,
   author: [authorName(entry), entry.node_name].filter(Boolean).join(t` on `),
   snapshots: entry.snapshot === "HEAD" || entry.snapshot === entry.id ? [] : [snapshotDisplayName(entry.snapshot)],
 });
 
 /** @param {RetainedVersion} kept @returns {FileVersion} */
-const fromRetainedVersion = ({ version, kind, size, content_hash: hash, written_at: writtenAt, given_up_at: until, end, author }) => ({
+const fromRetainedVersion = ({ version, kind, size, content_hash: hash, written_at: writtenAt, given_up_at: until, end, author, merged }) => ({
   ...{ version, kind, size, hash, writtenAt, until, end },
+  isMerged: merged === true,
   author: authorName({ author }) ?? "",
   snapshots: [],
 });
