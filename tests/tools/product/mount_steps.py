@@ -127,6 +127,8 @@ def _change(world: World, laptop: MountedLaptop, verb: str, *arguments: str) -> 
     changes = len(laptop.pending)
     is_local = all(laptop.is_local(one) for _, one in _files(before, path))
     is_promised = _files(before, path) <= laptop.pinned | laptop.unsent
+    if verb in {"save", "edit-line"} and (laptop.folder / path).is_file():
+        (laptop.folder / path).open("rb").close()  # these steps replace what the owner has opened
     try:
         laptop_steps.perform(world, laptop, verb, *arguments)
     except OSError as error:

@@ -36,6 +36,7 @@ from tests.tools.product import (
     pause_steps,
     recovery_steps,
     server_steps,
+    stale_steps,
     subfolder_steps,
     syncing,
 )
@@ -125,6 +126,8 @@ def _perform(world: World, step: Step) -> None:
     verb, *arguments = step
     if verb in _SITE_STEPS:
         _SITE_STEPS[verb](world, *arguments)
+    elif verb in stale_steps.STEPS:
+        stale_steps.STEPS[verb](world, world.laptops[arguments[0]], *arguments[1:])
     elif isinstance(laptop := world.laptops.get(arguments[0]), MountedLaptop):
         mount_steps.perform(world, laptop, verb, *arguments[1:])
     elif laptop and verb in _CLIENT_STEPS:
