@@ -57,7 +57,7 @@ def find_https_url(host: str) -> str:
 
     An API key is sent over HTTP only on request, since anyone in between can make HTTPS fail.
     """
-    secure, plain = (_expand_host(host, scheme) for scheme in ("https", "http"))
+    secure, plain = (_url_of_host(host, scheme) for scheme in ("https", "http"))
     error = asyncio.run(_find_connection_error(secure))
     if error is None:
         return secure
@@ -70,7 +70,7 @@ def find_https_url(host: str) -> str:
     )
 
 
-def _expand_host(address: str, scheme: str) -> str:
+def _url_of_host(address: str, scheme: str) -> str:
     return values.parse_url(values.RawValue(expand_address(address, scheme), "ADDRESS"))
 
 
@@ -167,7 +167,7 @@ def redeem_code(address: str, code: InvitationCode) -> RedeemedCode:
     ``address`` is a URL or a host. For a host, HTTPS is tried first.
     """
     schemes = ("https", "http") if "://" not in address else ("",)
-    urls = [_expand_host(address, scheme) for scheme in schemes]
+    urls = [_url_of_host(address, scheme) for scheme in schemes]
     return asyncio.run(_redeem_at_first_url(urls, code))
 
 

@@ -276,8 +276,8 @@ def _reject_misspelt_subcommand(local: str | None, remote: str | None) -> None:
     if local is None or "://" in (remote or "") or os.path.isdir(local):  # noqa: PTH112  # does not raise
         return
     if meant := closest_name(local, (_STATUS, _PAUSE, _RESUME, _RELEASE, _FORGET)):
-        text = f"there is no subcommand or folder {local!r}"
-        raise StartupError(f"{text}. Did you mean `aeorsync sync {meant}`?", Exit.USAGE)
+        text = f"no such subcommand {local!r}. Did you mean `aeorsync sync {meant}`?"
+        raise StartupError(text, Exit.USAGE)
 
 
 class FolderFlags(msgspec.Struct, frozen=True, kw_only=True):
