@@ -233,6 +233,11 @@ class NodeTable:
         """Return the open files of a node."""
         return self._handles_by_node.get(node, []) if node else []
 
+    def open_paths(self) -> set[str]:
+        """Return the paths of all open files. Safe from any thread."""
+        handles = list(self.handles.values())
+        return {path for handle in handles if (path := handle.node.find_path())}
+
     def paths_open_for_writing(self) -> set[str]:
         """Return the paths of the files that are open for writing. Safe from any thread."""
         handles = list(self.handles.values())

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from aeorsync.runtime import private_marker
 from tests.mount.places import Place, files_in, place_on
 from tests.support.mounted import MountProcess
 from tests.support.nodes import NodeProcess, wait_until
@@ -57,7 +58,9 @@ def draw_operation(source: random.Random) -> tuple[str, Callable[[Path], object]
         f"rename {folder} {other_folder}": lambda top: (top / folder).rename(top / other_folder),
         f"mkdir {folder}": lambda top: (top / folder).mkdir(),
         f"remove {folder}": lambda top: shutil.rmtree(top / folder),
-        "list": lambda top: sorted(str(path.relative_to(top)) for path in top.rglob("*")),
+        "list": lambda top: sorted(
+            {str(path.relative_to(top)) for path in top.rglob("*")} - {private_marker.FILE}
+        ),
     }
     weights = 2, 3, 2, 2, 1, 1, 1, 5, 4, 3, 0.5, 1
     return source.choices(list(operations.items()), weights)[0]
@@ -75,7 +78,9 @@ def fill_from_server(place: Place, model: Path, source: random.Random) -> None:
     """Add or replace files on the server, once it has all local changes."""
     assert place.mount.await_in_sync()["conflicts"] == []
     assert place.remote_files() == files_in(model)
-    for path in source.sample(FILES, 8):
+    paths = source.sample(FILES, 8)
+    replaced = [path for path in paths if (model / path).exists()]
+    for path in paths:
         data = source.randbytes(source.choice([1, 150_000]))
         (model / path).parent.mkdir(parents=True, exist_ok=True)
         (model / path).write_bytes(data)
@@ -89,6 +94,8 @@ def fill_from_server(place: Place, model: Path, source: random.Random) -> None:
     place.await_shown("marker", marker)
     place.mount.await_in_sync()
     wait_until(lambda: describe(place.mount.path) == describe(model))
+    for path in replaced:  # a save without reopening the file would rightly be a conflict
+        place.await_shown(path, (model / path).read_bytes())
 
 
 @pytest.mark.parametrize("seed", SEEDS)

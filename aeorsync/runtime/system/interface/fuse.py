@@ -54,7 +54,7 @@ class NodeEntry(msgspec.Struct, gc=False):
 
 
 class AttributeChanges(msgspec.Struct, frozen=True):
-    """The attributes to set; None leaves one unchanged. Another owner is refused earlier."""
+    """The attributes to set; None leaves one unchanged. Owner and group cannot change."""
 
     size: int | None = None
     mode: int | None = None  # permission bits only
