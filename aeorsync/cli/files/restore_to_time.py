@@ -32,6 +32,7 @@ from aeorsync.client.base import BaseClient
 from aeorsync.client.model import PointInTimeChange, RestoreResult, to_json
 from aeorsync.config.settings import Exit
 from aeorsync.core.reconcile import Direction
+from aeorsync.errors import NotFoundError
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.runtime.clock import format_exact_time
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
@@ -135,7 +136,15 @@ async def _restore_on_server(
     plan = await _fetch_differences(client, path, moment)
     if not plan.changed:
         return plan, plan
-    return await client.restore(path, at=moment), await _fetch_differences(client, path, moment)
+    try:
+        done = await client.restore(path, at=moment)
+    except NotFoundError as error:
+        if not error.remote_message.startswith("not found"):
+            raise
+        # The node responds like this to a key that may read a path but not change it.
+        text = f"this key may not change everything in {path}; nothing was restored"
+        raise CommandError(text, Exit.NOT_FOUND) from error
+    return done, await _fetch_differences(client, path, moment)
 
 
 def _collect_failures(plan: RestoreResult) -> RestoreFailures:

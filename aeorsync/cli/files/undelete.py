@@ -34,7 +34,7 @@ from aeorsync.client.model import TrashEntry, UndeleteResult
 from aeorsync.client.trash_selection import deleted_together
 from aeorsync.core.deletion_series import MAX_GAP_MS
 from aeorsync.core.paths import TreePath, ancestors
-from aeorsync.errors import AeorError, ConflictError, DeniedError, NotFoundError, ReadOnlyError
+from aeorsync.errors import AeorError, ConflictError, NotFoundError, ReadOnlyError
 from aeorsync.runtime.clock import format_exact_time
 from aeorsync.runtime.redact import escape_unprintable
 
@@ -195,7 +195,7 @@ async def _undelete_emptied_directory(
             result = await client.undelete(one, recursive=True)
         except NotFoundError as refusal:
             if refusal_reason(refusal) == NOT_PERMITTED_REASON:
-                raise DeniedError(f"this key may not restore {one}") from refusal
+                raise CommandError(f"this key may not restore {one}") from refusal
             missing.append(one)
             continue
         changed += result.changed

@@ -602,10 +602,11 @@ def test_restore_of_held_files_ends_the_hold_in_the_status_while_other_changes_w
 
 
 @also_private
-def test_restore_of_held_files_with_a_read_only_key_says_that_it_lacks_permission(
+def test_restore_with_a_read_only_key_says_that_it_lacks_permission(
     laptop: Make, node: NodeProcess, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ada, bob = laptop(files=FILES), laptop("--max-delete", "3")
+    good = checkpoint_time()
     ada.delete(*FILES)
     ada.sync("--max-delete", "100%")
     monkeypatch.setenv("AEORSYNC_KEY", node.post("/auth/keys", rules=[{"/**": "-r--l---"}])["key"])
@@ -613,6 +614,8 @@ def test_restore_of_held_files_with_a_read_only_key_says_that_it_lacks_permissio
     out = bob.run("restore", ".", "--held", "local", code=Exit.FAILED).out
     assert out.startswith("15 paths not restored: this key may not write there")
     assert "other versions" not in out
+    error = bob.run("restore", ".", "--at", good, code=None).err
+    assert "this key may not change" in error or "supply a key with this permission" in error
     assert bob.files() == FILES
 
 
