@@ -15,12 +15,14 @@ from aeorsync.config.mounts import refuse_mount
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import RawValue
 from aeorsync.config.xdg import app_directory
-from aeorsync.errors import BusyError, StartupError
+from aeorsync.errors import AeorError, BusyError, StartupError
 from aeorsync.folder.ledger import heartbeat
 from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.ledger.private_key import read_key
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
 from aeorsync.folder.local_checks.private_folders import PrivateFolders
 from aeorsync.folder.model.events import ProblemReason, Side
+from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.plan import holds
 from aeorsync.runtime import command_lines, private_marker
 from aeorsync.runtime.redact import redact
@@ -35,6 +37,8 @@ def forget_folder(text: str | None, *, as_json: bool) -> int:
     # Afterwards only the marker says that the folder is private.
     PrivateFolders(app_directory("XDG_STATE_HOME")).write_missing_markers()
     is_watched = heartbeat.read_liveness(record.folder) is not heartbeat.Liveness.ABSENT
+    if not record.is_running:
+        _leave_last_synced(record, stored)
     try:
         record.forget(dismiss_watchers=True)
         remove_sync_marker(record, stored)
@@ -69,6 +73,19 @@ def forget_folder(text: str | None, *, as_json: bool) -> int:
         unmark = command_lines.join(["aeorsync", "private", "unmark", stored.local])
         print(f"It stays private. To allow unencrypted uploads: {redact(unmark)}")  # noqa: T201
     return Exit.OK
+
+
+def _leave_last_synced(record: FolderRecord, stored: StatusRecord) -> None:
+    """Leave the synced state of a private folder in it, in case its key was renewed."""
+    # A damaged record or a missing folder must not keep the user from forgetting it.
+    with suppress(AeorError, OSError):
+        if (key := read_key(record.folder)) is not None and record.ledger.exists():
+            from aeorsync.folder.local_checks.last_synced import write_last_synced  # noqa: PLC0415  # ciphers
+
+            with Ledger(record.ledger, read_only=True) as ledger:
+                write_last_synced(
+                    Path(stored.local), ledger, key, RemoteScope.from_path(stored.path)
+                )
 
 
 def release_held_changes(text: str | None, sides: Sequence[Side] = (), *, as_json: bool) -> int:

@@ -3,10 +3,13 @@
 Each commit that deletes files also writes a deletion record. Records are kept forever, so a
 trusted device may be offline for any length of time and no clock is involved. Once there are
 `_COMPACT_THRESHOLD` small records, the next writer merges them.
+
+A key renewal starts new histories. It leaves *inherited* records of the same format, with the
+histories of all files and deletions under the earlier keys (`folder.stages.former_state`).
 """
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Final, NamedTuple
 
@@ -20,7 +23,7 @@ from aeorsync.core.private.seals import Deletions, History, MarkedId
 from aeorsync.errors import ForgedError
 from aeorsync.moved import add_released_names
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.wire.blobs import CommitDelete, CommitFile
+from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitRequest
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.sync import FileAdded
 
@@ -45,6 +48,7 @@ class DeletionRecords:
         self._root = root
         self._key = key
         self._folder = f"{vault.store_path(root)}/{layout.DELETIONS_DIR}"
+        self._inherited_folder = f"{vault.store_path(root)}/{layout.INHERITED_DIR}"
         self._kdf = f"{vault.store_path(root)}/{layout.KDF_FILE}"
         self._small_records: dict[str, tuple[str, Deletions]] = {}  # with their ETags, by path
         self._cursor: str | None = None
@@ -119,16 +123,37 @@ class DeletionRecords:
         for _, more in merged.values():
             seals.add_deletions(deletions, more)
         chunks = list(map(vault.as_chunk, seals.encrypt_deletions(self._key, deletions)))
-        files = [
-            CommitFile(
-                path=f"{self._folder}/{chunk.id.hex()[:32]}",
-                chunks=[chunk.id.hex()],
-                content_type=layout.SEALED_TYPE,
-            )
-            for chunk in chunks
-        ]
+        files = [_record_file(self._folder, chunk) for chunk in chunks]
         merged_deletes = [CommitDelete(path=path, base=etag) for path, (etag, _) in merged.items()]
         return RecordChanges(files, chunks, merged_deletes)
+
+    async def read_inherited(self) -> Deletions:
+        """Return the histories that key renewals have seen, by path IDs of the earlier keys."""
+        glob = f"{path_to_literal_glob(self._inherited_folder)}/*"
+        files = (await vault.list_changes(self._calls, [glob])).files_added
+        histories: Deletions = {}
+        for piece in (await vault.read_small_files(self._calls, files)).values():
+            with suppress(ForgedError):
+                seals.add_deletions(histories, seals.decrypt_deletions(self._key, piece))
+        return histories
+
+    async def collect_histories(self, files: Mapping[str, History]) -> Deletions:
+        """Return what a renewed store inherits from this one, given its files by absolute path."""
+        histories = await self.read_inherited()
+        seals.add_deletions(histories, self._deletions)
+        seals.add_deletions(histories, {self._path_id(at): one for at, one in files.items()})
+        return histories
+
+    async def write_inherited(self, histories: Deletions) -> None:
+        """Store the result of the previous store's `collect_histories`."""
+        for chunk in map(vault.as_chunk, seals.encrypt_deletions(self._key, histories)):
+            request = CommitRequest(files=[_record_file(self._inherited_folder, chunk)])
+            await self._calls.commit(request, [chunk])
+
+
+def _record_file(folder: str, chunk: Chunk) -> CommitFile:
+    name = chunk.id.hex()
+    return CommitFile(path=f"{folder}/{name[:32]}", chunks=[name], content_type=layout.SEALED_TYPE)
 
 
 add_released_names(__name__)

@@ -4,8 +4,9 @@
     ----                                              ---------------------
     1  copy into a new store next to the folder       the folder is unchanged
     2  move the old store aside, stopping writers     the folder is unavailable until a rerun
-    3  copy files written during step 1, and write    the same
-       the new key's ID into the old store
+    3  copy files written during step 1, record the   the same
+       old histories in the new store, and write the
+       new key's ID into the old store
     4  move the new store into place                  the folder has the new key and passphrase
     5  copy writes that were in flight during step 2  the same
     6  create and report the other passphrases        the same
@@ -35,7 +36,14 @@ from aeorsync.core import paths
 from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.private import layout
 from aeorsync.core.private.keys import FolderKey
-from aeorsync.core.private.seals import PieceOffsets, pieces_hash, strip_mark
+from aeorsync.core.private.seals import (
+    History,
+    MarkedId,
+    PieceOffsets,
+    merge_histories,
+    pieces_hash,
+    strip_mark,
+)
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,
@@ -126,7 +134,9 @@ async def renew_key(
             await copier.mirror(old, new)
             await old.require_key()
             await node.move(vault.store_path(root), vault.store_path(aside.root))
-        await copier.mirror(aside, new)
+        copied = await copier.mirror(aside, new)
+        histories = await aside.server.deletion_records.collect_histories(copied)
+        await new.store.server.deletion_records.write_inherited(histories)
         await node.put(
             f"{vault.store_path(aside.root)}/{_SUCCESSOR_FILE}", new.store.key.id.encode()
         )
@@ -234,8 +244,13 @@ class _Copier:
         """The total size of the copied files in bytes."""
         return sum(self._sizes.values())
 
-    async def mirror(self, source: EncryptedStore, target: AsyncPrivateFolder) -> None:
-        """Make the target match the source, without sending already copied files again."""
+    async def mirror(
+        self, source: EncryptedStore, target: AsyncPrivateFolder
+    ) -> dict[str, History]:
+        """Make the target match the source, without sending already copied files again.
+
+        Returns the history of each of the source's files, by absolute path.
+        """
         await source.require_key()
         await source.server.deletion_records.refresh()
         now = {
@@ -253,6 +268,11 @@ class _Copier:
             source, target, {p: one for p, one in now.items() if p not in self._copied}
         )
         self._copied = states
+        return {
+            one.path: merge_histories(MarkedId.parse(x.version).history for x in versions)
+            for one in now.values()
+            if (versions := _live_versions(one))
+        }
 
     async def move_late_writes(
         self, source: EncryptedStore, aside: EncryptedStore, target: AsyncPrivateFolder

@@ -5,6 +5,7 @@
 /diary.private/.aeorsyncignore           ``*``, so clients that sync a parent folder skip it
 /diary.private/.aeorsync-private/keys/   ``kdf.json``, and a slot for each passphrase
 /diary.private/.aeorsync-private/gone/   records of deletions made by key holders
+/diary.private/.aeorsync-private/seen/   records of the versions that a key renewal has seen
 """
 
 from typing import Final
@@ -15,6 +16,7 @@ RECORDS_DIR: Final = ".aeorsync-private"
 KEYS_DIR: Final = f"{RECORDS_DIR}/keys"
 KDF_FILE: Final = f"{KEYS_DIR}/kdf.json"
 DELETIONS_DIR: Final = f"{RECORDS_DIR}/gone"
+INHERITED_DIR: Final = f"{RECORDS_DIR}/seen"
 
 MARKER_CONTENT: Final = (
     b"This is a private folder. Open it with: aeorsync sync FOLDER URL --private\n"

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from aeorsync.core.versions import Kind
+from aeorsync.folder.ledger import deselected
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import PairLock, lock_path
 from aeorsync.folder.local_checks import state_reset
@@ -41,6 +42,21 @@ def make_left_out_test(rules: Ignore) -> Callable[[str, bool], bool]:
     return lambda path, is_folder: by_patterns(path, is_folder) and not by_default(path, is_folder)
 
 
+def remember_deselected(ledger: Ledger, rules: Ignore) -> None:
+    """Store the synced versions of the files that are left out, before their state is dropped."""
+    if not rules.salt:
+        return
+    is_left_out = make_left_out_test(rules)
+    versions = {
+        path: synced.version
+        for path, synced in ledger.synced_below()
+        if synced.version
+        and not synced.fingerprint.is_online
+        and is_left_out(path, synced.kind is Kind.DIRECTORY)
+    }
+    deselected.add_versions(ledger, versions)
+
+
 def forget_left_out(ledger: Ledger, include: Sequence[str], exclude: Sequence[str]) -> None:
     """Durably drop all that would make a path that is left out look deleted later."""
     rules = Ignore.parse(include, exclude)
@@ -69,6 +85,7 @@ def forget_left_out(ledger: Ledger, include: Sequence[str], exclude: Sequence[st
         ]
         if not (paths or commits or copies):
             return
+        remember_deselected(ledger, rules)
         ledger.forget(paths)
         for at in copies:
             ledger.drop_copy(at)

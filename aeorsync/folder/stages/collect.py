@@ -16,7 +16,7 @@ from aeorsync.folder.disk.temp_cleanup import (
     delete_obsolete_partials,
     needs_cleanup,
 )
-from aeorsync.folder.local_checks import exclusions, placeholders, state_reset
+from aeorsync.folder.local_checks import exclusions, new_patterns, placeholders, state_reset
 from aeorsync.folder.local_checks.state_reset import RelativeAge
 from aeorsync.folder.model.events import Noted, Problem
 from aeorsync.folder.model.local import LocalChange, SyncedState
@@ -192,6 +192,8 @@ class ChangeCollector:
         journal = self._ledger.journal
         if journal.patterns_digest != salt:
             with self._ledger.transaction():
+                patterns = Ignore.parse(self._options.include, self._options.exclude)
+                new_patterns.remember_deselected(self._ledger, patterns)
                 journal.cursor, journal.patterns_digest = None, salt
                 state_reset.begin_fresh_start(self._ledger)
         self._needs_listing = journal.cursor is None

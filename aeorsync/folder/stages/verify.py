@@ -6,6 +6,7 @@ A change is not always what it seems. Each check prevents one kind of wrong uplo
     -----                                   -----
     `conflict_copies.adopt_conflict_copies` new files that are conflict copies
     `state_reset.adopt_outdated_files`      local files that are old versions of remote ones
+    `former_state.FormerStates`             new files that were synced before a fresh start
     `stale_copies.StaleCopyFinder`          new files that were deleted on the server earlier
     `git_merge.merge_repositories`          git branches that a file-by-file sync would rewind
     `unseen.query_version_status`           remote changes from a server that lost our versions
@@ -29,6 +30,7 @@ from aeorsync.folder.observe.unseen import (
 from aeorsync.folder.pair import ScanScope, SyncPair
 from aeorsync.folder.plan import stale_copies
 from aeorsync.folder.stages.collect import Changes, LocalScan
+from aeorsync.folder.stages.former_state import FormerStates
 from aeorsync.runtime import blocking
 
 
@@ -67,6 +69,10 @@ async def verify_changes(
             context, local_changes, pending, is_rolled_back=is_rolled_back
         )
         pending = sorted([*pending, *deletions.items()])
+    if scan_scope.paths is None and await blocking.run(_is_fresh_start, pair.ledger):
+        former = FormerStates(pair, context, local_changes, dict(pending))
+        await former.apply()
+        local_changes, pending = former.local_changes, sorted(former.pending.items())
     finder = stale_copies.StaleCopyFinder(context, options, local_changes, pending)
     local_changes, pending = await finder.find(is_full=scan_scope.paths is None)
     if options.direction is Direction.BOTH and local_changes and pending:
@@ -95,6 +101,10 @@ async def verify_changes(
             context, pair.private, pending, status, may_upload=may_upload
         )
     return VerifiedChanges(LocalScan(local_changes, scan), pending, status)
+
+
+def _is_fresh_start(ledger: Ledger) -> bool:
+    return ledger.journal.fresh_start is not None
 
 
 def _pending_in_scope(

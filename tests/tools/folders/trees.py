@@ -14,10 +14,12 @@ import blake3
 import httpx
 
 from aeorsync.core.copy_names import looks_like_copy
+from aeorsync.folder.local_checks import last_synced
 from aeorsync.runtime import private_marker
 
 TEMP_PREFIX: Final = ".aeorsync-tmp-"
 _MARK: Final = re.compile(r" \(conflict [^()/]+ [0-9a-f-]+\)( \d+)?(?=\.[^./]*\Z|\Z)")
+_PRIVATE_FOLDER_FILES: Final = (private_marker.FILE, last_synced.FILE)
 _AT_FDCWD: Final = -100
 _NOREPLACE: Final = 1
 _EXCHANGE: Final = 2
@@ -86,7 +88,7 @@ def walk(root: Path) -> Tree:
     for folder, folders, files in os.walk(root):
         for name in (*folders, *files):
             path = Path(folder, name)
-            if name != private_marker.FILE and (leaf := leaf_at(path)) is not None:
+            if name not in _PRIVATE_FOLDER_FILES and (leaf := leaf_at(path)) is not None:
                 found[path.relative_to(root).as_posix()] = leaf
     return found
 

@@ -1,0 +1,36 @@
+"""The ledger's table of the versions that files had when they were deselected.
+
+A deselected file has no synced state, so that it never appears deleted. Its last synced version
+shows later whether an edit is based on the server's version (`stages.former_state`). The
+table is created when it is first needed, and older clients ignore it. Blocking and thread-safe.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from aeorsync.folder.ledger.database import LedgerFile
+
+_CREATE_TABLE: Final = (
+    "CREATE TABLE IF NOT EXISTS deselected (path TEXT PRIMARY KEY, version TEXT NOT NULL)"
+    " WITHOUT ROWID"
+)
+
+
+def add_versions(ledger: LedgerFile, versions: Mapping[str, str]) -> None:
+    """Store the ids of the synced versions of some files, by path."""
+    if versions:
+        with ledger.transaction():
+            ledger.write(_CREATE_TABLE, [()])
+            ledger.write("INSERT OR REPLACE INTO deselected VALUES (?,?)", versions.items())
+
+
+def read_versions(ledger: LedgerFile) -> dict[str, str]:
+    """Return all stored version ids, by path."""
+    if not ledger.select("SELECT 1 FROM sqlite_master WHERE name = 'deselected'"):
+        return {}
+    return dict(ledger.select("SELECT path, version FROM deselected"))
+
+
+def remove_versions(ledger: LedgerFile, paths: Iterable[str]) -> None:
+    """Remove paths that `read_versions` has returned."""
+    ledger.write("DELETE FROM deselected WHERE path = ?", [(path,) for path in paths])
