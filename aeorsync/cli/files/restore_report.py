@@ -37,7 +37,6 @@ _UPLOAD_ONLY_ADVICE: Final = (
     "This folder only uploads, so a restore does not change this disk.",
     "To replace the local files with the restored ones (newer extra files are kept):",
 )
-LEFT_OUT_REASON: Final = "it is deselected or ignored, so it is not synced on this computer"
 _LEFT_OUT_ADVICE: Final = (
     "The server may not have what is on this disk, so first copy anything you need.",
     "To overwrite it with the server's state:",
@@ -77,7 +76,7 @@ class RestoreFailures:
         own = {path: reason for path, reason in different.items() if path not in self.on_server}
         self.on_disk |= {str(folder.local_path(path)): reason for path, reason in own.items()}
         if own:
-            self.advice += _disk_advice(folder, is_left_out=LEFT_OUT_REASON in own.values())
+            self.advice += _disk_advice(folder)
         if deselected := folder.deselected:
             names = ", ".join(map(str, deselected[:_MAX_CHANGES_SHOWN]))
             more = max(0, len(deselected) - _MAX_CHANGES_SHOWN)
@@ -130,11 +129,11 @@ def display_path(where: ServerPath) -> str:
     return escape_unprintable(where.path if where.local is None else os.fspath(where.local))
 
 
-def _disk_advice(folder: "LocalFolder", *, is_left_out: bool) -> list[str]:
-    if not is_left_out and folder.folder.direction.value != "push":
+def _disk_advice(folder: "LocalFolder") -> list[str]:
+    if not folder.is_left_out and folder.folder.direction.value != "push":
         return [*_REPLACE_ADVICE]
     words = ["aeorsync", "get", folder.url, "-o", str(folder.path), "--force"]
-    advice = _LEFT_OUT_ADVICE if is_left_out else _UPLOAD_ONLY_ADVICE
+    advice = _LEFT_OUT_ADVICE if folder.is_left_out else _UPLOAD_ONLY_ADVICE
     return [*advice, f"    {command_lines.join(words)}"]
 
 

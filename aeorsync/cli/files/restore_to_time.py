@@ -14,7 +14,6 @@ from rich.text import Text
 from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.restore_report import (
-    LEFT_OUT_REASON,
     NO_VERSION_REASON,
     RestoreFailures,
     display_path,
@@ -28,6 +27,7 @@ from aeorsync.cli.output.text import format_count, join_printable, print_json, p
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.suggested_commands import path_command
+from aeorsync.cli.sync.local_restore import LEFT_OUT_REASON
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import PointInTimeChange, RestoreResult, to_json
 from aeorsync.config.settings import Exit
@@ -191,7 +191,7 @@ def _with_local_changes(
             unrestorable[path] = "this folder is upload-only"
         elif one.change == "gone" and not options.delete_local and folder.exists_locally(path):
             unrestorable[path] = "this folder does not delete local files"
-    if target.initial_comparison.is_left_out:
+    if folder.is_left_out:
         unrestorable[target.where.path] = LEFT_OUT_REASON
     failures.add_from_disk(
         folder,

@@ -18,7 +18,6 @@ from urllib.parse import quote
 from msgspec.structs import replace
 
 from aeorsync.cli.file_client import ServerPath, run_with_client
-from aeorsync.cli.files.restore_report import LEFT_OUT_REASON
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import make_console
 from aeorsync.cli.sync.overlaps import refuse_other_users_overlaps, refuse_overlaps
@@ -70,6 +69,7 @@ from aeorsync.runtime.system import volumes
 
 CLOSE_TIMEOUT_S: Final = 60.0
 """How long another process may take to close the folder."""
+LEFT_OUT_REASON: Final = "it is deselected or ignored, so it is not synced on this computer"
 _POLL_S: Final = 0.1
 _STEP_LABELS: Final = {
     RestoreStep.COMPARE: "Comparing this disk with the server",
@@ -97,7 +97,6 @@ class DiskComparison:
         new: The planned paths that the server does not have.
         copies: The conflict copies in the folder, each with the path of its file.
         planned_elsewhere: The number of paths that a sync would change in the rest of the folder.
-        is_left_out: Whether the restored path itself is deselected or ignored.
     """
 
     planned: dict[str, Planned] = field(default_factory=dict)
@@ -105,7 +104,6 @@ class DiskComparison:
     new: set[str] = field(default_factory=set)
     copies: dict[str, str] = field(default_factory=dict)
     planned_elsewhere: int = 0
-    is_left_out: bool = False
 
 
 def find_local_folder(where: ServerPath) -> "LocalFolder | None":
@@ -131,6 +129,7 @@ class LocalFolder:
         path: The restored path on this disk.
         url: The restored path on the server, as a URL.
         folder: The whole folder, with the options of its last sync.
+        is_left_out: Whether the restored path is deselected or ignored, as of the last comparison.
         deselected: The outermost deselected paths in the restored path that both sides have,
             as of the last comparison.
     """
@@ -143,6 +142,7 @@ class LocalFolder:
         self._restored_path = self._relative_path(where.path)
         self._problems: dict[str, Problem] = {}
         self._outcome = Outcome()
+        self.is_left_out = False
         self.deselected: list[Path] = []
         self.path = self.local_path(where.path)
         self.url = stored.url + quote(where.path)
@@ -218,8 +218,8 @@ class LocalFolder:
                     for at, one in ledger.conflict_copies().items()
                 }
                 found.problems = self._relevant_problems(ledger, outcome.problems)
-                found.is_left_out = self._is_left_out(ledger)
-                self.deselected = [] if found.is_left_out else self._find_deselected(ledger)
+                self.is_left_out = self._is_skipped(ledger)
+                self.deselected = [] if self.is_left_out else self._find_deselected(ledger)
 
         async def dry_run(client: BaseClient) -> None:
             with TemporaryDirectory(prefix="aeorsync-plan-") as scratch:
@@ -293,11 +293,11 @@ class LocalFolder:
         waiting = found.planned_elsewhere + len(planned)
         if not waiting or self._shows_ended_hold():
             run_with_client(self._node, lambda client: self._update_status(client, waiting))
-        if found.is_left_out:
+        if self.is_left_out:
             problems[self._scope.absolute(self._restored_path)] = LEFT_OUT_REASON
         return planned | problems
 
-    def _is_left_out(self, ledger: Ledger) -> bool:
+    def _is_skipped(self, ledger: Ledger) -> bool:
         """Whether syncing skips the restored path."""
         path = self._restored_path
         if not path:
