@@ -317,10 +317,10 @@ def test_the_folder_id_and_generation_files_are_hidden(a: Person, b: Person) -> 
 def test_system_folders_of_windows_are_synced_by_other_systems_and_never_deleted(
     a: Person, b: Person
 ) -> None:
-    share(WINDOWS, a, b, "$RECYCLE.BIN/file", "~draft.tmp", "file")
+    share(WINDOWS, a, b, "System Volume Information/file", "~draft.tmp", "file")
     assert not sync_on(WINDOWS, b).changes
     assert (list(texts(b)), a.sync().changes) == (["file"], 0)
-    assert a.node.read(f"{a.remote}/$RECYCLE.BIN/file") is not None
+    assert a.node.read(f"{a.remote}/System Volume Information/file") is not None
 
 
 def test_the_hidden_marker_files_do_not_cause_a_second_scan(

@@ -243,7 +243,8 @@ def test_a_restored_private_folder_is_reported_and_a_release_accepts_its_files(n
         copy_data(node, node.data, tmp_path / "backup")
         top = place.start({})
         (top / "old").rename(top / "new")
-        await_marker(place, "later")
+        place.put("later", b"never read")
+        wait_until((top / "later").exists)
         assert place.mount.stop() == 0
         copy_data(node, tmp_path / "backup", node.data)
         place.mount.start()

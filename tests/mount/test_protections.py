@@ -31,12 +31,14 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
 @pytest.fixture
 def place(node: NodeProcess, tmp_path: Path) -> Iterator[Place]:
     with place_on(node, tmp_path / "home") as made:
+        made.mount.environment["AEORSYNC_URL"] = made.relay.url
         yield made
 
 
 @pytest.fixture
 def diary(node: NodeProcess, tmp_path: Path) -> Iterator[Place]:
     with place_on(node, tmp_path / "home", is_private=True) as made:
+        made.mount.environment["AEORSYNC_URL"] = made.relay.url
         yield made
 
 
@@ -141,15 +143,21 @@ def test_get_and_sync_download_into_a_mount(place: Place) -> None:
     assert place.remote_files() == dict.fromkeys(("single", "got/d/a", "synced/d/a"), b"a")
 
 
+@pytest.mark.parametrize("deleted_on", ["mount", "server"])
 def test_the_desktop_app_shows_a_mount_and_restores_its_held_deletions(
-    node: NodeProcess, tmp_path: Path
+    node: NodeProcess, tmp_path: Path, deleted_on: str
 ) -> None:
     files = {f"many/{number}": b"text" for number in range(30)}
     with place_on(node, tmp_path) as place, computer_with_page(tmp_path / "home") as computer:
         place.mount.environment["XDG_STATE_HOME"] = str(computer.home / ".local/state")
+        place.mount.environment["XDG_CONFIG_HOME"] = str(computer.home / ".config")
+        place.mount.run("login", place.relay.url, "--key", node.key)
         top = place.start(files, "--max-delete", "5")
         place.mount.run("sync", "pause")
-        shutil.rmtree(top / "many")
+        if deleted_on == "mount":
+            shutil.rmtree(top / "many")
+        else:
+            place.server.delete(f"{place.root}/many", recursive=True)
         computer.sign_in()
         computer.choose(top)
         computer.client.post("/desktop/resume", json={}).raise_for_status()

@@ -12,6 +12,7 @@ from aeorsync.config.mounts import folders_and_mounts
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.folder.disk import identity
+from aeorsync.folder.local_checks.last_synced import remove_last_synced
 from aeorsync.folder.local_checks.private_folders import PrivateFolders
 from aeorsync.runtime import private_marker
 from aeorsync.runtime.command_lines import forget_command
@@ -31,6 +32,7 @@ def unmark(folder: Path, *, assume_yes: bool, as_json: bool) -> None:
         confirm(question, assume_yes=assume_yes)
         try:
             private_marker.unmark(folder)
+            remove_last_synced(folder)
             # It may be inside another private folder, or be a copy with the id of one.
             if private_folders.find_enclosing(folder) is not None:
                 private_marker.exempt(folder)

@@ -1,6 +1,5 @@
 """The JSON routes of the start page, below ``/desktop/``. All of them require a token."""
 
-import shlex
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Annotated, Final
@@ -21,6 +20,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Side
 from aeorsync.folder.plan import holds
 from aeorsync.runtime import blocking
+from aeorsync.runtime.clock import format_exact_time
 from aeorsync.runtime.redact import escape_unprintable, redact
 
 FOLDER_HEADER: Final = "x-desktop-folder"
@@ -143,10 +143,12 @@ async def _restore_held(request: Request, _connections: Connections) -> object:
 
     _require_held(folder)
     hold = await blocking.run(read_hold)
-    if folder.record.is_mount:
-        command = next(held.restore for held in folder.held if held.side is hold.side)
-        return await run_command([*shlex.split(command)[1:], "--json"])
     path = str(folder.local / hold.directory)
+    if folder.record.is_mount:
+        if hold.side is Side.REMOTE:
+            return await run_command(["mount", "restore", "--json", str(folder.local)])
+        at = "now" if hold.is_restored else format_exact_time(hold.before_ms)
+        return await run_command(["restore", "--json", "--at", at, path])
     return await run_command(["restore", "--json", "--held", hold.side.value, "--", path])
 
 

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRecord
+from aeorsync.runtime import private_marker
 from tests.support.mounted import MountProcess
 from tests.support.relay import Relay
 from tests.tools.folders.trees import Leaf, Seen, Tree, leaf_at
@@ -63,7 +64,7 @@ class MountedLaptop(Laptop):
                 leaf = leaf_at(self._state.backing / path)
                 if leaf is None and (synced := ledger.synced_state(path)):
                     leaf = Leaf("file", synced.content.hex(), _is_executable(entry))
-                if leaf is not None:
+                if leaf is not None and path != private_marker.FILE:
                     found[path] = leaf
         return found
 
