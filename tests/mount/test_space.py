@@ -44,6 +44,11 @@ def random_files(folder: str, count: int, size: int) -> dict[str, bytes]:
     return {f"{folder}/{number}": generator.randbytes(size) for number in range(count)}
 
 
+def write_all(descriptor: int, data: bytes) -> None:
+    while data:
+        data = data[os.write(descriptor, data) :]
+
+
 def free_bytes(disk: Path) -> int:
     return shutil.disk_usage(disk).free
 
@@ -95,8 +100,7 @@ def test_a_file_that_cannot_fit_fails_unpublished_and_the_next_one_is_written(pl
     top = place.start({"old": b"old"})
     data = random.Random(1).randbytes(DISK_SIZE + MIB)
     with (top / "large").open("wb", buffering=0) as file:
-        assert file.write(data) < len(data)
-        assert error_of(lambda: file.write(data)) == errno.ENOSPC
+        assert error_of(lambda: write_all(file.fileno(), data)) == errno.ENOSPC
         assert place.read("large") is None
     (top / "next").write_bytes(data[: 5 * MIB])
     wait_until(lambda: place.read("next") == data[: 5 * MIB])
