@@ -58,7 +58,7 @@ class RemainingWork(msgspec.Struct):
         deferred: Paths that were postponed for more urgent changes, in plan order.
         growing_directories: New directories that are still growing, with the seconds to wait for
             each.
-        settling_files: Files that were just closed, with the seconds that their downloads wait.
+        closed_files: Files that were just closed, with the seconds that their downloads wait.
         has_remote_changes: Whether the server has more to report about the pass's commits.
         needs_full_pass: Whether the next pass must cover the whole folder.
         root_hash: The server state up to which all changes were read. Empty if there is none.
@@ -70,12 +70,12 @@ class RemainingWork(msgspec.Struct):
     needs_full_pass: bool = False
     root_hash: str = ""
     growing_directories: dict[str, float] = msgspec.field(default_factory=dict)
-    settling_files: dict[str, float] = msgspec.field(default_factory=dict)
+    closed_files: dict[str, float] = msgspec.field(default_factory=dict)
 
     @property
     def timed_waits(self) -> dict[str, float]:
         """The paths that need another pass after some seconds, even if nothing changes."""
-        return self.growing_directories | self.settling_files
+        return self.growing_directories | self.closed_files
 
 
 class PassStats(msgspec.Struct):

@@ -211,7 +211,7 @@ def test_single_runs_recognize_a_stale_save_in_place(a, b, reopens, expected):
 
 
 async def test_a_download_waits_while_a_program_closes_its_document_to_save_it(a, b, monkeypatch):
-    monkeypatch.setattr(open_files, "SETTLE_S", 600.0)
+    monkeypatch.setattr(open_files, "MIN_CLOSED_S", 600.0)
     async with watching_all(a):
         with (a.path / "doc").open("r+b"):
             b.write("doc", THEIRS)
@@ -226,7 +226,7 @@ async def test_a_download_waits_while_a_program_closes_its_document_to_save_it(a
 
 
 async def test_a_download_arrives_once_the_document_stays_closed(a, b, monkeypatch):
-    monkeypatch.setattr(open_files, "SETTLE_S", 0.2)
+    monkeypatch.setattr(open_files, "MIN_CLOSED_S", 0.2)
     async with watching_all(a):
         with (a.path / "doc").open("r+b"):
             b.write("doc", THEIRS)

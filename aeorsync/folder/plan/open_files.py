@@ -6,7 +6,7 @@ renames it over the document without another check. It writes its lock file agai
     the file                                       its download waits
     --------                                       ------------------
     is open for writing                            until it is closed
-    was open when a pass last checked              until it has stayed closed for `SETTLE_S`
+    was open when a pass last checked              until it has stayed closed for `MIN_CLOSED_S`
     has a LibreOffice lock file that is recent     until that is removed or old
 
 A save during the wait meets the pending download, so the server keeps both versions. If a download
@@ -26,7 +26,7 @@ from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.scan.program_files import libreoffice_lock_name
 from aeorsync.runtime.system import files
 
-SETTLE_S: Final = 3.0
+MIN_CLOSED_S: Final = 3.0
 _MAX_SAVE_NS: Final = 30 * 1_000_000_000
 """An older lock file does not belong to a save. It may be left from a crash."""
 
@@ -56,8 +56,8 @@ class OpenFiles:
                 if path in open_in_mount or _is_open_for_writing(parents, path):
                     self._closed_at[path] = None
                     context.remaining.retry_paths.add(path)
-                elif seconds := self._seconds_to_settle(path, now):
-                    context.remaining.settling_files[path] = seconds
+                elif seconds := self._seconds_to_wait(path, now):
+                    context.remaining.closed_files[path] = seconds
                 elif _has_recent_lock_file(parents, path, context.began_ns):
                     context.remaining.retry_paths.add(path)
                 else:
@@ -67,14 +67,14 @@ class OpenFiles:
         if waiting:
             plan.downloads = [step for step in plan.downloads if step.path not in waiting]
 
-    def _seconds_to_settle(self, path: str, now: float) -> float:
+    def _seconds_to_wait(self, path: str, now: float) -> float:
         """Return how much longer a closed file has to stay closed."""
         if path not in self._closed_at:
             return 0.0
         closed_at = self._closed_at[path]
         if closed_at is None:
             closed_at = self._closed_at[path] = now
-        return max(closed_at + SETTLE_S - now, 0.0)
+        return max(closed_at + MIN_CLOSED_S - now, 0.0)
 
 
 def _is_open_for_writing(parents: ParentDirectoryCache, path: str) -> bool:
