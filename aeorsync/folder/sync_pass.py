@@ -190,13 +190,22 @@ class SyncPass:
         """Report the skipped paths, unless a full pass follows that will report them."""
         if not self._context.remaining.needs_full_pass:
             self._context.report_problems(changes.problems)
-        if self._scan_scope.paths is None:
+        # A problem at a scanned path counts as fixed unless it is reported again.
+        scanned = self._scan_scope.paths
+        excluded = {
+            path: kind
+            for path, kind in changes.exclusions.items()
+            if scanned is None or not scanned.isdisjoint(local.path_and_ancestors(path))
+        }
+        if excluded:
             user_rules = changes.rules.with_exclusions(())
-            problems = await blocking.run(
-                exclusions.local_problems, self._pair.root, changes.exclusions, user_rules
+            self._context.report_problems(
+                await blocking.run(
+                    exclusions.local_problems, self._pair.root, excluded, user_rules
+                )
             )
-            problems += exclusions.remote_problems(planned.remote_exclusions)
-            self._context.report_problems(problems)
+        if scanned is None:
+            self._context.report_problems(exclusions.remote_problems(planned.remote_exclusions))
 
     def _plan_deleted_directories(self, plan: Plan, rules: Ignore) -> None:
         """Add steps for the ignored files in deleted directories."""
