@@ -34,6 +34,7 @@ OWN = {
     "storage.records.exposed_keys:ExposedKeyScanner._load_position": "a record in our database",
     "cli.private.decrypt:_unlock": "a slot is typed, and left out if it is not",
     "folder.ledger.private_key:read_key": "a file beside our own ledger",
+    "folder.local_checks.last_synced:read_last_synced": "our own file; ignored if it is invalid",
     "desktop.page.links:redeem_link": "a file that we wrote in a private directory",
     "desktop.page.settings_file:_edit_text": "a file that was just loaded, and what we made of it",
     "desktop.alerts:AlertHistory.__init__": "a file that we wrote in a private directory",
