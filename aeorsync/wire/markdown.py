@@ -24,6 +24,7 @@ class MarkdownElement(msgspec.Struct, omit_defaults=True):
         is_wiki_link: Whether ``target`` is a file name in double square brackets.
         number: The number of a footnote, or of the first item of an ordered list.
         is_checked: Whether a list item is a completed task. Absent if it is not a task.
+        line: The line of the document that has a task's box, counted from 1.
         align: The alignment of a table cell: ``left``, ``center`` or ``right``.
     """
 
@@ -34,3 +35,4 @@ class MarkdownElement(msgspec.Struct, omit_defaults=True):
     number: int | None = None
     is_checked: bool | None = None
     align: str | None = None
+    line: int | None = None

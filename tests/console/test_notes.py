@@ -1,10 +1,12 @@
 """Formatted Markdown. No note can run script or make the browser contact another host."""
 
 import httpx
-from playwright.sync_api import Locator, Page, expect
+import pytest
+from playwright.sync_api import Locator, Page, Route, expect
 
-from tests.console.conftest import expect_text, put
+from tests.console.conftest import create_conflict, expect_text, press, put, read
 from tests.support.browser import PageErrors, audit_accessibility, navigate, requests
+from tests.support.nodes import wait_until
 from tests.support.pictures import blank_png
 
 NOTE = b"""---
@@ -60,7 +62,7 @@ def test_markdown_is_formatted_with_images_and_links_between_files(
     expect(image(page, "The beds")).to_have_js_property("naturalWidth", 120)
     expect(image(page, "shed.png")).to_have_js_property("naturalWidth", 60)
     expect(page.get_by_role("cell", name="Beans")).to_be_visible()
-    expect(page.get_by_role("checkbox", name="Done", checked=True)).to_have_count(1)
+    expect(page.get_by_role("checkbox", name="Order compost", checked=True)).to_have_count(1)
     expect(page.get_by_role("link", name="https://example.org/beds", exact=True)).to_be_visible()
     audit_accessibility(page, "note")
     page.get_by_role("link", name="our tools").click()
@@ -111,3 +113,96 @@ def test_note_that_is_too_complex_is_shown_as_plain_text(
     navigate(page, f"files{folder}?show=deep.md")
     expect(page.get_by_role("region", name="File contents")).to_contain_text(">>> deep")
     expect_text(page, "could not be formatted")
+
+
+def task(page: Page, name: str) -> Locator:
+    return page.get_by_role("checkbox", name=name, exact=True)
+
+
+def open_note(page: Page, client: httpx.Client, folder: str, content: bytes) -> str:
+    """Create and show a note, and return its path."""
+    put(client, f"{folder}/list.md", content)
+    navigate(page, f"files{folder}?show=list.md")
+    expect(page.locator(".markdown")).to_be_visible()
+    return f"{folder}/list.md"
+
+
+def test_ticking_a_task_changes_only_its_box(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    text = (
+        "\ufeff---\r\na: b\r\n---\r\n```\r\n- [ ] milk\r\n```\r\n- [{}] milk\n"
+        "  - [{}] eggs [x] 6\r\n\r\n> 1. [{}] tea[^a]\r\n\r\n[^a]: - [{}] green"
+    )
+    path = open_note(page, client, folder, text.format(*" X  ").encode())
+    for name in ("milk", "eggs [x] 6", "tea1", "green"):
+        task(page, name).click()
+    wait_until(lambda: read(client, path) == text.format(*"x xx").encode())
+    expect(task(page, "milk")).to_be_checked()
+
+
+def test_ticking_a_task_keeps_and_shows_changes_made_meanwhile(
+    page: Page, client: httpx.Client, folder: str, browser_errors: PageErrors
+) -> None:
+    def tick_the_next_line(route: Route) -> None:
+        if route.request.method == "PUT" and read(client, path) == added:
+            put(client, path, b"- [ ] tea\n- [ ] milk\n- [x] eggs\n")
+        route.continue_()
+
+    browser_errors.expect("412")
+    path = open_note(page, client, folder, b"- [ ] milk\n- [ ] eggs\n")
+    added = b"- [ ] tea\n- [ ] milk\n- [ ] eggs\n"
+    put(client, path, added)
+    expect_text(page, "Modified just now")
+    page.route(f"**/files{path}", tick_the_next_line)
+    task(page, "milk").click()
+    expect(task(page, "eggs")).to_be_checked()
+    expect(page.get_by_text("Modified just now")).to_be_hidden()
+    assert read(client, path) == b"- [ ] tea\n- [x] milk\n- [x] eggs\n"
+
+
+@pytest.mark.parametrize("changed", [b"- [ ] oat milk\n", b"- [ ] milk\n- [ ] milk\n"])
+def test_task_that_was_changed_or_is_ambiguous_is_not_ticked(
+    page: Page, client: httpx.Client, folder: str, changed: bytes
+) -> None:
+    path = open_note(page, client, folder, b"- [ ] milk\n")
+    put(client, path, changed)
+    task(page, "milk").click()
+    expect_text(page, "The task was not changed")
+    expect(task(page, "milk")).not_to_be_checked()
+    assert read(client, path) == changed
+
+
+def test_ticking_a_task_does_not_resolve_a_conflict(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    path = open_note(page, client, folder, b"- [ ] milk\n\na\n")
+    create_conflict(client, path, b"- [ ] milk\n\nb\n", b"- [ ] milk\n\nc\n")
+    task(page, "milk").click()
+    expect_text(page, "Resolve it before editing")
+    assert "X-AeorSync-Conflict" in client.head(f"/files{path}").headers
+
+
+def test_task_ticked_in_the_editor_changes_the_unsaved_text(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    path = open_note(page, client, folder, b"- [ ] milk\n")
+    page.get_by_role("button", name="Edit", exact=True).click()
+    editor = page.get_by_role("dialog")
+    editor.get_by_role("checkbox", name="milk").click()
+    expect(editor.get_by_role("textbox")).to_have_value("- [x] milk\n")
+    assert read(client, path) == b"- [ ] milk\n"
+    press(editor, "Save")
+    expect(editor.get_by_role("status")).to_have_text("Saved")
+    assert read(client, path) == b"- [x] milk\n"
+    press(page, "Close editor")
+
+
+def test_large_images_of_a_note_are_kept_at_a_reduced_size(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    put(client, f"{folder}/scan.png", blank_png(4000))
+    open_note(page, client, folder, b"![Scan](scan.png)\n\n" * 5)
+    expect(image(page, "Scan")).to_have_count(5)
+    widths = image(page, "Scan").evaluate_all("all => all.map((i) => i.naturalWidth ?? i.width)")
+    assert widths == [1600] * 5

@@ -158,6 +158,7 @@ class _TreeBuilder:
             is_wiki_link=token.type == "wiki_link",
             number=None if number is None else int(number),
             is_checked=token.meta.get("checked"),
+            line=token.map[0] + 1 if token.map and "checked" in token.meta else None,
             align=str(token.attrs.get("style", "")).removeprefix("text-align:") or None,
         )
         self._open[-1].children.append(element)

@@ -21,10 +21,11 @@ def render(text: str) -> list[MarkdownElement | str]:
 def test_markdown_is_returned_as_a_tree_and_raw_html_stays_text(common: NodeClient) -> None:
     text = "<script>x</script>\n\n- [x] [[a b#c|d]]\n\n7. ![e](<f g.png>)"
     wiki_link = {"tag": "a", "children": ["d"], "target": "a b#c", "is_wiki_link": True}
+    task = {"tag": "li", "children": [wiki_link], "is_checked": True, "line": 3}
     image = {"tag": "img", "children": ["e"], "target": "f g.png"}
     assert common("POST", "/console/markdown", json={"text": text}).json()["children"] == [
         {"tag": "p", "children": ["<script>x</script>"]},
-        {"tag": "ul", "children": [{"tag": "li", "children": [wiki_link], "is_checked": True}]},
+        {"tag": "ul", "children": [task]},
         {"tag": "ol", "children": [{"tag": "li", "children": [image]}], "number": 7},
     ]
 

@@ -1,4 +1,5 @@
 /** Prevents very large images from being decoded without confirmation. A browser decodes an image only when it is drawn. */
+import { sendRequest } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/translation.js";
 
@@ -20,6 +21,30 @@ export async function countPixels(image) {
   });
   clearInterval(timer);
   return image.naturalWidth * image.naturalHeight;
+}
+
+/** @type {Promise<unknown>} */
+let lastReduction = Promise.resolve();
+
+/**
+ * Returns a smaller copy of an image that is not in the page. Only one image at a time is decoded at its full size.
+ *
+ * @param {HTMLImageElement} image @param {number} width @param {() => boolean} isStillNeeded
+ */
+export function reducedCopy(image, width, isStillNeeded) {
+  const canvas = h("canvas", { role: "img", "aria-label": image.alt, "aria-hidden": !image.alt && "true" });
+  const reduction = lastReduction.then(async () => {
+    if (!isStillNeeded()) return canvas;
+    // The browser would keep the pixels of an image element, but not those of a file's bytes.
+    const bytes = await (await sendRequest("GET", image.src)).blob();
+    const bitmap = await createImageBitmap(bytes, { resizeWidth: width, resizeQuality: "medium" });
+    [canvas.width, canvas.height] = [bitmap.width, bitmap.height];
+    canvas.getContext("2d")?.drawImage(bitmap, 0, 0);
+    bitmap.close();
+    return canvas;
+  });
+  lastReduction = reduction.catch(() => {});
+  return reduction;
 }
 
 /**

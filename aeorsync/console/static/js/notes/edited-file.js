@@ -16,9 +16,11 @@ import { ApiError, encodePath, fileUrl, requestJson, sendRequest } from "../part
 import { formatSize } from "../parts/formatting.js";
 import { t } from "../parts/translation.js";
 import { currentSession } from "../session.js";
+import { applyTaskChange } from "./tasks.js";
 import { applyEdit, decodeSource, encodeSource, usualLineEnding, withLineFeeds } from "./text-format.js";
 
 const MAX_BYTES = 1_000_000;
+const MAX_TASK_ATTEMPTS = 4;
 
 /** @param {string} path */
 const draftKey = (path) => `draft ${currentSession().key_id} ${path}`;
@@ -80,13 +82,18 @@ export class EditedFile {
     // Without the result of the last write, this one would conflict with it.
     await this.#unconfirmedWrite?.().catch((error) => (error.status === 412 ? null : Promise.reject(error)));
     try {
-      await this.#write(this.path, { "If-Match": this.base.etag, "X-AeorSync-Base": this.base.etag });
+      await this.saveIfUnmodified();
       return "saved";
     } catch (error) {
       if (!(error instanceof ApiError) || error.status !== 412) throw error;
     }
     if (!(await this.#isStillFile())) return "gone";
     return this.#merge(await this.#write(this.path, { "X-AeorSync-Base": this.base.etag }));
+  }
+
+  /** Fails with status 412 if the file is no longer the version on which the text is based. */
+  async saveIfUnmodified() {
+    await this.#write(this.path, { "If-Match": this.base.etag, "X-AeorSync-Base": this.base.etag });
   }
 
   /** Saves the text as a new file, and continues with that file. @param {string} path */
@@ -155,4 +162,21 @@ async function readVersion(response) {
   // A proxy that compresses the response marks its ETag as weak.
   const etag = (headers.get("ETag") ?? "").replace(/^W\//, "");
   return { ...decodeSource(new Uint8Array(await response.arrayBuffer()), type), type, etag, mode: headers.get("X-AeorSync-Mode") ?? "644" };
+}
+
+/** Changes a task in the latest version of a file, so it never causes a conflict on this node. @param {string} path @param {import("./tasks.js").TaskChange} change */
+export async function saveTaskChange(path, change) {
+  if (hasDraft(path)) throw new Error(t`The task was not changed, because this note has unsaved changes. Choose Continue editing.`);
+  for (let attempt = 1; ; attempt += 1) {
+    const file = await EditedFile.open(path);
+    file.edit(applyTaskChange(file.text, change));
+    try {
+      if (file.isChanged) await file.saveIfUnmodified();
+      return { text: file.text, etag: file.base.etag };
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      // An `ApiError` for an unreachable node would not be shown.
+      if (error.status !== 412 || attempt === MAX_TASK_ATTEMPTS) throw new Error(t`The task could not be saved. ${error.message}`);
+    }
+  }
 }

@@ -1,4 +1,4 @@
-/** The editor for text files. It fills the window and stays open on navigation, so only the user can discard text. */
+/** The editor for text files. It fills the window. Navigation closes it, but only the user can discard text. */
 import { explainForbiddenWrite } from "../files/actions.js";
 import { displayName } from "../files/names.js";
 import { isMarkdown } from "../files/preview.js";
@@ -12,11 +12,12 @@ import { t } from "../parts/translation.js";
 import { EditedFile } from "./edited-file.js";
 import { noteLocation } from "./location.js";
 import { MarkdownView } from "./markdown.js";
+import { applyTaskChange } from "./tasks.js";
 
 /** The pause in typing after which the preview and the draft are updated. */
 const IDLE_MS = 350;
 
-/** @param {string} path @param {(path: string) => void} onClosed receives the path, which changes if the text is saved as a new file */
+/** @param {string} path @param {(path: string) => void} onClosed receives the path, which changes if the text is saved as a new file. It is not called after navigation. */
 export async function openEditor(path, onClosed) {
   const file = await EditedFile.open(path);
   if (!document.querySelector("dialog.editor")) new Editor(file, onClosed).open();
@@ -62,6 +63,7 @@ class Editor {
   #pendingSaves = 0;
   #hasSaved = false;
   #isConfirming = false;
+  #hasNavigated = false;
 
   /** @param {EditedFile} file @param {(path: string) => void} onClosed */
   constructor(file, onClosed) {
@@ -75,7 +77,13 @@ class Editor {
     if (isMarkdown(path, base.type)) {
       // Links open in another tab, since the editor covers this one.
       const note = noteLocation(path, null, signal);
-      this.#view = new MarkdownView({ ...note, linkAttributes: (target) => ({ ...note.linkAttributes(target), target: "_blank" }) });
+      const changeTask = async (/** @type {import("./tasks.js").TaskChange} */ change) => {
+        const { value, scrollTop, selectionStart, selectionEnd } = this.#input;
+        Object.assign(this.#input, { value: applyTaskChange(value, change), selectionStart, selectionEnd, scrollTop });
+        this.#input.dispatchEvent(new Event("input"));
+        return this.#input.value;
+      };
+      this.#view = new MarkdownView({ ...note, changeTask, linkAttributes: (target) => ({ ...note.linkAttributes(target), target: "_blank" }) });
     }
     const toggle = h("button", { class: "toggle", "aria-pressed": "false" }, t`Preview`);
     toggle.onclick = () => toggle.setAttribute("aria-pressed", String(this.#dialog.classList.toggle("previewing")));
@@ -102,6 +110,7 @@ class Editor {
       this.#idleTimer = setTimeout(() => (this.#file.storeDraft(), this.#updatePreview()), IDLE_MS);
     };
     addEventListener("keydown", (event) => this.#handleKey(event), { signal, capture: true });
+    addEventListener("hashchange", () => ((this.#hasNavigated = true), this.#requestClose()), { signal });
     addEventListener("beforeunload", (event) => this.#file.isChanged && event.preventDefault(), { signal });
     document.addEventListener("visibilitychange", () => this.#file.storeDraft(), { signal });
     // A phone's back button closes a dialog, and this cannot always be prevented.
@@ -208,7 +217,7 @@ class Editor {
   async #requestClose() {
     if (this.#isConfirming) return false;
     this.#isConfirming = true;
-    const question = { title: t`Discard your changes?`, text: t`Your latest changes have not been saved.`, confirmLabel: t`Discard`, danger: true };
+    const question = { title: t`Discard your changes?`, text: t`Your latest changes have not been saved.`, confirmLabel: t`Discard`, danger: true, survivesNavigation: true };
     const mayClose = (!this.#file.isChanged && !this.#pendingSaves) || (await confirmDialog(question));
     this.#isConfirming = false;
     if (!mayClose) return false;
@@ -220,7 +229,7 @@ class Editor {
     this.#dialog.onclose = null;
     this.#dialog.close();
     this.#dialog.remove();
-    this.#onClosed(this.#file.path);
+    if (!this.#hasNavigated) this.#onClosed(this.#file.path);
     return true;
   }
 }

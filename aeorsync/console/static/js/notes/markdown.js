@@ -2,7 +2,7 @@
  * Displays Markdown. The node parses the text into a tree, and this module builds only the elements and attributes that
  * it lists. The browser fetches linked files itself, so the viewer's own permissions apply.
  *
- * @typedef {{tag: string, children?: (MarkdownElement | string)[], target?: string, is_wiki_link?: boolean, number?: number, is_checked?: boolean, align?: string}} MarkdownElement
+ * @typedef {{tag: string, children?: (MarkdownElement | string)[], target?: string, is_wiki_link?: boolean, number?: number, is_checked?: boolean, line?: number, align?: string}} MarkdownElement
  * @typedef {import("./links.js").FileTarget} FileTarget @typedef {import("../parts/dom.js").Child} Child
  * @typedef {object} NoteLocation where a note is, and how to reach the files around it
  * @property {string[]} names the note's path
@@ -12,19 +12,25 @@
  * @property {(names: string[], written: string) => Promise<string[] | null>} [findByName] finds the file of a wiki link, which may be in any
  *   folder. Returns null if the note was closed.
  * @property {string} [heading] the heading to scroll to
+ * @property {(change: import("./tasks.js").TaskChange) => Promise<string>} [changeTask] returns the note's new text. Without it, tasks are read-only.
  */
-import { MAX_PIXELS, countPixels } from "../files/pixel-limit.js";
+import { MAX_PIXELS, countPixels, reducedCopy } from "../files/pixel-limit.js";
 import { requestJson } from "../parts/api.js";
 import { h, replaceContent, setAttributes } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
+import { showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { headingSlug, isSafeUrl, resolveTarget } from "./links.js";
+import { applyTaskChange } from "./tasks.js";
+import { withLineFeeds } from "./text-format.js";
 
 const PLAIN_TAGS = /** @type {const} */ (["p", "ul", "blockquote", "em", "strong", "s", "code", "br", "hr", "thead", "tbody", "tr"]);
 const IMAGE_NAME = /\.(png|jpe?g|gif|webp|avif|svg|bmp)(#|$)/i;
 const BARE_URL = /(https?:\/\/[^\s<>]{0,2000}[^\s<>.,;:!?'")\]])/;
 /** Further images of a note are shown only on request. */
-const [MAX_IMAGES, MAX_TOTAL_PIXELS] = [200, 4 * MAX_PIXELS];
+const [MAX_IMAGES, MAX_TOTAL_PIXELS] = [200, MAX_PIXELS];
+/** Wider images are replaced by a copy of this width, which is twice that of the text. */
+const MAX_IMAGE_WIDTH = 1600;
 
 export class MarkdownView {
   element = h("div", { class: "markdown" });
@@ -35,6 +41,10 @@ export class MarkdownView {
   /** The number of images and pixels that have been loaded. */
   #loaded = { images: 0, pixels: 0 };
   #note;
+  #text = "";
+  #signal = new AbortController().signal;
+  /** Tasks are changed one after another. */
+  #taskChanges = Promise.resolve();
 
   /** @param {NoteLocation} note */
   constructor(note) {
@@ -45,6 +55,7 @@ export class MarkdownView {
   async show(text, signal) {
     /** @type {MarkdownElement} */
     const tree = await requestJson("POST", this.#note.renderUrl, { json: { text: text.replace(/\p{Cs}/gu, "\ufffd") }, signal });
+    [this.#text, this.#signal] = [withLineFeeds(text), signal];
     [this.#previousImages, this.#images] = [this.#images, new Map()];
     replaceContent(this.element, this.#buildChildren(tree, false));
     const counts = new Map();
@@ -87,11 +98,8 @@ export class MarkdownView {
         return this.#image(element, content.textContent ?? "");
       case "ol":
         return h("ol", { start: number, dir: "auto" }, content);
-      case "li": {
-        if (element.is_checked === undefined) return h("li", null, content);
-        const box = h("input", { type: "checkbox", disabled: true, checked: element.is_checked, "aria-label": t`Done` });
-        return h("li", { class: "task" }, box, content);
-      }
+      case "li":
+        return element.is_checked === undefined ? h("li", null, content) : h("li", { class: "task" }, this.#taskBox(element, content), content);
       case "pre":
         return h("pre", { tabindex: 0 }, content);
       case "table":
@@ -110,6 +118,27 @@ export class MarkdownView {
       default:
         return content;
     }
+  }
+
+  /** @param {MarkdownElement} task @param {DocumentFragment} content */
+  #taskBox({ line = 0, is_checked: checked }, content) {
+    const { changeTask } = this.#note;
+    const ownText = [...content.childNodes].map((node) => (/^[OU]L$/.test(node.nodeName) ? "" : node.textContent)).join("");
+    const box = h("input", { type: "checkbox", checked, disabled: !(changeTask && line), "aria-label": ownText.trim() || t`Done`, "data-key": `task-${line}` });
+    if (!changeTask) return box;
+    box.onchange = () => {
+      const change = { shownText: this.#text, line, isChecked: box.checked };
+      const save = async () => {
+        const text = await changeTask(change).catch((error) => ((box.checked = box.defaultChecked), Promise.reject(error)));
+        box.defaultChecked = change.isChecked;
+        this.#text = applyTaskChange(this.#text, change);
+        // Drawing again can swallow a click, so do it only to show the changes of others.
+        if (this.#taskChanges === queued && text !== this.#text) await this.show(text, this.#signal);
+      };
+      /** @type {Promise<void>} */
+      const queued = (this.#taskChanges = this.#taskChanges.then(save).catch(showError));
+    };
+    return box;
   }
 
   /** @param {string} anchor @param {Child} content */
@@ -161,15 +190,19 @@ export class MarkdownView {
     const label = description || (names.at(-1) ?? "");
     const frame = h("span");
     const offer = () => frame.replaceChildren(h("button", { onclick: () => load(true) }, icon("picture"), h("span", { class: "clip" }, t`Show ${label}`)));
+    const missing = () => imagePlaceholder(label, t`This image is missing or cannot be displayed.`);
     const load = async (/** @type {boolean} */ isRequested) => {
       const found = wikiName && findByName ? await findByName(names, wikiName) : names;
       if (!found) return;
       const image = h("img", { src: imageUrl(found), alt: description, decoding: "async" });
       const pixels = await countPixels(image);
-      if (!pixels) return frame.replaceChildren(imagePlaceholder(label, t`This image is missing or cannot be displayed.`));
-      if (!isRequested && (pixels > MAX_PIXELS || this.#loaded.pixels + pixels > MAX_TOTAL_PIXELS)) return offer();
-      this.#loaded.pixels += pixels;
-      frame.replaceChildren(image);
+      if (!pixels) return frame.replaceChildren(missing());
+      // A copy would stop an animation, and a drawing has no pixels to reduce.
+      const scale = /\.(gif|svg)$/i.test(found.at(-1) ?? "") ? 1 : Math.min(1, MAX_IMAGE_WIDTH / image.naturalWidth);
+      const keptPixels = pixels * scale ** 2;
+      if (!isRequested && (pixels > MAX_PIXELS || this.#loaded.pixels + keptPixels > MAX_TOTAL_PIXELS)) return offer();
+      this.#loaded.pixels += keptPixels;
+      frame.replaceChildren(scale === 1 ? image : await reducedCopy(image, MAX_IMAGE_WIDTH, () => frame.isConnected || !this.#signal.aborted).catch(missing));
     };
     if ((this.#loaded.images += 1) > MAX_IMAGES) offer();
     else load(false);
