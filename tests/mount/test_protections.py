@@ -100,7 +100,11 @@ def test_a_private_folder_that_is_copied_into_a_plain_mount_is_not_uploaded(
     (top / "diary/page").write_text("secret")
     (top / "public").write_text("public")
     wait_until(lambda: place.read("public") and place.mount.status()["problems"])
-    assert place.remote_files() == {"public": b"public"}
+    (top / "diary").chmod(0o750)  # a scan of only this path must not clear its problem
+    (top / "later").write_text("later")
+    wait_until(lambda: place.read("later") and not place.mount.status()["waiting"])
+    assert [problem["path"] for problem in place.mount.status()["problems"]] == ["diary"]
+    assert place.remote_files() == {"public": b"public", "later": b"later"}
     place.mount.run("private", "unmark", top / "diary", "--yes")
     wait_until(lambda: place.read("diary/page") == b"secret")
 
@@ -116,7 +120,7 @@ def test_a_suspended_mount_blocks_no_command_outside_it(place: Place, tmp_path: 
     place.start({"a": b"a"})
     assert place.mount.process is not None
     place.mount.process.send_signal(signal.SIGSTOP)
-    place.mount.run("sync", tmp_path / "synced", place.node.url + place.root)
+    place.mount.run("sync", tmp_path / "synced", place.mount.url)
     assert place.mount.run("cat", "./a", cwd=tmp_path / "synced").stdout == "a"
 
 
