@@ -5,6 +5,7 @@ in a virtual environment that has only the declared dependencies.
 """
 
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -16,11 +17,24 @@ import pytest
 
 from aeorsync import Client, __version__
 from tests.house.test_house import ROOT, repository_files
-from tests.support.nodes import NodeProcess
+from tests.support.nodes import NodeProcess, wait_until
 from tests.support.wine import WindowsProcess, WindowsUser, windows_path, wine_folder
 
 UV = r"C:\python\Scripts\uv.exe"
 INSTALL_LINE = "uv tool install --python 3.13 git+URL"
+# Stands for the desktop app, whose Qt does not run under Wine.
+DESKTOP_PROCESS = """
+import threading
+from aeorsync.desktop import instance
+from aeorsync.runtime.system import processes
+from aeorsync.runtime.system.interface.processes import Signal
+
+is_stopping = threading.Event()
+with instance.claim(), processes.handle_signal(Signal.TERMINATE, is_stopping.set):
+    with instance.mark_running():
+        print("running", flush=True)
+        is_stopping.wait()
+"""
 
 
 class Installation:
@@ -37,28 +51,47 @@ class Installation:
         launcher = self.home / ".local/bin/aeorsync.exe"
         return self.user.start_program(launcher, *arguments, **options).finish(stdin, code)
 
-
-@pytest.fixture(scope="module")
-def installed(node: NodeProcess) -> Iterator[Installation]:
-    """Install from a clone and log in. Downloaded wheels replace the package index."""
-    assert f"    {INSTALL_LINE}\n" in (ROOT / "docs/install.md").read_text()
-    with WindowsUser() as user:
-        clone = user.home / "clone"
-        for file in repository_files():
-            copy = clone / file.relative_to(ROOT)
-            copy.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(file, copy)
-        user.start_program(
+    def run_uv(self, line: str) -> None:
+        """Run a line of the manual. A clone and downloaded wheels replace the network."""
+        words = shlex.split(re.sub(r"(?:aeorsync(\[desktop]) @ )?git\+URL", r".\1", line))
+        index = ["--no-index", "--find-links", wine_folder() / "wheels"]
+        self.user.start_program(
             UV,
-            *INSTALL_LINE.replace("git+URL", ".").split()[1:],
-            *("--no-index", "--find-links", wine_folder() / "wheels"),
-            cwd=clone,
+            *words[1:],
+            *([] if "uninstall" in words else index),
+            cwd=self.home / "clone",
             UV_OFFLINE="1",
             WINEPATH=r"C:\python",
         ).finish()
-        installation = Installation(user)
-        installation.run("login", node.url, stdin=f"{node.key}\r\n".encode())
-        yield installation
+
+    def follow(self, page: str, heading: str) -> None:
+        """Run the first block of commands below a heading, on a computer that runs no node."""
+        text = (ROOT / "docs" / page).read_text().partition(f"\n## {heading}\n")[2]
+        for line in re.findall(r"(?:^    .*\n)+", text, re.MULTILINE)[0].splitlines():
+            command, _, comment = (part.strip() for part in line.partition("#"))
+            if command.startswith("uv "):
+                self.run_uv(command)
+            elif "runs a node" not in comment:
+                self.run(*command.split()[1:])
+
+
+def install(user: WindowsUser, node: NodeProcess) -> Installation:
+    """Install from a clone and log in."""
+    assert f"    {INSTALL_LINE}\n" in (ROOT / "docs/install.md").read_text()
+    for file in repository_files():
+        copy = user.home / "clone" / file.relative_to(ROOT)
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(file, copy)
+    installation = Installation(user)
+    installation.run_uv(INSTALL_LINE)
+    installation.run("login", node.url, stdin=f"{node.key}\r\n".encode())
+    return installation
+
+
+@pytest.fixture(scope="module")
+def installed(node: NodeProcess) -> Iterator[Installation]:
+    with WindowsUser() as user:
+        yield install(user, node)
 
 
 def sync_on_linux(node: NodeProcess, folder: Path, url: str) -> None:
@@ -159,3 +192,38 @@ def test_check_system_prints_a_report_and_leaves_the_folder_unchanged(
     assert re.search(r"\bWindows\b", report)
     assert windows_path(installed.home) not in report
     assert list(folder.iterdir()) == []
+
+
+@pytest.mark.timeout(540)  # three installations
+def test_the_manual_adds_the_desktop_app_upgrades_and_uninstalls_while_everything_runs(
+    node: NodeProcess,
+) -> None:
+    with WindowsUser() as user:
+        installation, notes = install(user, node), user.home / "running"
+
+        def await_download(name: str) -> None:
+            node.put(f"/running/{name}", b"x")
+            wait_until((notes / name).exists, 120)
+
+        node.put("/running/first", b"x")
+        code = node.post("/invitations", path="/running", may_write=True)["code"]
+        installation.run("accept", node.url, code, notes)
+        try:
+            installation.follow("desktop.md", "Install")
+            await_download("with the extra")
+
+            python = installation.environment / "Scripts/python.exe"
+            app = user.start_program(python, "-c", DESKTOP_PROCESS)
+            app.await_output("running")
+            version_file = user.home / "clone/aeorsync/__init__.py"
+            version_file.write_text(version_file.read_text().replace(__version__, "99.0"))
+            (user.home / "clone/pyproject.toml").touch()
+            installation.follow("windows.md", "Upgrade and uninstall")
+            assert app.wait() == 0
+            assert installation.run("--version").stdout == "aeorsync 99.0\n"
+            await_download("upgraded")
+        except BaseException:
+            user.run("service", "remove")  # all users share one registry
+            raise
+        installation.follow("install.md", "Uninstall")
+        assert not installation.environment.exists()
