@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from aeorsync.folder.disk.root import DiskError, SafeRoot
 from aeorsync.folder.model.events import Downloaded, PassEnded, ProblemReason, Uploaded
 from aeorsync.folder.plan import open_files
 from aeorsync.folder.saves import bases
@@ -155,6 +156,21 @@ async def test_a_bulk_download_does_not_displace_the_most_recently_used_file(a, 
             save_by_rename(a, OURS)
     assert await to_thread(versions, a, b) == {THEIRS, OURS}
     assert len(os.listdir("/proc/self/fd")) < descriptors + 20  # noqa: PTH208
+
+
+async def test_a_download_that_cannot_be_examined_does_not_stop_the_sync(a, b, monkeypatch):
+    def deny(root, path):
+        if path == "doc":
+            raise DiskError("permission denied")
+        return fingerprint(root, path)
+
+    fingerprint = SafeRoot.fingerprint
+    async with watching_all(a):
+        a.read("doc")
+        await receive(a, b, THEIRS)
+    monkeypatch.setattr(SafeRoot, "fingerprint", deny)
+    a.write("other", "text")
+    assert (await a.sync_async()).uploaded == 1
 
 
 async def test_overwriting_a_file_that_no_program_has_used_is_no_conflict(a, b):

@@ -132,21 +132,16 @@ class SaveBases:
 
         The evidence would be lost if the client stopped before the server is reachable again.
         """
-        checked = [
-            path
-            for path in (self._records.all() if paths is None else paths)
-            if path in self._records
-        ]
-        if not (checked or self._unrecorded or paths is None):
+        recorded = self._records.all() if paths is None else filter(self._records.get, paths)
+        checked = {
+            path: self._checked_record(path, self._ledger.synced_state(path)) for path in recorded
+        }
+        if checked:
+            with self._ledger.transaction(durable=False):
+                self._records.update(checked)
+        elif paths is not None and not self._unrecorded:
             return
         self._unrecorded.clear()
-        with self._ledger.transaction(durable=False):
-            self._records.update(
-                {
-                    path: self._checked_record(path, self._ledger.synced_state(path))
-                    for path in checked
-                }
-            )
         self._reads.retain(
             {
                 path: synced.fingerprint.inode
@@ -176,12 +171,15 @@ class SaveBases:
         record = self._records.get(path)
         if record is None or synced is None or synced.content != record.downloaded:
             return None
-        fingerprint = self._root.fingerprint(path)
+        try:
+            fingerprint = self._root.fingerprint(path)
+        except AeorError:  # the scan reports it
+            return record
         # While the file is missing, a program may be about to create it again.
         is_changed = fingerprint is not None and not fingerprint.equals_ignoring_ctime(
             synced.fingerprint
         )
-        if record.is_overwritten and is_changed:
+        if record.is_overwritten and (is_changed or fingerprint is None):
             return record
         if self.is_watching and not is_changed and not record.unread_until_ns:
             self._reads.watch(path, path)  # after a restart
