@@ -15,6 +15,7 @@ from tests.console.conftest import (
 from tests.support.browser import (
     PageErrors,
     audit_accessibility,
+    check_dialog,
     check_layout,
     navigate,
     patched_browser,
@@ -97,11 +98,13 @@ def test_a_key_is_renamed_limited_and_revoked(
     page.get_by_role("textbox", name="Key name").fill("New name")
     page.get_by_role("checkbox", name="Replace with new permissions").check()
     choose_all_files(page)
+    check_layout(page, "access-edit-key")
     press(page, "Save")
     row = page.get_by_role("row", name="New name")
     expect(row).to_contain_text("Read all files")
     press(row, "More actions for")
     page.get_by_role("menuitem", name="Revoke").click()
+    check_dialog(page, "Revoke “New name”")
     press(page.get_by_role("dialog"), "Revoke")
     expect(row).to_have_count(0)
     with node.client(made["key"]) as gone:
@@ -113,6 +116,7 @@ def test_user_is_added_with_a_key_and_suspended(page: Page, node: NodeProcess) -
     press(page, "Add user")
     page.get_by_role("textbox", name="Name").fill("priya")
     choose_photos(page)
+    check_layout(page, "access-add-user")
     press(page, "Add user and create key")
     expect(page.get_by_role("checkbox", name="Same permissions as priya")).to_be_checked()
     page.get_by_role("textbox", name="Key name").fill("Priya's phone")

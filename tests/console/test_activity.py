@@ -7,7 +7,7 @@ from playwright.sync_api import Locator, Page, expect
 
 from aeorsync.core.private import layout
 from tests.console.conftest import delete, make_key, press, put
-from tests.support.browser import audit_accessibility, navigate, sign_in
+from tests.support.browser import audit_accessibility, check_dialog, navigate, sign_in
 from tests.support.nodes import NodeProcess
 
 
@@ -45,6 +45,7 @@ def test_activity_groups_bursts_updates_live_and_links_to_files_and_versions(
     picker = page.get_by_role("dialog", name="Filter by folder")
     picker.get_by_role("button", name="Photos", exact=True).click()
     expect(picker.get_by_text(f"{folder}/Photos")).to_be_visible()
+    check_dialog(page, "Filter by folder")
     press(picker, "Show activity")
     expect(rows(page)).to_have_count(2)
 

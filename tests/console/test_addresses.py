@@ -13,7 +13,7 @@ from playwright.sync_api import Page, Route, expect
 
 from aeorsync.wire.port_mapping import MAPPING_ROUTE, PortMappingStatus
 from tests.console.conftest import expect_text, press
-from tests.support.browser import PageErrors, audit_accessibility, navigate
+from tests.support.browser import PageErrors, audit_accessibility, check_dialog, navigate
 from tests.support.nodes import wait_until
 
 OFF = PortMappingStatus(enabled=False, state="off")
@@ -80,6 +80,7 @@ def test_address_is_added_with_the_nodes_warning_and_removed_after_confirmation(
     assert added_urls(client) == [url]
     audit_accessibility(page, "addresses")
     press(page, f"Remove {url}")
+    check_dialog(page, "Remove https")
     press(page.get_by_role("dialog"), "Cancel")
     assert added_urls(client) == [url]
     press(page, f"Remove {url}")
@@ -131,6 +132,7 @@ def test_port_mapping_is_turned_on_only_after_confirmation(
     expect(switch).not_to_be_checked()
     assert mapping.changes == []
     switch.click()
+    check_dialog(page, "Open this node")
     press(page, "Turn on")
     expect_text(page, "Waiting for the router")
     mapping.finish_change(MAPPED)

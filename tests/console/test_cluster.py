@@ -27,6 +27,7 @@ from tests.support.browser import (
     PageErrors,
     Window,
     audit_accessibility,
+    check_dialog,
     check_layout,
     navigate,
 )
@@ -180,7 +181,11 @@ def test_join_command_adds_a_node_that_can_then_be_removed_permanently(
     (lost,) = links - {second.node_id}
     client.patch(f"/sync/peers/{lost}", json={"label": "Old laptop"}).raise_for_status()
     navigate(page, "cluster?again")
+    choose_row_action(page, "Old laptop", "Disconnect")
+    check_dialog(page, "Disconnect Old laptop")
+    press(page, "Cancel")
     choose_row_action(page, "Old laptop", "Remove permanently")
+    check_dialog(page, "Remove Old laptop")
     press(page.get_by_role("dialog", name="Remove Old laptop permanently?"), "Remove permanently")
     expect_text(page, "Removed Old laptop.")
     expect(page.get_by_role("heading", name="Old laptop")).to_be_hidden()
@@ -354,6 +359,7 @@ def test_folder_policy_is_validated_created_and_removed(
     expect(table).to_contain_text("Newest wins")
     audit_accessibility(page, "cluster-with-rules")
     choose_row_action(page, "/Photos", "Remove")
+    check_dialog(page, "Remove the policy")
     press(page.get_by_role("dialog"), "Remove")
     expect_text(page, "No policies. All folders are writable on every node")
     assert fetch_policies(client) == []

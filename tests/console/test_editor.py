@@ -18,7 +18,15 @@ from tests.console.conftest import (
     put,
     read,
 )
-from tests.support.browser import PageErrors, Window, audit_accessibility, navigate, sign_in
+from tests.support.browser import (
+    PageErrors,
+    Window,
+    audit_accessibility,
+    check_dialog,
+    check_layout,
+    navigate,
+    sign_in,
+)
 from tests.support.nodes import NodeProcess
 
 LIST = b"a\r\nb\r\nc\r\n"
@@ -162,8 +170,9 @@ def test_save_keeps_a_new_file_that_took_the_name(
 def test_read_only_key_is_offered_neither_the_editor_nor_a_new_note(
     signed_out: Page, node: NodeProcess, client: httpx.Client, path: str
 ) -> None:
+    put(client, path, b"- [ ] milk")
     sign_in(signed_out, node, make_key(client, "Reader", {"**": "-r--l---"}), preview_of(path))
-    expect(signed_out.locator(".markdown")).to_be_visible()
+    expect(signed_out.get_by_role("checkbox", name="milk")).to_be_disabled()
     expect_text(signed_out, "1 item")
     expect(signed_out.get_by_role("button", name=re.compile("^(Edit|New note)$"))).to_have_count(0)
 
@@ -208,12 +217,27 @@ def test_save_without_a_response_keeps_the_text_and_is_repeated_without_a_confli
     press(page, "Close editor")
 
 
+@pytest.mark.parametrize("is_new", [False, True])
+def test_back_closes_the_editor(page: Page, folder: str, path: str, *, is_new: bool) -> None:
+    navigate(page, f"files{folder}" if is_new else preview_of(path))
+    button(page, "New note" if is_new else "Edit").click()
+    if is_new:
+        enter_name(page, "draft")
+    expect(text_box(page)).to_be_visible()
+    page.go_back()
+    expect(text_box(page)).to_have_count(0)
+    expect(page).to_have_url(re.compile("#/history"))
+
+
 def test_unsaved_text_is_discarded_only_after_confirmation(
     page: Page, client: httpx.Client, path: str
 ) -> None:
     edit(page, path, "ours\n")
-    page.evaluate("location.hash = '#/history'")
+    page.go_back()
     expect(page).to_have_title(re.compile("^History"))
+    expect(page.locator("#main h1")).to_be_visible()
+    check_layout(page, "editor-discard")
+    press(page, "Cancel")
     page.keyboard.press("Escape")
     press(page, "Cancel")
     expect(text_box(page)).to_have_value("ours\n")
@@ -309,6 +333,7 @@ def test_new_note_is_created_under_a_free_name_and_never_overwrites(
     for name, refusal in (("list", "already exists"), ("../list", "without a slash")):
         enter_name(page, name)
         expect_text(page, refusal)
+    check_dialog(page, "New note")
     enter_name(page, "Ideas #1")
     expect(text_box(page)).to_be_focused()
     page.keyboard.type("# A boat")

@@ -20,6 +20,7 @@ from tests.console.conftest import (
 from tests.support.browser import (
     PageErrors,
     audit_accessibility,
+    check_dialog,
     check_layout,
     navigate,
     requests,
@@ -54,6 +55,7 @@ def test_rename_rejects_an_existing_name_and_can_be_undone(
     folder_page.get_by_label("New name").fill("b.txt")
     press(folder_page, "Rename")
     expect(folder_page.get_by_role("alert")).to_contain_text("b.txt")
+    check_dialog(folder_page, "Rename a.txt")
     folder_page.get_by_label("New name").fill("z.txt")
     press(folder_page, "Rename")
     expect(folder_page.get_by_role("link", name="z.txt")).to_be_visible()
@@ -83,6 +85,7 @@ def test_moving_several_files_can_be_undone(
     dialog = folder_page.get_by_role("dialog", name="Move 2 items")
     press(dialog, "inner")
     expect_text(dialog, f"{folder}/inner")
+    check_dialog(folder_page, "Move 2 items")
     press(dialog, "Move here")
     expect_text(folder_page, "Moved 2 items to inner.")
     assert file_sizes(client, folder).keys() == {"inner/a.txt", "inner/b.txt", *TREE[2:]}
@@ -156,6 +159,7 @@ def test_a_new_folder_is_opened(folder_page: Page, folder: str) -> None:
     folder_page.get_by_label("Name", exact=True).fill("for/you")
     press(folder_page, "Create")
     expect(folder_page.get_by_role("alert")).to_contain_text("cannot contain a slash")
+    check_dialog(folder_page, "New folder")
     folder_page.get_by_label("Name", exact=True).fill("100% for you?")
     press(folder_page, "Create")
     expect(

@@ -10,6 +10,7 @@ from tests.support.browser import (
     PHONE,
     PageErrors,
     audit_accessibility,
+    check_dialog,
     navigate,
     sign_in,
 )
@@ -100,6 +101,7 @@ def test_copy_never_overwrites_a_file_or_merges_into_a_folder(
     dialog = page.get_by_role("dialog", name="Copy 2 items")
     dialog.get_by_role("button", name="to", exact=True).click()
     expect_text(dialog, f"{folder}/to")
+    check_dialog(page, "Copy 2 items")
     press(dialog, "Copy here")
     expect_text(page, "Copied 2 items to to.")
     copies = {"a (2).txt": 1, "to/a (2).txt": 1, "to/docs (2)/b": 2}

@@ -4,7 +4,7 @@ import httpx
 from playwright.sync_api import Browser, Page, expect
 
 from tests.console.conftest import expect_text, open_and_wait_for_focus, press
-from tests.support.browser import audit_accessibility, check_layout, sign_in
+from tests.support.browser import audit_accessibility, check_dialog, check_layout, sign_in
 from tests.support.nodes import NodeProcess
 
 
@@ -34,11 +34,12 @@ def test_schedule_and_snapshot_retention_can_be_changed_by_keyboard(
     open_and_wait_for_focus(page, "upkeep")
     page.get_by_role("button", name="Add", exact=True).focus()
     page.keyboard.press("Enter")
-    expect(page.get_by_role("dialog", name="Scheduled")).to_be_visible()
+    expect(page.get_by_role("dialog", name="Schedule a task")).to_be_visible()
     page.keyboard.press("Escape")
     expect(page.get_by_role("dialog")).to_have_count(0)
     page.keyboard.press("Enter")
     page.get_by_role("combobox", name="Task").select_option("snapshot")
+    check_dialog(page, "Schedule a task")
     page.get_by_role("dialog").get_by_role("button", name="Add").focus()
     page.keyboard.press("Enter")
     table = page.get_by_role("region", name="Schedule")

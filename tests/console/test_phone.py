@@ -93,7 +93,7 @@ def test_shared_photos_wait_for_sign_in_and_are_uploaded_to_the_chosen_folder(
     for name in ("work", "camera"):
         dialog.get_by_role("button", name=name, exact=True).click()
     expect(dialog.get_by_text("/work/camera")).to_be_visible()
-    audit_accessibility(app, "share")
+    audit_accessibility(app, "phone-share")
     press(dialog, "Upload here")
     expected = {"image.jpg": 5, "image (2).jpg": 5, "up.jpg": 5}
     wait_until(lambda: file_sizes(client, "/work/camera") == expected)

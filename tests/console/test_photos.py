@@ -12,21 +12,21 @@ from blake3 import blake3
 from playwright.sync_api import Locator, Page, expect
 
 from tests.console.conftest import choose_row_action, expect_text, file_sizes, press, put
-from tests.support.browser import audit_accessibility, navigate, requests
+from tests.support.browser import audit_accessibility, check_layout, navigate, requests
 from tests.support.pictures import blank_png
 
-_DRAW_JPEG = """(hue) => {
+_DRAW_JPEG = """([hue, scale]) => {
     const canvas = document.createElementNS("http://www.w3.org/1999/xhtml", "canvas");
-    Object.assign(canvas, { width: 600, height: 400 });
+    Object.assign(canvas, { width: 600 * scale, height: 400 * scale });
     const context = canvas.getContext("2d");
     for (const [x, color] of [[0, `hsl(${hue} 80% 50%)`], [300, "black"]]) {
         context.fillStyle = color;
-        context.fillRect(x, 0, 300, 400);
+        context.fillRect(x * scale, 0, 300 * scale, 400 * scale);
     }
     return canvas.toDataURL("image/jpeg").split(",")[1];
 }"""
 _BRIGHT_CORNERS = """async (image) => {
-    await image.decode();
+    await image.decode?.();
     const context = new OffscreenCanvas(20, 20).getContext("2d", { willReadFrequently: true });
     context.drawImage(image, 0, 0, 20, 20);
     const isBright = ([x, y]) => context.getImageData(x, y, 1, 1).data[0] > 128;
@@ -35,9 +35,9 @@ _BRIGHT_CORNERS = """async (image) => {
 PHOTOS = [f"IMG_{number}.jpg" for number in range(9)]
 
 
-def jpeg(page: Page, hue: int = 0, orientation: int = 1) -> bytes:
+def jpeg(page: Page, hue: int = 0, orientation: int = 1, scale: int = 1) -> bytes:
     """Return an image whose stored left half has a color and whose right half is black."""
-    image = base64.b64decode(page.evaluate(_DRAW_JPEG, hue))
+    image = base64.b64decode(page.evaluate(_DRAW_JPEG, [hue, scale]))
     exif = b"Exif\0\0MM\0*" + struct.pack(">IHHHIHHI", 8, 1, 0x112, 3, 1, orientation, 0, 0)
     return image[:2] + b"\xff\xe1" + (len(exif) + 2).to_bytes(2) + exif + image[2:]
 
@@ -130,6 +130,18 @@ def test_thumbnail_follows_the_exif_orientation(
         for name in ("landscape.jpg", "portrait.jpg")
     ]
     assert corners == [[True, False, True, False], [True, True, False, False]]
+
+
+def test_reduced_photo_in_a_note_follows_the_exif_orientation(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    put(client, f"{folder}/images/portrait.jpg", jpeg(page, orientation=6, scale=5))
+    put(client, f"{folder}/trip.md", b"![Tower](images/portrait.jpg)")
+    navigate(page, f"files{folder}?show=trip.md")
+    photo = page.get_by_role("img", name="Tower")
+    assert photo.evaluate("photo => [photo.width, photo.height]") == [1600, 2400]
+    assert photo.evaluate(_BRIGHT_CORNERS) == [True, True, False, False]
+    check_layout(page, "note-photo")
 
 
 def test_public_grid_has_a_viewer_and_keeps_the_pixel_limit(

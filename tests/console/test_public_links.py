@@ -11,7 +11,7 @@ import pytest
 from playwright.sync_api import Page, Route, expect
 
 from tests.console.conftest import expect_text, file_sizes, press, put
-from tests.support.browser import PageErrors, audit_accessibility, navigate
+from tests.support.browser import PageErrors, audit_accessibility, check_dialog, navigate
 
 
 @pytest.fixture
@@ -148,6 +148,7 @@ def test_link_is_created_copied_and_revoked(page: Page, client: httpx.Client) ->
     made = max(client.get("/auth/keys/admin").json()["items"], key=lambda key: key["created_at"])
     assert made["expires_at"] / 1000 == pytest.approx(last.timestamp(), abs=120)
     press(ready, "Revoke For the grandparents")
+    check_dialog(page, "Revoke “For the grandparents”")
     press(page.get_by_role("dialog", name="Revoke “For the grandparents”?"), "Revoke")
     expect(ready.get_by_text("For the grandparents")).to_have_count(0)
 

@@ -8,7 +8,7 @@ from playwright.sync_api import Locator, Page, expect
 from tests.api.accounts.test_devices import introduction
 from tests.api.accounts.test_invitations import Guest
 from tests.console.conftest import choose_row_action, expect_text, press, put
-from tests.support.browser import audit_accessibility, navigate, sign_in
+from tests.support.browser import audit_accessibility, check_dialog, navigate, sign_in
 from tests.support.nodes import NodeProcess
 
 
@@ -40,6 +40,7 @@ def test_a_folder_is_shared_from_the_file_list_and_the_access_is_removed_again(
     audit_accessibility(page, "share-people")
     signed_out.goto("about:blank")
     press(row, "Remove")
+    check_dialog(page, "Remove the access")
     press(page, "Remove access")
     expect(row).to_have_count(0)
     assert signed_out.request.get(listing).status == 401

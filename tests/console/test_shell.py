@@ -9,7 +9,14 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.console.conftest import expect_text, press, put
-from tests.support.browser import PHONE, PageErrors, audit_accessibility, navigate, sign_in
+from tests.support.browser import (
+    PHONE,
+    PageErrors,
+    audit_accessibility,
+    check_dialog,
+    navigate,
+    sign_in,
+)
 from tests.support.nodes import NodeProcess, wait_until
 
 PAGES = [
@@ -165,6 +172,7 @@ def test_revoked_key_prompts_for_sign_in_and_keeps_form_input(
     again = signed_out.get_by_role("dialog", name="Sign in again")
     expect(again).to_be_visible()
     expect(address).to_have_value("https://files.example")
+    check_dialog(signed_out, "Sign in again")
     again.get_by_label("Key").fill(node.key or "")
     press(again, "Sign in")
     expect(again).to_be_hidden()

@@ -14,7 +14,7 @@ from tests.console.conftest import (
     press,
     put,
 )
-from tests.support.browser import audit_accessibility, navigate
+from tests.support.browser import audit_accessibility, check_dialog, check_layout, navigate
 
 
 @pytest.fixture(autouse=True)
@@ -36,13 +36,16 @@ def test_a_snapshot_is_taken_named_renamed_and_deleted(page: Page) -> None:
     name = page.get_by_role("textbox", name="Name")
     expect(name).not_to_have_value("")
     name.fill("Before the <i>move")
+    check_layout(page, "snapshot-create")
     press(page.get_by_role("dialog"), "Create")
     expect(page.get_by_role("cell", name="Before the <i>move", exact=True)).to_be_visible()
     audit_accessibility(page, "snapshots")
     choose_row_action(page, "Before", "Rename")
     page.get_by_role("textbox", name="Name").fill("auto-repair day")
+    check_layout(page, "snapshot-rename")
     press(page, "Rename")
     choose_row_action(page, "auto-repair day", "Delete")
+    check_dialog(page, "Delete “")
     press(page.get_by_role("dialog"), "Delete")
     expect(page.get_by_role("heading", name="No snapshots yet")).to_be_visible()
 
@@ -80,7 +83,7 @@ def test_whole_snapshot_is_restored_by_keyboard_after_confirmation(
     for _ in range(2):
         page.keyboard.press("ArrowDown")
     page.keyboard.press("Enter")
-    expect(page.get_by_role("dialog", name="Restore “Tuesday”?")).to_be_visible()
+    check_dialog(page, "Restore “Tuesday”?")
     page.keyboard.press("Enter")
     expect(page.get_by_text(re.compile(r"Restored \d+ files?\."))).to_be_visible()
     assert client.get("/files/trip/list.txt").content == b"before"

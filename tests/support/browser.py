@@ -36,6 +36,8 @@ _FIND_VIOLATIONS: Final = """async (rules) => {
         nodes.map(({ html, any }) => [id, help, html.slice(0, 200), any[0]?.message].join(": ")));
 }"""
 
+_FIND_LAYOUT_FAULTS: Final = Path(__file__).with_name("layout_faults.js").read_text("utf-8")
+
 _COUNT_REQUESTS: Final = """{
     const ask = fetch;
     window.unanswered = 0;
@@ -237,17 +239,28 @@ def patched_browser(page: Page, script: str) -> Iterator[None]:
 
 
 def check_layout(page: Page, name: str) -> None:
-    """Check that a page fits desktop and phone widths, and save screenshots if enabled."""
+    """Check that nothing is cut off or covered on a desktop or a phone.
+
+    Also saves screenshots, if they are enabled.
+    """
     before = page.viewport_size or DESKTOP
     for place, size in {"desk": DESKTOP, "phone": PHONE}.items():
         page.set_viewport_size(size)
-        wide = page.evaluate("document.documentElement.scrollWidth")
-        assert wide <= size["width"], f"{name} is {wide} wide at {size['width']}"
+        faults = page.evaluate(_FIND_LAYOUT_FAULTS)
         for scheme in _AXE_OPTIONS if SCREENSHOTS_VARIABLE in os.environ else ():
             page.emulate_media(color_scheme=scheme)
             path = Path(os.environ[SCREENSHOTS_VARIABLE]) / f"{name}-{place}-{scheme}.png"
             page.screenshot(path=path, full_page=place == "phone", animations="disabled")
+        wide = page.evaluate("document.documentElement.scrollWidth")
+        assert wide <= size["width"], f"{name} is {wide} wide at {size['width']}"
+        assert not faults, "\n".join([f"{name} at {size['width']} px:", *faults])
     page.set_viewport_size(before)
+
+
+def check_dialog(page: Page, title: str) -> None:
+    """Wait for a dialog whose title contains ``title``, and run `check_layout`."""
+    expect(page.get_by_role("dialog", name=title)).to_be_visible()
+    check_layout(page, "-".join(["dialog", *re.findall(r"\w+", title.lower())]))
 
 
 def audit_accessibility(page: Page, name: str) -> None:

@@ -14,7 +14,7 @@ from aeorsync.desktop.page import commands
 from aeorsync.desktop.page.links import View, create_link
 from aeorsync.runtime import private_marker
 from tests.support import browser as browsers
-from tests.support.browser import PageErrors, audit_accessibility, check_layout
+from tests.support.browser import PageErrors, audit_accessibility, check_dialog, check_layout
 from tests.support.desktop_page import Computer
 from tests.support.nodes import NodeProcess
 from tests.support.pictures import blank_png
@@ -80,12 +80,16 @@ def test_a_new_user_is_welcomed_and_accepts_a_pasted_invitation(
     press(page, "Accept invitation")
     expect_text(page, "Whoever invited you could read and change everything in it.")
     assert notes.read("mine.txt") is None
+    check_dialog(page, "Share the files")
     press(page, "Share them")
     expect_text(page, "No background service could be set up")
+    check_dialog(page, "Folder added")
     press(page, "Done")
     expect(page.get_by_role("region", name=str(notes.local))).to_be_visible()
     assert ((notes.local / "a.txt").read_text(), notes.read("mine.txt")) == ("a", b"mine")
     assert len(started) == 2
+    press(page, "Add folder")
+    check_dialog(page, "Add a folder")
     assert code not in str(started)
 
 
@@ -94,6 +98,7 @@ def test_the_page_shows_nothing_without_a_link_or_after_the_app_has_exited(
 ) -> None:
     page.goto(f"{computer.url}/console/")
     expect_text(page, "You are not signed in")
+    check_layout(page, "desktop-signed-out")
     page.goto(create_link())
     expect_text(page, "Welcome to aeorsync")
     assert page.url == f"{computer.url}/"
@@ -160,6 +165,7 @@ def test_held_deletions_are_restored_or_carried_out(
     outdated = computer.client.post("/desktop/held/release", json={"side": "remote", "count": 29})
     assert outdated.status_code == 409
     press(page, "Restore files")
+    check_dialog(page, "Restore 30")
     press(page, "Restore")
     expect_text(page, "The files were restored.")
     assert [(notes.local / name).read_text() for name in names] == names
@@ -168,6 +174,7 @@ def test_held_deletions_are_restored_or_carried_out(
     nas.request("DELETE", f"/files{notes.path}/photos?recursive=true").raise_for_status()
     computer.sync()
     press(page, "Delete here too")
+    check_dialog(page, "Delete 30")
     press(page, "Delete")
     expect_text(page, "The files will be deleted with the next sync.")
     computer.sync()
@@ -203,6 +210,7 @@ def test_unticking_deletes_nothing_and_free_space_keeps_unsent_files(
     result = page.get_by_role("dialog", name="Space freed")
     expect_text(result, "Removed 1 file")
     expect_text(result, names[1])
+    check_dialog(page, "Space freed")
     press(result, "Done")
     assert not (notes.local / names[0]).exists()
     assert (notes.local / names[1]).read_text() == "not sent yet"

@@ -37,9 +37,12 @@ export function reducedCopy(image, width, isStillNeeded) {
     if (!isStillNeeded()) return canvas;
     // The browser would keep the pixels of an image element, but not those of a file's bytes.
     const bytes = await (await sendRequest("GET", image.src)).blob();
-    const bitmap = await createImageBitmap(bytes, { resizeWidth: width, resizeQuality: "medium" });
-    [canvas.width, canvas.height] = [bitmap.width, bitmap.height];
-    canvas.getContext("2d")?.drawImage(bitmap, 0, 0);
+    // Chromium caches large intermediate images for a higher `resizeQuality`. Two plain steps look almost as good.
+    const bitmap = await createImageBitmap(bytes, { resizeWidth: Math.min(2 * width, image.naturalWidth) });
+    [canvas.width, canvas.height] = [width, Math.ceil((bitmap.height * width) / bitmap.width)];
+    const context = /** @type {CanvasRenderingContext2D} */ (canvas.getContext("2d", { willReadFrequently: true }));
+    context.drawImage(bitmap, 0, 0, canvas.width, canvas.height);
+    context.getImageData(0, 0, 1, 1); // draws now, so the bitmap can be freed
     bitmap.close();
     return canvas;
   });
