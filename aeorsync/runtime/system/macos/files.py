@@ -70,6 +70,7 @@ __all__ = [
     "get_attribute",
     "hide",
     "is_encrypted_and_locked",
+    "is_open_elsewhere",
     "is_open_for_writing",
     "is_own",
     "is_placeholder",
