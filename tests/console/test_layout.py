@@ -19,7 +19,7 @@ LONG_NAME = "Minutes_of_the_annual_general_meeting_of_the_allotment_society_2026
     [
         ('<button style="position: fixed; bottom: -10px">Save</button>', "cut off"),
         ('<p style="height: 9px; overflow: hidden"><button>Save</button></p>', "cut off"),
-        ('<dialog open style="overflow: auto"><p style="width: 2000px">Save</dialog>', "cut off"),
+        ('<dialog open style="width: 9em; overflow: auto"><p style="width: 20em">Save', "cut off"),
         ('<button>Save</button><p style="position: fixed; inset: 0; margin: 0"></p>', "covered"),
     ],
 )
