@@ -2,11 +2,12 @@
 
     cd CHECKOUT-OF-THAT-VERSION
     export PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=.
-    .venv/bin/python .../tests/samples/make.py SAMPLE.tar.xz [private|search|shared]
+    .venv/bin/python .../tests/samples/make.py SAMPLE.tar.xz [private|search|shared|mounts]
 
 Two nodes of that version, an AeorDB node and folder clients work with each other on loopback. Then
 the first node is asked what it has; today's code has to give the same answers. With a second
-argument, the sample is of one node with a private folder, a search index or a shared store.
+argument, the sample is of one node with a private folder, a search index, a shared store or
+mounts.
 """
 
 import json
@@ -20,7 +21,7 @@ import tempfile
 import time
 from base64 import b64encode
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -64,7 +65,7 @@ BUCKET_KEYS = {"AWS_ACCESS_KEY_ID": "sample", "AWS_SECRET_ACCESS_KEY": "sample"}
 
 def main(sample: Path, kind: str = "cluster") -> None:
     """Create the sample as a single archive."""
-    make = {"cluster": cluster, "private": private, "search": search, "shared": shared}[kind]
+    make = {maker.__name__: maker for maker in (cluster, private, search, shared, mounts)}[kind]
     with tempfile.TemporaryDirectory() as temporary:
         base = Path(temporary)
         world = base / "sample"
@@ -110,6 +111,35 @@ def private(base: Path, world: Path) -> dict[str, object]:
         assert node.stop() == 0
     node.data.rename(world / "node")
     return {"url": node.url, "key": node.key, "passphrase": PASSPHRASE, "answers": answers}
+
+
+def mounts(base: Path, world: Path) -> dict[str, object]:
+    """Store a plain and a private mount with unsent changes, and their node; return the facts."""
+    from aeorsync import Client  # noqa: PLC0415
+    from tests.support.mounted import MountProcess  # noqa: PLC0415  # older releases lack it
+
+    with NodeProcess(base / "node") as node, ExitStack() as stack:
+        client = stack.enter_context(Client(node.url, node.key))
+        client.make_private("/private", passphrase=PASSPHRASE)
+        private_folder = client.private("/private", passphrase=PASSPHRASE)
+        running = []
+        for name, server in (("plain", client), ("private", private_folder)):
+            for file in ("online", "pinned", "edited", "deleted"):
+                server.put(f"/{name}/{file}.txt", f"{name} {file}\n".encode())
+            url = f"{node.url}/{name}"
+            mount = MountProcess(world / name, url, node.key, AEORSYNC_PASSPHRASE=PASSPHRASE)
+            running.append(stack.enter_context(mount))
+            for file in ("pinned.txt", "edited.txt"):
+                mount.run("mount", "pin", mount.path / file)
+        assert node.stop() == 0
+        for mount in running:
+            (mount.path / "edited.txt").write_text("edited offline\n")
+            (mount.path / "deleted.txt").unlink()
+            mount.stop()
+    for log in world.glob("*/mount.log"):
+        log.unlink()
+    node.data.rename(world / "node")
+    return {"url": node.url, "key": node.key, "passphrase": PASSPHRASE, "answers": {}}
 
 
 def search(base: Path, world: Path) -> dict[str, object]:
