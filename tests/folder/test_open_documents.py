@@ -49,6 +49,9 @@ async def receive(a, b, text):
     a.events.clear()
     b.read("doc")
     b.write("doc", text)
+    # The client reads a download again if it was written just now. A save in place during that
+    # read can be taken for a reopening, if a program also reads it back at once.
+    os.utime(b.path / "doc", (time.time() - 10.5,) * 2)
     await b.sync_async()
     await until(lambda: has_event(a, Downloaded) and isinstance(a.events[-1], PassEnded))
 

@@ -98,15 +98,15 @@ class DiskReads:
             return False
         if len(self._watches) >= 2 * MAX_WATCHED_FILES:
             return True  # a bulk download, of which `retain` would keep few files
-        with (
-            suppress(AeorError, OSError),
-            self._root.open_parent(location) as (folder, name),
-            folder.open(name) as handle,
-        ):
-            inode = local.inode(files.fstat(handle))
-            if inode not in self._watches and (watch := changes.watch_access(handle)):
-                self._watches[inode] = watch
-            return inode in self._watches
+        with suppress(AeorError, OSError), self._root.open_parent(location) as (folder, name):
+            if (metadata := folder.stat(name)) and local.inode(metadata) in self._watches:
+                return True
+            with folder.open(name) as handle:
+                watch = changes.watch_access(handle)
+            if watch is not None:
+                watch.was_written_first()  # forgets the close above, which counts as a read
+                self._watches[local.inode(watch.stat())] = watch
+            return watch is not None
         return False
 
     def was_read(self, path: str, synced: SyncedState) -> bool | None:
