@@ -35,7 +35,7 @@ class _WholeTree:
 
 
 def check_access_watch_reports_the_first_access(folder: Path) -> None:
-    """A watch tells whether a file was read before it was written, even after its deletion."""
+    """A watch tells whether a file was read or written first."""
     for is_read_first in (True, False):
         path = folder / "watched"
         path.write_bytes(b"old")
