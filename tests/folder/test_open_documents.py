@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from aeorsync.folder.disk.root import DiskError, SafeRoot
-from aeorsync.folder.model.events import Downloaded, PassEnded, ProblemReason, Uploaded
+from aeorsync.folder.model.events import Conflicted, Downloaded, PassEnded, ProblemReason, Uploaded
 from aeorsync.folder.plan import open_files
 from aeorsync.folder.saves import bases
 from aeorsync.folder.saves.reads import MAX_WATCHED_FILES
@@ -112,6 +112,19 @@ async def test_a_merge_after_several_unread_downloads_keeps_all_their_edits(a, b
     async with a.client() as client:
         await client.merge(f"{a.remote}/doc")
     assert await to_thread(versions, a, b) == {"Ada's comma\ndraft\nfirst\nsecond\n"}
+
+
+async def test_a_save_over_an_unread_conflict_replaces_none_of_its_versions(a, b):
+    async with watching_all(a):
+        async with uploading(a):
+            save_by_rename(a, OURS)
+        a.events.clear()
+        b.write("doc", THEIRS)
+        await b.sync_async()
+        await until(lambda: has_event(a, Conflicted) and isinstance(a.events[-1], PassEnded))
+        async with uploading(a):
+            save_by_rename(a, "an export\n")
+    assert await to_thread(versions, a, b) == {THEIRS, OURS, "an export\n"}
 
 
 async def test_a_read_by_a_search_indexer_does_not_count_as_reopening(a, b):

@@ -36,6 +36,17 @@ def versions_after_save(place, name):
     return {place.server.read(conflict.path, version=one.id) for one in conflict.versions}
 
 
+def test_a_save_over_an_unread_conflict_replaces_none_of_its_versions(place):
+    name, path = "in-conflict", f"{place.root}/in-conflict"
+    receive(place, name, DRAFT)
+    base = place.server.stat(path).etag
+    (place.mount.path / name).write_bytes(b"first save\n")
+    wait_until(lambda: place.read(name) == b"first save\n")
+    place.server.put(path, THEIRS, base=base)
+    wait_until(lambda: (place.mount.path / name).stat().st_size == len(THEIRS))
+    assert versions_after_save(place, name) == {b"first save\n", THEIRS, OURS}
+
+
 @pytest.mark.parametrize("is_local", [False, True], ids=["online", "local"])
 @pytest.mark.parametrize(("reopens", "expected"), [(False, {THEIRS, OURS}), (True, {OURS})])
 def test_a_save_conflicts_with_a_remote_edit_unless_it_was_read(

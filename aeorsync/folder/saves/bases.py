@@ -11,7 +11,8 @@ When a download replaces a version that a program may have open, the journal kee
     perhaps read otherwise                   the download
 
 A save that loses nothing is always based on the download: one that only appends to it or changes
-its metadata, and one that puts the content of a conflict copy in its place.
+its metadata, and one that puts the content of a conflict copy in its place. While the path is
+in conflict, a save that would be based on the open version gets no base, and replaces nothing.
 
 A watching client assumes that a program may have a file open for a week after its last use. A
 single run requires a read since the last write, so that scripts can overwrite their own files
@@ -37,6 +38,7 @@ from aeorsync.folder.disk.file_content import hash_file
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.journal import OpenVersion
 from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.model import remote
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.steps import Upload
 from aeorsync.folder.saves.reads import MAX_WATCHED_FILES, DiskReads, ReadEvidence
@@ -117,7 +119,7 @@ class SaveBases:
         if not self._records:
             return uploads
         return [
-            upload._replace(base=record.base, is_conflict=True)
+            upload._replace(base=self._safe_base(upload.path, record), is_conflict=True)
             if upload.base
             and upload.fingerprint.kind is Kind.FILE
             and (record := self._checked_record(upload.path, upload.synced))
@@ -157,6 +159,15 @@ class SaveBases:
                 self.update(None)
         finally:
             self._reads.retain({})
+
+    def _safe_base(self, path: str, record: OpenVersion) -> str:
+        """Return the base of a save, or none if it could replace one side of a conflict.
+
+        That the program had the version open is only a guess, and must not cost that version.
+        """
+        pending = remote.decode(self._ledger.pending_at(path) or b"")
+        is_in_conflict = path in self._ledger.journal.conflicts or (pending and pending.losers)
+        return "" if is_in_conflict else record.base
 
     def _waits_for_reader(self, path: str) -> bool:
         now = self._clock.monotonic()
