@@ -242,6 +242,20 @@ def test_single_runs_recognize_a_stale_save_in_place(a, b, reopens, expected):
     assert versions(a, b) == expected
 
 
+def test_overwriting_a_bookkeeping_file_of_git_causes_no_conflict(a, b):
+    path = ".git/COMMIT_EDITMSG"
+    b.write(path, "first")
+    sync(b, a)
+    a.read(path)
+    b.write(path, "second")
+    sync(b, a)
+    a.write(path, "third")
+    a.sync()
+    history = a.root_request("GET", f"/versions/history{a.remote}/{path}").text
+    assert "given up" not in history
+    assert "replaced" in history
+
+
 async def test_a_download_waits_while_a_program_closes_its_document_to_save_it(a, b, monkeypatch):
     monkeypatch.setattr(open_files, "MIN_CLOSED_S", 600.0)
     async with watching_all(a):

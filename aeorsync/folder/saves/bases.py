@@ -42,6 +42,7 @@ from aeorsync.folder.model import remote
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.steps import Upload
 from aeorsync.folder.saves.reads import MAX_WATCHED_FILES, DiskReads, ReadEvidence
+from aeorsync.folder.scan.program_files import is_git_bookkeeping
 from aeorsync.runtime.clock import WallClock
 
 _SECOND_NS: Final = 1_000_000_000
@@ -79,6 +80,8 @@ class SaveBases:
         """
         self._unrecorded.pop(path, None)
         if synced is None or synced.kind is not Kind.FILE or synced.content == content:
+            return True
+        if is_git_bookkeeping(path):  # it keeps one version in any case
             return True
         now_ns, record = self._clock.now_ns(), self._records.get(path)
         if not (
