@@ -128,7 +128,9 @@ def _change(world: World, laptop: MountedLaptop, verb: str, *arguments: str) -> 
     is_local = all(laptop.is_local(one) for _, one in _files(before, path))
     is_promised = _files(before, path) <= laptop.pinned | laptop.unsent
     if verb in {"save", "edit-line"} and (laptop.folder / path).is_file():
-        (laptop.folder / path).open("rb").close()  # these steps replace what the owner has opened
+        # These steps replace what the owner has opened. The kernel may still list a moved file.
+        with suppress(FileNotFoundError):
+            (laptop.folder / path).open("rb").close()
     try:
         laptop_steps.perform(world, laptop, verb, *arguments)
     except OSError as error:
