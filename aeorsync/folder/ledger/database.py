@@ -15,10 +15,12 @@ from typing import Any, Final, Self
 
 from aeorsync.errors import AeorError, CorruptError, UnavailableError
 from aeorsync.folder.ledger import permissions
+from aeorsync.runtime import clock
 from aeorsync.runtime.sqlite_uri import sqlite_uri
 from aeorsync.runtime.system import files
 
 _BUSY_TIMEOUT_S: Final = 10.0
+_BUSY_RETRY_S: Final = 0.01
 
 SCHEMA_VERSION: Final = 1
 PRIVATE_SCHEMA_VERSION: Final = 2
@@ -301,6 +303,28 @@ def _file_id(path: Path) -> int:
     return files.stat(path, follow_symlinks=True).st_ino
 
 
+def _read_version(db: sqlite3.Connection) -> int:
+    return int(db.execute("PRAGMA user_version").fetchone()[0])
+
+
+def _create_if_new(db: sqlite3.Connection) -> None:
+    """Create the tables of a new ledger, unless another connection does so first."""
+    now = clock.SystemClock().monotonic
+    deadline = now() + _BUSY_TIMEOUT_S
+    while _read_version(db) == 0:
+        try:
+            db.execute("PRAGMA journal_mode=WAL")  # fails without waiting if the file is in use
+            db.executescript(
+                f"BEGIN IMMEDIATE; {SCHEMA} PRAGMA user_version={SCHEMA_VERSION}; COMMIT;"
+            )
+        except sqlite3.OperationalError as error:
+            db.rollback()
+            if error.sqlite_errorcode & 0xFF == sqlite3.SQLITE_BUSY and now() < deadline:
+                clock.sleep(_BUSY_RETRY_S)
+            elif _read_version(db) == 0:
+                raise
+
+
 def _open(path: Path, *, read_only: bool) -> sqlite3.Connection:
     """Open the file of a ledger, and create it when it does not exist; its writes are durable."""
     db = sqlite3.connect(
@@ -314,13 +338,9 @@ def _open(path: Path, *, read_only: bool) -> sqlite3.Connection:
         on_error.callback(db.close)
         db.execute("PRAGMA synchronous=FULL")
         db.execute("PRAGMA fullfsync=ON")  # on macOS, fsync does not flush the drive
-        version = db.execute("PRAGMA user_version").fetchone()[0]
-        if version == 0 and not read_only:
-            db.execute("PRAGMA journal_mode=WAL")
-            db.executescript(
-                f"BEGIN IMMEDIATE; {SCHEMA} PRAGMA user_version={SCHEMA_VERSION}; COMMIT;"
-            )
-        elif version not in _SCHEMA_VERSIONS.values():
+        if not read_only:
+            _create_if_new(db)
+        if _read_version(db) not in _SCHEMA_VERSIONS.values():
             raise CorruptError(f"{path} was written by a newer aeorsync; upgrade this one")
         db.execute("SELECT count(*) FROM notes").fetchone()
         on_error.pop_all()

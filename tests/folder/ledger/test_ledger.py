@@ -7,9 +7,11 @@ import sqlite3
 import subprocess
 import sys
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from threading import Barrier
 
 import pytest
 
@@ -171,3 +173,17 @@ def test_the_ledger_needs_no_returning_clause_which_sqlite_3_34_lacks(ledger: Le
     )
     assert [path for path, _ in ledger.synced_below()] == ["one/x", "two/y"]
     assert not [text for text in statements if "RETURNING" in text.upper()]
+
+
+def test_several_threads_may_create_the_same_ledger_at_once(tmp_path: Path) -> None:
+    """A mount checks its ledger for a first listing while its client is creating it."""
+    barrier = Barrier(4)
+
+    def create(path: Path) -> bool:
+        barrier.wait()
+        with Ledger(path) as ledger:
+            return ledger.is_empty()
+
+    with ThreadPoolExecutor(4) as threads:
+        for number in range(30):
+            assert all(threads.map(create, [tmp_path / f"{number}.sqlite3"] * 4))
