@@ -19,7 +19,7 @@ from typing import Any, Self
 import pytest
 
 from aeorsync.config.mounts import MountState, mount_states
-from aeorsync.folder.on_demand.status import count_unsent
+from aeorsync.folder.on_demand.status import find_unsent
 from aeorsync.runtime.system import fuse
 from aeorsync.runtime.system.interface.fuse import MountError
 from tests.support.nodes import wait_until
@@ -176,7 +176,7 @@ class MountProcess:
 
         def is_uploaded() -> bool:
             assert self.is_running, self.output
-            return not count_unsent(state.backing, state.record.ledger)
+            return not find_unsent(state.backing, state.record.ledger)
 
         try:
             wait_until(is_uploaded, TIMEOUT_S)

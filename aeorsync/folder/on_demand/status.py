@@ -17,11 +17,6 @@ def is_listed(ledger: Path) -> bool:
         return bool(opened.journal.is_listed)
 
 
-def count_unsent(backing: Path, ledger: Path) -> int:
-    """Return the number of paths from `find_unsent`."""
-    return len(find_unsent(backing, ledger))
-
-
 def find_unsent(backing: Path, ledger: Path) -> list[str]:
     """Return the paths whose local changes the server lacks. The folder client must be closed."""
     if not (ledger.exists() and backing.exists()):

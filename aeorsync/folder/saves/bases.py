@@ -107,7 +107,7 @@ class SaveBases:
 
     def record_replacements(self, states: Mapping[str, SyncedState | None]) -> None:
         """Store the open versions of installed downloads, in the transaction of their states."""
-        if not (self._unrecorded or self._records):
+        if not self._unrecorded:
             return
         changed = {path: self._unrecorded.pop(path) for path in self._unrecorded.keys() & states}
         if not changed:
