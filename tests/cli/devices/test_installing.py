@@ -11,7 +11,7 @@ from aeorsync.cli.devices import service
 from aeorsync.cli.devices.service import kind_of, sync_service
 from aeorsync.runtime.system.interface.services import ManagerKind
 from aeorsync.runtime.system.macos.services import Launchd
-from aeorsync.runtime.system.posix import service_commands
+from aeorsync.runtime.system.posix import desktop, service_commands
 
 
 @pytest.mark.parametrize(
@@ -101,6 +101,7 @@ def test_user_changes_to_a_systemd_unit_are_kept(
         ('a"b', r'"/a\"b/aeorsync"'),
         ("a\\b", r'"/a\\b/aeorsync"'),
         ("a$b", "/a$$b/aeorsync"),
+        ("a$=b", r'/bin/sh -c "exec \"$$0\" \"$$@\"" /a$$=b/aeorsync'),
     ],
 )
 def test_a_program_path_that_systemd_refuses_is_passed_as_an_argument(
@@ -116,6 +117,23 @@ def test_a_program_path_that_systemd_refuses_is_passed_as_an_argument(
         service.install(definition)
         unit = (tmp_path / "systemd/user/aeorsync-sync.service").read_text()
         assert f"\nExecStart={line} sync --all --watch\n" in unit
+
+
+def test_a_program_path_with_an_equals_sign_is_not_taken_for_a_variable(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    program = tmp_path / "a=b/aeorsync"
+    program.parent.mkdir()
+    program.write_text('#!/bin/sh\necho "$XDG_STATE_HOME" "$@"\n')
+    program.chmod(0o755)
+    for module in (service_commands, desktop):
+        monkeypatch.setattr(module, "program_command", lambda: [str(program)])
+    definition = sync_service()._replace(variables=("XDG_STATE_HOME=/s",), arguments=("true",))
+    for command in (
+        service_commands.service_command(definition),
+        desktop.entry_command(definition, ["true"]),
+    ):
+        assert subprocess.check_output(command) == b"/s true\n"
 
 
 @pytest.mark.parametrize("added", [[], ["--max-delete", "5"]])

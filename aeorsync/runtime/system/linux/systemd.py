@@ -96,8 +96,9 @@ class Systemd(ServiceManager):
 
 def _exec_line(command: list[str]) -> str:
     """Return the value of ``ExecStart``. Some characters are allowed only in arguments."""
-    prefix = ["/usr/bin/env"] if re.search(r"""["'\\$\x00-\x1f]""", command[0]) else []
-    return service_commands.unit_command_line([*prefix, *command])
+    if re.search(r"""["'\\$\x00-\x1f]""", command[0]):
+        command = service_commands.env_command((), command)
+    return service_commands.unit_command_line(command)
 
 
 def _query(service: ServiceDefinition, verb: str) -> str:

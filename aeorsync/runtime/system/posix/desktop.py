@@ -6,6 +6,7 @@ from pathlib import Path
 
 from aeorsync.runtime import durable
 from aeorsync.runtime.system.interface.desktop import EntrySettings
+from aeorsync.runtime.system.posix.service_commands import env_command
 
 
 def program_command() -> list[str]:
@@ -14,8 +15,8 @@ def program_command() -> list[str]:
 
 def entry_command(settings: EntrySettings, arguments: Iterable[str]) -> list[str]:
     """Return the command of an entry, with the variables that a login session may lack."""
-    prefix = ["/usr/bin/env", *settings.variables] if settings.variables else []
-    return [*prefix, *program_command(), *arguments]
+    command = [*program_command(), *arguments]
+    return env_command(settings.variables, command) if settings.variables else command
 
 
 def write_entry(file: Path, data: bytes, mode: int = 0o644) -> None:

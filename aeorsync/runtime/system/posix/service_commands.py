@@ -5,6 +5,7 @@ import re
 import shutil
 import subprocess
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
@@ -13,8 +14,10 @@ from aeorsync.runtime.system.interface.services import ServiceDefinition, Servic
 
 _COMMAND_TIMEOUT_S: Final = 60
 _WORD_PATTERN: Final = r"""(?:"(?:[^"\\]|\\.)*"|\S+)"""
+_EXEC_PREFIX: Final = ("/bin/sh", "-c", 'exec "$0" "$@"')
 _ENV_PREFIX_PATTERN: Final = (
     rf'/usr/bin/env (?:(?="?(?:AEORSYNC_(?:CONFIG|ENV_FILE)|XDG_\w+_HOME)=){_WORD_PATTERN} )*'
+    r'(?:/bin/sh -c "exec \\"\$\$0\\" \\"\$\$@\\"" )?'
 )
 _PROGRAM_PATTERN: Final = re.compile(
     rf'^(?:{_ENV_PREFIX_PATTERN})?(?:{_WORD_PATTERN} -m |\S*/|"(?:[^"\\]|\\.)*/)aeorsync"? '
@@ -35,8 +38,15 @@ def supervise(definition_file: Path) -> int:  # noqa: ARG001
 
 def service_command(service: ServiceDefinition) -> list[str]:
     """Return the command of a service, with its variables and absolute paths."""
-    prefix = ["/usr/bin/env", *service.variables] if service.variables else []
-    return [*prefix, *program_command(), *service.arguments]
+    command = [*program_command(), *service.arguments]
+    return env_command(service.variables, command) if service.variables else command
+
+
+def env_command(variables: Sequence[str], command: Sequence[str]) -> list[str]:
+    """Return a command that sets ``NAME=value`` variables and then becomes the given one."""
+    # env would take such a program for a variable, and run its first argument.
+    prefix = _EXEC_PREFIX if "=" in command[0] else ()
+    return ["/usr/bin/env", *variables, *prefix, *command]
 
 
 def describe_edited_file(file: Path, command: str) -> str:
