@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config.values import Exit
+from aeorsync.folder.ledger.user_pauses import Pauses
 from aeorsync.runtime import private_marker
 from tests.mount.places import Place, error_of, files_in, place_on
 from tests.mount.test_commands import advised
@@ -192,6 +193,26 @@ def test_a_paused_mount_syncs_nothing_until_it_is_resumed(place: Place) -> None:
     assert place.read("a") == b"edited"
     paused = json.loads(run("sync", "pause", top / "a", "--json").stdout)["folders"]
     assert [(folder["local"], folder["is_paused"]) for folder in paused] == [(str(top), True)]
+
+
+def test_a_metered_network_pauses_a_mount_until_it_is_left(place: Place) -> None:
+    top = place.start({})
+    pauses = Pauses(Path(place.mount.environment["XDG_STATE_HOME"], "aeorsync"))
+    pauses.renew_metered()
+    wait_until(lambda: place.mount.events("paused"))
+    (top / "a").write_bytes(b"a")
+    assert (place.mount.status()["state"], place.read("a")) == ("paused", None)
+    pauses.end_metered()
+    wait_until(lambda: place.read("a") == b"a")
+
+
+def test_a_folder_in_a_mount_is_not_converted_to_a_private_one(place: Place) -> None:
+    top = place.start({"d/a": b"a"})
+    for local, url in ((top, place.mount.url), (top / "d", f"{place.mount.url}/d")):
+        refusal = place.mount.run("private", "convert", local, url, "--yes", code=Exit.USAGE)
+        assert "is a mount; nothing was changed" in " ".join(refusal.stderr.split())
+    assert place.remote_files() == files_in(top) == {"d/a": b"a"}
+    assert not list(top.rglob(private_marker.FILE))
 
 
 @pytest.mark.parametrize("option", ["-a", "-r"], ids=["with attributes", "without"])
