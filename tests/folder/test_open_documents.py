@@ -5,16 +5,30 @@ import time
 from asyncio import to_thread
 from contextlib import asynccontextmanager
 
+import httpx
 import pytest
 
 from aeorsync.folder.disk.root import DiskError, SafeRoot
-from aeorsync.folder.model.events import Conflicted, Downloaded, PassEnded, ProblemReason, Uploaded
+from aeorsync.folder.model.events import (
+    Conflicted,
+    Downloaded,
+    PassEnded,
+    Problem,
+    ProblemReason,
+    Uploaded,
+)
 from aeorsync.folder.plan import open_files
 from aeorsync.folder.saves import bases
 from aeorsync.folder.saves.reads import MAX_WATCHED_FILES
 from aeorsync.runtime.system import changes
 from aeorsync.runtime.system.checking import closing_descriptor
-from tests.folder.scenarios import has_event, paths_and_reasons, sync, watching_all
+from tests.folder.scenarios import (
+    has_event,
+    paths_and_reasons,
+    sync,
+    wait_for_content,
+    watching_all,
+)
 from tests.support.loops import until
 
 DRAFT, THEIRS, OURS = "draft\n", "Bob's afternoon\ndraft\n", "Ada's comma\ndraft\n"
@@ -114,7 +128,7 @@ async def test_a_merge_after_several_unread_downloads_keeps_all_their_edits(a, b
     assert await to_thread(versions, a, b) == {"Ada's comma\ndraft\nfirst\nsecond\n"}
 
 
-async def test_a_save_over_an_unread_conflict_replaces_none_of_its_versions(a, b):
+async def save_over_an_unread_conflict(a, b):
     async with watching_all(a):
         async with uploading(a):
             save_by_rename(a, OURS)
@@ -124,6 +138,10 @@ async def test_a_save_over_an_unread_conflict_replaces_none_of_its_versions(a, b
         await until(lambda: has_event(a, Conflicted) and isinstance(a.events[-1], PassEnded))
         async with uploading(a):
             save_by_rename(a, "an export\n")
+
+
+async def test_a_save_over_an_unread_conflict_replaces_none_of_its_versions(a, b):
+    await save_over_an_unread_conflict(a, b)
     assert await to_thread(versions, a, b) == {THEIRS, OURS, "an export\n"}
 
 
@@ -305,3 +323,85 @@ def test_a_new_libreoffice_lock_file_delays_a_download_and_an_old_one_does_not(a
     sync(a, b)
     assert a.read("doc") == THEIRS
     assert set(b.names) == {".aeorsyncignore", "doc"}
+
+
+def share(who):
+    """Return a function that reads the document through a new public link."""
+    request = {"public_link": {"path": f"{who.remote}/doc"}}
+    url = who.root_request("POST", "/auth/keys", json=request).json()["url"]
+    return lambda: httpx.get(url, headers={"user-agent": "curl/8.5.0"}).text
+
+
+async def test_a_public_link_survives_a_stale_save(a, b):
+    visit = share(a)
+    async with watching_all(a):
+        a.read("doc")
+        await receive(a, b, THEIRS)
+        async with uploading(a):
+            save_by_rename(a, OURS)
+    assert visit() in {THEIRS, OURS}
+
+
+async def test_a_save_over_an_unread_conflict_suspends_a_link_until_it_is_resolved(a, b):
+    visit = share(a)
+    await save_over_an_unread_conflict(a, b)
+    assert "currently unavailable" in visit()  # the export may be an unrelated file
+    async with a.client() as client:
+        conflict = await client.conflict(f"{a.remote}/doc")
+        (theirs,) = (version for version in conflict.versions if version.size == len(THEIRS))
+        await client.resolve(f"{a.remote}/doc", theirs.id)
+    assert visit() == THEIRS
+
+
+async def test_a_stale_save_conflicts_with_an_edit_over_webdav(a, b):
+    async with watching_all(a):
+        a.read("doc")
+        a.events.clear()
+        a.root_request("PUT", f"/dav{a.remote}/doc", content=THEIRS)
+        await until(lambda: has_event(a, Downloaded) and isinstance(a.events[-1], PassEnded))
+        async with uploading(a):
+            save_by_rename(a, OURS)
+    assert await to_thread(versions, a, b) == {THEIRS, OURS}
+
+
+async def test_a_stale_save_that_the_key_may_not_upload_stays_on_the_disk(a, b):
+    rules = [{"/**": "-r--l---"}]
+    a.token = a.root_request("POST", "/auth/keys", json={"rules": rules}).json()["key"]
+    async with watching_all(a):
+        a.read("doc")
+        await receive(a, b, THEIRS)
+        a.events.clear()
+        save_by_rename(a, OURS)
+        await until(lambda: has_event(a, Problem))
+    await b.sync_async()
+    assert (a.read("doc"), b.read("doc"), b.copies) == (OURS, THEIRS, [])
+    a.token = None
+    assert await to_thread(versions, a, b) == {THEIRS, OURS}
+
+
+async def test_a_stale_save_does_not_replace_another_file_that_reuses_the_name(a, b):
+    visit = share(a)
+    async with watching_all(a):
+        a.read("doc")
+        b.move("doc", "renamed")
+        b.write("doc", "")
+        await receive(a, b, THEIRS)
+        await wait_for_content(a, "renamed", DRAFT)
+        async with uploading(a):
+            save_by_rename(a, OURS)
+    assert await to_thread(versions, a, b) == {THEIRS, OURS}
+    assert (b.read("renamed"), visit()) == (DRAFT, DRAFT)
+
+
+def test_a_stale_save_keeps_an_edit_that_a_restored_node_has_lost(hosted, host, loop):
+    ada, bob = hosted("ada"), hosted("bob")
+    bob.write("doc", DRAFT)
+    sync(bob, ada)
+    loop.run(host.back_up())
+    ada.read("doc")
+    bob.write("doc", THEIRS)
+    sync(bob, ada)
+    loop.run(host.restore_backup())
+    save_in_place(ada, OURS)
+    sync(ada, bob)
+    assert versions(ada, bob) == {THEIRS, OURS}
