@@ -9,8 +9,8 @@ cannot be cancelled (standard input, a dead disk), the process still exits after
 """
 
 import os
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final, TypeVar
@@ -117,20 +117,44 @@ def _list_root_names(server: ServerOptions) -> set[str]:
     return run_with_client(server.node, names)
 
 
+class NotPermittedError(CommandError):
+    """The key may not make a change, which a node reports as "not found"."""
+
+    def __init__(self, action: str) -> None:
+        super().__init__(f"this key may not {escape_unprintable(action)}", Exit.NOT_FOUND)
+
+
+@asynccontextmanager
+async def explain_refusal(
+    action: str, is_visible: Callable[[], Awaitable[bool]] | None = None
+) -> AsyncIterator[None]:
+    """Turn "not found" into `NotPermittedError`, if the key can see what the action needs.
+
+    Omit ``is_visible`` if the action needs nothing to exist.
+    """
+    try:
+        yield
+    except NotFoundError as error:
+        if is_visible is None or await is_visible():
+            raise NotPermittedError(action) from error
+        raise
+
+
 @contextmanager
 def hint_if_not_synced_yet(where: ServerPath) -> Iterator[None]:
     """Add to a "not found" error that the local path exists, or that another login syncs it."""
     try:
         yield
     except CommandError as error:
-        text = _not_found_hint(where) if error.exit_code == Exit.NOT_FOUND else None
+        text = _not_found_hint(where, error) if error.exit_code == Exit.NOT_FOUND else None
         if text is None or error.message.endswith(text):  # an inner block may have added it
             raise
         raise CommandError(f"{error.message.rstrip('.')}. {text}", Exit.NOT_FOUND) from error
 
 
-def _not_found_hint(where: ServerPath) -> str | None:
-    if where.local is not None and os.path.lexists(where.local):
+def _not_found_hint(where: ServerPath, error: CommandError) -> str | None:
+    is_missing = not isinstance(error, NotPermittedError)
+    if is_missing and where.local is not None and os.path.lexists(where.local):
         return f"If {where.local} is new, it has to be synced first; see aeorsync sync status"
     from aeorsync.cli.other_logins import other_login_hint  # noqa: PLC0415  # loads the registry
 

@@ -3,12 +3,13 @@
 import dataclasses
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
 from aeorsync.cli.commands import Commands
-from aeorsync.cli.file_client import ForkOption, ServerPath, is_folder
+from aeorsync.cli.file_client import ForkOption, ServerPath, explain_refusal, is_folder
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.files.listing import PATH_HELP, PathArgument
 from aeorsync.cli.node_requests import CommandError, error_text
@@ -25,7 +26,7 @@ from aeorsync.errors import AeorError, ConflictError, NotFoundError
 
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
-    from aeorsync.client.model import CopyResult
+    from aeorsync.client.model import CopyResult, WriteResult
 
 MKDIR_EPILOG: Final = """\
 Examples:
@@ -78,7 +79,11 @@ def mkdir(paths: PathsArgument, *, caller: RequestOptions) -> None:
     wanted = resolve_paths(paths, caller)
 
     async def make(client: "BaseClient") -> list[dict[str, object]]:
-        return [{"path": one.path, "created": await client.mkdir(one.path)} for one in wanted]
+        items: list[dict[str, object]] = []
+        for one in wanted:
+            async with explain_refusal(f"create {one.path}"):
+                items.append({"path": one.path, "created": await client.mkdir(one.path)})
+        return items
 
     created = run_on_paths(
         [dataclasses.replace(one, is_folder=False) for one in wanted], make, PrivateCheck.WRITE
@@ -120,8 +125,10 @@ def mv(
                 await whole_folders.require_full_access_to_private_subfolders(
                     client, source.path, "moved"
                 )
-                with _suggest_replace_on_conflict(replace):
-                    links = await client.move(source.path, target, replace=replace)
+                action = f"move {source.path} to {target}"
+                async with explain_refusal(action, partial(client.exists, source.path)):
+                    with _suggest_replace_on_conflict(replace):
+                        links = await client.move(source.path, target, replace=replace)
             link_fields: dict[str, str | int] = {"public_links": links} if links else {}
             moved.append({"from": source.path, "to": target, **link_fields})
             finished.append(source.path)
@@ -189,8 +196,10 @@ def cp(
             return done
         if roots:
             return await whole_folders.copy(client, roots[0], to.path)
-        with _suggest_replace_on_conflict(replace):
-            return await client.copy(sources[0].path, to.path, exact=True, replace=replace)
+        source = sources[0].path
+        async with explain_refusal(f"copy {source} to {to.path}", partial(client.exists, source)):
+            with _suggest_replace_on_conflict(replace):
+                return await client.copy(source, to.path, exact=True, replace=replace)
 
     done = run_on_paths(sources, copy, PrivateCheck.PARENTS, destination=to)
     if done.copied:
@@ -221,9 +230,12 @@ def ln(
 ) -> None:
     """Create a symbolic link. The target is relative to the link, or absolute on the server."""
     where = resolve_path(path, caller)
-    created = run_on_paths(
-        [where], lambda client: client.link(where.path, target), PrivateCheck.WRITE
-    )
+
+    async def link(client: "BaseClient") -> "WriteResult":
+        async with explain_refusal(f"write to {where.path}"):
+            return await client.link(where.path, target)
+
+    created = run_on_paths([where], link, PrivateCheck.WRITE)
     if caller.as_json:
         print_json({"path": created.path, "target": target, "etag": created.etag})
     warn_if_local_copy_is_stale([where])
@@ -286,8 +298,12 @@ async def _delete_paths(
                     await whole_folders.require_full_access_to_private_subfolders(
                         client, one.path, "deleted"
                     )
-                # Only ``-r`` asks the user, so only that counts as a confirmation.
-                await client.delete(one.path, recursive=recursive, fork=fork, confirmed=recursive)
+                exists = partial(client.exists, one.path, fork=fork)
+                async with explain_refusal(f"delete {one.path}", exists):
+                    # Only ``-r`` asks the user, so only that counts as a confirmation.
+                    await client.delete(
+                        one.path, recursive=recursive, fork=fork, confirmed=recursive
+                    )
         except AeorError as error:
             if len(wanted) == 1 or error.retry:
                 raise

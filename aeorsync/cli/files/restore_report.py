@@ -56,7 +56,9 @@ class RestoreFailures:
         on_disk: Reasons, by local path.
         private: Private folders that were skipped.
         advice: Steps that the user can take.
-        not_compared: What the result does not cover. These are warnings, not failures.
+        not_compared: What the result does not cover.
+        is_inconclusive: Whether nothing needs restoring in what was compared, while the change
+            that the user wants to undo may be in the rest. The restore then fails.
     """
 
     on_server: dict[str, str] = field(default_factory=dict)
@@ -64,6 +66,7 @@ class RestoreFailures:
     private: Sequence[str] = ()
     advice: list[str] = field(default_factory=list)
     not_compared: list[str] = field(default_factory=list)
+    is_inconclusive: bool = False
 
     def __bool__(self) -> bool:
         return bool(self.on_server or self.on_disk or self.private)
@@ -75,15 +78,12 @@ class RestoreFailures:
             self.advice += _ONLY_COPY_ADVICE
         own = {path: reason for path, reason in different.items() if path not in self.on_server}
         self.on_disk |= {str(folder.local_path(path)): reason for path, reason in own.items()}
-        if own:
+        left_out = own.keys() & folder.left_out
+        if own.keys() - left_out:
             self.advice += _disk_advice(folder)
-        if deselected := folder.deselected:
-            names = ", ".join(map(str, deselected[:_MAX_CHANGES_SHOWN]))
-            more = max(0, len(deselected) - _MAX_CHANGES_SHOWN)
-            self.not_compared.append(
-                "deselected paths on this disk are neither compared nor restored: "
-                f"{names}{f' and {more:,} more' * bool(more)}"
-            )
+        if left_out:
+            commands = (_download_command(folder, path) for path in sorted(left_out))
+            self.advice += (*_LEFT_OUT_ADVICE, *commands)
 
     def lines(self, verb: str = "not restored") -> Iterator[Text]:
         """Yield every path, grouped by reason."""
@@ -112,7 +112,8 @@ class RestoreFailures:
             for side, reasons in (("remote", self.on_server), ("local", self.on_disk))
             for path, reason in sorted(reasons.items())
         ]
-        return {"complete": not self, "not_restored": rows, "not_compared": self.not_compared}
+        is_complete = not (self or self.is_inconclusive)
+        return {"complete": is_complete, "not_restored": rows, "not_compared": self.not_compared}
 
     def raise_if_any(self, where: ServerPath) -> None:
         """Raise `CommandError` if anything was not restored; it has been listed."""
@@ -122,6 +123,9 @@ class RestoreFailures:
             )
             text = f"the restore of {display_path(where)} is incomplete: {paths} not restored"
             raise CommandError(text, is_reported=True)
+        if self.is_inconclusive:
+            text = f"nothing was restored in {display_path(where)}, and a node was not compared"
+            raise CommandError(text, is_reported=True)
 
 
 def display_path(where: ServerPath) -> str:
@@ -130,11 +134,14 @@ def display_path(where: ServerPath) -> str:
 
 
 def _disk_advice(folder: "LocalFolder") -> list[str]:
-    if not folder.is_left_out and folder.folder.direction.value != "push":
+    if folder.folder.direction.value != "push":
         return [*_REPLACE_ADVICE]
-    words = ["aeorsync", "get", folder.url, "-o", str(folder.path), "--force"]
-    advice = _LEFT_OUT_ADVICE if folder.is_left_out else _UPLOAD_ONLY_ADVICE
-    return [*advice, f"    {command_lines.join(words)}"]
+    return [*_UPLOAD_ONLY_ADVICE, _download_command(folder, folder.server_path)]
+
+
+def _download_command(folder: "LocalFolder", path: str) -> str:
+    words = ["aeorsync", "get", folder.url(path), "-o", str(folder.local_path(path)), "--force"]
+    return f"    {command_lines.join(words)}"
 
 
 def preview_lines(where: ServerPath, moment: int, plan: "RestoreResult") -> Iterable[Text]:

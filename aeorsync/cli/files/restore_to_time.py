@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from rich.text import Text
 
 from aeorsync.cli.amounts import format_moment
-from aeorsync.cli.file_client import ServerPath
+from aeorsync.cli.file_client import ServerPath, explain_refusal
 from aeorsync.cli.files.restore_report import (
     NO_VERSION_REASON,
     RestoreFailures,
@@ -32,7 +32,6 @@ from aeorsync.client.base import BaseClient
 from aeorsync.client.model import PointInTimeChange, RestoreResult, to_json
 from aeorsync.config.settings import Exit
 from aeorsync.core.reconcile import Direction
-from aeorsync.errors import NotFoundError
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.runtime.clock import format_exact_time
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
@@ -59,6 +58,7 @@ def restore_to_time(
     target = RestoreTarget(where)
     plan, expected = _with_local_changes(on_server, target)
     if is_dry:
+        expected.is_inconclusive = bool(expected.not_compared) and not plan.changed
         if as_json:
             print_json(
                 {**to_json(plan), "path": where.path, "dry_run": True, **expected.as_json()}
@@ -81,6 +81,8 @@ def restore_to_time(
         undo = _undo_lines(where, done)
         target.apply_to_disk(failures, undo)
     failures.on_server |= {one.path: _STILL_DIFFERENT_REASON for one in after.changes}
+    is_unchanged = not (done.changed or target.local_change_count)
+    failures.is_inconclusive = bool(failures.not_compared) and is_unchanged
     if as_json:
         fields = {"path": where.path, "dry_run": False, "changed_here": target.local_change_count}
         print_json({**to_json(done), **fields, **failures.as_json()})
@@ -136,14 +138,8 @@ async def _restore_on_server(
     plan = await _fetch_differences(client, path, moment)
     if not plan.changed:
         return plan, plan
-    try:
+    async with explain_refusal(f"change everything in {path}; nothing was restored"):
         done = await client.restore(path, at=moment)
-    except NotFoundError as error:
-        if not error.remote_message.startswith("not found"):
-            raise
-        # The node responds like this to a key that may read a path but not change it.
-        text = f"this key may not change everything in {path}; nothing was restored"
-        raise CommandError(text, Exit.NOT_FOUND) from error
     return done, await _fetch_differences(client, path, moment)
 
 
@@ -191,8 +187,7 @@ def _with_local_changes(
             unrestorable[path] = "this folder is upload-only"
         elif one.change == "gone" and not options.delete_local and folder.exists_locally(path):
             unrestorable[path] = "this folder does not delete local files"
-    if folder.is_left_out:
-        unrestorable[target.where.path] = LEFT_OUT_REASON
+    unrestorable |= dict.fromkeys(folder.left_out, LEFT_OUT_REASON)
     failures.add_from_disk(
         folder,
         unrestorable | dict.fromkeys(local_changes.keys() & plan.unknown, NO_VERSION_REASON),
@@ -255,7 +250,7 @@ def _format_summary(
 
 def _format_unchanged(where: ServerPath, moment: int, failures: RestoreFailures) -> Text:
     name, at = display_path(where), format_moment(moment)
-    if failures.not_compared:
+    if failures.is_inconclusive:
         return Text(f"Nothing to restore to {at} in {name}, but not everything could be compared")
     return Text(f"{name} already matches its state as of {at}")
 

@@ -1,11 +1,12 @@
 """``aeorsync restore --version`` and ``--snapshot``: restores a version or a snapshot."""
 
+from contextlib import suppress
 from typing import Final
 
 from rich.text import Text
 
 from aeorsync.cli.admin.snapshots import PRE_RESTORE_PREFIX, latest_pre_restore_snapshot
-from aeorsync.cli.file_client import ServerPath, run_with_client
+from aeorsync.cli.file_client import ServerPath, explain_refusal, run_with_client
 from aeorsync.cli.files.restore_report import RestoreFailures, display_path, suggestion_lines
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.output.text import print_json, print_lines
@@ -29,8 +30,15 @@ def restore_version(
         snapshot = latest_pre_restore_snapshot([one.name for one in known])
 
     async def restore(client: BaseClient) -> tuple[RestoreResult, bool]:
+        async def is_readable() -> bool:
+            with suppress(NotFoundError):
+                await client.stat(where.path, snapshot=snapshot, version=version)
+                return True
+            return False
+
         existed = await client.exists(where.path)
-        return await client.restore(where.path, snapshot=snapshot, version=version), existed
+        async with explain_refusal(f"restore {where.path}", is_readable):
+            return await client.restore(where.path, snapshot=snapshot, version=version), existed
 
     target = RestoreTarget(where)
     if target.folder is not None:  # a mistyped name must not upload anything

@@ -9,13 +9,14 @@ local, and files are missing on disk     also downloads them again
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
 from rich.text import Text
 
 from aeorsync.cli.amounts import format_moment
-from aeorsync.cli.file_client import ServerPath, is_folder
+from aeorsync.cli.file_client import NotPermittedError, ServerPath, is_folder
 from aeorsync.cli.files.restore_report import (
     NOT_PERMITTED_REASON,
     RestoreFailures,
@@ -34,7 +35,7 @@ from aeorsync.client.model import TrashEntry, UndeleteResult
 from aeorsync.client.trash_selection import deleted_together
 from aeorsync.core.deletion_series import MAX_GAP_MS
 from aeorsync.core.paths import TreePath, ancestors
-from aeorsync.errors import AeorError, ConflictError, NotFoundError, ReadOnlyError
+from aeorsync.errors import AeorError, ConflictError, DeniedError, NotFoundError, ReadOnlyError
 from aeorsync.runtime.clock import format_exact_time
 from aeorsync.runtime.redact import escape_unprintable
 
@@ -165,6 +166,15 @@ def _undelete_on_server(where: ServerPath) -> UndeleteResult | _PathStillExists:
             return whole or await client.undelete(where.path, recursive=True)
         except ConflictError as error:
             return _PathStillExists(error)
+        except NotFoundError as error:
+            if refusal_reason(error) == NOT_PERMITTED_REASON:
+                with suppress(NotFoundError, DeniedError):  # the key sees nothing there
+                    if await _find_deleted_with_path(client, where.path):
+                        raise NotPermittedError(f"restore {where.path}") from error
+                    text = f"{where.path} is not deleted on the server; nothing was changed"
+                    if await client.exists(where.path):
+                        return _PathStillExists(ConflictError(text))
+            raise
 
     found = run_on_paths([replace(where, is_folder=False)], try_undelete, PrivateCheck.WRITE)
     if isinstance(found, UndeleteResult):
@@ -195,7 +205,7 @@ async def _undelete_emptied_directory(
             result = await client.undelete(one, recursive=True)
         except NotFoundError as refusal:
             if refusal_reason(refusal) == NOT_PERMITTED_REASON:
-                raise CommandError(f"this key may not restore {one}") from refusal
+                raise NotPermittedError(f"restore {one}") from refusal
             missing.append(one)
             continue
         changed += result.changed
@@ -222,7 +232,8 @@ def refusal_reason(error: AeorError) -> str:
         return PATH_TAKEN_REASON
     if isinstance(error, ReadOnlyError):
         return error.message
-    # Without permission, the server responds as if nothing had been deleted.
+    # Without permission, a node responds as if nothing had been deleted. Missing content has the
+    # same status and code, so only the text tells the two apart.
     is_missing = "no longer on any reachable node" in error.message
     return NO_CONTENT_REASON if is_missing else NOT_PERMITTED_REASON
 

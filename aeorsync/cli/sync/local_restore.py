@@ -127,11 +127,11 @@ class LocalFolder:
 
     Attributes:
         path: The restored path on this disk.
-        url: The restored path on the server, as a URL.
+        server_path: The restored path on the server.
         folder: The whole folder, with the options of its last sync.
-        is_left_out: Whether the restored path is deselected or ignored, as of the last comparison.
-        deselected: The outermost deselected paths in the restored path that both sides have,
-            as of the last comparison.
+        left_out: What cannot be restored on the disk, as of the last comparison: the restored
+            path if it is deselected or ignored, or else the outermost deselected paths in it that
+            both sides have.
     """
 
     def __init__(self, where: ServerPath, record: FolderRecord, stored: StatusRecord) -> None:
@@ -142,10 +142,9 @@ class LocalFolder:
         self._restored_path = self._relative_path(where.path)
         self._problems: dict[str, Problem] = {}
         self._outcome = Outcome()
-        self.is_left_out = False
-        self.deselected: list[Path] = []
+        self.left_out: set[str] = set()
         self.path = self.local_path(where.path)
-        self.url = stored.url + quote(where.path)
+        self.server_path = where.path
         options = stored.options or StoredOptions()
         self.folder = SyncFolder(
             local=Path(stored.local),
@@ -161,6 +160,10 @@ class LocalFolder:
     def local_path(self, path: str) -> Path:
         """Return where a path of the server is on this disk."""
         return Path(self._stored.local, self._relative_path(path))
+
+    def url(self, path: str) -> str:
+        """Return the URL of a path on the server."""
+        return self._stored.url + quote(path)
 
     def exists_locally(self, path: str) -> bool:
         """Whether anything is at a path on this disk."""
@@ -218,8 +221,8 @@ class LocalFolder:
                     for at, one in ledger.conflict_copies().items()
                 }
                 found.problems = self._relevant_problems(ledger, outcome.problems)
-                self.is_left_out = self._is_skipped(ledger)
-                self.deselected = [] if self.is_left_out else self._find_deselected(ledger)
+                is_skipped = self._is_skipped(ledger)
+                self.left_out = {self.server_path} if is_skipped else self._find_deselected(ledger)
 
         async def dry_run(client: BaseClient) -> None:
             with TemporaryDirectory(prefix="aeorsync-plan-") as scratch:
@@ -293,9 +296,7 @@ class LocalFolder:
         waiting = found.planned_elsewhere + len(planned)
         if not waiting or self._shows_ended_hold():
             run_with_client(self._node, lambda client: self._update_status(client, waiting))
-        if self.is_left_out:
-            problems[self._scope.absolute(self._restored_path)] = LEFT_OUT_REASON
-        return planned | problems
+        return planned | problems | dict.fromkeys(self.left_out, LEFT_OUT_REASON)
 
     def _is_skipped(self, ledger: Ledger) -> bool:
         """Whether syncing skips the restored path."""
@@ -307,9 +308,9 @@ class LocalFolder:
         with SafeRoot(self.folder.local, ledger.journal.tag or "") as root:
             return PathFilter(root, rules).ignores(path, is_folder=is_directory)
 
-    def _find_deselected(self, ledger: Ledger) -> list[Path]:
+    def _find_deselected(self, ledger: Ledger) -> set[str]:
         if not (self.folder.include or self.folder.exclude):
-            return []
+            return set()
         is_left_out = make_left_out_test(Ignore.parse(self.folder.include, self.folder.exclude))
         # The server's state of a path that is left out stays pending.
         paths = {
@@ -320,7 +321,7 @@ class LocalFolder:
             and is_left_out(path, is_folder(decode(row)))
         }
         outermost = (self._scope.absolute(one) for one in paths if local.parent(one) not in paths)
-        return sorted(map(self.local_path, filter(self.exists_locally, outermost)))
+        return set(filter(self.exists_locally, outermost))
 
     def _shows_ended_hold(self) -> bool:
         """Whether the status file reports held deletions, although none are left."""

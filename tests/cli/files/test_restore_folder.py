@@ -556,20 +556,31 @@ def test_restore_of_a_path_that_is_not_synced_fails_and_prints_the_command_that_
     assert ada.files() == wanted
 
 
-def test_restore_names_the_deselected_folders_on_this_disk_that_it_has_not_compared(
+@also_private
+def test_restore_fails_for_a_deselected_subfolder_that_it_leaves_on_this_disk(
     laptop: Make,
 ) -> None:
     ada = laptop(files=FILES)
     ada.sync("--exclude", "/photos/", "--exclude", "/tax/")
     good = checkpoint_time()
     ada.delete("tax")
-    ada.write({"photos/2025/f2.txt": "damaged"})
-    out = ada.run("restore", ".", "--at", good).out
-    assert "already matches" not in out
-    assert out.endswith(f"neither compared nor restored: {ada.folder / 'photos'}\n")
+    wanted = ada.files()
+    ada.write({"photos/2025/f2.txt": "damaged", "f0.txt": "damaged"})
+    for flags, code in ((["--dry-run"], Exit.OK), ([], Exit.FAILED)):
+        reply = json.loads(ada.run("restore", ".", "--at", good, "--json", *flags, code=code).out)
+        assert [one["path"] for one in reply["not_restored"]] == [str(ada.folder / "photos")]
+        assert not reply["complete"]
+    out = ada.run("restore", ".", "--at", good, code=Exit.FAILED).out
+    assert "is not fully restored" in out
+    ada.run_suggested_command(out)
+    assert ada.files() == wanted
+    ada.delete("f0.txt")
+    ada.run("restore", ".")  # it replaces nothing, so it leaves nothing out
+    ada.delete("photos")
+    assert "already matches" in ada.run("restore", ".", "--at", good).out
 
 
-def test_restore_on_a_lagging_node_names_the_peer_whose_changes_it_has_not_compared(
+def test_restore_on_a_lagging_node_names_the_peer_and_fails_if_it_restores_nothing(
     aeorsync: Call, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with pair(tmp_path) as (lagging, other):
@@ -581,11 +592,71 @@ def test_restore_on_a_lagging_node_names_the_peer_whose_changes_it_has_not_compa
         assert "already matches" in aeorsync(*words).out
         pause(lagging, other, is_paused=True)
         other.put("/docs/a.txt", b"damaged")
-        name = other.get("/sync/status")["name"]
-        for flags in ((), ("--dry-run",), ("--json",)):
-            out = aeorsync(*words, *flags).out
-            assert f"not connected to {name}" in out
+        warning = f"not connected to {other.get('/sync/status')['name']}"
+        for flags, code in (([], Exit.FAILED), (["--dry-run"], Exit.OK)):
+            out = aeorsync(*words, *flags, code=code).out
+            assert warning in out
             assert "already matches" not in out
+            reply = json.loads(aeorsync(*words, *flags, "--json", code=code).out)
+            assert not reply["complete"]
+            assert warning in reply["not_compared"][0]
+        lagging.put("/docs/a.txt", b"damaged here too")
+        out = aeorsync(*words).out
+        assert "is restored" in out
+        assert warning in out
+
+
+@also_private
+def test_a_read_only_key_is_told_that_it_may_not_write(
+    laptop: Make, node: NodeProcess, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    ada = laptop(files=FILES)
+    good = checkpoint_time()
+    version = json.loads(ada.run("stat", "./f3.txt", "--json").out)["version"]
+    ada.delete("f0.txt", "tax")
+    ada.write({"f3.txt": "changed"})
+    ada.sync()
+    wanted = ada.files()
+    rules = [{f"/{tmp_path.name}*": "-r--l---"}, {f"/{tmp_path.name}*/**": "-r--l---"}]
+    rules.append({"/elsewhere/**": "crudlify"})
+    monkeypatch.setenv("AEORSYNC_KEY", node.post("/auth/keys", rules=rules)["key"])
+    for words in (
+        ("restore", "./f0.txt"),
+        ("restore", "./tax"),
+        ("restore", ".", "--at", good),
+        ("restore", "./f3.txt", "--version", version),
+        ("mkdir", "./new"),
+        ("ln", "f3.txt", "./new"),
+        ("rm", "./f3.txt"),
+        ("mv", "./f3.txt", "./new"),
+        ("cp", "./f3.txt", "./new"),
+    ):
+        error = " ".join(ada.run(*words, code=Exit.NOT_FOUND).err.split())
+        assert "this key may not" in error, words
+        assert "synced first" not in error, words
+    for words in (("restore", "./never"), ("rm", "./never"), ("mv", "./never", "./new")):
+        assert "may not" not in ada.run(*words, code=Exit.NOT_FOUND).err
+    ada.delete("f3.txt")
+    ada.run("restore", "./f3.txt")  # only this disk lacks it
+    assert ada.files() == wanted
+
+
+def test_a_refusal_does_not_reveal_what_the_key_may_not_read(
+    aeorsync: Call, node: NodeProcess, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("kept", "gone"):
+        node.put(f"/hidden/{name}", b"secret")
+    node.request_json("DELETE", "/files/hidden/gone")
+    key = node.post("/auth/keys", rules=[{"/public/**": "-r--l---"}])["key"]
+    monkeypatch.setenv("AEORSYNC_KEY", key)
+    for command in ("restore", "mkdir", "rm"):
+        errors = {
+            aeorsync(command, f"{node.url}/hidden/{name}", code=Exit.NOT_FOUND).err.replace(
+                name, ""
+            )
+            for name in ("kept", "gone", "none")
+        }
+        assert len(errors) == 1, errors
 
 
 def test_restore_of_held_files_ends_the_hold_in_the_status_while_other_changes_wait(

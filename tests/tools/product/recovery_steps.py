@@ -61,7 +61,8 @@ def roll_back(world: World, laptop: Laptop, path: str, age: str = "0") -> None:
     _require_exact(
         laptop, json.loads(preview.stdout), changed, left_out, (disk, server, mark.tree)
     )
-    if bool(done.returncode) != bool(left_out or reply["private"]):
+    is_inconclusive = reply["not_compared"] and not (reply["changed"] or reply["changed_here"])
+    if bool(done.returncode) != bool(left_out or reply["private"] or is_inconclusive):
         raise InvariantError("truth", "the exit code of a restore is wrong", str(reply))
     _require_as_it_was(world, laptop, path, mark, left_out)
     _record_roll_back(world, laptop, path, server)
