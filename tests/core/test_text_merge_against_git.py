@@ -51,6 +51,10 @@ def test_an_edit_among_the_braces_between_two_rewritten_functions_is_refused(tmp
         ("Abc", "aBc", "ABc", True),
         ("abcX", "abcY", "abcXY", True),
         ("Abc", "aBc", "Abc", False),  # an edit is lost
+        ("Abc", "abC", "CbA", False),  # edits are misplaced
+        ("aXbc", "aXbc", "aXXbc", False),  # one insertion is applied twice
+        ("aXbc", "abC", "aXXbC", False),  # a new line is repeated
+        ("Abc", "abC", "AbbC", False),  # an unchanged line is repeated
         ("aXYbc", "abC", "aYXbC", False),  # new lines are reordered
         ("ac", "abcX", "abcX", False),  # a removed line is back
         ("Abc", "abC", "AC", False),  # an unchanged line is lost

@@ -124,26 +124,40 @@ def merge_with_git(case: Case, folder: Path) -> bytes | None:
     return None if done.returncode else done.stdout
 
 
+def _is_subsequence(lines: Iterable[bytes], text: list[bytes]) -> bool:
+    remaining = iter(text)
+    return all(line in remaining for line in lines)
+
+
 def keeps_edits(case: Case, merged: bytes) -> bool:
-    """Whether a note has each side's new lines in order, and no removed or invented line."""
+    """Whether a note has each side's new lines in place, and no removed or invented line."""
     base, *sides, result = (text.removeprefix(BOM_UTF8).splitlines() for text in (*case, merged))
-    added = [[line for line in side if line and line not in base] for side in sides]
+    added = [{*side} - {*base, b""} for side in sides]
     common = set(base).intersection(*sides)
-    removed = set(base) - common
-    # A side may have copied a line that the other side removed.
-    copied = {line for side in sides for line in removed if side.count(line) > base.count(line)}
     unique = {line for line in common if all(one.count(line) == 1 for one in (base, *sides))}
 
-    def is_in_order(lines: list[bytes]) -> bool:
-        remaining = iter(result)
-        return all(line in remaining for line in lines)
+    def old_lines(side: list[bytes]) -> list[bytes]:
+        has_new_blanks = side.count(b"") > base.count(b"")
+        return [line for line in side if line in base and (line or not has_new_blanks)]
 
+    # A side may have moved or copied a line that the other side removed.
+    rearranged = [side for side in sides if not _is_subsequence(old_lines(side), base)]
+    removed = (set(base) - common).difference(*rearranged)
+    if any(side.count(b"") > base.count(b"") for side in sides):
+        removed.discard(b"")
+    # Otherwise, the unique lines fix the place of every new line.
+    anchors = set() if rearranged else unique - {b""}
     return (
         set(result) <= {*sides[0], *sides[1]}
         and set(result) >= {*added[0], *added[1], *unique} - {b""}
-        and is_in_order([line for line in added[0] if line not in added[1]])
-        and is_in_order([line for line in added[1] if line not in added[0]])
-        and (removed - copied).isdisjoint(result)
+        and all(
+            _is_subsequence((line for line in side if line in own or line in anchors), result)
+            and all(result.count(line) == side.count(line) for line in own)
+            for side, own in zip(sides, (added[0] - added[1], added[1] - added[0]), strict=True)
+        )
+        and all(result.count(line) == 1 for line in anchors)
+        and (sides[0] != sides[1] or result == sides[0])
+        and removed.isdisjoint(result)
     )
 
 
