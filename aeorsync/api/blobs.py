@@ -122,6 +122,7 @@ async def get_chunking_config(call: Call) -> Json[ConfigReply]:
             exact_modes=True,
             origins=True,
             confirmations=True,
+            merges=True,
         )
     )
 

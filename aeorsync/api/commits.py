@@ -440,7 +440,9 @@ def _file_state(file: CommitFile, content: Content, kind: str) -> FileState:
         error.details.setdefault("path", file.path)
         raise
     mtime = _clamp_optional_mtime(file.mtime_ns)
-    return FileState(content, kept, file.executable, mtime, has_exact_mode=file.exact_mode)
+    return FileState(
+        content, kept, file.executable, mtime, has_exact_mode=file.exact_mode, is_merge=file.merged
+    )
 
 
 def _symlink_change(node: Node, caller: Caller, item: CommitLink) -> PutChange:

@@ -19,7 +19,7 @@ therefore records where each of its sides branched off (`Lineage.branch_points`)
 """
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import combinations, takewhile
 from operator import attrgetter
@@ -112,9 +112,10 @@ class Lineage:
         sizes = [one.content.size for one in takewhile(lambda one: not one.deleted, earlier)]
         return bool(earlier or not side.vector) and max(sizes, default=0) <= side.content.size
 
-    def merged_sides(self) -> set[Dot]:
+    def merged_sides(self, is_client_merge: Callable[[Dot], bool]) -> set[Dot]:
         """Return the versions that a merge has replaced."""
         merges = {*self.merged_from, *(dot for dot, one in self.versions.items() if one.is_merge)}
+        merges.update(filter(is_client_merge, self.resolved))
         return {side for merge in merges for side in self.resolved.get(merge, ())}
 
     def branch_points(self, sides: Sequence[Version]) -> list[tuple[Version, Version]]:

@@ -10,6 +10,7 @@ resolution like any other: its sides are retained, and it can be undone.
 """
 
 from dataclasses import dataclass
+from functools import partial
 
 from aeorsync.core import modes
 from aeorsync.core.ancestors import Lineage
@@ -25,6 +26,7 @@ from aeorsync.storage.commit.path_state import PathState
 from aeorsync.storage.commit.replaced_versions import list_replaced_versions
 from aeorsync.storage.commit.resolved_conflicts import (
     branch_point_record,
+    is_client_merge,
     list_branch_points,
     list_discarded_versions,
     list_indirectly_replaced,
@@ -82,6 +84,21 @@ def read_lineage(view: View, path: TreePath, entry: Entry) -> Lineage:
     merged_from = dict(list_merge_ancestors(view, path))
     indirect = set(list_indirectly_replaced(view, path))
     return Lineage(versions, undated, resolved, tombstones, merged_from, branched_from, indirect)
+
+
+def merged_sides(view: View, path: TreePath) -> set[Dot]:
+    """Return the versions of a path that were replaced by the merge of a node or a client."""
+    key = to_key(path)
+    lineage = read_lineage(view, path, view.entry(key) or Entry(()))
+    return lineage.merged_sides(partial(is_client_merge, view, key))
+
+
+def is_merge_result(repository: Repository, path: TreePath, version: Version) -> bool:
+    """Whether a node or a client made a version by merging a conflict."""
+    if version.base or not version.vector:  # a client's merge has predecessors, but no base
+        return version.is_merge
+    with repository.view() as view:
+        return is_client_merge(view, to_key(path), version.dot)
 
 
 def plan_merge(repository: Repository, path: TreePath, *, by_policy: bool = False) -> MergePlan:

@@ -44,6 +44,7 @@ class ConfigReply(msgspec.Struct, frozen=True):
         origins: Whether a commit may have ``origins``.
         exact_modes: Whether the files of a commit may have ``exact_mode``.
         confirmations: Whether the deletions of a commit may have ``confirmed``.
+        merges: Whether the files of a commit may have ``merged``.
     """
 
     hash_algorithm: str
@@ -57,6 +58,7 @@ class ConfigReply(msgspec.Struct, frozen=True):
     origins: bool = False
     exact_modes: bool = False
     confirmations: bool = False
+    merges: bool = False
 
 
 class CheckRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -125,6 +127,7 @@ class CommitFile(
         mode: The permission bits of the original, as three octal digits. Classes of users that may
             not read the original are denied read access to the file.
         exact_mode: Whether ``mode`` also lifts the existing read restrictions of the file.
+        merged: Whether the file is the merge of the conflict that it replaces.
     """
 
     path: str
@@ -139,6 +142,7 @@ class CommitFile(
     executable: bool | None = None
     mode: str = "644"
     exact_mode: bool = False
+    merged: bool = False
 
 
 class CommitFileWithSizes(CommitFile, frozen=True, kw_only=True):

@@ -182,7 +182,7 @@ class FileAdded(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         base: The ETag of only this version. It is sent only in a conflict, where it differs from
             ``etag``.
         losers: The conflicting versions.
-        merged: Whether a node created this version by merging concurrent edits.
+        merged: Whether this version is the merge of concurrent edits.
     """
 
     path: str

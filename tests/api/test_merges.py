@@ -16,6 +16,7 @@ from tests.api.conftest import NodeClient
 from tests.support.repositories import entry_at, put
 
 OLD, OURS, THEIRS, MERGED = b"a\nb\nc\n", b"A\nb\nc\n", b"a\nb\nC\n", b"A\nb\nC\n"
+MERGED_HEADER = {"X-AeorSync-Merged": "true"}
 
 
 def diverge(call: NodeClient, path: str = "/a", theirs: bytes = THEIRS, token=None) -> None:
@@ -131,6 +132,38 @@ def test_the_history_marks_merged_versions_also_after_a_rename(call: NodeClient,
     kept = call.json("GET", "/versions/history/b")["kept"]
     hashes = {one["content_hash"] for one in kept if one.get("merged")}
     assert hashes == {content_hash(text).hex() for text in merged}
+
+
+def merge_labels(call: NodeClient) -> tuple[bool, bool, set[bytes]]:
+    """Return whether the history and a diff call /a a merge, and the texts that it merged."""
+    history = call.json("GET", "/versions/history/a")
+    [listed] = call.json("POST", "/sync/diff", json={"paths": ["/a"]})["changes"]["files_added"]
+    sides = {call.read(f"/a?version={v['version']}") for v in history["kept"] if v.get("merged")}
+    return history["history"][0].get("is_merge", False), listed.get("merged", False), sides
+
+
+def test_a_text_that_a_client_merged_is_labeled_as_a_merge(call: NodeClient):
+    diverge(call)
+    call.json("PUT", "/files/a", content=MERGED, headers=MERGED_HEADER)
+    assert merge_labels(call) == (True, True, {OURS, THEIRS})
+    call.json("PUT", "/files/a", content=b"later\n")
+    assert merge_labels(call) == (False, False, {OURS, THEIRS})
+
+
+def test_only_an_upload_that_says_so_and_resolves_a_conflict_is_a_merge(call: NodeClient):
+    diverge(call)
+    one_side = {"X-AeorSync-Base": get_conflict(call)["versions"][0]["etag"], **MERGED_HEADER}
+    for text, headers in ((b"side\n", one_side), (MERGED, {}), (b"later\n", MERGED_HEADER)):
+        call.json("PUT", "/files/a", content=text, headers=headers)
+        assert merge_labels(call) == (False, False, set())
+
+
+def test_lines_chosen_by_hand_are_not_lost_to_a_concurrent_resolution(call: NodeClient):
+    diverge(call, theirs=b"X\nb\nC\n")
+    base = {"X-AeorSync-Base": get_conflict(call)["etag"]}
+    call.json("PUT", "/files/a", content=b"A\nb\nC\n", headers=base | MERGED_HEADER)
+    call.json("PUT", "/files/a", content=b"Y\nb\nC\n", headers=base)
+    assert reason(call) == "no_ancestor"
 
 
 def test_the_policy_does_not_merge_for_an_author_who_cannot_read(call: NodeClient):

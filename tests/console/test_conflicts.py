@@ -97,6 +97,23 @@ def test_lines_can_be_chosen_by_hand_instead_of_the_automatic_merge(
     press(page, "Merge both")
     expect_no_conflicts(page)
     assert read(client, f"{folder}/hand.txt") == BOBS_VERSION
+    navigate(page, f"history{folder}/hand.txt")
+    expect(page.get_by_role("region", name="Versions")).to_contain_text("discarded")
+
+
+def test_the_history_says_merged_after_lines_of_both_sides_were_chosen(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    path = f"{folder}/both.txt"
+    create_conflict(client, path, b"a\nleft\n", b"a\nright\n", base=b"a\nold\n")
+    open_conflicts(page)
+    page.get_by_role("group", name="Lines to keep").get_by_role("radio", name="both").check()
+    press(page, "Merge both")
+    expect_no_conflicts(page)
+    navigate(page, f"history{path}")
+    versions = page.get_by_role("region", name="Versions")
+    expect(versions.get_by_role("link", name="merged")).to_have_count(3)
+    expect(versions).not_to_contain_text("discarded")
 
 
 def test_keeping_one_version_can_be_undone_after_a_reload(

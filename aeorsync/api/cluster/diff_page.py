@@ -15,6 +15,7 @@ from aeorsync.core.versions import Content, Entry, Kind, Version
 from aeorsync.errors import AeorError
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.compression import is_intact
+from aeorsync.storage.text_merges import is_merge_result
 from aeorsync.wire import limits
 from aeorsync.wire.framing import Codec
 from aeorsync.wire.headers import NS_PER_MS, format_etag
@@ -226,7 +227,7 @@ class DiffPage:
             mtime_ns=version.mtime,
             base=self._winner_etag(path, entry, visible),
             losers=self._describe_losers(path, entry, visible),
-            merged=version.is_merge,
+            merged=is_merge_result(self._repository, path, version),
         )
 
     def _describe_symlink(

@@ -58,7 +58,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.content.files import Upload
 from aeorsync.wire import limits
 from aeorsync.wire.conflicts import RetainedVersion
-from aeorsync.wire.headers import MODE, MTIME, parse_closed, parse_mode, parse_mtime
+from aeorsync.wire.headers import MERGED, MODE, MTIME, parse_closed, parse_mode, parse_mtime
 
 MAX_SMALL_BODY = 64 * limits.KIB
 PIECE_SIZE = limits.MIB
@@ -90,6 +90,9 @@ WRITE_CONDITIONS = (
 )
 MTIME_HEADER = Parameter(MTIME, {"type": "string"}, "Modification time, decimal ms.", "header")
 MODE_HEADER = Parameter(MODE, {"type": "string"}, "Permission bits, octal.", "header")
+_MERGED_HEADER = Parameter(
+    MERGED, {"type": "boolean"}, "The body is the merge of the conflict it replaces.", "header"
+)
 
 WriteResult: TypeAlias = tuple[Version, Entry]
 """A new version and the entry that contains it."""
@@ -121,6 +124,7 @@ class UploadRequest(msgspec.Struct, frozen=True):
     executable: bool | None
     restricted_mode_bits: int
     mtime: int | None
+    is_merge: bool = False
 
     @classmethod
     def read(cls, call: Call, headers: etag_headers.Headers) -> "UploadRequest":
@@ -140,6 +144,7 @@ class UploadRequest(msgspec.Struct, frozen=True):
             executable=None if mode is None else parse_mode(mode.decode("latin-1")),
             restricted_mode_bits=0 if mode is None else parse_closed(mode.decode("latin-1")),
             mtime=None if mtime is None else parse_mtime(mtime.decode("latin-1")),
+            is_merge=headers.get(b"x-aeorsync-merged") == b"true",
         )
 
     def media_type(self, head: bytes) -> str:
@@ -228,6 +233,7 @@ class UploadBody:
         *WRITE_CONDITIONS,
         MTIME_HEADER,
         MODE_HEADER,
+        _MERGED_HEADER,
         *CHECKSUM_HEADERS,
         IDEMPOTENCY_KEY,
         FORK,
@@ -331,7 +337,9 @@ def _write_operation(
     def operation(draft: Draft) -> WriteResult:
         require_put(draft, path, call.caller.access)
         media_type = modes.restrict_read_bits(kind, request.restricted_mode_bits)
-        file = FileState(get_content(), media_type, request.executable, request.mtime)
+        file = FileState(
+            get_content(), media_type, request.executable, request.mtime, is_merge=request.is_merge
+        )
         version = put_file(draft, path, file, request.conditions)
         return version, draft.entry(to_key(path)) or Entry((version,))
 

@@ -20,13 +20,13 @@ from aeorsync.api.web.endpoint import (
 )
 from aeorsync.core.auth.access import Op
 from aeorsync.core.merge import visible_versions
-from aeorsync.core.paths import ROOT, TreePath, to_key
-from aeorsync.core.versions import Dot, Entry, Kind
+from aeorsync.core.paths import ROOT, TreePath
+from aeorsync.core.versions import Dot, Kind
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime import blocking
 from aeorsync.storage.commit.resolved_conflicts import PastVersion
 from aeorsync.storage.snapshots.history import History, HistoryStep, history
-from aeorsync.storage.text_merges import read_lineage
+from aeorsync.storage.text_merges import is_merge_result, merged_sides
 from aeorsync.storage.tree.snapshot_records import Snapshot
 from aeorsync.wire.conflicts import Author, RetainedVersion
 
@@ -172,13 +172,8 @@ def _history_reply(call: Call, paging: Paging, positions: FeedPositions) -> Hist
 def _merged_sides(call: Call, found: History) -> set[Dot]:
     """Return the versions that merges replaced, also under the file's earlier names."""
     with call.node.repository.view() as view:
-        return {
-            side
-            for path in {call.path, *(move.source for move in found.moves)}
-            for side in read_lineage(
-                view, path, view.entry(to_key(path)) or Entry(())
-            ).merged_sides()
-        }
+        paths = {call.path, *(move.source for move in found.moves)}
+        return {side for path in paths for side in merged_sides(view, path)}
 
 
 def _describe_retained_version(call: Call, one: PastVersion, merged: set[Dot]) -> RetainedVersion:
@@ -236,5 +231,5 @@ def _history_row(call: Call, head: str, step: HistoryStep) -> HistoryRow:
         node_id=version.node,
         node_name=node.member.node_names().get(version.node),
         author=node.files.authors.author_of_version(version),
-        is_merge=version.is_merge or UNSET,
+        is_merge=is_merge_result(node.repository, path, version) or UNSET,
     )

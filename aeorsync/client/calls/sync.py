@@ -340,6 +340,14 @@ class SyncCalls(BaseCalls):
         """
         files = list(map(blobs.without_sizes, request.files))
         request = msgspec.structs.replace(request, files=files)
+        if any(file.merged for file in files):
+            if (await self._cached_config()).merges:
+                try:
+                    return await self._commit(request, chunks, along, consistency)
+                except InvalidFieldError:
+                    self._config = None  # an older node responded this time
+            files = [msgspec.structs.replace(file, merged=False) for file in files]
+            request = msgspec.structs.replace(request, files=files)
         if any(one.confirmed for one in request.deletes):
             if (await self._cached_config()).confirmations:
                 try:

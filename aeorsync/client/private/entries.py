@@ -99,6 +99,7 @@ class EntryDecryptor:
             executable=bool(seal.mode & 0o100),
             mode=f"{seal.mode & 0o777:03o}",
             reopened=bool(seal.mode & modes.REOPENED),
+            merged=file.merged,
             **common_fields,
         )
 

@@ -210,10 +210,11 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
             on_conflict="refuse",
             consistency=consistency,
         )
-        await self._put_small(full_path, text, options)
+        await self._put_small(full_path, text, options, is_merge=True)
         merged = await self._stat_or_none(full_path)
         version = (merged and merged.version) or ""
-        return ResolveResult(full_path, version, _as_retained(conflict.versions))
+        kept = [replace(side, merged=True) for side in _as_retained(conflict.versions)]
+        return ResolveResult(full_path, version, kept)
 
     async def discard_version(
         self,

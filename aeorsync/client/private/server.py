@@ -398,6 +398,7 @@ class PrivateServer:
                 chunks=[name.hex() for name in (head.id, *decrypted.pieces)],
                 content_type=layout.SEALED_TYPE,
                 base=strip_mark(one.base),
+                merged=isinstance(one, CommitFile) and one.merged,
             )
             for one, decrypted, head in zip(written, new_versions, headers, strict=True)
         ]

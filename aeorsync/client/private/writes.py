@@ -102,13 +102,15 @@ class PrivateWriteCalls(PrivateReadCalls):
 
     # The three upload methods of `put`
 
-    async def _put_small(self, path: str, body: bytes, options: WriteOptions) -> WriteResult:
+    async def _put_small(
+        self, path: str, body: bytes, options: WriteOptions, *, is_merge: bool = False
+    ) -> WriteResult:
         full_path, batcher = (
             self._upload_target(path, options),
             ChunkBatcher(lambda _: b"", body, self.store.key),
         )
         chunks = await blocking.run(lambda: list(map(as_chunk, batcher.batch().values())))
-        return await self._commit_upload(full_path, batcher, options, chunks)
+        return await self._commit_upload(full_path, batcher, options, chunks, is_merge=is_merge)
 
     async def _put_streaming(
         self, path: str, local: LocalFile, head: bytes, options: WriteOptions
@@ -139,7 +141,13 @@ class PrivateWriteCalls(PrivateReadCalls):
         return full_path
 
     async def _commit_upload(
-        self, path: str, batcher: ChunkBatcher, options: WriteOptions, chunks: Sequence[Chunk] = ()
+        self,
+        path: str,
+        batcher: ChunkBatcher,
+        options: WriteOptions,
+        chunks: Sequence[Chunk] = (),
+        *,
+        is_merge: bool = False,
     ) -> WriteResult:
         file = CommitFileWithSizes(
             path=path,
@@ -151,6 +159,7 @@ class PrivateWriteCalls(PrivateReadCalls):
             mtime_ns=None if options.mtime_ns is None else clamp_mtime(options.mtime_ns),
             executable=options.executable,
             mode=format_mode(is_executable=False, closed=options.closed),
+            merged=is_merge,
         )
         [reply] = await self.apply([[file]], options.on_conflict, options.consistency, chunks)
         [done] = reply.files

@@ -96,7 +96,7 @@ class Downloaded(msgspec.Struct, frozen=True):
     """A file, symlink or folder of the server is in the folder, durably.
 
     Attributes:
-        is_merge: Whether a node made the downloaded version by merging a conflict.
+        is_merge: Whether the downloaded version is the merge of a conflict.
     """
 
     path: str

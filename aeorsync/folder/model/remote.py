@@ -164,7 +164,7 @@ class RemoteState(msgspec.Struct, frozen=True, array_like=True, gc=False):
         closed: The restricted mode bits (`core.modes`).
         etag: The ETag of all versions together. Only set in a conflict.
         is_reopened: Whether someone changed the mode to let all users read the file.
-        is_merge: Whether a node made this version by merging a conflict.
+        is_merge: Whether this version is the merge of a conflict.
     """
 
     kind: int

@@ -24,6 +24,7 @@ from aeorsync.core.versions import (
     Kind,
     Vector,
     Version,
+    covers,
     decode_entry,
 )
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
@@ -57,6 +58,7 @@ from aeorsync.storage.commit.path_state import (
     recreated_side_base,
     state_of,
 )
+from aeorsync.storage.commit.resolved_conflicts import merge_ancestor_record
 from aeorsync.storage.tree.move_records import Move
 from aeorsync.storage.tree.views import View
 
@@ -73,6 +75,7 @@ class FileState(msgspec.Struct, frozen=True, gc=False):
     mtime: int | None = None
     created: int | None = None  # its identity, if the client specified an origin
     has_exact_mode: bool = False  # whether it may also restore permissions (`core.modes`)
+    is_merge: bool = False  # whether the client made it by merging the versions of a conflict
 
     def stored_type(self, previous: Version | None) -> str:
         """Return the media type to store, with the permissions inherited from a version."""
@@ -145,7 +148,15 @@ def put_file(
         created=_identity_of(draft, path, file, previous, base),
         base=edited_content_hash(entry, base),
     )
-    return draft.write(path, state, base)
+    version = draft.write(path, state, base)
+    if file.is_merge and old is not None and _replaces_conflict(version, old):
+        draft.write_tombstones([merge_ancestor_record(key, version, None)])
+    return version
+
+
+def _replaces_conflict(version: Version, old: VisibleVersions) -> bool:
+    sides = (old.winner, *old.losers)
+    return bool(old.losers) and all(covers(version.vector, side.dot) for side in sides)
 
 
 def create_file(

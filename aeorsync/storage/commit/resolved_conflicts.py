@@ -13,7 +13,8 @@ name:
     /.aeordb-system/forks/settled/<path>/<id of the resolving version>.former
                                          a symlink to its previous id (`keep_only_versions`)
     /.aeordb-system/forks/settled/<path>/<id of the resolving version>.ancestor.<id>
-                                         names the ancestor that a merge used
+                                         names the ancestor that a merge used; the id is
+                                         ``unknown`` if a client made the merge
     /.aeordb-system/forks/settled/<path>/<id of a merged side>.branch.<id>
                                          names the version from which that side branched off
     /.aeordb-system/forks/settled/<path>/<id of a replaced version>.skipped.<id>
@@ -60,6 +61,7 @@ EndReason: TypeAlias = Literal["replaced", "deleted", "given up", "in conflict"]
 
 _COPY: Final = "copy."
 _ANCESTOR: Final = ".ancestor."
+_UNKNOWN: Final = "unknown"
 _BRANCH: Final = ".branch."
 _SKIPPED: Final = ".skipped."
 _FORMER: Final = ".former"
@@ -151,10 +153,23 @@ def former_id_record(key: bytes, successor: Version, former: Version) -> Tombsto
     return _record_key(RESOLVED, key, successor.id + _FORMER), _symlink_tombstone(former.id)
 
 
-def merge_ancestor_record(key: bytes, merge: Version, ancestor: Version) -> Tombstone:
-    """Return the record that names a merge's ancestor, which an undo would otherwise obscure."""
-    name = merge.id + _ANCESTOR + ancestor.id
-    return _record_key(RESOLVED, key, name), _symlink_tombstone(ancestor.id)
+def merge_ancestor_record(key: bytes, merge: Version, ancestor: Version | None) -> Tombstone:
+    """Return the record that names a merge's ancestor, which an undo would otherwise obscure.
+
+    ``ancestor`` is None for a merge that a client made. Only this record marks such a merge. With
+    `MERGED_BASE`, it could become the ancestor of a concurrent resolution (`core.ancestors`, rule
+    3), and the next merge would drop the lines that a user chose.
+    """
+    ancestor_id = _UNKNOWN if ancestor is None else ancestor.id
+    name = merge.id + _ANCESTOR + ancestor_id
+    return _record_key(RESOLVED, key, name), _symlink_tombstone(ancestor_id)
+
+
+def is_client_merge(view: View, key: bytes, dot: Dot) -> bool:
+    """Whether a client made a version by merging a conflict."""
+    incarnation, n = dot
+    record_key = _record_key(RESOLVED, key, f"{incarnation:x}-{n:x}{_ANCESTOR}{_UNKNOWN}")
+    return record_key is not None and view.entry(record_key) is not None
 
 
 def list_merge_ancestors(view: View, path: TreePath) -> Iterator[tuple[Dot, Dot]]:

@@ -5,8 +5,10 @@ from random import Random
 from unittest.mock import patch
 
 import pytest
+from msgspec.structs import replace
 
 from aeorsync.cli.files import target_folder
+from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.config.settings import Exit
 from aeorsync.core.private.layout import MARKER_CONTENT
 from tests.client.private.conftest import chunks_of, contents, hidden, plant
@@ -297,6 +299,24 @@ def test_new_private_notes_are_merged_if_one_only_adds_lines(run, root, diary):
     assert (diary.read(path), diary.conflicts()) == (b"# Today\n- dig\n", [])
 
 
+@pytest.mark.parametrize("is_older_node", [False, True])
+def test_a_private_merge_is_labeled_unless_the_node_is_older(run, root, diary, is_older_node):
+    path, config = f"{root}/list.txt", SyncCalls.blob_config
+
+    async def of_node(self):
+        return replace(await config(self), merges=False) if is_older_node else await config(self)
+
+    base = diary.put(path, b"a\nb\nc\n").etag
+    for text in (b"A\nb\nc\n", b"a\nb\nC\n"):
+        diary.put(path, text, base=base)
+    with patch.object(SyncCalls, "blob_config", of_node):
+        run("conflicts", "merge", path)
+    assert diary.read(path) == b"A\nb\nC\n"
+    history = run("history", path).stdout
+    counts = history.count(b"merged"), history.count(b"given up")
+    assert counts == ((0, 2) if is_older_node else (3, 0))
+
+
 def test_a_private_conflict_is_merged_without_sending_its_text(run, root, diary, wire):
     path = f"{root}/SECRET.txt"
     diary.put(path, b"SECRET a\nb\nc\n")
@@ -312,3 +332,14 @@ def test_a_private_conflict_is_merged_without_sending_its_text(run, root, diary,
     assert len(diary.conflicts()) == 1
     assert wire.captured
     assert b"SECRET" not in wire.captured
+
+
+def test_sync_says_merged_after_a_private_merge(run, root, diary, here, wire):
+    path = f"{root}/list.txt"
+    base = diary.put(path, b"a\nb\nc\n").etag
+    run("sync", "synced", wire.url + root, "--private")
+    for text in (b"A\nb\nc\n", b"a\nb\nC\n"):
+        diary.put(path, text, base=base)
+    assert [side.merged for side in diary.merge(path).kept] == [True, True]
+    assert b"merged " in run("sync", "synced", wire.url + root).stdout
+    assert (here / "synced/list.txt").read_bytes() == b"A\nb\nC\n"

@@ -102,9 +102,14 @@ export async function mergeVersions(conflict) {
   recordResolution(t`Merged the versions of ${displayName(baseName(conflict.path))}.`, { [conflict.path]: version });
 }
 
-/** Saves the merged text as the resolution. @param {Conflict} conflict @param {Uint8Array<ArrayBuffer>} bytes */
-export async function saveMergedText({ path, etag, versions }, bytes) {
-  const headers = { "If-Match": etag, "Content-Type": versions[0].content_type || "text/plain" };
+/**
+ * Saves the chosen lines as the resolution.
+ *
+ * @param {Conflict} conflict @param {Uint8Array<ArrayBuffer>} bytes
+ * @param {boolean} isMerge false if they are all from one side, so that the history lists the other as discarded
+ */
+export async function saveMergedText({ path, etag, versions }, bytes, isMerge) {
+  const headers = { "If-Match": etag, "Content-Type": versions[0].content_type || "text/plain", "X-AeorSync-Merged": String(isMerge) };
   locallyResolvedPaths.add(path);
   const response = await sendRequest("PUT", fileUrl(path), { body: bytes, headers }).catch((error) => throwResolutionError(error, path, etag));
   const stored = await response.json();
