@@ -4,7 +4,7 @@ import re
 
 import httpx
 import pytest
-from playwright.sync_api import Page, expect
+from playwright.sync_api import Page, Route, expect
 
 from tests.console.conftest import (
     ADAS_VERSION,
@@ -114,6 +114,27 @@ def test_the_history_says_merged_after_lines_of_both_sides_were_chosen(
     versions = page.get_by_role("region", name="Versions")
     expect(versions.get_by_role("link", name="merged")).to_have_count(3)
     expect(versions).not_to_contain_text("discarded")
+
+
+def test_chosen_lines_can_be_undone_behind_a_proxy_that_weakens_etags(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    def weaken_etag(route: Route) -> None:
+        if route.request.method != "HEAD":
+            return route.fallback()
+        headers = client.head(f"/files{folder}/weak.txt").headers
+        return route.fulfill(headers={**headers, "etag": f"W/{headers['etag']}"})
+
+    create_conflict(client, f"{folder}/weak.txt")
+    open_conflicts(page)
+    page.route("**/files/**/weak.txt", weaken_etag)
+    press(page, "Choose lines")
+    press(page, "Merge both")
+    expect_text(page, "Merged the versions")
+    assert page.locator("#notices").get_by_role("button", name="Undo").is_visible()
+    press(page.locator("#notices"), "Undo")
+    expect_text(page, "is in conflict again")
+    assert conflict_paths(client) == [f"{folder}/weak.txt"]
 
 
 def test_keeping_one_version_can_be_undone_after_a_reload(

@@ -141,6 +141,16 @@ def test_ticking_a_task_changes_only_its_box(
     expect(task(page, "milk")).to_be_checked()
 
 
+def test_second_task_on_a_line_cannot_change_the_first(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    path = open_note(page, client, folder, b"- [ ] - [ ] milk\n")
+    outer, inner = page.locator(".markdown").get_by_role("checkbox").all()
+    assert inner.is_disabled()
+    outer.click()
+    wait_until(lambda: read(client, path) == b"- [x] - [ ] milk\n")
+
+
 def test_ticking_a_task_keeps_and_shows_changes_made_meanwhile(
     page: Page, client: httpx.Client, folder: str, browser_errors: PageErrors
 ) -> None:

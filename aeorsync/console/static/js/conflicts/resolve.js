@@ -1,7 +1,7 @@
 /** Resolves conflicts. A resolution can be undone as long as the file has not been modified since. */
 import { runForEach } from "../files/bulk.js";
 import { displayName } from "../files/names.js";
-import { ApiError, encodePath, fileUrl, requestJson, sendRequest } from "../parts/api.js";
+import { ApiError, encodePath, fileUrl, readEtag, requestJson, sendRequest } from "../parts/api.js";
 import { baseName, formatCount, formatList } from "../parts/formatting.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
@@ -114,7 +114,7 @@ export async function saveMergedText({ path, etag, versions }, bytes, isMerge) {
   const response = await sendRequest("PUT", fileUrl(path), { body: bytes, headers }).catch((error) => throwResolutionError(error, path, etag));
   const stored = await response.json();
   const now = (await sendRequest("HEAD", fileUrl(path))).headers;
-  const isOurs = now.get("ETag") === stored.etag;
+  const isOurs = readEtag(now) === stored.etag;
   recordResolution(t`Merged the versions of ${displayName(baseName(path))}.`, isOurs ? { [path]: String(now.get("X-AeorSync-Version")) } : {});
 }
 

@@ -12,7 +12,7 @@
  *   the other changes, usually because the user typed meanwhile. "resolved" means that the node chose a version by itself.
  */
 import { isPrivateMarker } from "../files/private.js";
-import { ApiError, encodePath, fileUrl, requestJson, sendRequest } from "../parts/api.js";
+import { ApiError, encodePath, fileUrl, readEtag, requestJson, sendRequest } from "../parts/api.js";
 import { formatSize } from "../parts/formatting.js";
 import { t } from "../parts/translation.js";
 import { currentSession } from "../session.js";
@@ -159,8 +159,7 @@ async function readVersion(response) {
     throw new Error(t`Only text files of up to ${formatSize(MAX_BYTES)} can be edited here.`);
   }
   const type = headers.get("Content-Type") ?? "";
-  // A proxy that compresses the response marks its ETag as weak.
-  const etag = (headers.get("ETag") ?? "").replace(/^W\//, "");
+  const etag = readEtag(headers);
   return { ...decodeSource(new Uint8Array(await response.arrayBuffer()), type), type, etag, mode: headers.get("X-AeorSync-Mode") ?? "644" };
 }
 
