@@ -1,6 +1,7 @@
 """Implements ``aeorsync private unmark``: allows unencrypted uploads of a directory."""
 
 import os
+from collections.abc import Iterator
 from pathlib import Path
 
 from rich.text import Text
@@ -8,7 +9,7 @@ from rich.text import Text
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import print_json, print_lines
-from aeorsync.config.mounts import folders_and_mounts
+from aeorsync.config.mounts import MountPoint, folders_and_mounts
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.folder.disk import identity
@@ -25,17 +26,19 @@ def unmark(folder: Path, *, assume_yes: bool, as_json: bool) -> None:
     if not folder.is_dir():
         raise CommandError(f"{name} is not a folder on this machine", Exit.NOT_FOUND)
     private_folders = PrivateFolders(app_directory("XDG_STATE_HOME"))
-    was_private = private_folders.find_enclosing(folder) is not None
+    private = [*filter(private_folders.find_enclosing, (folder, *_kept_mount_folders(folder)))]
+    was_private = bool(private)
     if was_private:
         _require_not_synced(folder)
         question = f"Allow {name} to be uploaded unencrypted, also by a sync of a folder above it?"
         confirm(question, assume_yes=assume_yes)
         try:
-            private_marker.unmark(folder)
-            remove_last_synced(folder)
-            # It may be inside another private folder, or be a copy with the id of one.
-            if private_folders.find_enclosing(folder) is not None:
-                private_marker.exempt(folder)
+            for directory in private:
+                private_marker.unmark(directory)
+                remove_last_synced(directory)
+                # It may be inside another private folder, or be a copy with the id of one.
+                if private_folders.find_enclosing(directory) is not None:
+                    private_marker.exempt(directory)
         except OSError as error:
             text = f"{name} cannot be changed ({error.strerror}), so it is still private"
             raise CommandError(text, Exit.DATA_UNUSABLE) from error
@@ -45,6 +48,14 @@ def unmark(folder: Path, *, assume_yes: bool, as_json: bool) -> None:
         print_lines(Text(f"{name} may be uploaded unencrypted from now on"))
     else:
         print_lines(Text(f"{name} is not a private folder; nothing was changed"))
+
+
+def _kept_mount_folders(directory: Path) -> Iterator[Path]:
+    """Yield the folders in which ``mount forget --keep-files`` left files, outermost first."""
+    point = MountPoint.at(app_directory("XDG_STATE_HOME"), Path(os.path.realpath(directory)))
+    for state in point.states():
+        if state.settings.is_detached and not state.record.ledger.exists():
+            yield from (state.folder, state.backing)
 
 
 def _require_not_synced(folder: Path) -> None:
